@@ -14,11 +14,11 @@ use std::{
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use scribe_ledger::{
     api::{self, App, Guard, Live},
-    cluster::admin::{Admin, Stay},
     config::Config,
     env::real::real_env,
+    membership::admin::{Admin, Stay},
     metrics::Metrics,
-    node::{Founding, Node},
+    node::{Bootstrap, Node},
     raft::Member,
     types::Op,
     wal::{Driver, WalOptions},
@@ -48,7 +48,7 @@ fn serve() -> (SocketAddr, tempfile::TempDir, tokio::runtime::Runtime) {
     config.node.data_dir = dir.path().join("data");
     let addr = runtime.block_on(async move {
         let options = WalOptions::new(config.wal.clone(), Driver::Thread);
-        let founding = Founding::alone(1, Member { http_addr: "127.0.0.1:1".into(), ..Member::default() });
+        let founding = Bootstrap::alone(1, Member { http_addr: "127.0.0.1:1".into(), ..Member::default() });
         let node = Node::start(real_env(), &config, founding, options).await.expect("the node starts");
         let listener = api::listen(([127, 0, 0, 1], 0).into()).expect("a free port");
         let addr = listener.local_addr().expect("it is bound");

@@ -30,7 +30,7 @@ pub use self::{
     aligned::AlignedBuffer,
     appender::Appender,
     read_ahead::ReadAhead,
-    small_file::{read_small, replace_secret, replace_small},
+    small_file::{make_private, read_small, replace_secret, replace_small},
 };
 
 /// The seams, handed down from `main` or from a simulation.

@@ -39,7 +39,7 @@ use crate::{
     config::Config,
     env::real::real_env,
     error::{Code, Error, Result},
-    node::{Founding, Node, NodeInfo},
+    node::{Bootstrap, Node, NodeInfo},
     pipeline::{ingest::Ingest, message::Written},
     read::Reader,
     state::batch::Draft,
@@ -121,7 +121,7 @@ impl Ledger {
                 .enable_time()
                 .build()
                 .map_err(|e| Error::io("starting the ledger's runtime", &e))?;
-            let node = runtime.block_on(Node::start(real_env(), config, Founding::Embedded, options))?;
+            let node = runtime.block_on(Node::start(real_env(), config, Bootstrap::Embedded, options))?;
             Ok::<_, Error>(Running { node, runtime })
         })?;
         let Running { node, .. } = &running;

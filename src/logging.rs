@@ -80,7 +80,7 @@ impl LogWriter {
     }
 
     /// Adds one line; returns at once.
-    pub fn say(&self, line: &[u8]) {
+    pub fn write_line(&self, line: &[u8]) {
         let mut queue = self.0.queue.lock();
         if queue.bytes + line.len() > WAITING_BYTES_MAX {
             self.0.lost.fetch_add(1, Relaxed);
@@ -141,7 +141,7 @@ impl Shared {
 /// One line under way. tracing-subscriber hands each over whole.
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        self.say(line);
+        self.write_line(line);
         Ok(line.len())
     }
 
@@ -228,14 +228,14 @@ mod tests {
             allow.send(allowed).unwrap();
         }
         for line in ["one\n", "two\n", "three\n"] {
-            log.say(line.as_bytes());
+            log.write_line(line.as_bytes());
         }
         log.flush_within(Duration::MAX);
         assert_eq!((taken.lock().as_slice(), log.lost().load(Relaxed)), (b"one\nthree\n".as_slice(), 1));
 
         // It sleeps: what waits is bounded, and whoever logs goes on.
         let line = vec![b'x'; WAITING_BYTES_MAX / 8];
-        (0..20).for_each(|_| log.say(&line));
+        (0..20).for_each(|_| log.write_line(&line));
         // The thread may hold one beside the eight that wait.
         let lost = log.lost().load(Relaxed) - 1;
         assert!((11..=12).contains(&lost), "{lost}");

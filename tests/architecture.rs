@@ -10,19 +10,21 @@ use std::{
 /// itself.
 const LAYERS: &[&[&str]] = &[
     &["bin"],
-    &["cli", "sim", "simple"],
+    &["cli", "server", "sim", "simple"],
     &["api", "ledger"],
-    &["host"],
+    &["membership"],
     &["node"],
     &["witness"],
     &["client"],
-    &["pipeline", "read", "cluster"],
+    &["read", "archiver"],
+    &["transfer"],
+    &["pipeline", "cluster"],
     &["raft"],
     &["state", "tree"],
     &["sealed", "verify"],
     &["archive"],
     &["wal", "segment", "index"],
-    &["metrics", "logging"],
+    &["metrics", "logging", "data_dir"],
     &["env", "config", "crypto"],
     &["proof", "access"],
     &["runtime"],
@@ -138,12 +140,12 @@ fn a_stage_knows_only_the_next_one() {
     let next = [
         ("ingest", None),
         ("batch", Some("replicate")),
-        ("replicate", None),
+        ("replicate", Some("forward")),
         ("apply", None),
         ("prove", None),
         ("seal", None),
         ("index", None),
-        ("archive", None),
+        ("forward", None),
     ];
     for (stage, may_use) in next {
         let text = fs::read_to_string(src().join("pipeline").join(format!("{stage}.rs"))).unwrap();
@@ -159,13 +161,13 @@ fn a_stage_knows_only_the_next_one() {
 fn formats_and_proofs_do_no_io() {
     let pure = [
         "access",
-        "cluster/announcement.rs",
-        "cluster/form.rs",
+        "membership/announcement.rs",
+        "membership/bootstrap.rs",
         "proof",
         "cluster/message.rs",
         "segment/codec.rs",
         "segment/contents.rs",
-        "segment/directory.rs",
+        "segment/block_index.rs",
         "segment/filter.rs",
         "segment/format.rs",
         "segment/key_block.rs",
@@ -210,7 +212,7 @@ fn formats_and_proofs_do_no_io() {
 /// them.
 #[test]
 fn a_verifier_needs_nothing_of_the_server() {
-    let trusted = ["verify", "proof", "segment", "archive", "env", "error", "types"];
+    let trusted = ["verify", "proof", "segment", "archive", "data_dir", "env", "error", "types"];
     let files = source_files(&src().join("verify"));
     assert!(!files.is_empty(), "the verifier is gone: name what took its place");
     for file in files {
@@ -234,11 +236,11 @@ fn tasks_and_threads_are_watched() {
     const UNWATCHED: &[(&str, &str)] = &[
         ("runtime", "it is who watches; what it does behind others is answered for to the caller"),
         ("logging.rs", "it tells of panics, and counts the lines that it does not write"),
-        ("bin/scribe-node.rs", "the accept loop is wrapped where it is started"),
+        ("server/http.rs", "the accept loop is wrapped where it is started"),
         ("api/serve.rs", "one connection: its client hears of it"),
         ("api/segment_file.rs", "one request"),
         ("api/blocking.rs", "one request"),
-        ("host/mod.rs", "it is waited for"),
+        ("membership/mod.rs", "it is waited for"),
         ("pipeline/stage.rs", "wrapped"),
         ("pipeline/worker.rs", "wrapped"),
         ("wal", "a panic poisons the log, and is noted"),

@@ -10,12 +10,12 @@ use std::{
 };
 
 use scribe_ledger::{
-    cluster::{
+    env::{Clock, Env, real::real_env},
+    error::Code,
+    membership::{
         announcement::{Announcement, AnnouncementKey, Presence},
         discovery::{Discovery, DiscoverySettings, Seen},
     },
-    env::{Clock, Env, real::real_env},
-    error::Code,
     sim::SimClock,
     types::NodeId,
 };

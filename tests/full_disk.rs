@@ -6,7 +6,7 @@ use scribe_ledger::{
     config::Config,
     env::{Env, Io, OpenMode},
     error::{Code, Error},
-    node::{Founding, Node, Reason},
+    node::{Bootstrap, Node, Reason},
     pipeline::message::Written,
     raft::Member,
     sim::{self, SimIo, sim_env},
@@ -39,7 +39,7 @@ async fn start(io: &SimIo, config: &Config, seed: u64) -> Result<Node, Error> {
     Node::start(
         env,
         config,
-        Founding::alone(1, Member { http_addr: "sim:1".into(), ..Member::default() }),
+        Bootstrap::alone(1, Member { http_addr: "sim:1".into(), ..Member::default() }),
         options,
     )
     .await

@@ -24,7 +24,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use scribe_ledger::{
     env::{Env, Lane, Network, PeerHandler, Rng},
     error::{Error, Result},
-    node::{Ended, Node},
+    node::{Ended, Node, StartOptions},
     proof::{checkpoint::Checkpoint, note::Note},
     runtime::Tasks,
     sim::{self, SimIo, SimNetwork, SimRng},
@@ -127,7 +127,8 @@ impl Group {
         // Whoever founds alone names the log after a cluster that the others have not heard of.
         config.ledger.origin = "sim".into();
         let options = WalOptions::new(config.wal.clone(), Driver::Task);
-        Box::pin(async move { Node::start_at_level(env, &config, founding, options, level).await })
+        let options = StartOptions { feature_level: level, ..options.into() };
+        Box::pin(async move { Node::start(env, &config, founding, options).await })
     }
 
     /// Begins a member again, that has been stopped.

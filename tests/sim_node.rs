@@ -16,7 +16,7 @@ use scribe_ledger::{
     env::Io,
     env::{Clock, Env, Rng, real::NoPeers},
     error::Code,
-    node::{Ended, Founding, Node},
+    node::{Bootstrap, Ended, Node},
     pipeline::message::Written,
     proof::{Hash, frontier::Frontier},
     raft::Member,
@@ -197,7 +197,7 @@ impl World {
         Node::start(
             env,
             &config,
-            Founding::alone(1, Member { http_addr: "sim:1".into(), ..Member::default() }),
+            Bootstrap::alone(1, Member { http_addr: "sim:1".into(), ..Member::default() }),
             options,
         )
         .await

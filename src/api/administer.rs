@@ -1,6 +1,6 @@
 //! Changes of the cluster: nodes added and removed, leadership handed over, and the same by other names.
 //!
-//! Takes small JSON bodies, gives wishes to [`Admin`](crate::cluster::admin::Admin) and says what the cluster is
+//! Takes small JSON bodies, gives wishes to [`Admin`](crate::membership::admin::Admin) and says what the cluster is
 //! afterwards. Whatever holds already is answered as if it had just been done.
 
 use std::{sync::Arc, time::Duration};
@@ -15,18 +15,18 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::{
     App, Reply,
+    admin_body::{self, Object, parse_id},
     backend::Backend,
     body::{RequestBody, identity_only},
     json,
     member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
     problem::Problem,
     query::no_query,
-    wish::{self, Object, parse_id},
 };
 use crate::{
-    cluster::control::Wish,
     config::kind::NODE_ID_FORM,
     error::{Code, Error, Result},
+    membership::control::ChangeRequest,
     types::NodeId,
 };
 
@@ -49,22 +49,22 @@ pub async fn add_node<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, 
         let fields = Object::read(body, &["node_id", "address", "learner"])?;
         Ok((fields.id("node_id")?, fields.address("address")?.to_owned(), fields.flag("learner")?))
     };
-    let (id, address, is_replica) = read(&app, &parts, body, parse).await?;
+    let (id, address, stays_learner) = read(&app, &parts, body, parse).await?;
     let admin = app.backend.admin()?;
-    if is_replica && admin.votes(id) {
+    if stays_learner && admin.votes(id) {
         let why = format!(
             "node {id} is a member that votes, and does not become a read replica: remove it, and add it as one with \
              an id of its own"
         );
         return Err(Problem::new(Code::Conflict, why));
     }
-    if !is_replica && admin.is_replica(id) {
+    if !stays_learner && admin.stays_learner(id) {
         let why = format!(
             "node {id} is a read replica and stays one: POST /change-membership with it among the voters makes it vote"
         );
         return Err(Problem::new(Code::Conflict, why));
     }
-    add(&app, id, &address, is_replica).await
+    add(&app, id, &address, stays_learner).await
 }
 
 /// `POST /add-learner`: as [`add_node`], but the member does not vote until `/change-membership` says so.
@@ -83,13 +83,13 @@ pub async fn add_learner<B: Backend>(State(app): State<Arc<App<B>>>, parts: Part
     add(&app, id, &rpc_addr, true).await
 }
 
-async fn add<B: Backend>(app: &App<B>, id: NodeId, address: &str, is_replica: bool) -> Reply {
+async fn add<B: Backend>(app: &App<B>, id: NodeId, address: &str, stays_learner: bool) -> Reply {
     let admin = app.backend.admin()?;
-    let changed = match admin.add(id, address, is_replica).await {
+    let changed = match admin.add(id, address, stays_learner).await {
         // Nobody speaks the members' protocol there: it may be the node's HTTP server.
         Err(error) if error.code() == Code::Unavailable => {
             match ask_http(id, address, app.guard.members().of(address)).await {
-                Ok(raft_addr) => admin.add(id, &raft_addr, is_replica).await?,
+                Ok(raft_addr) => admin.add(id, &raft_addr, stays_learner).await?,
                 Err(_) => {
                     // A member that has moved may have yet to start where it is now.
                     let taken = if admin.is_where_it_was(id).await { admin.address(id) } else { None };
@@ -99,7 +99,7 @@ async fn add<B: Backend>(app: &App<B>, id: NodeId, address: &str, is_replica: bo
         }
         result => result?,
     };
-    let is_done = is_replica || admin.votes_within(id, CATCH_UP_PATIENCE).await;
+    let is_done = stays_learner || admin.votes_within(id, CATCH_UP_PATIENCE).await;
     let status = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
     let mut reply = members(app, id, changed)?;
     *reply.status_mut() = status;
@@ -152,7 +152,7 @@ pub async fn transfer_leader<B: Backend>(State(app): State<Arc<App<B>>>, parts: 
     let id = read(&app, &parts, body, |body| Object::read(body, &["to"])?.id("to")).await?;
     let admin = app.backend.admin()?;
     let changed = !admin.leads(id);
-    admin.fulfil(Wish::Lead(id)).await?;
+    admin.fulfil(ChangeRequest::Lead(id)).await?;
     members(&app, id, changed)
 }
 
@@ -166,11 +166,11 @@ pub async fn change_membership<B: Backend>(
     body: Body,
 ) -> Reply {
     no_query(&parts)?;
-    let voters = read(&app, &parts, body, wish::ids).await?;
+    let voters = read(&app, &parts, body, admin_body::ids).await?;
     let first = voters.first().copied().unwrap_or_default();
     let admin = app.backend.admin()?;
     let changed = !admin.are_the_voters(&voters);
-    admin.fulfil(Wish::Voters(voters)).await?;
+    admin.fulfil(ChangeRequest::Voters(voters)).await?;
     members(&app, first, changed)
 }
 
@@ -195,7 +195,7 @@ fn members<B: Backend>(app: &App<B>, id: NodeId, changed: bool) -> Reply {
 pub(super) fn json_or_nothing(body: &[u8]) -> Result<(), Problem> {
     match body.trim_ascii().is_empty() {
         true => Ok(()),
-        false => wish::parse(body).map(drop),
+        false => admin_body::parse(body).map(drop),
     }
 }
 

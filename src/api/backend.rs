@@ -7,11 +7,8 @@ use std::future::{Future, ready};
 
 use crate::{
     access::{Act, Scope},
-    cluster::{
-        admin::Admin,
-        repair::{Mended, Repairs},
-    },
-    error::{Error, Result},
+    error::Result,
+    membership::admin::Admin,
     pipeline::{
         ingest::{Ingest, Permit},
         message::Written,
@@ -19,6 +16,7 @@ use crate::{
     read::{Consistency, Page, Proofs, Reader, Record, Scan, Stretch},
     runtime::steps::waiting,
     state::batch::Draft,
+    transfer::repair::Repairs,
     types::Seq,
 };
 
@@ -29,12 +27,9 @@ pub trait Backend: Send + Sync + 'static {
     const IS_STAND_IN: bool = false;
 
     /// Room for one request.
-    type Permit: Room;
+    type Permit: WritePermit;
 
     /// See [`Ingest::permit`].
-    ///
-    /// # Errors
-    /// As there.
     fn permit(&self, bytes: usize) -> Result<Self::Permit>;
 
     /// See [`Reader::barrier`].
@@ -44,21 +39,12 @@ pub trait Backend: Send + Sync + 'static {
     fn next_seq(&self) -> Seq;
 
     /// See [`Reader::newest`]. This and all reads that follow give what `scope` may read, and 403 for anything else.
-    ///
-    /// # Errors
-    /// As there.
     fn newest(&self, scope: &Scope, key: &[u8]) -> Result<Option<Record>>;
 
     /// See [`Reader::as_of`].
-    ///
-    /// # Errors
-    /// As there.
     fn as_of(&self, scope: &Scope, key: &[u8], at: Seq) -> Result<Option<Record>>;
 
     /// See [`Reader::history`].
-    ///
-    /// # Errors
-    /// As there.
     fn history(
         &self,
         scope: &Scope,
@@ -69,15 +55,9 @@ pub trait Backend: Send + Sync + 'static {
     ) -> Result<Vec<Record>>;
 
     /// See [`Reader::record`].
-    ///
-    /// # Errors
-    /// As there.
     fn record(&self, scope: &Scope, seq: Seq) -> Result<Option<Record>>;
 
     /// See [`Reader::scan`].
-    ///
-    /// # Errors
-    /// As there.
     fn scan(&self, scope: &Scope, scan: &Scan) -> Result<Page>;
 
     /// See [`Reader::written_beyond`].
@@ -92,16 +72,12 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// See [`Reader::stretch`].
-    ///
-    /// # Errors
-    /// As there.
     fn stretch(&self, scope: &Scope, from: Seq, prefix: &[u8]) -> Result<Stretch>;
 
-    /// See [`Repairs::mend`].
-    ///
-    /// # Errors
-    /// As there.
-    fn mend(&self, error: Error) -> impl Future<Output = Result<Mended>> + Send;
+    /// What [`retry_after_repair`](crate::read::retry_after_repair) needs; none where there are no segments.
+    fn repairs(&self) -> Option<&Repairs> {
+        None
+    }
 
     /// What is proven.
     ///
@@ -117,11 +93,8 @@ pub trait Backend: Send + Sync + 'static {
 }
 
 /// Room in the pipeline for one request.
-pub trait Room: Send + 'static {
+pub trait WritePermit: Send + 'static {
     /// See [`Permit::cover`].
-    ///
-    /// # Errors
-    /// As there.
     fn cover(&mut self, bytes: usize) -> Result<()>;
 
     /// See [`Permit::submit`]. The request is handed over when the future is first polled: dropping it
@@ -209,8 +182,8 @@ impl Backend for Live {
         self.reader.stretch(from, prefix)
     }
 
-    fn mend(&self, error: Error) -> impl Future<Output = Result<Mended>> + Send {
-        self.repairs.mend(error)
+    fn repairs(&self) -> Option<&Repairs> {
+        Some(&self.repairs)
     }
 
     fn proofs(&self) -> Result<&Proofs> {
@@ -222,7 +195,7 @@ impl Backend for Live {
     }
 }
 
-impl Room for Permit {
+impl WritePermit for Permit {
     fn cover(&mut self, bytes: usize) -> Result<()> {
         Permit::cover(self, bytes)
     }

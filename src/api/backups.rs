@@ -7,7 +7,8 @@ use hyper::http::request::Parts;
 use serde_json::json as json_value;
 
 use super::{
-    App, Reply, administer::read, backend::Backend, blocking::blocking, json, query::no_query, wish::Object,
+    App, Reply, admin_body::Object, administer::read, backend::Backend, blocking::blocking, json,
+    query::no_query,
 };
 use crate::types::Seq;
 

@@ -14,7 +14,7 @@ use hyper::{
 
 use super::{
     App, Reply,
-    backend::{Backend, Room},
+    backend::{Backend, WritePermit},
     body::{RequestBody, too_large},
     decode::{
         coding::{Coding, Decoder, PIECE_BYTES},
@@ -96,7 +96,7 @@ fn coding(headers: &HeaderMap) -> Result<Coding, Problem> {
 }
 
 /// Decodes the whole body.
-async fn decode<P: Room>(
+async fn decode<P: WritePermit>(
     body: &mut RequestBody<Body>,
     headers: &HeaderMap,
     bytes_max: usize,

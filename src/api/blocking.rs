@@ -1,8 +1,9 @@
 //! Reads that may wait for the disk, away from the threads that serve everybody.
 
-use super::{backend::Backend, mended::mended};
+use super::backend::Backend;
 use crate::{
     error::{Code, Error, Result},
+    read::retry_after_repair,
     runtime::steps::waiting,
 };
 
@@ -14,7 +15,7 @@ pub(super) async fn blocking<B: Backend, T: Send + 'static>(
     backend: &B,
     read: impl Fn() -> Result<T> + Clone + Send + 'static,
 ) -> Result<T> {
-    let read = mended(backend, || {
+    let read = retry_after_repair(backend.repairs(), || {
         #[expect(clippy::disallowed_methods, reason = "reads of files take long; simulations run no servers")]
         let read = tokio::task::spawn_blocking(read.clone());
         async { read.await.unwrap_or_else(|_| Err(Error::new(Code::Internal, "the server made a mistake"))) }

@@ -38,7 +38,7 @@ use super::{
     Server,
     backend::Backend,
     problem::Problem,
-    sent::Sent,
+    response_body::ResponseBody,
     watch::Endless,
     watchdog::{Answering, IDLE_TIMEOUTS, Signs, TICKS, Verdict, Watchdog},
 };
@@ -182,7 +182,7 @@ async fn answer<B: Backend>(
     signs: &Arc<Signs>,
     peer: SocketAddr,
     request: Request<Incoming>,
-) -> hyper::Response<Sent> {
+) -> hyper::Response<ResponseBody> {
     let answering = Answering::begin(signs);
     let is_http2 = request.version() == Version::HTTP_2;
     let chunk_bytes_max = if is_http2 { HTTP2_SEND_BYTES_MAX } else { usize::MAX };
@@ -191,7 +191,7 @@ async fn answer<B: Backend>(
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     let endless = response.extensions().get::<Endless>().is_some();
-    response.map(|body| Sent::new(body, chunk_bytes_max, answering.sending(endless)))
+    response.map(|body| ResponseBody::new(body, chunk_bytes_max, answering.sending(endless)))
 }
 
 async fn run_http1<B: Backend>(

@@ -11,7 +11,6 @@ use super::{
     document::{self, Document, Next},
     json,
     kv::{key_part, limit},
-    mended::mended,
     problem::Problem,
     query::{Query, key_in_path},
 };
@@ -19,7 +18,7 @@ use crate::{
     access::Scope,
     error::Code,
     metrics::Operation,
-    read::Record,
+    read::{Record, retry_after_repair},
     types::{Op, Seq},
 };
 
@@ -42,7 +41,7 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         let keys_only = query.flag("keys_only")?;
         app.backend.barrier(query.consistency()?).await?;
         let read = || ready(app.backend.history(&scope, &key, before, limit, PAGE_BYTES_MAX));
-        let versions = mended(&app.backend, read).await?;
+        let versions = retry_after_repair(app.backend.repairs(), read).await?;
         if versions.is_empty() && before.is_none() {
             return Err(Problem::new(Code::NotFound, "this key was never written"));
         }

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use super::{
     App,
-    backend::{Backend, Room},
+    backend::{Backend, WritePermit},
     body::{RequestBody, identity_only},
     fields::is_object,
     problem::Problem,
@@ -30,7 +30,7 @@ const BYTES_MAX: usize = VALUE_BYTES_MAX / 3 * 4 + (64 << 10);
 static HEAVY_TURN: Semaphore = Semaphore::const_new(1);
 
 /// What a parser asks before it takes memory: room for so many bytes beside the body's own.
-pub(super) type AskRoom<'a> = &'a mut dyn FnMut(usize) -> Result<(), Problem>;
+pub(super) type Reserve<'a> = &'a mut dyn FnMut(usize) -> Result<(), Problem>;
 
 /// Reads a body whole and takes it apart with `parse`.
 ///
@@ -40,7 +40,7 @@ pub(super) async fn read_json<B: Backend, T>(
     app: &App<B>,
     headers: &HeaderMap,
     body: Body,
-    parse: impl FnOnce(&[u8], AskRoom<'_>) -> Result<T, Problem>,
+    parse: impl FnOnce(&[u8], Reserve<'_>) -> Result<T, Problem>,
 ) -> Result<(B::Permit, T), Problem> {
     let mut body = RequestBody::new(body, headers, app.limits.read_timeout);
     let read = async {

@@ -21,11 +21,10 @@ use hyper::{
 
 use super::{
     App, Reply,
-    backend::{Backend, Room},
+    backend::{Backend, WritePermit},
     body::{RequestBody, grown, identity_only, too_large},
     guard::refusal,
     headers::{Part, ReadVerdict, WriteOptions, range, read_conditions, seq_values},
-    mended::mended,
     problem::Problem,
     query::{Query, key_in_path},
     write,
@@ -34,7 +33,7 @@ use crate::{
     access::{Act, Need, Scope},
     error::Code,
     metrics::Operation,
-    read::{Consistency, Record},
+    read::{Consistency, Record, retry_after_repair},
     state::batch::Draft,
     types::{Op, Seq, VALUE_BYTES_MAX},
     wire::SCRIBE_SEQ,
@@ -135,7 +134,7 @@ async fn read_value<P, Bd>(
     permit: &mut P,
 ) -> Result<Draft, Problem>
 where
-    P: Room,
+    P: WritePermit,
     Bd: hyper::body::Body<Data = Bytes> + Unpin,
 {
     let first = body.next().await?.unwrap_or_default();
@@ -247,10 +246,10 @@ pub async fn find<B: Backend>(
 ) -> Result<Record, Problem> {
     app.backend.barrier(consistency).await?;
     let record = match at {
-        None => mended(&app.backend, || ready(app.backend.newest(scope, key))).await?,
+        None => retry_after_repair(app.backend.repairs(), || ready(app.backend.newest(scope, key))).await?,
         Some(at) => {
             check_position(app, at)?;
-            mended(&app.backend, || ready(app.backend.as_of(scope, key, at))).await?
+            retry_after_repair(app.backend.repairs(), || ready(app.backend.as_of(scope, key, at))).await?
         }
     };
     match record {

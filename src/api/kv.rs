@@ -17,9 +17,8 @@ use super::{
     fields::Fields,
     headers::WriteOptions,
     json,
-    json_body::{AskRoom, parse_json, read_json},
+    json_body::{Reserve, parse_json, read_json},
     keys::find,
-    mended::mended,
     problem::Problem,
     proofs::seq_in_path,
     query::{Query, key_in_path},
@@ -30,7 +29,7 @@ use crate::{
     error::Code,
     metrics::Operation,
     proof::leaf::{leaf, leaf_hash},
-    read::Record,
+    read::{Record, retry_after_repair},
     runtime::without_blocking_others,
     state::batch::Draft,
     types::Op,
@@ -38,7 +37,7 @@ use crate::{
 
 /// The put that a body asks for, and the bytes of its value. Base64 is decoded into the draft, so that the value is held
 /// once.
-fn parse_put(bytes: &[u8], key: &[u8], room: AskRoom<'_>) -> Result<(Draft, usize), Problem> {
+fn parse_put(bytes: &[u8], key: &[u8], room: Reserve<'_>) -> Result<(Draft, usize), Problem> {
     let malformed = |message: String| Problem::new(Code::Malformed, message);
     let mut body = parse_json::<Fields<'_>>(bytes)?.without_op()?;
     let key_b64 = body.key_b64.take().map(|text| {
@@ -97,7 +96,7 @@ pub async fn put<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, reque
         }
         let options = WriteOptions::from_headers(&parts.headers);
         let query = Query::parse(parts.uri.query(), &[]);
-        let parse = |bytes: &[u8], room: AskRoom<'_>| {
+        let parse = |bytes: &[u8], room: Reserve<'_>| {
             query?;
             let key = key?;
             let (draft, value_bytes) = parse_put(bytes, &key, room)?;
@@ -191,7 +190,7 @@ pub async fn record<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, pa
         let seq = seq_in_path(&parts, "/api/v1/records/")?;
         let query = Query::parse(parts.uri.query(), &["consistency"])?;
         app.backend.barrier(query.consistency()?).await?;
-        let record = mended(&app.backend, || ready(app.backend.record(&scope, seq)))
+        let record = retry_after_repair(app.backend.repairs(), || ready(app.backend.record(&scope, seq)))
             .await?
             .ok_or_else(|| Problem::new(Code::NotFound, format!("there is no record {seq}")))?;
         Ok(record_reply(record))

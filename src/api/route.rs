@@ -22,9 +22,9 @@ use hyper::{
 use super::{
     App, access, administer,
     backend::Backend,
-    backups, batch, cluster,
+    backups, batch, cluster, compat,
     guard::{Guarded, refusal, refuse},
-    history, kv, names,
+    history, kv,
     problem::Problem,
     proofs,
     query::percent_decode,
@@ -124,10 +124,10 @@ pub(super) fn table<B: Backend>() -> Vec<Row<B>> {
         row("/cluster/leader/info").get(Members, cluster::leader::<B>),
         row("/leader").get(Members, cluster::leader::<B>),
         row("/is-leader").get(Nothing, cluster::is_leader::<B>),
-        row("/put").put(Write, names::put::<B>),
-        row("/get/{*key}").get(Read, names::get::<B>),
-        row("/write").post(Change, names::write::<B>),
-        row("/read").post(Read, names::read::<B>),
+        row("/put").put(Write, compat::put::<B>),
+        row("/get/{*key}").get(Read, compat::get::<B>),
+        row("/write").post(Change, compat::write::<B>),
+        row("/read").post(Read, compat::read::<B>),
     ]
 }
 
@@ -138,7 +138,7 @@ fn without_key<B: Backend>() -> Vec<Row<B>> {
             .get(Need::Read, kv::get::<B>)
             .put(Need::Write, kv::put::<B>)
             .delete(Need::Delete, kv::delete::<B>),
-        row("/get/").get(Need::Read, names::get::<B>),
+        row("/get/").get(Need::Read, compat::get::<B>),
         row("/verify/").get(Need::Read, verify::get::<B>),
         row("/ui/").get(Need::Nothing, ui::page),
     ]

@@ -8,14 +8,14 @@ use std::{future::Future, time::Duration};
 use tokio::time::Instant;
 
 use super::{
-    backend::{Backend, Room},
+    backend::{Backend, WritePermit},
     cluster::MemberView,
     status::{NodeView, Status},
 };
 use crate::{
     access::Scope,
-    cluster::{admin::Admin, repair::Mended},
     error::{Code, Error, Result},
+    membership::admin::Admin,
     metrics::MetricsSnapshot,
     node::{NoWrites, Reason, StartNote},
     pipeline::message::Written,
@@ -52,9 +52,9 @@ impl Starting {
 
 /// There is no room in a pipeline that does not run yet: no value of this type exists.
 #[derive(Debug)]
-pub enum NoRoom {}
+pub enum NoPermit {}
 
-impl Room for NoRoom {
+impl WritePermit for NoPermit {
     fn cover(&mut self, _bytes: usize) -> Result<()> {
         match *self {}
     }
@@ -67,9 +67,9 @@ impl Room for NoRoom {
 impl Backend for Starting {
     const IS_STAND_IN: bool = true;
 
-    type Permit = NoRoom;
+    type Permit = NoPermit;
 
-    fn permit(&self, _bytes: usize) -> Result<NoRoom> {
+    fn permit(&self, _bytes: usize) -> Result<NoPermit> {
         Err(self.refusal())
     }
 
@@ -123,10 +123,6 @@ impl Backend for Starting {
 
     fn stretch(&self, _scope: &Scope, from: Seq, _prefix: &[u8]) -> Result<Stretch> {
         Ok(Stretch { next: from, ..Stretch::default() })
-    }
-
-    async fn mend(&self, error: Error) -> Result<Mended> {
-        Err(error)
     }
 
     fn proofs(&self) -> Result<&Proofs> {

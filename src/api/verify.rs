@@ -11,7 +11,6 @@ use super::{
     backend::Backend,
     blocking::blocking,
     json,
-    mended::mended,
     problem::Problem,
     proofs::{PATIENCE, hexes},
     query::{Query, key_in_path},
@@ -21,7 +20,7 @@ use crate::{
     error::Code,
     metrics::Operation,
     proof::leaf::Leaf,
-    read::Record,
+    read::{Record, retry_after_repair},
 };
 
 /// `GET /verify/{key}`
@@ -35,7 +34,8 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         let query = Query::parse(parts.uri.query(), &["consistency"])?;
         let proofs = app.backend.proofs()?.clone();
         app.backend.barrier(query.consistency()?).await?;
-        let newest = mended(&app.backend, || ready(app.backend.newest(&scope, &key))).await?;
+        let newest =
+            retry_after_repair(app.backend.repairs(), || ready(app.backend.newest(&scope, &key))).await?;
         let record = newest.ok_or_else(|| Problem::new(Code::NotFound, "this key was never written"))?;
         let Some(checkpoint) = proofs.covering(record.seq.plus(1), PATIENCE).await else {
             let why = format!("no checkpoint covers record {} yet: ask again", record.seq);

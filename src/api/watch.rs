@@ -34,14 +34,13 @@ use super::{
     blocking::blocking,
     document::{self, Document, Next, Pieces, is_utf8},
     json,
-    mended::mended,
     problem::Problem,
     query::{Query, parse_digits},
 };
 use crate::{
     access::Scope,
     error::Code,
-    read::{Record, Stretch},
+    read::{Record, Stretch, retry_after_repair},
     runtime::without_blocking_others,
     types::{Op, Seq},
 };
@@ -186,7 +185,7 @@ pub(super) async fn stretch<B: Backend>(
         let (reading, scope, prefix) = (Arc::clone(app), scope.clone(), prefix.clone());
         return Ok(blocking(&app.backend, move || reading.backend.stretch(&scope, from, &prefix)).await?);
     }
-    Ok(mended(&app.backend, || ready(app.backend.stretch(scope, from, prefix))).await?)
+    Ok(retry_after_repair(app.backend.repairs(), || ready(app.backend.stretch(scope, from, prefix))).await?)
 }
 
 /// Events while they are being written.

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::{
     App, Reply,
-    backend::{Backend, Room},
+    backend::{Backend, WritePermit},
     guard::check_draft,
     headers::{WriteOptions, seq_values},
     json,
@@ -41,7 +41,7 @@ pub struct Done {
 /// after that, if it wants them.
 ///
 /// # Errors
-/// As [`Room::submit`]; 403 for a key that whoever asks may not write; 504 `outcome-unknown` when the wait is over first.
+/// As [`WritePermit::submit`]; 403 for a key that whoever asks may not write; 504 `outcome-unknown` when the wait is over first.
 pub async fn submit<B: Backend>(
     app: &App<B>,
     scope: &Scope,

@@ -28,8 +28,7 @@
 //! archived, when files leave this node, whether a tree's roots are right (a verifier's work), nor any task: callers await.
 //! Nothing in it trusts a store.
 
-pub mod cold;
-pub mod directory;
+pub mod dir_store;
 pub mod entry;
 pub mod fence;
 pub mod fetched;
@@ -45,7 +44,7 @@ pub mod s3;
 pub mod store;
 pub mod writer;
 
-pub use directory::DirectoryStore;
+pub use dir_store::DirectoryStore;
 pub use entry::Entry;
 pub use layout::Epoch;
 pub use manifest::{Manifest, Tip};

@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     archive::{Cold, ObjectRef},
+    data_dir::files::ARCHIVE_DIR,
     env::{File, real::real_env},
     error::{Code, Error},
     node,
@@ -122,7 +123,7 @@ fn nothing_of(dir: &Path, done: &node::BackedUp) -> Option<String> {
 /// Copies a directory, and from its archive what has left it.
 fn beside(dir: &Path, args: &BackupArgs, timeout: Duration) -> Result<node::BackedUp, Failure> {
     let io = real_env().io;
-    let within = dir.join("archive");
+    let within = dir.join(ARCHIVE_DIR);
     let store = match &args.archive {
         Some(place) => Some(place::open(place, &args.config, timeout)?),
         None if within.is_dir() => Some(place::open(&within.to_string_lossy(), &args.config, timeout)?),

@@ -352,7 +352,7 @@ impl Import<'_> {
         self.args.unreadable(&format!(
             "it has changed since an import of it broke off, with {done} records in the ledger: restore it, or import what is \
              new from a file of its own; {}",
-            self.begin_anew()
+            self.reseed()
         ))
     }
 
@@ -361,11 +361,11 @@ impl Import<'_> {
             "record {at} of {} is not the last one that was imported from {}: this is another ledger, or an older copy; {}",
             self.client.authority(),
             self.args.file.display(),
-            self.begin_anew()
+            self.reseed()
         ))
     }
 
-    fn begin_anew(&self) -> String {
+    fn reseed(&self) -> String {
         let path = self.journal.as_ref().map(|journal| journal.path().display().to_string());
         format!("to import all of it once more, remove {}", path.unwrap_or_default())
     }

@@ -14,7 +14,7 @@ use crate::{
     config::{Config, NodeArgs, WalConfig, process_environment},
     env::real::real_env,
     error::{Code, Error},
-    host::roll_call::{Verdict, call_roll},
+    membership::roll_call::{Verdict, call_roll},
     node::{InArchive, Recovered, Recovery, Survey},
     types::NodeId,
     wal::{Driver, WalOptions},

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     archive::{Epoch, LedgerId, layout},
     config::{LedgerConfig, WalConfig},
+    data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
     env::{Env, real::real_env},
     error::{Code, Error},
     node::{Origin, Restore, Restored},
@@ -126,7 +127,7 @@ fn written_lately(report: &Report, now_ms: u64) -> Option<u64> {
 fn is_copy(place: &Path) -> bool {
     let names = fs::read_dir(place).into_iter().flatten().flatten().map(|entry| entry.file_name());
     let is_of_files =
-        |name: &str| parse_name(name).is_some() || ["segments", "identity.json"].contains(&name);
+        |name: &str| parse_name(name).is_some() || [SEGMENTS_DIR, IDENTITY_FILE].contains(&name);
     !place.join(layout::marker().as_str()).exists()
         && names.into_iter().any(|name| name.to_str().is_some_and(is_of_files))
 }

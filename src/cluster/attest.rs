@@ -16,14 +16,14 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use tokio::{
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::time::sleep;
 
-use super::message::{Question, decode_fingerprints};
+use super::{
+    message::{Question, decode_fingerprints},
+    peer::{ANSWER_TIMEOUT, Peer},
+};
 use crate::{
-    env::{Lane, Network},
+    env::Network,
     error::Result,
     raft::{Consensus, Member},
     sealed::Sealed,
@@ -37,16 +37,13 @@ use crate::{
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How long a voter has for its answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-
 /// Attests what is sealed, while this member leads, until its task is ended.
 pub async fn attest_what_is_sealed(consensus: Consensus, state: Arc<State>, network: Arc<dyn Network>) {
     let mut disputed = None;
     loop {
         sleep(PAUSE).await;
         let unattested = state.unattested();
-        let has_level = state.settings().is_some_and(|settings| settings.feature_level >= ATTESTATION_LEVEL);
+        let has_level = state.has_level(ATTESTATION_LEVEL);
         if unattested.is_empty() || !has_level || !consensus.is_leader() {
             continue;
         }
@@ -84,10 +81,8 @@ pub async fn attest_what_is_sealed(consensus: Consensus, state: Arc<State>, netw
 
 /// Proposes an entry and waits until it is known what became of it; if nothing did, the next look shows it.
 async fn propose(consensus: &Consensus, attestation: &Attestation) -> Result<()> {
-    let (told, settled) = oneshot::channel();
-    consensus.propose(attestation.encode()?.into(), move |result| drop(told.send(result))).await;
-    // It is only waited for, so that the same is not said twice.
-    let _ = settled.await;
+    // Waiting keeps the same attestation from being proposed twice.
+    let _ = consensus.commit(attestation.encode()?).await;
     Ok(())
 }
 
@@ -101,8 +96,10 @@ pub(super) fn fingerprints(sealed: &Sealed, from: SegmentId) -> Vec<Fingerprint>
 
 /// What a voter says; nothing where it does not answer.
 async fn ask(network: &dyn Network, id: NodeId, voter: &Member, from: SegmentId) -> Vec<Fingerprint> {
-    let call = network.call(id, &voter.raft_addr, Lane::Fetch, Question::Fingerprints(from).encode());
-    let Ok(Ok(answer)) = timeout(ANSWER_PATIENCE, call).await else { return Vec::new() };
+    let voter = Peer { network, id, address: &voter.raft_addr };
+    let Ok(answer) = voter.ask(&Question::Fingerprints(from), ANSWER_TIMEOUT).await else {
+        return Vec::new();
+    };
     decode_fingerprints(&answer).unwrap_or_else(|error| {
         tracing::warn!(%error, member = id, "a member does not say what it has sealed");
         Vec::new()

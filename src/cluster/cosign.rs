@@ -21,12 +21,15 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use super::message::{Question, Signature};
+use super::{
+    message::{Question, Signature},
+    peer::{ANSWER_TIMEOUT, Peer},
+};
 use crate::{
-    env::{Lane, Network},
-    error::{Code, Error, Result},
+    env::Network,
+    error::Result,
     proof::{
         key::VerifierKey,
         note::{Note, NoteSignature},
@@ -43,15 +46,12 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// The longest time that one who does not answer is left in peace.
 const REST_MAX: Duration = Duration::from_secs(2);
 
-/// How long a member has for its answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-
 /// How often it is looked who the members are, where nothing else happens.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// What is known of another member.
 #[derive(Debug, Default)]
-struct Peer {
+struct Progress {
     is_asked: bool,
     /// When it may be asked again; none before the first question.
     rests_until: Option<Instant>,
@@ -61,11 +61,41 @@ struct Peer {
     is_disputed: bool,
 }
 
+impl Progress {
+    /// Takes the verdict of member `id`, and decides when that member is asked again.
+    fn record(&mut self, id: NodeId, signed: &Signed, verdict: Result<Verdict>) {
+        self.is_asked = false;
+        let rest = match verdict {
+            Ok(Verdict::Agreed) => {
+                (self.failures, self.is_disputed) = (0, false);
+                return;
+            }
+            Ok(Verdict::Disputed) => {
+                if !std::mem::replace(&mut self.is_disputed, true) {
+                    tracing::error!(
+                        member = id,
+                        size = %signed.size,
+                        "another member's tree differs, and it does not sign this one's checkpoint: one of the \
+                         two copies has diverged"
+                    );
+                }
+                REST_MAX
+            }
+            Err(error) => {
+                tracing::debug!(%error, member = id, "a member does not sign a checkpoint");
+                self.failures = self.failures.saturating_add(1);
+                (ASK_EVERY * (1 << self.failures.min(10))).min(REST_MAX)
+            }
+        };
+        self.rests_until = Some(Instant::now() + rest);
+    }
+}
+
 /// A question that is answered.
 type Answered = (NodeId, Arc<Signed>, Result<Signature>);
 
 /// Gathers signatures for what is shown, until the task is ended.
-pub async fn gather_signatures(
+pub async fn collect_signatures(
     consensus: Consensus,
     state: Arc<State>,
     network: Arc<dyn Network>,
@@ -73,71 +103,47 @@ pub async fn gather_signatures(
     disputes: Arc<AtomicU64>,
 ) {
     let mut checkpoints = shown.subscribe();
-    let mut peers: BTreeMap<NodeId, Peer> = BTreeMap::new();
+    let mut members: BTreeMap<NodeId, Progress> = BTreeMap::new();
     let mut asked: FuturesUnordered<BoxFuture<'static, Answered>> = FuturesUnordered::new();
     loop {
         let newest = checkpoints.borrow_and_update().clone();
         let mut look_at = Instant::now() + LOOK_EVERY;
-        let has_level = state.settings().is_some_and(|settings| settings.feature_level >= ATTESTATION_LEVEL);
+        let has_level = state.has_level(ATTESTATION_LEVEL);
         if let Some(newest) = newest.filter(|_| has_level) {
             let positions = consensus.positions();
-            peers.retain(|id, _| positions.members.contains_key(id));
+            members.retain(|id, _| positions.members.contains_key(id));
             for (id, member) in &positions.members {
                 if *id == consensus.id() || newest.cosigners.contains(id) || keys_of(&state, *id).is_empty() {
                     continue;
                 }
-                let peer = peers.entry(*id).or_default();
-                if peer.is_asked {
+                let progress = members.entry(*id).or_default();
+                if progress.is_asked {
                     continue;
                 }
-                if let Some(end) = peer.rests_until.filter(|end| *end > Instant::now()) {
+                if let Some(end) = progress.rests_until.filter(|end| *end > Instant::now()) {
                     look_at = look_at.min(end);
                     continue;
                 }
-                peer.is_asked = true;
-                peer.rests_until = Some(Instant::now() + ASK_EVERY);
+                progress.is_asked = true;
+                progress.rests_until = Some(Instant::now() + ASK_EVERY);
                 let question = Question::Sign { size: newest.size, root: newest.root };
-                let call = network.call(*id, &member.raft_addr, Lane::Fetch, question.encode());
                 let (id, newest) = (*id, newest.clone());
+                let answer = Peer { network: &*network, id, address: &member.raft_addr }
+                    .ask(&question, ANSWER_TIMEOUT);
                 asked.push(Box::pin(async move {
-                    let answer = match timeout(ANSWER_PATIENCE, call).await {
-                        Ok(Ok(answer)) => Signature::decode(&answer),
-                        Ok(Err(error)) => Err(Error::io("asking for a signature", &error)),
-                        Err(_) => Err(Error::new(Code::Unavailable, "no answer in time")),
-                    };
-                    (id, newest, answer)
+                    (id, newest, answer.await.and_then(|answer| Signature::decode(&answer)))
                 }));
             }
         }
         tokio::select! {
             biased;
             Some((id, signed, answer)) = asked.next(), if !asked.is_empty() => {
-                let Some(peer) = peers.get_mut(&id) else { continue };
-                peer.is_asked = false;
-                let rest = match answer.and_then(|answer| settle(&state, &shown, id, &signed, answer)) {
-                    Ok(Settled::Agreed) => {
-                        (peer.failures, peer.is_disputed) = (0, false);
-                        continue;
-                    }
-                    Ok(Settled::Disputed) => {
-                        disputes.fetch_add(1, Relaxed);
-                        if !std::mem::replace(&mut peer.is_disputed, true) {
-                            tracing::error!(
-                                member = id,
-                                size = %signed.size,
-                                "another member's tree differs, and it does not sign this one's checkpoint: one of the \
-                                 two copies has diverged"
-                            );
-                        }
-                        REST_MAX
-                    }
-                    Err(error) => {
-                        tracing::debug!(%error, member = id, "a member does not sign a checkpoint");
-                        peer.failures = peer.failures.saturating_add(1);
-                        (ASK_EVERY * (1 << peer.failures.min(10))).min(REST_MAX)
-                    }
-                };
-                peer.rests_until = Some(Instant::now() + rest);
+                let Some(progress) = members.get_mut(&id) else { continue };
+                let verdict = answer.and_then(|answer| accept(&state, &shown, id, &signed, answer));
+                if matches!(verdict, Ok(Verdict::Disputed)) {
+                    disputes.fetch_add(1, Relaxed);
+                }
+                progress.record(id, &signed, verdict);
             }
             changed = checkpoints.changed() => {
                 if changed.is_err() {
@@ -150,23 +156,23 @@ pub async fn gather_signatures(
 }
 
 /// What became of a question.
-enum Settled {
+enum Verdict {
     /// It has signed, or has not come as far.
     Agreed,
     Disputed,
 }
 
 /// Shows the signature of member `id`, if it is one and that checkpoint is still the newest.
-fn settle(
+fn accept(
     state: &State,
     shown: &ShowCheckpoint,
     id: NodeId,
     signed: &Signed,
     answer: Signature,
-) -> Result<Settled> {
+) -> Result<Verdict> {
     let line = match answer {
-        Signature::Behind(_) => return Ok(Settled::Agreed),
-        Signature::Differs(_) => return Ok(Settled::Disputed),
+        Signature::Behind(_) => return Ok(Verdict::Agreed),
+        Signature::Differs(_) => return Ok(Verdict::Disputed),
         Signature::Signed(line) => line,
     };
     // A wrong line by a known key would make verifiers refuse the whole note.
@@ -179,7 +185,7 @@ fn settle(
         }
         is_added
     });
-    Ok(Settled::Agreed)
+    Ok(Verdict::Agreed)
 }
 
 /// The newest checkpoint with another member's line, if that line was made for it.

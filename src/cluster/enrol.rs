@@ -11,14 +11,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{
-    sync::oneshot,
-    time::{sleep, timeout},
-};
+use tokio::time::sleep;
 
-use super::message::{Question, decode_enrolled};
+use super::{
+    message::{Question, decode_enrolled},
+    peer::{ANSWER_TIMEOUT, Peer},
+};
 use crate::{
-    env::{Lane, Network},
+    env::Network,
     error::Result,
     proof::key::VerifierKey,
     raft::Consensus,
@@ -33,19 +33,17 @@ use crate::{
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// How long the leader has for its answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
-
 /// Has the key of the member `me` put into the log, until it is there or the task is ended.
 pub async fn enrol_own_key(
     consensus: Consensus,
     state: Arc<State>,
     network: Arc<dyn Network>,
-    (me, incarnation): (NodeId, u64),
+    me: NodeId,
+    incarnation: u64,
     key: VerifierKey,
 ) {
     loop {
-        let has_level = state.settings().is_some_and(|settings| settings.feature_level >= ATTESTATION_LEVEL);
+        let has_level = state.has_level(ATTESTATION_LEVEL);
         let signers = state.signers();
         if is_enrolled(&signers, me, &key) {
             return;
@@ -62,9 +60,9 @@ pub async fn enrol_own_key(
                 }
                 Some((leader, member)) => {
                     let question = Question::Enrol { incarnation, key: key.clone() };
-                    let call = network.call(leader, &member.raft_addr, Lane::Fetch, question.encode());
-                    match timeout(ANSWER_PATIENCE, call).await {
-                        Ok(Ok(answer)) => decode_enrolled(&answer),
+                    let leader = Peer { network: &*network, id: leader, address: &member.raft_addr };
+                    match leader.ask(&question, ANSWER_TIMEOUT).await {
+                        Ok(answer) => decode_enrolled(&answer),
                         // A leader that is not reached will be, or another one leads.
                         _ => Ok(false),
                     }
@@ -82,11 +80,5 @@ pub async fn enrol_own_key(
 
 /// Proposes a key and waits until it is known what became of it; whether it is in the log.
 pub(super) async fn propose(consensus: &Consensus, enrolment: &Enrolment) -> Result<bool> {
-    let (told, settled) = oneshot::channel();
-    let answer = move |result: Result<_, _>| {
-        // Whoever waited may have been ended.
-        let _ = told.send(result.is_ok());
-    };
-    consensus.propose(enrolment.encode()?.into(), answer).await;
-    Ok(settled.await.unwrap_or(false))
+    Ok(consensus.commit(enrolment.encode()?).await.is_ok())
 }

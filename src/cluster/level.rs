@@ -7,7 +7,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::{sync::oneshot, time::sleep};
+use tokio::time::sleep;
 
 use crate::{
     env::Network,
@@ -58,10 +58,8 @@ fn known_to_all(mine: u32, others: impl Iterator<Item = (NodeId, Option<u32>)>) 
 }
 
 async fn propose(consensus: &Consensus, settings: Settings) -> Result<()> {
-    let (told, settled) = oneshot::channel();
-    consensus.propose(settings.encode()?.into(), move |result| drop(told.send(result))).await;
-    // What became of it shows at the next look.
-    let _ = settled.await;
+    // The next poll shows whether the level has risen.
+    let _ = consensus.commit(settings.encode()?).await;
     Ok(())
 }
 

@@ -14,11 +14,11 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::message::Question;
+use super::{message::Question, peer::Peer};
 use crate::{
-    env::{Lane, Network},
+    env::Network,
     error::{Code, Error, Result},
     proof::note::Note,
     raft::{Consensus, Member, Positions},
@@ -95,7 +95,7 @@ impl Vitals {
 
 /// What was heard of a member.
 #[derive(Clone, Debug)]
-struct Heard {
+struct LastReport {
     /// Its last words.
     vitals: Option<Vitals>,
     /// Entries that were known here to be committed when it was asked, and that it had not applied when it answered.
@@ -106,9 +106,9 @@ struct Heard {
 
 /// What is known of the other members. Cheap to clone; all clones are the same.
 #[derive(Clone, Debug, Default)]
-pub struct Others(Arc<Mutex<BTreeMap<NodeId, Heard>>>);
+pub struct PeerVitals(Arc<Mutex<BTreeMap<NodeId, LastReport>>>);
 
-impl Others {
+impl PeerVitals {
     /// Whether a member can do its work; `None` when nothing is known yet.
     #[must_use]
     pub fn is_healthy(&self, id: NodeId) -> Option<bool> {
@@ -140,10 +140,11 @@ impl Others {
     /// Notes an answer, or that there was none, to a question that was asked when so many entries were `committed`.
     fn note(&self, id: NodeId, committed: u64, answer: Option<Vitals>) {
         let mut others = self.0.lock();
-        let heard = others.entry(id).or_insert_with(|| Heard { vitals: None, lag: 0, at: Instant::now() });
+        let heard =
+            others.entry(id).or_insert_with(|| LastReport { vitals: None, lag: 0, at: Instant::now() });
         if let Some(vitals) = answer {
             let lag = committed.saturating_sub(vitals.applied);
-            *heard = Heard { vitals: Some(vitals), lag, at: Instant::now() };
+            *heard = LastReport { vitals: Some(vitals), lag, at: Instant::now() };
         }
     }
 
@@ -158,7 +159,7 @@ pub async fn keep_asking(
     me: NodeId,
     consensus: Consensus,
     network: Arc<dyn Network>,
-    others: Others,
+    others: PeerVitals,
     cosigned: Cosigned,
 ) {
     loop {
@@ -184,15 +185,15 @@ pub async fn keep_asking(
             }
         });
         join_all(asked).await;
-        clocks.tell_changes();
+        clocks.log_changes();
         others.keep(&members);
         sleep(PAUSE).await;
     }
 }
 
 async fn ask(network: &dyn Network, id: NodeId, member: &Member) -> Option<Vitals> {
-    let call = network.call(id, &member.raft_addr, Lane::Fetch, Question::Vitals.encode());
-    Vitals::decode(&timeout(PAUSE, call).await.ok()?.ok()?)
+    let member = Peer { network, id, address: &member.raft_addr };
+    Vitals::decode(&member.ask(&Question::Vitals, PAUSE).await.ok()?)
 }
 
 #[cfg(test)]
@@ -230,7 +231,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn silence_is_no_good_sign() {
-        let others = Others::default();
+        let others = PeerVitals::default();
         assert_eq!(others.is_healthy(2), None, "never asked");
         others.note(2, 9, None);
         assert_eq!(others.is_healthy(2), None, "asked just now");

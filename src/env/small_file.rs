@@ -47,11 +47,8 @@ fn replace(io: &dyn Io, rng: &dyn Rng, path: &Path, bytes: &[u8], is_secret: boo
     let draft = PathBuf::from(draft);
     let write = || {
         let file = io.open(&draft, OpenMode::Buffered)?;
-        #[cfg(unix)]
-        if let Some(native) = io.native_path(&draft).filter(|_| is_secret) {
-            use std::os::unix::fs::PermissionsExt;
-            // Before there is anything to be read in it.
-            std::fs::set_permissions(native, std::fs::Permissions::from_mode(0o600))?;
+        if is_secret {
+            make_private(io, &draft)?;
         }
         file.write_at(bytes, 0)?;
         file.sync()?;
@@ -64,4 +61,17 @@ fn replace(io: &dyn Io, rng: &dyn Rng, path: &Path, bytes: &[u8], is_secret: boo
         return Err(error);
     }
     io.sync_dir(dir)
+}
+
+/// Lets only its owner read a file. Call it before anything is written to the file.
+///
+/// # Errors
+/// What the disk says.
+pub fn make_private(io: &dyn Io, path: &Path) -> io::Result<()> {
+    #[cfg(unix)]
+    if let Some(native) = io.native_path(path) {
+        use std::os::unix::fs::PermissionsExt;
+        std::fs::set_permissions(native, std::fs::Permissions::from_mode(0o600))?;
+    }
+    Ok(())
 }

@@ -39,12 +39,12 @@ use lsm_tree::compaction::{CompactionStrategy, MoveDown, PullDown};
 use parking_lot::{Condvar, Mutex};
 
 use super::{
+    check_files::{Depth, check_files},
     error::{IndexError, Result},
     home::Home,
     range::KeyRange,
     row::{Newest, POSITION_KEY, Position, Row},
     rows::{CheckedRun, Rows, Scan},
-    vet::{Depth, vet},
 };
 use crate::{
     env::{
@@ -186,7 +186,7 @@ impl OnDisk {
     /// Opens the tables, or begins them.
     pub(super) fn open(home: Home, cache_bytes: u64) -> Result<Self> {
         home.enter()?;
-        vet(home.path(), &home.tables(), Depth::Believed)?;
+        check_files(home.path(), &home.tables(), Depth::Believed)?;
         let open_files_max = (descriptors_max() / OPEN_FILES_PART).min(OPEN_FILES_MAX);
         let closed = Arc::<AtomicBool>::default();
         let ends = closed.clone();
@@ -265,7 +265,7 @@ impl OnDisk {
         self.fjall("merging", merged.map_err(fjall::Error::Storage)).or_else(|error| {
             if matches!(error, IndexError::Damaged { .. }) {
                 // It may know which file it is.
-                vet(self.home.path(), &self.home.tables(), Depth::Whole)?;
+                check_files(self.home.path(), &self.home.tables(), Depth::Whole)?;
             }
             Err(error)
         })

@@ -18,7 +18,7 @@
 //! **It holds nothing that segments cannot give again.** So it is never repaired: when anything about it is
 //! wrong, it says [`IndexError::Damaged`], and its owner calls [`Index::rebuild_from_scratch`] and feeds it
 //! from the first segment on. The blocks of its files carry checksums, and what those do not cover is checked
-//! at each start (`vet`), so that a flipped bit is an error and not an answer.
+//! at each start (`check_files`), so that a flipped bit is an error and not an answer.
 //!
 //! **A run is there whole, with its position, or not at all**, also after a crash. What is already covered is
 //! passed over ([`Ingested::AlreadyThere`]), so whoever feeds the index after a crash goes on at
@@ -34,6 +34,7 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::{error::Error, types::Seq};
 
+mod check_files;
 mod disk;
 mod error;
 mod home;
@@ -44,7 +45,6 @@ mod range;
 mod row;
 mod rows;
 mod run;
-mod vet;
 
 pub use error::{IndexError, Result};
 pub use merge::{Merge, merge};
@@ -129,7 +129,7 @@ impl Index {
     pub fn verify(path: &Path) -> Result<()> {
         let home = Home::new(path);
         home.check_not_in_use()?;
-        vet::vet(path, &home.tables(), vet::Depth::Whole)
+        check_files::check_files(path, &home.tables(), check_files::Depth::Whole)
     }
 
     /// Adds the newest rows of the records from `from` to before `to.end_seq`: sorted by key, each key once,

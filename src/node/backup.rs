@@ -20,21 +20,20 @@ use std::{
     sync::Arc,
 };
 
-use super::identity;
 use crate::{
     archive::{Epoch, ObjectRef, object::unpack},
-    env::{File, Io, OpenMode},
+    data_dir::{SmallFile, files::IDENTITY_FILE},
+    env::{File, Io},
     error::{Code, Error, Result},
     segment::{
         BlockCache, Segment, SegmentSummary, StubObject, file_name, is_unfinished, parse_name, partial_name,
         remove,
     },
+    transfer::install::Incoming,
     tree::HighWater,
     types::{SegmentId, Seq},
     verify::{CHECKPOINT_FILE, COPY_LOCK_FILE, Listing},
 };
-
-const CACHE_BYTES: u64 = 1 << 20;
 
 const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";
 
@@ -72,7 +71,7 @@ impl Backup {
         let refused = |what: &str| Error::new(Code::InvalidConfig, format!("{} {what}", to.display()));
         let parent = to.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let beside = io.list(parent).unwrap_or_default();
-        if beside.iter().any(|name| name == identity::FILE) {
+        if beside.iter().any(|name| name == IDENTITY_FILE) {
             return Err(refused("is within the data directory of a node: copy into a directory of its own"));
         }
         io.create_dir_all(to).map_err(|e| failed("creating", e))?;
@@ -97,7 +96,7 @@ impl Backup {
         for name in names.iter().filter(|name| is_unfinished(name) && next.as_ref() != Some(name)) {
             remove(&**io, &to.join(name))?;
         }
-        let cache = Arc::new(BlockCache::new(CACHE_BYTES));
+        let cache = BlockCache::scratch();
         Ok(Self {
             io: io.clone(),
             to: to.to_path_buf(),
@@ -129,7 +128,7 @@ impl Backup {
             let what = format!("{} is of another ledger: copy into a directory of its own", path.display());
             return Err(Error::new(Code::InvalidConfig, what));
         }
-        self.note(segment.summary());
+        self.count(segment.summary());
         Ok(true)
     }
 
@@ -138,9 +137,7 @@ impl Backup {
     /// # Errors
     /// [`Code::Io`].
     pub fn partial(&self, id: SegmentId) -> Result<Arc<dyn File>> {
-        let path = self.to.join(partial_name(id));
-        let file = self.io.open(&path, OpenMode::Buffered);
-        file.map_err(|e| Error::io(format!("writing into {}", path.display()), &e))
+        Ok(Incoming::resume(&self.io, &self.to, id)?.file)
     }
 
     /// Verifies a segment that was copied, and gives it its name. It is synced before.
@@ -148,26 +145,22 @@ impl Backup {
     /// # Errors
     /// [`Code::Corrupt`] when it is not the segment with this digest; [`Code::Io`].
     pub fn keep(&mut self, id: SegmentId, digest: &[u8; 32]) -> Result<()> {
-        let partial = self.to.join(partial_name(id));
-        let failed = |e| Error::io(format!("writing into {}", self.to.display()), &e);
-        let segment = Segment::open(&*self.io, &partial, self.cache.clone())?;
-        if segment.summary().digest != *digest || segment.summary().id() != id {
-            let what = format!("{} is not the segment {id} that was asked for", partial.display());
-            return Err(Error::new(Code::Corrupt, what));
-        }
-        segment.verify(|_| {})?;
-        let file = self.partial(id)?;
-        file.sync().map_err(failed)?;
-        self.io.rename(&partial, &self.to.join(file_name(id))).map_err(failed)?;
-        // From here on it is a part of the copy; after the next line, also behind a crash.
-        self.io.sync_dir(&self.to).map_err(failed)?;
+        let incoming = Incoming::resume(&self.io, &self.to, id)?;
+        let summary = incoming.verify(|found| {
+            if found.digest == *digest && found.id() == id {
+                return Ok(());
+            }
+            let what = format!("{} is not the segment {id} that was asked for", incoming.path.display());
+            Err(Error::new(Code::Corrupt, what))
+        })?;
+        incoming.install()?;
         self.done.copied += 1;
-        self.done.copied_bytes += segment.summary().file_bytes;
-        self.note(segment.summary());
+        self.done.copied_bytes += summary.file_bytes;
+        self.count(&summary);
         Ok(())
     }
 
-    fn note(&mut self, summary: &SegmentSummary) {
+    fn count(&mut self, summary: &SegmentSummary) {
         self.done.segments += 1;
         self.done.end_seq = summary.end_seq;
     }
@@ -177,16 +170,7 @@ impl Backup {
     /// # Errors
     /// [`Code::Io`].
     pub fn put_checkpoint(&self, note: &[u8]) -> Result<()> {
-        let draft = self.to.join(CHECKPOINT_DRAFT);
-        let write = || {
-            let file = self.io.open(&draft, OpenMode::Buffered)?;
-            file.set_len(0)?;
-            file.write_at(note, 0)?;
-            file.sync()?;
-            self.io.rename(&draft, &self.to.join(CHECKPOINT_FILE))?;
-            self.io.sync_dir(&self.to)
-        };
-        write().map_err(|e| Error::io(format!("writing the checkpoint into {}", self.to.display()), &e))
+        SmallFile::new(&*self.io, &self.to, CHECKPOINT_FILE).replace(note)
     }
 
     /// What it has now, where `original` has no more segments.

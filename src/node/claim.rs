@@ -5,16 +5,24 @@
 
 use std::path::Path;
 
-use super::{Founding, Identity, archiving::STAGING_FILE, identity, last_address, last_backup, lock};
+use super::{Bootstrap, Identity};
 use crate::{
     config::Config,
+    data_dir::{
+        Lock, create,
+        files::{
+            CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, LAST_ADDRESS_FILE, LAST_BACKUP_FILE,
+            SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
+        },
+        identity, lock,
+    },
     env::{Env, Io},
     error::{Code, Error, Result},
 };
 
 /// What a data directory says of its node.
 #[derive(Clone, Debug)]
-pub struct Found {
+pub struct ExistingLedger {
     /// Whose it is.
     pub identity: Identity,
     /// Whether it holds a log or segments.
@@ -26,9 +34,9 @@ pub struct Found {
 /// # Errors
 /// [`Code::Corrupt`] when the identity is damaged,
 /// [`Code::Io`] when the disk fails.
-pub fn look(env: &Env, data_dir: &Path) -> Result<Option<Found>> {
+pub fn inspect(env: &Env, data_dir: &Path) -> Result<Option<ExistingLedger>> {
     let Some(identity) = identity::find(env, data_dir)? else { return Ok(None) };
-    Ok(Some(Found { has_log: holds_log(env, data_dir)?, identity }))
+    Ok(Some(ExistingLedger { has_log: holds_log(env, data_dir)?, identity }))
 }
 
 fn holds_log(env: &Env, data_dir: &Path) -> Result<bool> {
@@ -36,20 +44,28 @@ fn holds_log(env: &Env, data_dir: &Path) -> Result<bool> {
         let names = env.io.list(&data_dir.join(dir));
         names.map(|names| !names.is_empty()).map_err(|e| Error::io(format!("listing {dir}"), &e))
     };
-    Ok(holds("wal")? || holds("segments")?)
+    Ok(holds(WAL_DIR)? || holds(SEGMENTS_DIR)?)
 }
 
 /// Makes an empty data directory this node's, durably; one that is already stays as it is.
 ///
 /// # Errors
 /// As [`Node::start`](super::Node::start).
-pub fn claim(env: &Env, config: &Config, founding: &Founding) -> Result<Identity> {
+pub fn claim(env: &Env, config: &Config, bootstrap: &Bootstrap) -> Result<Identity> {
+    lock_and_identify(env, config, bootstrap).map(|(_lock, identity)| identity)
+}
+
+/// As [`claim`], and keeps the directory locked.
+pub(super) fn lock_and_identify(
+    env: &Env,
+    config: &Config,
+    bootstrap: &Bootstrap,
+) -> Result<(Lock, Identity)> {
     let data_dir = config.node.data_dir.as_path();
-    let creating = |e| Error::io(format!("creating data directory {}", data_dir.display()), &e);
-    env.io.create_dir_all(data_dir).map_err(creating)?;
-    let _lock = lock(&*env.io, data_dir)?;
-    let (claim, fresh) = founding.claim(config);
-    identity::open(env, data_dir, config.node.id, claim, fresh)
+    create(&*env.io, data_dir)?;
+    let lock = lock(&*env.io, data_dir)?;
+    let (claim, fresh) = bootstrap.claim(config);
+    Ok((lock, identity::open(env, data_dir, config.node.id, claim, fresh)?))
 }
 
 /// Makes a directory without a log that of a node which comes to this cluster, durably, whatever it was before: it may
@@ -59,8 +75,8 @@ pub fn claim(env: &Env, config: &Config, founding: &Founding) -> Result<Identity
 /// As [`Node::start`](super::Node::start); [`Code::Internal`] where there is a log of another ledger, which others may
 /// count on.
 pub fn claim_to_join(env: &Env, config: &Config, cluster_id: &str, incarnation: u64) -> Result<Identity> {
-    let founding = Founding::Join { cluster_id: cluster_id.into(), incarnation: Some(incarnation) };
-    let found = claim(env, config, &founding)?;
+    let bootstrap = Bootstrap::Join { cluster_id: cluster_id.into(), incarnation: Some(incarnation) };
+    let found = claim(env, config, &bootstrap)?;
     if found.joined && found.cluster_id == cluster_id {
         return Ok(found);
     }
@@ -88,13 +104,18 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
     let io = &*env.io;
     let failed = |e| Error::io(format!("emptying {}", data_dir.display()), &e);
     // Without the log first: a directory with a log and no identity is taken for a damaged one.
-    for dir in ["wal", "segments"] {
+    for dir in [WAL_DIR, SEGMENTS_DIR] {
         remove_files(io, &data_dir.join(dir)).map_err(failed)?;
     }
-    let notes = [last_address::FILE, last_backup::FILE];
-    for name in
-        notes.into_iter().chain(["proven", "catching-up", "signing.key", STAGING_FILE, identity::FILE])
-    {
+    for name in [
+        LAST_ADDRESS_FILE,
+        LAST_BACKUP_FILE,
+        HIGH_WATER_FILE,
+        CATCHING_UP_FILE,
+        SIGNING_KEY_FILE,
+        STAGING_FILE,
+        IDENTITY_FILE,
+    ] {
         remove_file(io, &data_dir.join(name)).map_err(failed)?;
     }
     io.sync_dir(data_dir).map_err(failed)?;

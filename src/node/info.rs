@@ -18,14 +18,11 @@ use super::{Identity, last_backup::LastBackup};
 use crate::{
     archive::{
         Progress,
-        cold::ColdCacheSizes,
         progress::{Condition, Failure},
     },
     cluster::{
-        fetch::Progress as FetchProgress,
-        repair::Repairs,
-        segments::SaysHowItIs,
-        vitals::{Others, Trouble, Vitals},
+        answer::VitalsSource,
+        vitals::{PeerVitals, Trouble, Vitals},
     },
     env::{Clock, Network, Traffic},
     error::{Code, Error, Result},
@@ -35,9 +32,13 @@ use crate::{
     read::LiveKeys,
     sealed::{
         SealedSizes,
-        thaw::{Downloads, Thaw},
+        cold::{
+            cache::ColdCacheSizes,
+            fetch::{Downloads, RemoteBlocks},
+        },
     },
     state::{Sizes, State, settings::Settings},
+    transfer::{fetch::Progress as FetchProgress, repair::Repairs},
     tree::{HighWaterMark, Tree},
     types::Seq,
     wal::{Disk, Wal, WalHealth, WalMetrics},
@@ -63,11 +64,11 @@ pub struct NodeInfo {
     pub(super) gauges: Gauges,
     pub(super) live_keys: LiveKeys,
     pub(super) tree: Arc<Tree>,
-    pub(super) others: Others,
+    pub(super) others: PeerVitals,
     pub(super) network: Arc<dyn Network>,
     pub(super) disputes: Arc<AtomicU64>,
     pub(super) repairs: Repairs,
-    pub(super) thaw: Thaw,
+    pub(super) remote_blocks: RemoteBlocks,
     pub(super) archive: Arc<Progress>,
     pub(super) ingest: Ingest,
     pub(super) mark: HighWaterMark,
@@ -241,13 +242,13 @@ impl NodeInfo {
     /// What is kept of what was read from the archive, and what was fetched from there.
     #[must_use]
     pub fn cold(&self) -> (ColdCacheSizes, Downloads) {
-        (self.state.sealed().cold().sizes(), self.thaw.downloads())
+        (self.state.sealed().cold().sizes(), self.remote_blocks.downloads())
     }
 
     /// What has kept reads from the archive since that was last seen to do what it is asked, if anything has.
     #[must_use]
     pub fn cold_trouble(&self) -> Option<(Failure, String)> {
-        let (at, failure, why) = self.thaw.trouble()?;
+        let (at, failure, why) = self.remote_blocks.trouble()?;
         (self.archive.ok_at() < Some(at)).then_some((failure, why))
     }
 
@@ -269,7 +270,7 @@ impl NodeInfo {
     pub fn stages(&self) -> Vec<Reading> {
         let mut stages = self.gauges.read();
         // It takes one segment at a time out of what waits on the disk.
-        if let Some(archive) = stages.last_mut() {
+        if let Some(archive) = stages.iter_mut().find(|stage| stage.name == self.gauges.archive.name()) {
             let ArchiveLag { segments, bytes, oldest } = self.archive_lag();
             *archive = Reading { depth: segments, bytes, oldest, ..archive.clone() };
         }
@@ -349,7 +350,7 @@ impl NodeInfo {
 
     /// What the other members say of themselves.
     #[must_use]
-    pub fn others(&self) -> &Others {
+    pub fn others(&self) -> &PeerVitals {
         &self.others
     }
 
@@ -403,7 +404,7 @@ pub(super) fn vitals(
     wal: &Wal,
     progress: FetchProgress,
     serving: Arc<OnceLock<NodeInfo>>,
-) -> Arc<SaysHowItIs> {
+) -> Arc<VitalsSource> {
     let (consensus, wal) = (consensus.clone(), wal.clone());
     Arc::new(move || {
         let (catching_up, applied) = (progress.get(), consensus.positions().applied);

@@ -7,17 +7,12 @@ use std::{path::PathBuf, time::Duration};
 
 use parking_lot::Mutex;
 
-use super::identity::write_whole;
 use crate::{
-    env::{Env, OpenMode},
-    error::{Error, Result},
+    data_dir::{SmallFile, files::LAST_BACKUP_FILE},
+    env::Env,
+    error::Result,
     types::{Seq, TimestampMs},
 };
-
-pub(super) const FILE: &str = "last-backup";
-
-/// Longer than two numbers.
-const BYTES_MAX: u64 = 64;
 
 /// See the head of this file.
 #[derive(Debug)]
@@ -47,15 +42,13 @@ impl LastBackup {
         let mut last = self.last.lock();
         let now_ms = self.env.clock.now_ms();
         *last = Some((now_ms, end));
-        let failed = |e| Error::io(format!("writing {}", self.data_dir.join(FILE).display()), &e);
-        write_whole(&self.env, &self.data_dir, FILE, format!("{now_ms} {end}\n").as_bytes()).map_err(failed)
+        SmallFile::new(&*self.env.io, &self.data_dir, LAST_BACKUP_FILE)
+            .replace(format!("{now_ms} {end}\n").as_bytes())
     }
 }
 
 fn read(env: &Env, data_dir: &std::path::Path) -> Option<(TimestampMs, Seq)> {
-    let file = env.io.open(&data_dir.join(FILE), OpenMode::Read).ok()?;
-    let mut bytes = vec![0; usize::try_from(file.len().ok()?.min(BYTES_MAX)).ok()?];
-    file.read_at(&mut bytes, 0).ok()?;
+    let bytes = SmallFile::new(&*env.io, data_dir, LAST_BACKUP_FILE).read().ok()??;
     let (at_ms, end) = std::str::from_utf8(&bytes).ok()?.trim().split_once(' ')?;
     Some((at_ms.parse().ok()?, Seq(end.parse().ok()?)))
 }
@@ -75,7 +68,7 @@ mod tests {
             let (age, known) = open().get().unwrap();
             assert!(known == Seq(end) && age < Duration::from_secs(60), "{age:?} {known}");
         }
-        std::fs::write(home.path().join(FILE), "half a num").unwrap();
+        std::fs::write(home.path().join(LAST_BACKUP_FILE), "half a num").unwrap();
         assert_eq!(open().get(), None);
     }
 }

@@ -17,17 +17,18 @@ use std::path::Path;
 
 use tokio::sync::oneshot;
 
-use super::{
-    claim::remove_files,
-    identity::{self, DIRECTORY_FORMAT, Identity},
-    origin_of, signing,
-};
+use super::{claim::remove_files, options::origin_of};
 use crate::{
     config::LedgerConfig,
+    data_dir::{
+        files::{SEGMENTS_DIR, WAL_DIR},
+        identity::{self, DIRECTORY_FORMAT, Identity},
+        signing_key,
+    },
     env::{Env, Io},
     error::{Code, Error, Result},
     proof::{Hash, frontier::Frontier, growth::Growth, key::VerifierKey, leaf::Leaf},
-    raft::begin_anew,
+    raft::reseed,
     segment::{
         FinishInfo, LEAF_HASH_BYTES, RecordRef, Segment, SegmentHead, SegmentWriter, file_name,
         is_unfinished, parse_name, remove,
@@ -104,11 +105,11 @@ impl NextEpoch<'_> {
         let Identity { node_id, incarnation, .. } = self.identity;
         let at = self.last.summary().last_log;
         let at = LogId { term: at.term.saturating_add(1), index: LogIndex(at.index.0.saturating_add(1)) };
-        let (membership, vote) = begin_anew(node_id, incarnation, at)?;
+        let (membership, vote) = reseed(node_id, incarnation, at)?;
         self.boundary.membership = membership;
         // The archive of the new cluster may be another one: how far that goes is for itself to say.
         self.boundary.archived = Archived::default();
-        let key = signing::open(self.env, self.data_dir, &origin_of(ledger, &self.identity))?;
+        let key = signing_key::open(self.env, self.data_dir, &origin_of(ledger, &self.identity))?;
         let key = key.verifier_key().clone();
         let enrolment = Enrolment { member: node_id, incarnation, key: key.clone() };
         // As whoever proposes it does: one that is too long would not be read again.
@@ -159,7 +160,7 @@ impl NextEpoch<'_> {
             feature_level: settings.feature_level,
             segment_bytes: settings.segment_bytes,
         };
-        let path = data_dir.join("segments").join(file_name(id));
+        let path = data_dir.join(SEGMENTS_DIR).join(file_name(id));
         let mut writer = SegmentWriter::create(env.io.clone(), &path, head)?;
         let record = RecordRef {
             seq: first_seq,
@@ -185,7 +186,7 @@ impl NextEpoch<'_> {
 
     /// Begins a log behind the link, with a vote of its term.
     async fn begin_log(&self, options: WalOptions, at: LogId, vote: bytes::Bytes) -> Result<()> {
-        let (io, dir) = (&self.env.io, self.data_dir.join("wal"));
+        let (io, dir) = (&self.env.io, self.data_dir.join(WAL_DIR));
         let failed = |e| Error::io(format!("beginning a log in {}", dir.display()), &e);
         io.create_dir_all(&dir).map_err(failed)?;
         remove_files(&**io, &dir).map_err(failed)?;

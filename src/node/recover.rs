@@ -17,7 +17,7 @@
 //! before what takes its place is durable and has been read back.
 //!
 //! Takes the directory of a member that does not run, gives that of a new cluster. It does not own whether the others are
-//! lost: see [`roll_call`](crate::host::roll_call).
+//! lost: see [`roll_call`](crate::membership::roll_call).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,32 +33,40 @@ use tokio::{
 };
 
 use super::{
-    Identity, archiving, identity, lock, marker,
+    Identity,
+    consistency::{CheckedFiles, check_files},
     next_epoch::{NextEpoch, Restored, next_identity, remove_behind},
-    origin_of, restore, sealed_options, state_options, whole,
+    options::{origin_of, state_options},
 };
 use crate::{
     archive::{Epoch, LedgerId, Manifest, fence},
-    cluster::{from_archive::FromArchive, reinstate::Reinstate, switch::Switch},
+    archiver::open_store,
     config::Config,
+    data_dir::{
+        SmallFile,
+        files::{IDENTITY_FILE, RECOVERING_FILE, SEGMENTS_DIR},
+        identity, lock, refuse_unfinished_restore, with_checksum,
+    },
     env::Env,
     error::{Code, Error, Result},
-    pipeline::{Gauges, apply::Apply, background::Background, worker::Bell},
+    pipeline::{
+        Gauges,
+        apply::Apply,
+        background::{Background, BackgroundDeps},
+        worker::Notifier,
+    },
     proof::Hash,
     raft::{Alone, Boundary as LogEnd, Member},
     sealed::Sealed,
     segment::{BlockCache, Segment, file_name},
     state::{State, boundary::Boundary, link::Link, settings::FEATURE_LEVEL},
+    transfer::{from_archive::FromArchive, log_reset::LogReset},
     tree::{HighWater, HighWaterMark, Tree},
     types::{LogId, LogIndex, NodeId, SegmentId, Seq},
     wal::{RecoveredWal, Wal, WalOptions},
 };
 
-const FILE: &str = "recovering";
-
 const HEADER: &str = "scribe recovering 1\n";
-
-const CACHE_BYTES: u64 = 1 << 20;
 
 /// How long an archive has to say how far it goes.
 const ARCHIVE_PATIENCE: Duration = Duration::from_secs(20);
@@ -141,7 +149,7 @@ impl Plan {
     fn encode(&self) -> Result<Vec<u8>> {
         let json = serde_json::to_string(self).map_err(|e| Error::new(Code::Internal, e.to_string()))?;
         let text = format!("{HEADER}{json}\n");
-        Ok(format!("{text}{}\n", blake3::hash(text.as_bytes()).to_hex()).into_bytes())
+        Ok(with_checksum(&text).into_bytes())
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -149,26 +157,6 @@ impl Plan {
         let plan: Self = serde_json::from_str(json).ok()?;
         (plan.encode().ok()? == bytes).then_some(plan)
     }
-}
-
-/// Refuses a directory in which a recovery has begun and not ended.
-///
-/// # Errors
-/// [`Code::InvalidConfig`]; [`Code::Io`] when the disk fails.
-pub(super) fn refuse_unfinished(env: &Env, data_dir: &Path) -> Result<()> {
-    match is_under_way(env, data_dir)? {
-        true => Err(Error::new(
-            Code::InvalidConfig,
-            format!("{} is being recovered: run `scribe recover` again, to its end", data_dir.display()),
-        )),
-        false => Ok(()),
-    }
-}
-
-fn is_under_way(env: &Env, data_dir: &Path) -> Result<bool> {
-    let names = env.io.list(data_dir);
-    let names = names.map_err(|e| Error::io(format!("listing {}", data_dir.display()), &e))?;
-    Ok(names.iter().any(|name| name == FILE))
 }
 
 impl Recovery {
@@ -181,11 +169,11 @@ impl Recovery {
         let data_dir = config.node.data_dir.as_path();
         let dir = data_dir.display();
         let refused = |what: String| Err(Error::new(Code::InvalidConfig, what));
-        restore::refuse_unfinished(env, data_dir)?;
+        refuse_unfinished_restore(&*env.io, data_dir)?;
         if identity::find(env, data_dir)?.is_none() {
             return refused(format!(
                 "{dir} is not the data directory of a node: it has no {}",
-                identity::FILE
+                IDENTITY_FILE
             ));
         }
         let lock = lock(&*env.io, data_dir)?;
@@ -196,11 +184,11 @@ impl Recovery {
         if identity.embedded {
             return refused(format!("{dir} holds an embedded ledger, which has no other members: open that"));
         }
-        let plan = match is_under_way(env, data_dir)? {
-            false => None,
-            true => Some(Plan::decode(&marker::read(&*env.io, data_dir, FILE)?).ok_or_else(|| {
+        let plan = match SmallFile::new(&*env.io, data_dir, RECOVERING_FILE).read()? {
+None => None,
+Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
                 let what = format!(
-                    "{dir}/{FILE} is damaged. The segments and the log are as they were: copy them with `scribe backup \
+                    "{dir}/{RECOVERING_FILE} is damaged. The segments and the log are as they were: copy them with `scribe backup \
                      --data-dir {dir}`, and restore the copy"
                 );
                 Error::new(Code::Corrupt, what)
@@ -229,12 +217,12 @@ impl Recovery {
     /// Whatever keeps a node from starting on the directory; [`Code::InvalidConfig`] for one without records, or whose
     /// member is the only voter.
     pub async fn look(&self, options: WalOptions) -> Result<Survey> {
-        let Found { sealed, log, .. } = self.find(options).await?;
+        let Opened { sealed, log, .. } = self.find(options).await?;
         let wal = log.begin()?;
         let (state, newest) = self.state(&sealed)?;
         let (_boundaries, boundaries) = watch::channel(newest);
         let mut log =
-            Alone::new(&wal, self.identity.node_id, self.replica(&state, Bell::default()), boundaries)?;
+            Alone::new(&wal, self.identity.node_id, self.replica(&state, Notifier::default()), boundaries)?;
         log.apply_committed()?;
         let agreed = state.applied();
         log.apply_all()?;
@@ -280,7 +268,7 @@ impl Recovery {
     /// How far the archive goes; nothing where there is none, or none that answers.
     async fn ask_archive(&self, ledger: &str) -> Option<InArchive> {
         let own = Epoch(self.identity.epoch());
-        let store = archiving::store(&self.env, &self.config, &self.identity)?.ok()?;
+        let store = open_store(&self.env, &self.config, &self.identity)?.ok()?;
         let holder = fence::holder(&*store).await.ok()??;
         // As a cluster of the next epoch looks at what was archived before it.
         let next = Manifest::new(store.clone(), LedgerId::parse(ledger)?, Epoch(own.0 + 1));
@@ -320,7 +308,7 @@ impl Recovery {
         };
         // From here on the log is not needed.
         let restored = self.finish(&plan, &last, options).await?;
-        marker::remove_durably(&*self.env.io, self.data_dir(), FILE)?;
+        SmallFile::new(&*self.env.io, self.data_dir(), RECOVERING_FILE).remove()?;
         Ok(Recovered { restored, agreed: Seq(plan.agreed) })
     }
 
@@ -329,7 +317,7 @@ impl Recovery {
     }
 
     fn note(&self, plan: &Plan) -> Result<()> {
-        marker::write(&*self.env.io, self.data_dir(), FILE, &plan.encode()?)
+        SmallFile::new(&*self.env.io, self.data_dir(), RECOVERING_FILE).replace(&plan.encode()?)
     }
 
     /// Who the new cluster will be.
@@ -348,24 +336,19 @@ impl Recovery {
     }
 
     /// Opens what is there, as a start does.
-    async fn find(&self, options: WalOptions) -> Result<Found> {
+    async fn find(&self, options: WalOptions) -> Result<Opened> {
         let (env, config) = (&self.env, &self.config);
         let data_dir = self.data_dir();
-        let store = archiving::store(env, config, &self.identity).and_then(|store| store.ok());
-        let reinstate = Reinstate {
-            io: &env.io,
-            dir: &data_dir.join("segments"),
-            me: self.identity.node_id,
-            cluster: LedgerId::parse(self.identity.cluster()),
-            archive: store.map(|store| FromArchive::new(store, Epoch(self.identity.epoch()))),
-            network: &env.network,
-            peers: &[],
-            free_bytes_min: 0,
-        };
-        let (segments, _) = whole::segments(env, data_dir, sealed_options(config, env), &reinstate).await?;
-        let switch = Switch::new(env.io.clone(), data_dir);
-        let (log, high_water) = whole::read(env, data_dir, &segments, options, &switch)?;
-        Ok(Found { sealed: Arc::new(segments.open()?), log, high_water, switch })
+        let store = open_store(env, config, &self.identity).and_then(|store| store.ok());
+        let archive = store.map(|store| FromArchive::new(store, Epoch(self.identity.epoch())));
+        // The configured peers are lost, and no running log needs free space.
+        let mut config = config.clone();
+        config.cluster.peers.clear();
+        config.wal.disk_free_bytes_min = 0;
+        let CheckedFiles { segments, log, high_water, .. } =
+            check_files(env, &config, &self.identity, archive, options).await?;
+        let log_reset = LogReset::new(env.io.clone(), data_dir);
+        Ok(Opened { sealed: Arc::new(segments.open()?), log, high_water, log_reset })
     }
 
     /// The state at the end of the newest segment, and that end.
@@ -380,7 +363,7 @@ impl Recovery {
         Ok((state, newest.transpose()?))
     }
 
-    fn replica(&self, state: &Arc<State>, prove: Bell) -> Arc<Apply> {
+    fn replica(&self, state: &Arc<State>, prove: Notifier) -> Arc<Apply> {
         let apply = Gauges::default().apply;
         let unsealed_bytes_max = self.config.storage.unsealed_bytes_max;
         Arc::new(Apply::new(state.clone(), apply, prove, FEATURE_LEVEL, unsealed_bytes_max))
@@ -389,32 +372,35 @@ impl Recovery {
     /// Applies all that the log holds and seals it; the last segment.
     async fn seal(&self, options: WalOptions) -> Result<Last> {
         let driver = options.driver;
-        let Found { sealed, log, high_water, switch } = self.find(options).await?;
+        let Opened { sealed, log, high_water, log_reset } = self.find(options).await?;
         let tree = Arc::new(Tree::open(sealed.clone())?);
         let (state, newest) = self.state(&sealed)?;
         let wal = log.begin()?;
         let first = wal.state().first;
-        switch.finish(&wal, sealed.dir(), newest.map(|newest| newest.log)).await?;
+        log_reset.finish(&wal, sealed.dir(), newest.map(|newest| newest.log)).await?;
         let mark = HighWaterMark::new(self.env.io.clone(), self.data_dir().to_path_buf(), wal.clone());
         // Nothing is signed: what the old cluster's log comes to is for the link to say.
-        let stages = Background::start(
-            state.clone(),
+        let deps = BackgroundDeps {
+            state: state.clone(),
             tree,
-            None,
-            (mark, high_water),
-            (wal.clone(), driver, &self.env.tasks),
-            &Gauges::default(),
-        )?;
+            signer: None,
+            mark,
+            high_water,
+            wal: wal.clone(),
+            driver,
+            tasks: &self.env.tasks,
+        };
+        let stages = Background::start(deps, &Gauges::default())?;
         let sealing = async {
-            let replica = self.replica(&state, stages.bell.clone());
+            let replica = self.replica(&state, stages.notifier.clone());
             let mut log = Alone::new(&wal, self.identity.node_id, replica, stages.boundaries.clone())?;
             log.apply_all()?;
             if let Some(last) = log.applied() {
                 state.end_log(last, log.membership()?)?;
-                stages.bell.ring();
+                stages.notifier.notify();
                 is_sealed(&stages, &wal, last).await?;
             }
-            switch.end()
+            log_reset.end()
         };
         let done = sealing.await;
         let failed = stages.stop().await;
@@ -442,13 +428,13 @@ impl Recovery {
     }
 
     fn segment(&self, id: SegmentId) -> Result<Segment> {
-        let cache = Arc::new(BlockCache::new(CACHE_BYTES));
-        Segment::open_in(&*self.env.io, &self.data_dir().join("segments"), id, cache)
+        let cache = BlockCache::scratch();
+        Segment::open_in(&*self.env.io, &self.data_dir().join(SEGMENTS_DIR), id, cache)
     }
 
     async fn finish(&self, plan: &Plan, last: &Last, options: WalOptions) -> Result<Restored> {
         let id = SegmentId(last.segment);
-        remove_behind(&*self.env.io, &self.data_dir().join("segments"), id)?;
+        remove_behind(&*self.env.io, &self.data_dir().join(SEGMENTS_DIR), id)?;
         let newest = self.segment(id)?;
         let summary = newest.summary();
         if Hash(summary.digest) != last.digest {
@@ -476,11 +462,11 @@ impl Recovery {
 }
 
 /// What a directory holds, opened.
-struct Found {
+struct Opened {
     sealed: Arc<Sealed>,
     log: RecoveredWal,
     high_water: Option<HighWater>,
-    switch: Switch,
+    log_reset: LogReset,
 }
 
 /// Waits until everything up to the entry `last` is in segments.

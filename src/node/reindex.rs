@@ -6,8 +6,11 @@
 
 use std::path::Path;
 
-use super::{identity, lock};
 use crate::{
+    data_dir::{
+        files::{IDENTITY_FILE, INDEX_DIR},
+        lock,
+    },
     env::Env,
     error::{Code, Error, Result},
     index::{Index, IndexOptions},
@@ -36,11 +39,11 @@ pub struct Reindexed {
 pub fn reindex(env: &Env, data_dir: &Path, mut told: impl FnMut(usize, usize)) -> Result<Reindexed> {
     let names = env.io.list(data_dir);
     let names = names.map_err(|e| Error::io(format!("listing {}", data_dir.display()), &e))?;
-    if !names.iter().any(|name| name == identity::FILE) {
+    if !names.iter().any(|name| name == IDENTITY_FILE) {
         let what = format!(
             "{} is not the data directory of a node: it has no {}",
             data_dir.display(),
-            identity::FILE
+            IDENTITY_FILE
         );
         return Err(Error::new(Code::InvalidConfig, what));
     }
@@ -54,7 +57,7 @@ pub fn reindex(env: &Env, data_dir: &Path, mut told: impl FnMut(usize, usize)) -
     sealed.reindex(|indexed| told(indexed, segments))?;
     let (records, index_bytes) = (sealed.end_seq().0, sealed.sizes().index_bytes);
     drop(sealed);
-    if let Some(path) = env.io.native_path(&data_dir.join("index")) {
+    if let Some(path) = env.io.native_path(&data_dir.join(INDEX_DIR)) {
         Index::verify(&path)?;
     }
     Ok(Reindexed { segments: segments as u64, records, index_bytes })

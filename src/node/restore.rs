@@ -22,27 +22,26 @@ use std::{
 };
 
 pub use self::origin::Origin;
-use super::{
-    identity, lock, marker,
-    next_epoch::{NextEpoch, Restored, next_identity, remove_behind},
-};
+use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
 use crate::{
     archive::{Entry, Epoch, object::unpack},
     config::LedgerConfig,
+    data_dir::{
+        SmallFile, create,
+        files::{IDENTITY_FILE, INCARNATION_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR},
+        lock, with_checksum,
+    },
     env::{Env, OpenMode},
     error::{Code, Error, Result},
-    segment::{BlockCache, Segment, file_name, partial_name, remove},
+    segment::{BlockCache, Segment, file_name},
     state::{boundary::Boundary, link::Link},
+    transfer::install::Incoming,
     types::{NodeId, SegmentId},
     verify::{self, Keeper, Report},
     wal::WalOptions,
 };
 
-const FILE: &str = verify::RESTORING_FILE;
-
 const HEADER: &str = "scribe restoring 1\n";
-
-const CACHE_BYTES: u64 = 1 << 20;
 
 /// A restore under way: a directory that is nobody's yet.
 pub struct Restore {
@@ -69,7 +68,7 @@ impl Plan {
     fn encode(&self) -> Vec<u8> {
         let Self { from, epoch, cluster, node_id, incarnation } = self;
         let text = format!("{HEADER}{from}\n{epoch}\n{cluster}\n{node_id}\n{incarnation}\n");
-        format!("{text}{}\n", blake3::hash(text.as_bytes()).to_hex()).into_bytes()
+        with_checksum(&text).into_bytes()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -80,20 +79,6 @@ impl Plan {
         let (node_id, incarnation) = (line()?.parse().ok()?, line()?.parse().ok()?);
         let plan = Self { from, epoch, cluster, node_id, incarnation };
         (plan.encode() == bytes).then_some(plan)
-    }
-}
-
-/// Refuses a directory in which a restore has begun and not ended.
-///
-/// # Errors
-/// [`Code::InvalidConfig`]; [`Code::Io`] when the disk fails.
-pub(super) fn refuse_unfinished(env: &Env, data_dir: &Path) -> Result<()> {
-    match list(env, data_dir)?.iter().any(|name| name == FILE) {
-        true => Err(Error::new(
-            Code::InvalidConfig,
-            format!("{} is being restored: run `scribe restore` again, to its end", data_dir.display()),
-        )),
-        false => Ok(()),
     }
 }
 
@@ -109,20 +94,20 @@ impl Restore {
     pub fn begin(env: &Env, data_dir: &Path, node_id: NodeId, origin: Origin) -> Result<Self> {
         let dir = data_dir.display();
         let refused = |what: String| Err(Error::new(Code::InvalidConfig, what));
-        env.io.create_dir_all(data_dir).map_err(|e| Error::io(format!("creating {dir}"), &e))?;
+        create(&*env.io, data_dir)?;
         let names = list(env, data_dir)?;
         let has = |wanted: &str| names.iter().any(|name| name == wanted);
-        let may_be_there = ["LOCK", "restoring.tmp", identity::INCARNATION_FILE];
-        if !has(FILE) && names.iter().any(|name| !may_be_there.contains(&name.as_str())) {
+        let may_be_there = [LOCK_FILE, "restoring.tmp", INCARNATION_FILE];
+        if !has(RESTORING_FILE) && names.iter().any(|name| !may_be_there.contains(&name.as_str())) {
             return refused(format!("{dir} is not empty: restore into a directory that is"));
         }
         let lock = lock(&*env.io, data_dir)?;
-        if has(FILE) && has(identity::FILE) {
+        if has(RESTORING_FILE) && has(IDENTITY_FILE) {
             // It was killed behind its end.
-            marker::remove_durably(&*env.io, data_dir, FILE)?;
+            SmallFile::new(&*env.io, data_dir, RESTORING_FILE).remove()?;
             return refused(format!("{dir} is restored already: start a node on it"));
         }
-        let plan = if has(FILE) {
+        let plan = if has(RESTORING_FILE) {
             let plan = read(env, data_dir)?;
             if (&plan.from, plan.node_id) != (&origin.from, node_id) {
                 return refused(format!(
@@ -137,11 +122,11 @@ impl Restore {
             let incarnation = rng.next_u64().max(1);
             let plan =
                 Plan { from: origin.from.clone(), epoch: origin.next_epoch.0, cluster, node_id, incarnation };
-            marker::write(&*env.io, data_dir, FILE, &plan.encode())?;
+            SmallFile::new(&*env.io, data_dir, RESTORING_FILE).replace(&plan.encode())?;
             plan
         };
         // From here on the directory is this restore's.
-        let cache = Arc::new(BlockCache::new(CACHE_BYTES));
+        let cache = BlockCache::scratch();
         let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
         let restore = Self { env, data_dir, plan, origin, cache, _lock: lock };
         remove_behind(&*restore.env.io, &restore.segments(), restore.origin.last)?;
@@ -151,7 +136,7 @@ impl Restore {
     /// Where its segments are put.
     #[must_use]
     pub fn segments(&self) -> PathBuf {
-        self.data_dir.join("segments")
+        self.data_dir.join(SEGMENTS_DIR)
     }
 
     /// Ends it, when all segments are in place: makes the directory a node's. `report` is of their verification,
@@ -180,7 +165,7 @@ impl Restore {
         let next =
             NextEpoch { env: &self.env, data_dir: &self.data_dir, last: &last, boundary, identity, link };
         let restored = next.begin(wal, ledger).await?;
-        marker::remove_durably(&*self.env.io, &self.data_dir, FILE)?;
+        SmallFile::new(&*self.env.io, &self.data_dir, RESTORING_FILE).remove()?;
         Ok(restored)
     }
 
@@ -233,21 +218,16 @@ impl Restore {
 
     /// Writes a segment's file.
     fn put(&self, id: SegmentId, segment: &Segment) -> Result<()> {
-        let (dir, io) = (self.segments(), &*self.env.io);
-        let (partial, path) = (dir.join(partial_name(id)), dir.join(file_name(id)));
-        remove(io, &partial)?;
-        let failed = |e| Error::io(format!("writing {}", path.display()), &e);
-        let file = io.open(&partial, OpenMode::Buffered).map_err(failed)?;
-        // The new file has this name for good before it gets the final one.
-        io.sync_dir(&dir).map_err(failed)?;
-        unpack(segment, file)?;
-        let written = Segment::open(io, &partial, self.cache.clone())?;
-        if written.summary().digest != segment.summary().digest {
-            return Err(Error::new(Code::Internal, format!("{} became another segment", path.display())));
+        let incoming = Incoming::create(&self.env.io, &self.segments(), id)?;
+        // Unpacking checks every block.
+        unpack(segment, incoming.file.clone())?;
+        if incoming.open()?.summary().digest != segment.summary().digest {
+            return Err(Error::new(
+                Code::Internal,
+                format!("{} became another segment", incoming.path.display()),
+            ));
         }
-        io.rename(&partial, &path).map_err(failed)?;
-        // From here on it is in place; after the next line, also behind a crash.
-        io.sync_dir(&dir).map_err(failed)
+        incoming.install()
     }
 }
 
@@ -265,11 +245,14 @@ impl Keeper for Restore {
 }
 
 fn read(env: &Env, data_dir: &Path) -> Result<Plan> {
-    Plan::decode(&marker::read(&*env.io, data_dir, FILE)?).ok_or_else(|| {
-        let path = data_dir.join(FILE);
-        let what = format!("{} is damaged: empty the directory, and restore into it anew", path.display());
-        Error::new(Code::Corrupt, what)
-    })
+    Plan::decode(&SmallFile::new(&*env.io, data_dir, RESTORING_FILE).read()?.unwrap_or_default()).ok_or_else(
+        || {
+            let path = data_dir.join(RESTORING_FILE);
+            let what =
+                format!("{} is damaged: empty the directory, and restore into it anew", path.display());
+            Error::new(Code::Corrupt, what)
+        },
+    )
 }
 
 impl std::fmt::Debug for Restore {

@@ -148,7 +148,7 @@ const LOOK: Duration = Duration::from_millis(500);
 const LOOKS: u32 = 2;
 
 /// Logs one line when the node takes no writes any more, and one when it does again, until its task is ended.
-pub(super) async fn tell_changes(node: NodeInfo) {
+pub(super) async fn log_changes(node: NodeInfo) {
     let (mut told, mut seen, mut looks) = (None, None, 0);
     loop {
         sleep(LOOK).await;

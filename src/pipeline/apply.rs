@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{gauge::Gauge, unsealed::is_full, worker::Bell};
+use super::{backpressure::is_full, gauge::Gauge, worker::Notifier};
 use crate::{
     error::{Code, Error, Result},
     raft::Replica,
@@ -33,7 +33,7 @@ use crate::{
 pub struct Apply {
     state: Arc<State>,
     gauge: Arc<Gauge>,
-    prove: Bell,
+    prove: Notifier,
     feature_level: u32,
     unsealed_bytes_max: u64,
 }
@@ -45,7 +45,7 @@ impl Apply {
     pub fn new(
         state: Arc<State>,
         gauge: Arc<Gauge>,
-        prove: Bell,
+        prove: Notifier,
         feature_level: u32,
         unsealed_bytes_max: u64,
     ) -> Self {
@@ -99,7 +99,7 @@ impl Replica for Apply {
 
     fn end_entry(&self, id: LogId, bytes: u64, membership: &dyn Fn() -> Result<Vec<u8>>) -> Result<()> {
         self.state.end_entry(id, bytes, membership)?;
-        self.prove.ring();
+        self.prove.notify();
         Ok(())
     }
 

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use super::{
     Gauges,
     index::{FeedIndex, MergeIndex},
-    prove::Prove,
+    prove::{Marks, Prove},
     seal::Seal,
-    worker::{self, Bell, Mend, Running},
+    worker::{self, Notifier, RepairHook, Running},
 };
 use crate::{
     error::Result,
@@ -24,6 +24,26 @@ use crate::{
     wal::{Driver, Wal},
 };
 
+/// The parts of a node that the stages work with.
+pub struct BackgroundDeps<'a> {
+    /// Where applied records come from.
+    pub state: Arc<State>,
+    /// The tree that `prove` extends.
+    pub tree: Arc<Tree>,
+    /// Signs checkpoints; none in an embedded ledger.
+    pub signer: Option<Signer>,
+    /// Records how far the tree has come.
+    pub mark: HighWaterMark,
+    /// How far the tree had come before this start.
+    pub high_water: Option<HighWater>,
+    /// The log that sealed segments replace.
+    pub wal: Wal,
+    /// Whether stages get threads.
+    pub driver: Driver,
+    /// Reports a stage that panics.
+    pub tasks: &'a Tasks,
+}
+
 /// The running stages.
 #[derive(Debug)]
 pub struct Background {
@@ -33,7 +53,7 @@ pub struct Background {
     index: Running,
     merge: Running,
     /// Wakes `prove`.
-    pub bell: Bell,
+    pub notifier: Notifier,
     recovered: Arc<OnceLock<Seq>>,
     /// Shows the newest signed checkpoint.
     pub checkpoint: ShowCheckpoint,
@@ -48,15 +68,9 @@ impl Background {
     ///
     /// # Errors
     /// [`Code::Corrupt`](crate::error::Code::Corrupt) when the newest segment has no boundary.
-    pub fn start(
-        state: Arc<State>,
-        tree: Arc<Tree>,
-        signer: Option<Signer>,
-        mark: (HighWaterMark, Option<HighWater>),
-        (wal, driver, tasks): (Wal, Driver, &Tasks),
-        gauges: &Gauges,
-    ) -> Result<Self> {
-        let [bell, to_seal, to_index, to_merge]: [Bell; 4] = Default::default();
+    pub fn start(deps: BackgroundDeps<'_>, gauges: &Gauges) -> Result<Self> {
+        let BackgroundDeps { state, tree, signer, mark, high_water, wal, driver, tasks } = deps;
+        let [notifier, to_seal, to_index, to_merge]: [Notifier; 4] = Default::default();
         let newest = match state.sealed().segments().last().map(|segment| segment.summary()) {
             None => None,
             Some(newest) => {
@@ -70,9 +84,9 @@ impl Background {
         let merge = MergeIndex::new(sealed);
         // An embedded ledger has nobody to take a segment from.
         let (sealed, is_alone) = (state.sealed().clone(), signer.is_none());
-        let mend: Mend = Arc::new(move |error| !is_alone && sealed.mend(error));
-        let index = worker::spawn(index, to_index.clone(), driver, mend.clone(), tasks);
-        let merge = worker::spawn(merge, to_merge.clone(), driver, mend.clone(), tasks);
+        let start_repair: RepairHook = Arc::new(move |error| !is_alone && sealed.start_repair(error));
+        let index = worker::spawn(index, to_index.clone(), driver, start_repair.clone(), tasks);
+        let merge = worker::spawn(merge, to_merge.clone(), driver, start_repair.clone(), tasks);
         let (seal_gauge, prove_gauge) = (gauges.seal.clone(), gauges.prove.clone());
         let disk_is_full = Arc::<AtomicBool>::default();
         let seal = Seal::new(
@@ -84,22 +98,44 @@ impl Background {
             seal_gauge,
             disk_is_full.clone(),
         );
-        let seal = worker::spawn(seal, to_seal.clone(), driver, mend.clone(), tasks);
+        let seal = worker::spawn(seal, to_seal.clone(), driver, start_repair.clone(), tasks);
         let recovered = Arc::<OnceLock<Seq>>::default();
-        let (prove, checkpoint) =
-            Prove::new(state.clone(), tree, signer, recovered.clone(), mark, to_seal, prove_gauge);
-        let prove = worker::spawn(prove, bell.clone(), driver, mend, tasks);
+        let (prove, checkpoint) = Prove::new(
+            state.clone(),
+            tree,
+            signer,
+            recovered.clone(),
+            Marks { mark, high_water },
+            to_seal,
+            prove_gauge,
+        );
+        let prove = worker::spawn(prove, notifier.clone(), driver, start_repair, tasks);
         // A restart may have left some of it to do, and a checkpoint is wanted of what there is.
-        bell.ring();
-        to_index.ring();
-        to_merge.ring();
-        Ok(Self { state, prove, seal, index, merge, bell, recovered, checkpoint, boundaries, disk_is_full })
+        notifier.notify();
+        to_index.notify();
+        to_merge.notify();
+        Ok(Self {
+            state,
+            prove,
+            seal,
+            index,
+            merge,
+            notifier,
+            recovered,
+            checkpoint,
+            boundaries,
+            disk_is_full,
+        })
     }
 
     /// Where it is noted that the start is over.
     #[must_use]
     pub fn recovery(&self) -> Recovery {
-        Recovery { recovered: self.recovered.clone(), state: self.state.clone(), bell: self.bell.clone() }
+        Recovery {
+            recovered: self.recovered.clone(),
+            state: self.state.clone(),
+            notifier: self.notifier.clone(),
+        }
     }
 
     /// Waits until one of them has stopped and says why, if there is a why.
@@ -128,14 +164,14 @@ impl Background {
 pub struct Recovery {
     recovered: Arc<OnceLock<Seq>>,
     state: Arc<State>,
-    bell: Bell,
+    notifier: Notifier,
 }
 
 impl Recovery {
     /// It is: checkpoints may be signed from what is applied now on.
-    pub fn note(&self) {
+    pub fn finish(&self) {
         // The first time counts.
         let _ = self.recovered.set(self.state.applied());
-        self.bell.ring();
+        self.notifier.notify();
     }
 }

@@ -28,9 +28,9 @@ impl Budget {
     ///
     /// # Errors
     /// [`Code::Overloaded`] when others use too much now, [`Code::TooLarge`] when it never fits.
-    pub fn room(self: &Arc<Self>, bytes: usize) -> Result<Room> {
+    pub fn room(self: &Arc<Self>, bytes: usize) -> Result<Reservation> {
         self.take(bytes)?;
-        Ok(Room { budget: self.clone(), bytes })
+        Ok(Reservation { budget: self.clone(), bytes })
     }
 
     fn take(&self, bytes: usize) -> Result<()> {
@@ -55,12 +55,12 @@ impl Budget {
 
 /// A request's part of the budget, given back when it is dropped: with its answer.
 #[derive(Debug)]
-pub struct Room {
+pub struct Reservation {
     budget: Arc<Budget>,
     bytes: usize,
 }
 
-impl Room {
+impl Reservation {
     /// Grows to `bytes` in all; returns by how many it grew.
     ///
     /// # Errors
@@ -73,7 +73,7 @@ impl Room {
     }
 }
 
-impl Drop for Room {
+impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }

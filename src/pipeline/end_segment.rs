@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
-use super::{forward::Forward, unsealed::Unsealed};
+use super::{backpressure::Backpressure, forward::Forward};
 use crate::{
     error::{Code, Error, Result},
     raft::{Consensus, Consistency},
@@ -22,7 +22,7 @@ pub struct EndSegment {
     consensus: Consensus,
     state: Arc<State>,
     forward: Forward,
-    unsealed: Unsealed,
+    unsealed: Backpressure,
     patience: Duration,
 }
 
@@ -33,7 +33,7 @@ impl EndSegment {
         consensus: Consensus,
         state: Arc<State>,
         forward: Forward,
-        unsealed: Unsealed,
+        unsealed: Backpressure,
         patience: Duration,
     ) -> Self {
         Self { consensus, state, forward, unsealed, patience }

@@ -13,7 +13,7 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    budget::Room,
+    budget::Reservation,
     gauge::{Gauge, Stay},
     message::{Closed, Size, Waiting, Write, Written},
 };
@@ -48,7 +48,7 @@ impl From<&PipelineConfig> for Bounds {
 struct Gathered {
     draft: Draft,
     reply: oneshot::Sender<Result<Written>>,
-    room: Room,
+    room: Reservation,
     since: Instant,
     /// Its stay in this stage.
     _stay: Stay,

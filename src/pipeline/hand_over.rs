@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::{forward::Forward, room::DiskRoom};
+use super::{disk_space::DiskSpace, forward::Forward};
 use crate::{
     raft::{Consensus, HEIR_BEHIND_MAX, Positions},
     types::NodeId,
@@ -49,7 +49,7 @@ impl Fitness {
 }
 
 /// Watches how well this member leads until its task is ended.
-pub async fn hand_over_to_better(consensus: Consensus, room: DiskRoom, forward: Forward) {
+pub async fn hand_over_to_better(consensus: Consensus, room: DiskSpace, forward: Forward) {
     let (mut looks, mut told) = (0, false);
     loop {
         sleep(LOOK_EVERY).await;

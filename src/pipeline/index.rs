@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use super::{
     gauge::Gauge,
-    worker::{Bell, Next, Worker},
+    worker::{Next, Notifier, Worker},
 };
 use crate::{
     error::Result,
@@ -25,8 +25,8 @@ const URGENT_SEGMENTS: usize = UNINDEXED_MAX / 2;
 /// Feeds it.
 pub struct FeedIndex {
     sealed: Arc<Sealed>,
-    seal: Bell,
-    merge: Bell,
+    seal: Notifier,
+    merge: Notifier,
     gauge: Arc<Gauge>,
     /// How many segments there were at the last look.
     segments: usize,
@@ -35,7 +35,7 @@ pub struct FeedIndex {
 impl FeedIndex {
     /// Feeds the index of `sealed`; wakes `seal`, which may have waited for it, and `merge`.
     #[must_use]
-    pub fn new(sealed: Arc<Sealed>, seal: Bell, merge: Bell, gauge: Arc<Gauge>) -> Self {
+    pub fn new(sealed: Arc<Sealed>, seal: Notifier, merge: Notifier, gauge: Arc<Gauge>) -> Self {
         let segments = sealed.segments().len();
         Self { sealed, seal, merge, gauge, segments }
     }
@@ -58,11 +58,11 @@ impl Worker for FeedIndex {
                 return Ok(if is_load { Next::In(QUIET) } else { Next::Rung });
             }
             // Segments are sealed without it meanwhile.
-            self.seal.ring();
+            self.seal.notify();
             return Ok(self.sealed.index_rests_for().map_or(Next::Now, Next::In));
         }
-        self.seal.ring();
-        self.merge.ring();
+        self.seal.notify();
+        self.merge.notify();
         Ok(Next::Now)
     }
 }

@@ -17,13 +17,13 @@ use std::{
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    budget::{Budget, Room},
+    backpressure::Backpressure,
+    budget::{Budget, Reservation},
+    disk_space::check_log,
     end_segment::EndSegment,
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
-    room::check_log,
     stage::Inbox,
-    unsealed::Unsealed,
 };
 use crate::{
     error::{Code, Error, Result},
@@ -49,14 +49,14 @@ struct Admission {
     consensus: Consensus,
     batch: Inbox<ToBatch>,
     gauge: Arc<Gauge>,
-    unsealed: Unsealed,
+    unsealed: Backpressure,
     end_segment: EndSegment,
 }
 
 /// Room in the pipeline for one request; given back when it is answered or given up.
 #[derive(Debug)]
 pub struct Permit {
-    room: Room,
+    room: Reservation,
     admission: Arc<Admission>,
     stay: Stay,
 }
@@ -70,7 +70,7 @@ impl Ingest {
         consensus: Consensus,
         batch: Inbox<ToBatch>,
         gauge: Arc<Gauge>,
-        unsealed: Unsealed,
+        unsealed: Backpressure,
         end_segment: EndSegment,
     ) -> Self {
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));

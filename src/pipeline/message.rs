@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{budget::Room, gauge::Stay};
+use super::{budget::Reservation, gauge::Stay};
 use crate::{
     error::{Code, Error, Result},
     state::{
@@ -59,7 +59,7 @@ pub struct Write {
     /// Where its answer goes.
     pub reply: oneshot::Sender<Result<Written>>,
     /// Its part of the byte budget.
-    pub room: Room,
+    pub room: Reservation,
     /// Its stay in `ingest`, which ends when `batch` takes it.
     pub stay: Stay,
 }
@@ -100,7 +100,7 @@ pub struct Waiting {
     /// Where its answer goes.
     pub reply: oneshot::Sender<Result<Written>>,
     /// Given back with the answer.
-    pub room: Room,
+    pub room: Reservation,
 }
 
 /// Those who wait for an entry in flight.
@@ -111,7 +111,7 @@ pub struct InFlight {
     since: Instant,
     waiting: Vec<Waiting>,
     /// Of those who were answered before it was known what became of it: its bytes are still held.
-    rooms: Vec<Room>,
+    rooms: Vec<Reservation>,
 }
 
 impl InFlight {
@@ -186,7 +186,7 @@ fn answer(waiting: Vec<Waiting>, proposed: Instant, result: Result<Outcome>) {
             let requests = waiting.iter().map(|w| (w.first_op, w.op_count)).collect::<Vec<_>>();
             for (waiting, told) in waiting.into_iter().zip(outcome.of_requests(requests.into_iter())) {
                 // A caller that stopped waiting is not told; its write stands.
-                let _ = waiting.reply.send(tell(told, proposed));
+                let _ = waiting.reply.send(to_answer(told, proposed));
             }
         }
         Err(error) => refuse(waiting, &error),
@@ -200,7 +200,7 @@ pub fn refuse(waiting: Vec<Waiting>, error: &Error) {
     }
 }
 
-fn tell((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> Result<Written> {
+fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> Result<Written> {
     let precondition = |newest: Option<Seq>| {
         let now = newest
             .map_or("the key does not exist".into(), |seq| format!("the key's newest version is {seq}"));
@@ -221,7 +221,7 @@ fn tell((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> Resul
              nothing was written",
         )
         .retry_after(Duration::from_secs(5))),
-        Err(Why::Replayed(answer)) => tell((Ok(answer), true), proposed),
+        Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), proposed),
         Err(Why::Forgotten) => Err(Error::new(
             Code::OutcomeUnknown,
             "the write came to two leaders, and what became of it is not known any more: retry it with the same \

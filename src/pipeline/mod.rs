@@ -21,10 +21,11 @@
 
 mod age;
 pub mod apply;
-pub mod archive;
 pub mod background;
+pub mod backpressure;
 pub mod batch;
 pub mod budget;
+pub mod disk_space;
 pub mod end_segment;
 pub mod entry_clock;
 pub mod forward;
@@ -38,11 +39,8 @@ pub mod message;
 mod no_quorum;
 pub mod prove;
 pub mod replicate;
-pub mod room;
 pub mod seal;
 pub mod stage;
-pub mod tier;
-pub mod unsealed;
 pub mod worker;
 
 use std::sync::{Arc, atomic::AtomicBool};
@@ -51,16 +49,16 @@ use hdrhistogram::Histogram;
 use tokio::sync::watch;
 
 use self::{
+    backpressure::Backpressure,
     batch::BatchStage,
+    disk_space::DiskSpace,
     end_segment::EndSegment,
     entry_clock::EntryClock,
     forward::{Accept, Forward, Numbers, Proposer},
     gauge::{Gauge, Reading},
     ingest::Ingest,
     replicate::Replicate,
-    room::DiskRoom,
     stage::Running,
-    unsealed::Unsealed,
 };
 use crate::{
     config::Config,
@@ -134,7 +132,7 @@ pub struct Pipeline {
 
 /// What the stages up to the answer stand on.
 #[derive(Debug)]
-pub struct Ground {
+pub struct PipelineDeps {
     /// Time.
     pub clock: Arc<dyn Clock>,
     /// Asked whether it takes writes.
@@ -158,19 +156,20 @@ pub struct Ground {
 impl Pipeline {
     /// Wires the stages, last first, and starts them on the current runtime.
     #[must_use]
-    pub fn start(config: &Config, ground: Ground, gauges: &Gauges) -> Self {
-        let Ground { clock, wal, consensus, state, boundaries, network, tasks, disk_is_full, life } = ground;
+    pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
+        let PipelineDeps { clock, wal, consensus, state, boundaries, network, tasks, disk_is_full, life } =
+            deps;
         let Config { pipeline, limits, storage, .. } = config;
         let (inbox, queue) = stage::inbox();
         let clock = Arc::new(EntryClock::new(clock, limits.clock_skew_max_ms));
         let age =
             age::end_old_segments(consensus.clone(), state.clone(), clock.clone(), storage.segment_age());
         let age = tasks.spawn("age", age);
-        let unsealed = Unsealed::new(state.clone(), boundaries, disk_is_full, storage.unsealed_bytes_max);
+        let unsealed = Backpressure::new(state.clone(), boundaries, disk_is_full, storage.unsealed_bytes_max);
         let (lost, watch_lost) = watch::channel(false);
         let proposer =
             Proposer::new(consensus.clone(), state.clone(), clock.clone(), wal.clone(), watch_lost);
-        let room = DiskRoom::new(wal.clone(), unsealed.clone());
+        let room = DiskSpace::new(wal.clone(), unsealed.clone());
         let accept = Accept::serve(&*network, proposer.clone(), unsealed.clone(), room.clone());
         let bounds = forward::Bounds {
             leader_patience: config.consensus.leader_patience,

@@ -14,7 +14,7 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     gauge::Gauge,
-    worker::{Bell, Next, Worker},
+    worker::{Next, Notifier, Worker},
 };
 use crate::{
     error::{Code, Error, Result},
@@ -50,8 +50,17 @@ pub struct Prove {
     expected: Option<HighWater>,
     /// The size that it was set to last, and when.
     high_water: (Seq, Instant),
-    seal: Bell,
+    seal: Notifier,
     gauge: Arc<Gauge>,
+}
+
+/// The high-water mark of a data directory.
+#[derive(Debug)]
+pub struct Marks {
+    /// Writes the mark.
+    pub mark: HighWaterMark,
+    /// What the mark said at the start.
+    pub high_water: Option<HighWater>,
 }
 
 impl Prove {
@@ -63,8 +72,8 @@ impl Prove {
         tree: Arc<Tree>,
         signer: Option<Signer>,
         recovered: Arc<OnceLock<Seq>>,
-        (mark, expected): (HighWaterMark, Option<HighWater>),
-        seal: Bell,
+        Marks { mark, high_water: expected }: Marks,
+        seal: Notifier,
         gauge: Arc<Gauge>,
     ) -> (Self, ShowCheckpoint) {
         let signed = watch::Sender::new(None);
@@ -90,7 +99,7 @@ impl Prove {
     /// A segment may have ended with a record that was proven before.
     fn wake_seal(&self) {
         if self.state.oldest_closed().is_some_and(|(_, end)| end <= self.tree.size()) {
-            self.seal.ring();
+            self.seal.notify();
         }
     }
 
@@ -233,14 +242,14 @@ mod tests {
         let env = sim_env(&SimIo::new(2), 2);
         let options = WalOptions::new(WalConfig::default(), Driver::Step);
         let wal = Wal::open(&env, Path::new("/data/wal"), options).unwrap();
-        let mark = (HighWaterMark::new(env.io, "/data".into(), wal), None);
+        let mark = Marks { mark: HighWaterMark::new(env.io, "/data".into(), wal), high_water: None };
         let (mut prove, shown) = Prove::new(
             state.clone(),
             tree,
             signer,
             recovered.clone(),
             mark,
-            Bell::default(),
+            Notifier::default(),
             Gauge::new("prove"),
         );
         let mut prove_all = || while prove.work().unwrap() == Next::Now {};

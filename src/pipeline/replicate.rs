@@ -87,8 +87,8 @@ impl Replicate {
         let answered = move |result| match result {
             // It lost the lead between the question and the proposal.
             Err(Refusal::NotLeader { .. }) => this.forward(again, waiting, stay),
-            Err(Refusal::Unknown(why)) => this.settle(&waiting, Err(outcome_unknown(&why)), stay),
-            Ok(outcome) => this.settle(&waiting, Ok(outcome), stay),
+            Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
+            Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
         };
         consensus.propose(Proposal { bytes: entry, alone }, answered).await;
     }
@@ -104,11 +104,11 @@ impl Replicate {
         // Whoever panics here settles nothing, and `batch` would wait for it.
         tasks.let_run("forward", async move {
             let result = self.0.forward.deliver(entry).await;
-            self.settle(&waiting, result, stay);
+            self.complete(&waiting, result, stay);
         });
     }
 
-    fn settle(&self, waiting: &Mutex<InFlight>, result: Result<Outcome>, stay: Stay) {
+    fn complete(&self, waiting: &Mutex<InFlight>, result: Result<Outcome>, stay: Stay) {
         let size = {
             let mut waiting = waiting.lock();
             waiting.answer(result);

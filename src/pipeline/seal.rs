@@ -20,7 +20,7 @@ use tokio::sync::watch;
 
 use super::{
     gauge::Gauge,
-    worker::{Bell, Next, Worker},
+    worker::{Next, Notifier, Worker},
 };
 use crate::{
     error::{Code, Result},
@@ -49,7 +49,7 @@ pub struct Seal {
     tree: Arc<Tree>,
     wal: Wal,
     boundaries: watch::Sender<Option<Boundary>>,
-    index: Bell,
+    index: Notifier,
     gauge: Arc<Gauge>,
     /// Whether the last segment had no room: those who wait for it need not wait long.
     disk_is_full: Arc<AtomicBool>,
@@ -63,7 +63,7 @@ impl Seal {
         tree: Arc<Tree>,
         wal: Wal,
         boundaries: watch::Sender<Option<Boundary>>,
-        index: Bell,
+        index: Notifier,
         gauge: Arc<Gauge>,
         disk_is_full: Arc<AtomicBool>,
     ) -> Self {
@@ -165,7 +165,7 @@ impl Worker for Seal {
         self.tree.release(end);
         let membership = boundary::Boundary::decode(&closed.boundary)?.membership;
         self.boundaries.send_replace(Some(Boundary { log: closed.last_log, membership }));
-        self.index.ring();
+        self.index.notify();
         Ok(Next::Now)
     }
 }

@@ -57,21 +57,21 @@ pub enum Next {
 
 /// Wakes a stage. Cheap to clone; waking one that is awake costs one load.
 #[derive(Clone, Debug, Default)]
-pub struct Bell(Arc<Inner>);
+pub struct Notifier(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    rung: AtomicBool,
+    notified: AtomicBool,
     closed: AtomicBool,
     sleeping: Mutex<()>,
     wake: Condvar,
     notify: Notify,
 }
 
-impl Bell {
+impl Notifier {
     /// There is something to do.
-    pub fn ring(&self) {
-        if !self.0.rung.load(Ordering::Relaxed) && !self.0.rung.swap(true, Ordering::AcqRel) {
+    pub fn notify(&self) {
+        if !self.0.notified.load(Ordering::Relaxed) && !self.0.notified.swap(true, Ordering::AcqRel) {
             drop(self.0.sleeping.lock());
             self.0.wake.notify_one();
             self.0.notify.notify_one();
@@ -90,13 +90,13 @@ impl Bell {
     }
 
     fn take(&self) -> bool {
-        self.0.rung.swap(false, Ordering::AcqRel)
+        self.0.notified.swap(false, Ordering::AcqRel)
     }
 
     /// Sleeps until it rings, at most for `time_max`; then lets work gather.
     fn sleep(&self, time_max: Option<Duration>, linger: Duration) {
         let mut sleeping = self.0.sleeping.lock();
-        while !self.0.rung.load(Ordering::Acquire) && !self.is_closed() {
+        while !self.0.notified.load(Ordering::Acquire) && !self.is_closed() {
             match time_max {
                 None => self.0.wake.wait(&mut sleeping),
                 Some(time_max) => {
@@ -114,21 +114,21 @@ impl Bell {
 }
 
 /// Has the damage repaired that a stage has met; whether the stage is to try again.
-pub type Mend = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
+pub type RepairHook = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
 
 /// How soon a stage tries again that has met damage.
-const MEND_RETRY: Duration = Duration::from_secs(1);
+const REPAIR_RETRY: Duration = Duration::from_secs(1);
 
 /// A stage that does not end at damage which can be repaired.
-struct Mended<W> {
+struct Retrying<W> {
     worker: W,
-    mend: Mend,
+    start_repair: RepairHook,
 }
 
 /// A worker that runs.
 #[derive(Debug)]
 pub struct Running {
-    bell: Bell,
+    notifier: Notifier,
     ended: watch::Receiver<Option<Option<String>>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -137,16 +137,22 @@ pub struct Running {
 ///
 /// # Panics
 /// When the system has no thread left.
-pub fn spawn<W: Worker>(worker: W, bell: Bell, driver: Driver, mend: Mend, tasks: &Tasks) -> Running {
-    let worker = Mended { worker, mend };
+pub fn spawn<W: Worker>(
+    worker: W,
+    notifier: Notifier,
+    driver: Driver,
+    start_repair: RepairHook,
+    tasks: &Tasks,
+) -> Running {
+    let worker = Retrying { worker, start_repair };
     let (end, ended) = watch::channel(None);
-    let rung = bell.clone();
+    let notified = notifier.clone();
     let tasks = tasks.clone();
     // Whoever hears that it has ended finds noted that it has panicked.
     let thread = match driver {
         Driver::Thread => {
             let run = move || {
-                let why = tasks.guard(W::NAME, || run_thread(worker, &rung));
+                let why = tasks.guard(W::NAME, || run_thread(worker, &notified));
                 drop(end.send(Some(why.unwrap_or_else(|panicked| Some(panicked.to_string())))));
             };
             let thread = std::thread::Builder::new().name(W::NAME.into()).spawn(run);
@@ -154,22 +160,22 @@ pub fn spawn<W: Worker>(worker: W, bell: Bell, driver: Driver, mend: Mend, tasks
         }
         _ => {
             tokio::spawn(async move {
-                let why = tasks.named(W::NAME, run_task(worker, &rung)).await;
+                let why = tasks.named(W::NAME, run_task(worker, &notified)).await;
                 drop(end.send(Some(why.unwrap_or_else(|| Some(format!("stage {} panicked", W::NAME))))));
             });
             None
         }
     };
-    Running { bell, ended, thread }
+    Running { notifier, ended, thread }
 }
 
-fn run_thread<W: Worker>(mut worker: Mended<W>, bell: &Bell) -> Option<String> {
+fn run_thread<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Option<String> {
     W::PRIORITY.into_iter().for_each(give_way_to_others);
     let mut time_max = None;
-    while !bell.is_closed() {
-        bell.sleep(time_max, W::LINGER);
-        bell.take();
-        while !bell.is_closed() {
+    while !notifier.is_closed() {
+        notifier.sleep(time_max, W::LINGER);
+        notifier.take();
+        while !notifier.is_closed() {
             time_max = match piece(&mut worker) {
                 Ok(Next::Now) => continue,
                 Ok(Next::Rung) => None,
@@ -182,19 +188,19 @@ fn run_thread<W: Worker>(mut worker: Mended<W>, bell: &Bell) -> Option<String> {
     finish(worker)
 }
 
-async fn run_task<W: Worker>(mut worker: Mended<W>, bell: &Bell) -> Option<String> {
+async fn run_task<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Option<String> {
     let mut time_max = None;
-    while !bell.is_closed() {
-        if !bell.0.rung.load(Ordering::Acquire) {
-            let rung = bell.0.notify.notified();
+    while !notifier.is_closed() {
+        if !notifier.0.notified.load(Ordering::Acquire) {
+            let notified = notifier.0.notify.notified();
             match time_max {
-                None => rung.await,
-                Some(time_max) => drop(tokio::time::timeout(time_max, rung).await),
+                None => notified.await,
+                Some(time_max) => drop(tokio::time::timeout(time_max, notified).await),
             }
         }
         tokio::time::sleep(W::LINGER).await;
-        bell.take();
-        while !bell.is_closed() {
+        notifier.take();
+        while !notifier.is_closed() {
             time_max = match piece(&mut worker) {
                 Ok(Next::Now) => {
                     tokio::task::yield_now().await;
@@ -211,7 +217,7 @@ async fn run_task<W: Worker>(mut worker: Mended<W>, bell: &Bell) -> Option<Strin
 }
 
 /// What is left when it has been stopped.
-fn finish<W: Worker>(mut worker: Mended<W>) -> Option<String> {
+fn finish<W: Worker>(mut worker: Retrying<W>) -> Option<String> {
     if !W::FINISHES {
         return None;
     }
@@ -224,12 +230,12 @@ fn finish<W: Worker>(mut worker: Mended<W>) -> Option<String> {
     }
 }
 
-fn piece<W: Worker>(worker: &mut Mended<W>) -> std::result::Result<Next, String> {
+fn piece<W: Worker>(worker: &mut Retrying<W>) -> std::result::Result<Next, String> {
     match worker.worker.work() {
         Ok(next) => Ok(next),
-        Err(error) if (worker.mend)(&error) => {
+        Err(error) if (worker.start_repair)(&error) => {
             tracing::warn!(%error, stage = W::NAME, "a stage has met damage: it waits for the repair");
-            Ok(Next::In(MEND_RETRY))
+            Ok(Next::In(REPAIR_RETRY))
         }
         Err(error) => Err(format!("stage {}: {error}", W::NAME)),
     }
@@ -245,7 +251,7 @@ impl Running {
 
     /// Stops it after the piece of work it is at.
     pub async fn stop(&mut self) -> Option<String> {
-        self.bell.close();
+        self.notifier.close();
         let why = self.stopped().await;
         if let Some(thread) = self.thread.take() {
             // It has said why it ended; what is left of it is its return.
@@ -257,7 +263,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.bell.close();
+        self.notifier.close();
     }
 }
 
@@ -288,18 +294,19 @@ mod tests {
     fn a_stage_that_meets_damage_waits_for_the_repair_or_ends_where_there_is_none() {
         sim::runtime(1).block_on(async {
             let (tell, mut done) = watch::channel(0);
-            let mend: Mend = Arc::new(|error| error.damaged_segment() == Some(SegmentId(7)));
-            let bell = Bell::default();
-            let mut running = spawn(Meets(3, tell), bell.clone(), Driver::Task, mend, &Tasks::default());
-            bell.ring();
+            let start_repair: RepairHook = Arc::new(|error| error.damaged_segment() == Some(SegmentId(7)));
+            let notifier = Notifier::default();
+            let mut running =
+                spawn(Meets(3, tell), notifier.clone(), Driver::Task, start_repair, &Tasks::default());
+            notifier.notify();
             assert!(done.wait_for(|done| *done == 1).await.is_ok());
             assert_eq!(running.stop().await, None);
 
             let (tell, _done) = watch::channel(0);
-            let bell = Bell::default();
+            let notifier = Notifier::default();
             let running =
-                spawn(Meets(1, tell), bell.clone(), Driver::Task, Arc::new(|_| false), &Tasks::default());
-            bell.ring();
+                spawn(Meets(1, tell), notifier.clone(), Driver::Task, Arc::new(|_| false), &Tasks::default());
+            notifier.notify();
             assert_eq!(running.stopped().await.as_deref(), Some("stage meets: a block is damaged"));
         });
     }

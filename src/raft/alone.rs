@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Boundaries, Member, Replica, Sabotage, behind::Offer, codec, log_store::LogStore, replay::apply_before,
+    Boundaries, Member, Replica, Sabotage, catch_up::Offer, codec, log_store::LogStore, replay::apply_before,
     state_machine::StateMachine,
 };
 use crate::{

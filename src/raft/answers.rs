@@ -14,9 +14,9 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     TypeConfig,
-    behind::Behind,
+    catch_up::Behind,
+    follower_acks::FollowerAcks,
     gone::SHORT_LEASE_LEVEL,
-    heard::Heard,
     read_index::ReadIndex,
     rpc::{Reply, Request},
     state_machine::{Replica, StateMachine},
@@ -31,12 +31,12 @@ const ROOM_PATIENCE: Duration = Duration::from_secs(1);
 const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 /// What every answer may ask.
-struct Ground {
+struct Deps {
     raft: Raft<TypeConfig, StateMachine>,
     reads: ReadIndex,
     behind: Behind,
     replica: Arc<dyn Replica>,
-    heard: Arc<Heard>,
+    heard: Arc<FollowerAcks>,
     /// Held by whoever waits for room, so that entries go on in the order they came.
     room: tokio::sync::Mutex<()>,
     leases: Leases,
@@ -59,14 +59,14 @@ pub fn serve(
     raft: &Raft<TypeConfig, StateMachine>,
     reads: &ReadIndex,
     behind: Behind,
-    (replica, heard): (Arc<dyn Replica>, Arc<Heard>),
+    (replica, heard): (Arc<dyn Replica>, Arc<FollowerAcks>),
     leases: Leases,
 ) {
     let (raft, reads, room) = (raft.clone(), reads.clone(), tokio::sync::Mutex::new(()));
-    let ground = Ground { raft, reads, behind, replica, heard, room, leases, network: network.clone() };
-    let ground = Arc::new(ground);
-    network.serve(Lane::Urgent, handler(ground.clone(), Lane::Urgent));
-    network.serve(Lane::Append, handler(ground, Lane::Append));
+    let deps = Deps { raft, reads, behind, replica, heard, room, leases, network: network.clone() };
+    let deps = Arc::new(deps);
+    network.serve(Lane::Urgent, handler(deps.clone(), Lane::Urgent));
+    network.serve(Lane::Append, handler(deps, Lane::Append));
 }
 
 /// From now on whoever asks is told to ask again later: consensus is about to stop.
@@ -79,11 +79,11 @@ pub fn stop(network: &dyn Network) {
     network.serve(Lane::Append, stopping);
 }
 
-fn handler(ground: Arc<Ground>, lane: Lane) -> PeerHandler {
+fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
     Arc::new(move |from, request| {
-        let ground = ground.clone();
+        let deps = deps.clone();
         Box::pin(async move {
-            let Ground { raft, reads, behind, leases, .. } = &*ground;
+            let Deps { raft, reads, behind, leases, .. } = &*deps;
             let may_vote = leases.end.lock().is_none_or(|end| Instant::now() >= end);
             let not_yet = || {
                 io::Error::new(io::ErrorKind::NotConnected, "this member has granted a lease that may last")
@@ -98,12 +98,12 @@ fn handler(ground: Arc<Ground>, lane: Lane) -> PeerHandler {
                 Request::Append(append) => {
                     // What says nothing new on the lane of entries is about those before it, which may still wait.
                     if lane == Lane::Append {
-                        ground.wait_for_room(!append.entries.is_empty()).await?;
+                        deps.wait_for_room(!append.entries.is_empty()).await?;
                     }
                     let answer = raft.append_entries(append).await.map_err(|e| failed(&e))?;
                     if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                        ground.heard.note_leader();
-                        ground.note_long_lease(from);
+                        deps.heard.note_leader();
+                        deps.note_long_lease(from);
                     }
                     Reply::Append(answer)
                 }
@@ -122,7 +122,7 @@ fn handler(ground: Arc<Ground>, lane: Lane) -> PeerHandler {
     })
 }
 
-impl Ground {
+impl Deps {
     /// A leader of an older version reads under a lease that openraft does not keep for it here any more.
     fn note_long_lease(&self, leader: NodeId) {
         if self.network.feature_level(leader).is_some_and(|level| level < SHORT_LEASE_LEVEL) {

@@ -106,7 +106,7 @@ impl Clocks {
     }
 
     /// Says so once when this member's clock is found to be far off, and once when it is right again.
-    pub fn tell_changes(&self) {
+    pub fn log_changes(&self) {
         let wrong = self.own_trouble();
         let told = std::mem::replace(&mut self.known.lock().told, wrong.is_some());
         match (told, wrong) {

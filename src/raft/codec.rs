@@ -33,7 +33,7 @@ struct StoredMember {
     raft_addr: String,
     http_addr: String,
     incarnation: u64,
-    is_replica: bool,
+    stays_learner: bool,
 }
 
 /// The WAL's name for a log id.
@@ -131,7 +131,7 @@ fn encode_membership(membership: &Membership<NodeId, Member>) -> Result<Bytes> {
                 raft_addr: member.raft_addr.clone(),
                 http_addr: member.http_addr.clone(),
                 incarnation: member.incarnation,
-                is_replica: member.is_replica,
+                stays_learner: member.stays_learner,
             })
             .collect(),
     };
@@ -155,7 +155,7 @@ fn decode_membership(bytes: &[u8]) -> Result<Membership<NodeId, Member>> {
                     raft_addr: m.raft_addr.to_string(),
                     http_addr: m.http_addr.to_string(),
                     incarnation: m.incarnation.to_native(),
-                    is_replica: m.is_replica,
+                    stays_learner: m.stays_learner,
                 },
             )
         })
@@ -202,8 +202,8 @@ mod tests {
                 0 => EntryPayload::Blank,
                 1 => EntryPayload::Normal(Bytes::from([&[1u8][..], &blob].concat()).into()),
                 _ => {
-                    let (incarnation, is_replica) = (term, kind == 2);
-                    let member = Member { raft_addr: address.clone(), http_addr: address, incarnation, is_replica };
+                    let (incarnation, stays_learner) = (term, kind == 2);
+                    let member = Member { raft_addr: address.clone(), http_addr: address, incarnation, stays_learner };
                     let members: BTreeMap<_, _> = ids.iter().map(|id| (*id, member.clone())).collect();
                     EntryPayload::Membership(Membership::new(vec![ids], members).unwrap())
                 }
@@ -233,7 +233,7 @@ mod tests {
             raft_addr: format!("10.0.0.{n}:9001"),
             http_addr: format!("10.0.0.{n}:8001"),
             incarnation: n << 60,
-            is_replica: n == 3,
+            stays_learner: n == 3,
         };
         let members: BTreeMap<_, _> = (1..=3).map(|n| (n, member(n))).collect();
         let joint = vec![[1, 2].into(), [1, 2, 3].into()];

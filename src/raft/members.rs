@@ -16,7 +16,7 @@ use openraft::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::{Consensus, Refusal, TypeConfig, codec, words};
+use super::{Consensus, Refusal, TypeConfig, codec, error_text};
 use crate::{
     error::{Code, Error, Result},
     state::boundary::Boundary,
@@ -33,7 +33,7 @@ pub struct Member {
     /// Which of the directories with its id it is, so that another one that claims the id is known; 0 = not known.
     pub incarnation: u64,
     /// Whether it never becomes a voter: it serves reads.
-    pub is_replica: bool,
+    pub stays_learner: bool,
 }
 
 /// A change of the membership.
@@ -99,7 +99,7 @@ impl Consensus {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
                 Refusal::NotLeader { leader: forward.leader_id }
             }
-            other => Refusal::Unknown(words::of_change(&other)),
+            other => Refusal::Unknown(error_text::of_change(&other)),
         })
     }
 

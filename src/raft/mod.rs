@@ -13,29 +13,29 @@
 //! a byte to a hundred megabytes: they are switched off, and bounds in bytes are ours.
 
 mod alone;
-mod anew;
 mod answers;
-mod behind;
+mod catch_up;
 mod clocks;
 mod codec;
+mod error_text;
+mod follower_acks;
 mod gone;
-mod heard;
 mod joint;
+mod log_events;
 pub mod log_store;
 mod members;
 mod network;
 mod purge;
 mod read_index;
 mod replay;
+mod reseed;
 mod responder;
 mod rpc;
 mod sabotage;
-mod standing;
 pub mod state_machine;
-mod tell;
+mod status;
 mod types;
 mod unheard;
-mod words;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,30 +63,30 @@ use tokio::{sync::watch, time::Instant};
 
 pub use self::{
     alone::Alone,
-    anew::begin_anew,
-    behind::{Ahead, TooFarAhead},
+    catch_up::{Ahead, TooFarAhead},
     clocks::Clocks,
     gone::replace_who_is_gone,
     joint::finish_changes,
     members::{Change, HEIR_BEHIND_MAX, Member, members_in},
     replay::check_continues,
+    reseed::reseed,
     sabotage::Sabotage,
-    standing::Positions,
     state_machine::{Boundaries, Boundary, Replica},
+    status::Positions,
     types::{Proposal, TypeConfig},
 };
 use self::{
     answers::Leases,
-    behind::{Behind, Offer},
-    heard::Heard,
+    catch_up::{Behind, Offer},
+    follower_acks::FollowerAcks,
     log_store::LogStore,
     network::Peers,
     purge::{Keep, purge_what_is_sealed},
     read_index::ReadIndex,
     replay::replay,
     responder::OnAnswer,
-    standing::{member, standing},
     state_machine::StateMachine,
+    status::{member, term_and_voters},
     types::{Entry, LogId, Payload, Vote},
     unheard::Unheard,
 };
@@ -131,7 +131,7 @@ pub struct Consensus {
     me: NodeId,
     sole_voter: Arc<AtomicBool>,
     reads: ReadIndex,
-    heard: Arc<Heard>,
+    heard: Arc<FollowerAcks>,
     removed: watch::Receiver<BTreeSet<NodeId>>,
     patience: Duration,
     /// For how long a leader may read without asking, after a quorum has heard it.
@@ -206,7 +206,7 @@ impl Consensus {
         let sole_voter = log.sole_voter();
         let stopped = |e: &dyn fmt::Display| Error::new(Code::Internal, format!("consensus stopped: {e}"));
         let metrics = Arc::<OnceLock<_>>::default();
-        let heard = Arc::new(Heard::new(me));
+        let heard = Arc::new(FollowerAcks::new(me));
         let lease = Duration::from_millis(lease);
         let peers = Peers {
             network: env.network.clone(),
@@ -281,13 +281,23 @@ impl Consensus {
                 Some(Err(ClientWriteError::ForwardToLeader(leader))) => {
                     Err(Refusal::NotLeader { leader: leader.leader_id })
                 }
-                Some(Err(other)) => Err(Refusal::Unknown(words::of_write(&other))),
+                Some(Err(other)) => Err(Refusal::Unknown(error_text::of_write(&other))),
                 None => Err(Refusal::Unknown("consensus stopped while the entry was on its way".into())),
             });
         });
         // An error means that the core has stopped; the responder was dropped with the message and has
         // answered already.
         let _ = self.raft.client_write_ff(proposal, Some(responder)).await;
+    }
+
+    /// Proposes an entry and waits until it is applied here.
+    ///
+    /// # Errors
+    /// Why the entry was refused, or that its fate is unknown.
+    pub async fn commit(&self, entry: impl Into<Proposal>) -> std::result::Result<Outcome, Refusal> {
+        let (answer, outcome) = tokio::sync::oneshot::channel();
+        self.propose(entry.into(), move |result| drop(answer.send(result))).await;
+        outcome.await.unwrap_or_else(|_| Err(Refusal::Unknown("consensus dropped the entry".into())))
     }
 
     /// Whether this member alone decides, so that what it has applied is all that was ever answered.
@@ -310,7 +320,7 @@ impl Consensus {
             _ if self.sabotage.read_anywhere && !self.raft.is_leader() => return Ok(()),
             Consistency::Lease if self.sabotage.skip_lease && self.raft.is_leader() => return Ok(()),
             Consistency::Lease if self.raft.is_leader() => {
-                let (term, configs) = standing(&self.raft);
+                let (term, configs) = term_and_voters(&self.raft);
                 match self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
                     Ok((index, _)) if self.heard.within(self.lease, term, &configs) => *index.log_id(),
                     // The lease has run out, or never began: a round of heartbeats says the same.
@@ -339,7 +349,7 @@ impl Consensus {
             Ok(Err(_)) => {
                 Err(format!("entry {} is not applied here yet: this member is behind", index.index))
             }
-            Err(_) => Err(words::STOPPED.into()),
+            Err(_) => Err(error_text::STOPPED.into()),
         }
     }
 
@@ -376,7 +386,7 @@ impl Consensus {
         while roles.changed().await.is_ok() {}
         match &self.raft.metrics().borrow_watched().running_state {
             Err(openraft::errors::Fatal::Stopped) => None,
-            Err(fatal) => Some(words::of_fatal(fatal)),
+            Err(fatal) => Some(error_text::of_fatal(fatal)),
             // openraft says why it stops, unless a panic has kept it from that.
             Ok(()) => Some(self.tasks.note("consensus", &"the log says where").to_string()),
         }

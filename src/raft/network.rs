@@ -27,8 +27,8 @@ use openraft::{
 
 use super::{
     LogId, Member, Payload, TypeConfig, Vote,
-    behind::{self, CatchUp},
-    heard::{Heard, Moment},
+    catch_up::{self, CatchUp},
+    follower_acks::{FollowerAcks, Moment},
     rpc::{Reply, Request},
     state_machine::Boundary,
     unheard::Unheard,
@@ -74,7 +74,7 @@ pub struct Peers {
     /// What the running consensus says of itself, once it runs.
     pub metrics: Arc<OnceLock<Metrics>>,
     /// Where it is noted who has answered.
-    pub heard: Arc<Heard>,
+    pub heard: Arc<FollowerAcks>,
     /// Whether this leader has anything to say.
     pub unheard: Arc<Unheard>,
 }
@@ -93,14 +93,14 @@ pub struct Peer {
     /// first says without entries is about those before it, and must not overtake them.
     sends_entries: bool,
     metrics: Arc<OnceLock<Metrics>>,
-    heard: Arc<Heard>,
+    heard: Arc<FollowerAcks>,
     unheard: Arc<Unheard>,
 }
 
 impl Peer {
     /// Where it is reached now, by the newest membership.
     fn address(&self) -> String {
-        let newest = self.metrics.get().map(|metrics| behind::address_of(metrics, self.id));
+        let newest = self.metrics.get().map(|metrics| catch_up::address_of(metrics, self.id));
         newest.filter(|address| !address.is_empty()).unwrap_or_else(|| self.address.clone())
     }
 
@@ -174,7 +174,7 @@ impl Peer {
 /// forget nothing, and a leader must not come to harm by one whose directory was taken back to an older state. What that
 /// follower says it has counts no more while this leader leads.
 fn check_kept(
-    heard: &Heard,
+    heard: &FollowerAcks,
     id: NodeId,
     (term, sent): (u64, Moment),
     reply: &AppendEntriesResponse<TypeConfig>,
@@ -331,7 +331,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let address =
-            self.metrics.get().map(|metrics| behind::address_of(metrics, self.me)).unwrap_or_default();
+            self.metrics.get().map(|metrics| catch_up::address_of(metrics, self.me)).unwrap_or_default();
         let ask = Request::CatchUp(CatchUp { vote, boundary: snapshot.snapshot.log, address });
         let answer = tokio::select! {
             biased;
@@ -342,6 +342,6 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             Reply::CatchUp(standing) => Ok(standing),
             _ => Err(unexpected(self.id)),
         });
-        behind::to_response(vote, standing)
+        catch_up::to_response(vote, standing)
     }
 }

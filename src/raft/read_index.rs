@@ -27,12 +27,11 @@ use tokio::{
 };
 
 use super::{
-    LogId, Sabotage, TypeConfig,
-    heard::Heard,
+    LogId, Sabotage, TypeConfig, error_text,
+    follower_acks::FollowerAcks,
     rpc::{Reply, Request},
-    standing,
     state_machine::StateMachine,
-    words,
+    term_and_voters,
 };
 use crate::{
     env::{Env, Lane, Network},
@@ -55,7 +54,7 @@ struct Inner {
     network: Arc<dyn Network>,
     tasks: Tasks,
     rounds: Mutex<Rounds>,
-    heard: Arc<Heard>,
+    heard: Arc<FollowerAcks>,
     /// For how long readers are kept waiting for a leader.
     patience: Duration,
     sabotage: Sabotage,
@@ -73,7 +72,7 @@ impl ReadIndex {
     pub fn new(
         raft: Raft<TypeConfig, StateMachine>,
         env: &Env,
-        heard: Arc<Heard>,
+        heard: Arc<FollowerAcks>,
         patience: Duration,
         sabotage: Sabotage,
     ) -> Self {
@@ -153,7 +152,7 @@ impl Inner {
                 return known.ok_or((None, "nothing is committed".into()));
             }
             // Before the index is looked up: it has to be this term's, or a later one's.
-            let (begin, (term, configs)) = (self.heard.now(), standing(&self.raft));
+            let (begin, (term, configs)) = (self.heard.now(), term_and_voters(&self.raft));
             match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
                 Ok((index, _)) => match self.heard.wait_since(begin, term, &configs, self.patience / 4).await
                 {
@@ -163,7 +162,7 @@ impl Inner {
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                     Err((forward.leader_id, "no leader is known".into()))
                 }
-                Err(error) => Err((None, words::of_read(&error))),
+                Err(error) => Err((None, error_text::of_read(&error))),
             }
         })
     }

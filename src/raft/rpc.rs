@@ -13,7 +13,7 @@ use rkyv::{
 
 use super::{
     LogId, TypeConfig, Vote,
-    behind::{CatchUp, Standing},
+    catch_up::{CatchUp, CatchUpAnswer},
     codec,
 };
 use crate::{
@@ -51,7 +51,7 @@ pub enum Reply {
     /// The entry to be applied first; none where the member asked does not lead.
     ReadIndex(Option<LogId>),
     /// To the word that the log begins behind it.
-    CatchUp(Standing),
+    CatchUp(CatchUpAnswer),
 }
 
 #[derive(Archive, Serialize)]
@@ -222,9 +222,9 @@ impl Reply {
             Self::TransferLeader(Ok(())) => WireReply::LeaderTaken,
             Self::TransferLeader(Err(why)) => WireReply::LeaderRefused(why),
             Self::ReadIndex(index) => WireReply::ReadIndex(index.map(to_pair)),
-            Self::CatchUp(Standing::Reached) => WireReply::Reached,
-            Self::CatchUp(Standing::Working) => WireReply::Working,
-            Self::CatchUp(Standing::HigherVote(vote)) => {
+            Self::CatchUp(CatchUpAnswer::Reached) => WireReply::Reached,
+            Self::CatchUp(CatchUpAnswer::Working) => WireReply::Working,
+            Self::CatchUp(CatchUpAnswer::HigherVote(vote)) => {
                 WireReply::NewerLeader(codec::encode_vote(&vote).into())
             }
         })
@@ -251,9 +251,9 @@ impl Reply {
             ArchivedWireReply::LeaderTaken => Self::TransferLeader(Ok(())),
             ArchivedWireReply::LeaderRefused(why) => Self::TransferLeader(Err(why.to_string())),
             ArchivedWireReply::ReadIndex(index) => Self::ReadIndex(index.as_ref().map(|pair| log_id!(pair))),
-            ArchivedWireReply::Reached => Self::CatchUp(Standing::Reached),
-            ArchivedWireReply::Working => Self::CatchUp(Standing::Working),
-            ArchivedWireReply::NewerLeader(newer) => Self::CatchUp(Standing::HigherVote(vote(newer)?)),
+            ArchivedWireReply::Reached => Self::CatchUp(CatchUpAnswer::Reached),
+            ArchivedWireReply::Working => Self::CatchUp(CatchUpAnswer::Working),
+            ArchivedWireReply::NewerLeader(newer) => Self::CatchUp(CatchUpAnswer::HigherVote(vote(newer)?)),
         })
     }
 }
@@ -322,9 +322,9 @@ mod tests {
                 other => prop_assert!(false, "{:?}", other),
             }
             let standing = match kind {
-                0 => Standing::Reached,
-                1 => Standing::Working,
-                _ => Standing::HigherVote(vote),
+                0 => CatchUpAnswer::Reached,
+                1 => CatchUpAnswer::Working,
+                _ => CatchUpAnswer::HigherVote(vote),
             };
             match Reply::decode(&Reply::CatchUp(standing.clone()).encode().unwrap()).unwrap() {
                 Reply::CatchUp(read) => prop_assert_eq!(read, standing),

@@ -14,7 +14,7 @@ use openraft::{
 
 use tokio::sync::watch;
 
-use super::{Entry, LogId, Member, Proposal, TypeConfig, behind::Offer, codec};
+use super::{Entry, LogId, Member, Proposal, TypeConfig, catch_up::Offer, codec};
 use crate::{error::Result, state::outcome::Outcome, types::NodeId, wal};
 
 /// What applies committed entries, in order, each exactly once a process.

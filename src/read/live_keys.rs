@@ -129,7 +129,7 @@ impl Inner {
                 schedule.next = Some(Instant::now() + RETRY);
                 drop(schedule);
                 // The next count may find it repaired.
-                let _ = self.state.sealed().mend(&error);
+                let _ = self.state.sealed().start_repair(&error);
             }
         }
     }

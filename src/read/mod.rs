@@ -1,11 +1,15 @@
-//! The way back out: when may a read be answered, and with what.
+//! The way out: when a read may be answered, and with what. A read never waits for a writer.
 //!
-//! Takes keys and positions, gives records. Freshness is Raft's to say ([`Reader::barrier`]), contents
-//! are the state's. It never waits for a writer.
+//! ```text
+//! barrier ─► state: memtables ─► sealed: hot records, index, filters ─► segment ─► the record
+//! Raft vouches  ▲                                                          │ damaged, or only in the archive
+//! for freshness └──────── retry ◄── transfer::repair, sealed::cold ◄───────┘
+//! ```
 
 mod follow;
 mod live_keys;
 mod proofs;
+mod retry;
 
 use std::sync::Arc;
 
@@ -13,6 +17,7 @@ pub use self::{
     follow::Stretch,
     live_keys::LiveKeys,
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},
+    retry::retry_after_repair,
 };
 use crate::{error::Result, raft::Consensus, state::State, types::Seq};
 pub use crate::{

@@ -15,13 +15,12 @@
 //! cut. The index may be lost at any time: it is built again from the segments, whose key tables answer
 //! meanwhile.
 
-mod evict;
+pub mod cold;
 mod feed;
 mod hot;
+mod index_outage;
 mod open;
-mod outage;
 mod scan;
-pub mod thaw;
 
 use std::{
     fmt,
@@ -36,14 +35,13 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use self::{cold::cache::ColdCache, hot::HotRecords, index_outage::Outage};
 pub use self::{
     feed::UNINDEXED_MAX,
-    open::{FoundSegments, SealedOptions},
+    open::{ExistingSegments, SealedOptions},
     scan::Keys,
 };
-use self::{hot::HotRecords, outage::Outage};
 use crate::{
-    archive::cold::ColdCache,
     env::Io,
     error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
@@ -55,7 +53,7 @@ use crate::{
 pub type Segments = Arc<Vec<Arc<Segment>>>;
 
 /// Has the segment repaired that an error is about; whether that is being tried.
-pub type Mender = Box<dyn Fn(&Error) -> bool + Send + Sync>;
+pub type StartRepair = Box<dyn Fn(&Error) -> bool + Send + Sync>;
 
 /// See the head of this module.
 pub struct Sealed {
@@ -69,7 +67,7 @@ pub struct Sealed {
     /// Held by whoever changes the list.
     changing: Mutex<()>,
     /// Who repairs segments, once somebody does.
-    mender: OnceLock<Mender>,
+    start_repair: OnceLock<StartRepair>,
     index: ArcSwap<Index>,
     /// Where the index is; none for one in memory.
     index_dir: Option<PathBuf>,
@@ -233,16 +231,17 @@ impl Sealed {
         Ok(())
     }
 
-    /// From now on `mender` hears of damage that stages meet. The first one counts.
-    pub fn set_mender(&self, mender: Mender) {
-        let _ = self.mender.set(mender);
+    /// From now on `start_repair` hears of damage that stages meet. The first one counts.
+    pub fn on_damage(&self, start_repair: StartRepair) {
+        let _ = self.start_repair.set(start_repair);
     }
 
     /// Has the damage repaired that a stage has met; whether it is worth to try again later. Before somebody repairs, it
     /// is.
     #[must_use]
-    pub fn mend(&self, error: &Error) -> bool {
-        error.damaged_segment().is_some() && self.mender.get().is_none_or(|mender| mender(error))
+    pub fn start_repair(&self, error: &Error) -> bool {
+        error.damaged_segment().is_some()
+            && self.start_repair.get().is_none_or(|start_repair| start_repair(error))
     }
 
     /// The newest sealed version of a key, tombstones included.

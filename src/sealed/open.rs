@@ -1,7 +1,7 @@
 //! Opening what is sealed: the segments follow each other without a gap, or the node does not start.
 //!
 //! In two steps, for whoever has more to ask before anything on disk changes: [`Sealed::find`] reads the segments,
-//! [`FoundSegments::open`] removes what a crash left unfinished and opens the index, which is begun anew where it is
+//! [`ExistingSegments::open`] removes what a crash left unfinished and opens the index, which is begun anew where it is
 //! not of these segments.
 
 use std::{
@@ -13,9 +13,14 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
-use super::{Sealed, hot::HotRecords, outage::Outage};
+use super::{
+    Sealed,
+    cold::cache::{ColdCache, ColdCacheOptions},
+    hot::HotRecords,
+    index_outage::Outage,
+};
 use crate::{
-    archive::cold::{ColdCache, ColdCacheOptions},
+    data_dir::files::{INDEX_DIR, SEGMENTS_DIR},
     env::Io,
     error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
@@ -40,7 +45,7 @@ pub struct SealedOptions {
 }
 
 /// The segments of a data directory, read and not changed.
-pub struct FoundSegments {
+pub struct ExistingSegments {
     io: Arc<dyn Io>,
     data_dir: PathBuf,
     options: SealedOptions,
@@ -55,14 +60,14 @@ impl Sealed {
     /// # Errors
     /// [`Code::Corrupt`] when a segment is missing, damaged, or does not continue the one before;
     /// [`Code::Io`] when the disk fails.
-    pub fn find(io: Arc<dyn Io>, data_dir: &Path, options: SealedOptions) -> Result<FoundSegments> {
+    pub fn find(io: Arc<dyn Io>, data_dir: &Path, options: SealedOptions) -> Result<ExistingSegments> {
         let cold = ColdCache::new(io.clone(), data_dir, options.cold);
         let cache = Arc::new(BlockCache::new(options.block_cache_bytes).with_cold(cold.clone()));
-        let segments = open_segments(&*io, &data_dir.join("segments"), &cache)?;
-        Ok(FoundSegments { io, data_dir: data_dir.to_path_buf(), options, cache, cold, segments })
+        let segments = open_segments(&*io, &data_dir.join(SEGMENTS_DIR), &cache)?;
+        Ok(ExistingSegments { io, data_dir: data_dir.to_path_buf(), options, cache, cold, segments })
     }
 
-    /// [`Sealed::find`] and [`FoundSegments::open`] in one.
+    /// [`Sealed::find`] and [`ExistingSegments::open`] in one.
     ///
     /// # Errors
     /// As theirs.
@@ -71,7 +76,7 @@ impl Sealed {
     }
 }
 
-impl FoundSegments {
+impl ExistingSegments {
     /// The newest of them.
     #[must_use]
     pub fn newest(&self) -> Option<&SegmentSummary> {
@@ -84,7 +89,7 @@ impl FoundSegments {
     /// [`Code::Io`] when the disk fails. An index that is damaged is begun anew.
     pub fn open(self) -> Result<Sealed> {
         let Self { io, data_dir, options, cache, cold, segments } = self;
-        let dir = data_dir.join("segments");
+        let dir = data_dir.join(SEGMENTS_DIR);
         let in_dir = |what: &str| format!("{what} {}", dir.display());
         io.create_dir_all(&dir).map_err(|e| Error::io(in_dir("creating"), &e))?;
         io.sync_dir(&data_dir).map_err(|e| Error::io(in_dir("making durable the name of"), &e))?;
@@ -94,7 +99,7 @@ impl FoundSegments {
         for segment in segments.iter().filter(|segment| segment.stub().is_none()) {
             remove(&*io, &dir.join(stub_name(segment.summary().id())))?;
         }
-        let index_dir = data_dir.join("index");
+        let index_dir = data_dir.join(INDEX_DIR);
         // The index does its own I/O: where only a simulated disk is, it is in memory.
         let index_dir = io.native_path(&index_dir);
         let (index, trouble) = match &index_dir {
@@ -109,7 +114,7 @@ impl FoundSegments {
             hot: HotRecords::new(options.hot_cache_bytes, options.index.hash_seed),
             segments: ArcSwap::from_pointee(segments),
             changing: Mutex::default(),
-            mender: OnceLock::new(),
+            start_repair: OnceLock::new(),
             index: ArcSwap::from_pointee(index),
             index_dir,
             index_options: options.index,

@@ -70,6 +70,12 @@ impl BlockCache {
         }
     }
 
+    /// A small cache for segments that are only opened, verified or copied: those reads bypass it.
+    #[must_use]
+    pub fn scratch() -> Arc<Self> {
+        Arc::new(Self::new(1 << 20))
+    }
+
     /// The same, and blocks that are in the archive are looked for in `cold`.
     #[must_use]
     pub fn with_cold(self, cold: Arc<dyn ColdBlocks>) -> Self {

@@ -17,7 +17,7 @@ use crate::error::{Code, Error, Result};
 const PREFIX_BYTES: usize = 16;
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct KeyVersion {
     /// The key's first bytes, big-endian, zeros behind a shorter one.
     prefix: u128,
     at: u32,
@@ -28,7 +28,7 @@ struct Held {
 /// The keys of a segment that is being written.
 #[derive(Debug, Default)]
 pub(super) struct KeyTable {
-    held: Vec<Held>,
+    held: Vec<KeyVersion>,
     arena: Vec<u8>,
 }
 
@@ -52,7 +52,7 @@ impl KeyTable {
         let mut prefix = [0; PREFIX_BYTES];
         let shared = key.len().min(PREFIX_BYTES);
         prefix[..shared].copy_from_slice(&key[..shared]);
-        self.held.push(Held {
+        self.held.push(KeyVersion {
             prefix: u128::from_be_bytes(prefix),
             at: self.arena.len() as u32,
             version,
@@ -70,7 +70,7 @@ impl KeyTable {
         self.held.sort_unstable_by(|a, b| compare(arena, a, b).then(a.version.cmp(&b.version)));
         let (mut block, mut index, mut hashes) = (KeyBlock::default(), KeyIndex::default(), Vec::new());
         let mut archive = Vec::new();
-        let mut last: Option<&Held> = None;
+        let mut last: Option<&KeyVersion> = None;
         for held in &self.held {
             let key = key_of(arena, held);
             let is_same_key = last.is_some_and(|last| compare(arena, last, held) == Ordering::Equal);
@@ -105,12 +105,12 @@ fn unbuilt(error: rancor::Error) -> Error {
     Error::new(Code::Internal, format!("building a block of keys failed: {error}"))
 }
 
-fn key_of<'a>(arena: &'a [u8], held: &Held) -> &'a [u8] {
+fn key_of<'a>(arena: &'a [u8], held: &KeyVersion) -> &'a [u8] {
     &arena[held.at as usize..][..held.key_bytes as usize]
 }
 
 /// Orders two keys by their bytes.
-fn compare(arena: &[u8], a: &Held, b: &Held) -> Ordering {
+fn compare(arena: &[u8], a: &KeyVersion, b: &KeyVersion) -> Ordering {
     a.prefix.cmp(&b.prefix).then_with(|| {
         if usize::from(a.key_bytes.max(b.key_bytes)) <= PREFIX_BYTES {
             // Of two short keys with equal prefixes one is the other with zeros behind it.

@@ -25,15 +25,15 @@
 //!
 //! A segment whose file has gone to the archive leaves a `stub`: all of it but records and values.
 //!
-//! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `directory`, records in
+//! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
 //! `record_block`, keys in `key_block`, the filter in [`filter`].
 
 use crate::types::{LogId, Op, SegmentId, Seq, TimestampMs};
 
+mod block_index;
 mod cache;
 mod codec;
 mod contents;
-mod directory;
 pub mod filter;
 pub mod format;
 mod key_block;

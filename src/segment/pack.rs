@@ -39,7 +39,7 @@ impl Segment {
         let failed = |error: io::Error| Error::io(format!("copying {}", self.path.display()), &error);
         let source = Source::new(file, &self.path);
         let mut packer = Packer::begin(&self.summary().head.encode(), packing, out).map_err(failed)?;
-        for number in 0..self.directory.blocks.len() as u32 {
+        for number in 0..self.block_index.blocks.len() as u32 {
             budget::pause();
             packer.block(&self.load_from(source, number)?, out).map_err(failed)?;
         }

@@ -18,9 +18,9 @@ use bytes::Bytes;
 use super::{
     BlockCache, HIGH_SUBTREE_LEAVES, KeyHash, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, SUBTREE_LEAVES, SegmentHead,
     SegmentSummary, Version,
+    block_index::{Block, BlockIndex},
     cache::BlockKey,
     contents::Kind,
-    directory::{Block, Directory},
     filter,
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::{KeyBlockView, KeyIndexView},
@@ -49,7 +49,7 @@ pub struct StoredRecord {
 pub struct Segment {
     pub(super) file: Arc<dyn File>,
     pub(super) path: PathBuf,
-    pub(super) directory: Directory,
+    pub(super) block_index: BlockIndex,
     summary: SegmentSummary,
     /// Offset and size of the contents.
     contents_at: (u64, u32),
@@ -65,7 +65,7 @@ pub struct Segment {
 /// Both ends of a segment, read and checked.
 pub(super) struct Parts {
     pub(super) head: SegmentHead,
-    pub(super) directory: Directory,
+    pub(super) block_index: BlockIndex,
     pub(super) digest: [u8; 32],
     /// Of the segment's whole file.
     pub(super) file_bytes: u64,
@@ -111,14 +111,14 @@ impl Segment {
         if *blake3::hash(&places).as_bytes() != trailer.places_hash {
             return Err(source.corrupt(places_at, "the places of blocks do not match their hash"));
         }
-        let directory = Directory::decode(&contents, &places, trailer.contents_offset)
+        let block_index = BlockIndex::decode(&contents, &places, trailer.contents_offset)
             .map_err(|what| source.corrupt(trailer.contents_offset, what))?;
-        if head.first_seq.0.checked_add(u64::from(directory.facts.records)).is_none() {
+        if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
             return Err(source.corrupt(0, "the segment's positions go beyond the last one"));
         }
         let parts = Parts {
             head,
-            directory,
+            block_index,
             digest: trailer.digest,
             file_bytes,
             local_bytes: file_bytes,
@@ -135,25 +135,25 @@ impl Segment {
         cache: Arc<BlockCache>,
         parts: Parts,
     ) -> Result<Self> {
-        let Parts { head, directory, digest, file_bytes, local_bytes, contents_at, stub } = parts;
+        let Parts { head, block_index, digest, file_bytes, local_bytes, contents_at, stub } = parts;
         let source = Source::new(&*file, name);
-        let index_at = directory.block(directory.key_index);
+        let index_at = block_index.block(block_index.key_index);
         let key_index = source.load(index_at)?;
-        KeyIndexView::check(&key_index, directory.keys.len())
+        KeyIndexView::check(&key_index, block_index.keys.len())
             .map_err(|what| source.corrupt(index_at.offset, what))?;
-        let filter_at = directory.block(directory.filter);
+        let filter_at = block_index.block(block_index.filter);
         let filter = source.load(filter_at)?;
-        if !filter::fits(&filter, u64::from(directory.facts.keys)) {
+        if !filter::fits(&filter, u64::from(block_index.facts.keys)) {
             return Err(source.corrupt(filter_at.offset, "the key filter has another size than its keys"));
         }
-        let summary = directory.facts.clone().summary(head, digest, file_bytes);
-        let subtrees_at = directory.block(directory.subtrees);
+        let summary = block_index.facts.clone().summary(head, digest, file_bytes);
+        let subtrees_at = block_index.block(block_index.subtrees);
         let closing = |leaves: u64| {
-            let (first, records) = (head.first_seq.0, u64::from(directory.facts.records));
+            let (first, records) = (head.first_seq.0, u64::from(block_index.facts.records));
             ((first + records) / leaves - first / leaves) as usize
         };
         if subtrees_at.bytes as usize != closing(SUBTREE_LEAVES) * LEAF_HASH_BYTES
-            || directory.facts.high_subtrees.len() != closing(HIGH_SUBTREE_LEAVES)
+            || block_index.facts.high_subtrees.len() != closing(HIGH_SUBTREE_LEAVES)
         {
             return Err(
                 source.corrupt(subtrees_at.offset, "there are more or fewer subtrees than close here")
@@ -163,7 +163,7 @@ impl Segment {
         Ok(Self {
             path: name.to_path_buf(),
             file,
-            directory,
+            block_index,
             summary,
             contents_at,
             key_index,
@@ -217,7 +217,7 @@ impl Segment {
     /// Bytes it keeps in memory for as long as it is open, blocks in the cache aside.
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
-        let blocks = &self.directory;
+        let blocks = &self.block_index;
         let numbers = (blocks.records.len() + blocks.leaves.len() + blocks.keys.len()) * size_of::<u32>();
         (self.key_index.len() + self.filter.len() + blocks.blocks.len() * size_of::<Block>() + numbers) as u64
     }
@@ -228,7 +228,7 @@ impl Segment {
     /// [`Code::NotFound`] when the position is not one of this segment's; [`Code::Io`], [`Code::Corrupt`].
     pub fn record(&self, seq: Seq) -> Result<StoredRecord> {
         let number = self.number_of(seq)?;
-        let (block_number, slot) = self.directory.record_block(number).ok_or_else(|| self.not_here(seq))?;
+        let (block_number, slot) = self.block_index.record_block(number).ok_or_else(|| self.not_here(seq))?;
         let block = self.block(block_number)?;
         self.stored(seq, block_number, &block, slot)
     }
@@ -271,7 +271,7 @@ impl Segment {
         let mut joined = Vec::new();
         for at in blocks.clone() {
             // The directory has a leaf block for every record, of the size of its leaves.
-            let block = self.block(self.directory.leaves[at])?;
+            let block = self.block(self.block_index.leaves[at])?;
             let from = range.start.saturating_sub(at * LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
             let to = (range.end - at * LEAVES_PER_BLOCK).min(LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
             if blocks.len() == 1 {
@@ -288,7 +288,7 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn subtrees(&self) -> Result<Bytes> {
-        self.block(self.directory.subtrees)
+        self.block(self.block_index.subtrees)
     }
 
     /// Whether it may hold versions of this key; `false` is certain. Reads nothing.
@@ -334,11 +334,11 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn idempotency(&self) -> Result<Bytes> {
-        self.load(self.directory.idempotency)
+        self.load(self.block_index.idempotency)
     }
 
     pub(super) fn key_index(&self) -> Result<KeyIndexView<'_>> {
-        let offset = self.directory.block(self.directory.key_index).offset;
+        let offset = self.block_index.block(self.block_index.key_index).offset;
         KeyIndexView::open(&self.key_index).map_err(|what| self.corrupt(offset, what))
     }
 
@@ -356,14 +356,14 @@ impl Segment {
         block: &Bytes,
         slot: usize,
     ) -> Result<StoredRecord> {
-        let damaged = |what| self.corrupt(self.directory.block(block_number).offset, what);
+        let damaged = |what| self.corrupt(self.block_index.block(block_number).offset, what);
         let view = RecordBlockView::open(block).map_err(damaged)?;
         let Row { op, timestamp_ms, key, value, value_commitment } =
             view.row(slot).ok_or_else(|| damaged("a record points outside its block"))?;
         let value = match value {
             ValuePlace::Inline(value) => block.slice_ref(value),
             ValuePlace::Block(number, bytes) => {
-                let at = self.directory.blocks.get(number as usize);
+                let at = self.block_index.blocks.get(number as usize);
                 if at.is_none_or(|at| at.kind != Kind::Value || at.bytes != bytes) {
                     return Err(damaged("a record points to a value that is not there"));
                 }
@@ -392,13 +392,13 @@ impl Segment {
 
     /// As [`Segment::load`], where the file is read through another handle.
     pub(super) fn load_from(&self, source: Source<'_>, number: u32) -> Result<Bytes> {
-        let at = self.directory.block(number);
+        let at = self.block_index.block(number);
         let block = match at.kind.is_payload() && self.stub.is_some() {
             true => self.load_cold(number)?,
             false => source.load(at)?,
         };
         match at.kind {
-            Kind::Records => RecordBlockView::check(&block, self.directory.records_in(number)).map(drop),
+            Kind::Records => RecordBlockView::check(&block, self.block_index.records_in(number)).map(drop),
             Kind::Keys => KeyBlockView::check(&block).map(drop),
             Kind::Value
             | Kind::Leaves

@@ -41,7 +41,7 @@ impl<'a> Records<'a> {
         let (block_number, block, slot) = match self.block.take() {
             Some(block) => block,
             None => {
-                let found = segment.directory.record_block(number);
+                let found = segment.block_index.record_block(number);
                 let (block_number, slot) =
                     found.ok_or_else(|| segment.corrupt(0, "a record has no block"))?;
                 let block = segment.block(block_number).map_err(|error| self.ahead(number, error))?;
@@ -50,7 +50,7 @@ impl<'a> Records<'a> {
         };
         let seq = segment.summary().head.first_seq.plus(u64::from(number));
         let record = segment.stored(seq, block_number, &block, slot)?;
-        if slot + 1 < segment.directory.records_in(block_number) as usize {
+        if slot + 1 < segment.block_index.records_in(block_number) as usize {
             self.block = Some((block_number, block, slot + 1));
         }
         Ok(record)
@@ -61,13 +61,13 @@ impl Records<'_> {
     /// Where a block is cold, those behind it that are wanted next are, too: all are asked for at once.
     fn ahead(&self, number: u32, error: Error) -> Error {
         let Some(cold) = error.cold_blocks().first().copied() else { return error };
-        let directory = &self.segment.directory;
+        let block_index = &self.segment.block_index;
         // Whoever goes through many will want those behind them soon.
         let end = if self.left.len() < WALK_RECORDS { self.left.end } else { u32::MAX };
         let mut bytes = 0;
         let blocks =
-            directory.records.iter().copied().skip_while(|block| *block < cold.block).take_while(|block| {
-                let at = directory.block(*block);
+            block_index.records.iter().copied().skip_while(|block| *block < cold.block).take_while(|block| {
+                let at = block_index.block(*block);
                 bytes += at.stored_bytes;
                 *block == cold.block || (at.first >= number && at.first < end && bytes <= AHEAD_BYTES_MAX)
             });
@@ -108,7 +108,7 @@ impl<'a> Versions<'a> {
     fn find(&mut self, before: PackedVersion) -> Result<Option<PackedVersion>> {
         let segment = self.segment;
         let Some(at) = segment.key_index()?.block_of(self.key, before) else { return Ok(None) };
-        let number = segment.directory.keys.get(at).copied();
+        let number = segment.block_index.keys.get(at).copied();
         let number =
             number.ok_or_else(|| segment.corrupt(0, "the key index names a block that is not there"))?;
         let block = match self.block.take() {
@@ -116,7 +116,7 @@ impl<'a> Versions<'a> {
             _ => segment.block(number)?,
         };
         let view = KeyBlockView::open(&block)
-            .map_err(|what| segment.corrupt(segment.directory.block(number).offset, what))?;
+            .map_err(|what| segment.corrupt(segment.block_index.block(number).offset, what))?;
         let found = view.find(self.key).and_then(|row| view.newest(row, before));
         self.block = Some((at, block));
         Ok(found)
@@ -181,23 +181,23 @@ impl<'a> Keys<'a> {
     fn row(&mut self) -> Result<Option<KeyEntry>> {
         let segment = self.segment;
         if self.rows.is_empty() {
-            let Some(number) = segment.directory.keys.get(self.next_block) else { return Ok(None) };
+            let Some(number) = segment.block_index.keys.get(self.next_block) else { return Ok(None) };
             self.block = if self.cached { segment.block(*number)? } else { segment.load(*number)? };
             self.next_block += 1;
             self.rows = 0..self.view(*number)?.len();
         }
         let Some(row) = self.rows.next() else { return Ok(None) };
-        let number = segment.directory.keys[self.next_block - 1];
+        let number = segment.block_index.keys[self.next_block - 1];
         let view = self.view(number)?;
         let (Some(key), Some(newest)) = (view.key(row), view.newest(row, PackedVersion(u32::MAX))) else {
-            let offset = segment.directory.block(number).offset;
+            let offset = segment.block_index.block(number).offset;
             return Err(segment.corrupt(offset, "a key row points outside its block"));
         };
         Ok(Some(KeyEntry { key: self.block.slice_ref(key), newest: segment.version(newest) }))
     }
 
     fn view(&self, number: u32) -> Result<KeyBlockView<'_>> {
-        let offset = self.segment.directory.block(number).offset;
+        let offset = self.segment.block_index.block(number).offset;
         KeyBlockView::open(&self.block).map_err(|what| self.segment.corrupt(offset, what))
     }
 

@@ -14,8 +14,8 @@ use bytes::Bytes;
 
 use super::{
     Packing, SegmentHead, SegmentSummary,
+    block_index::BlockIndex,
     contents::Kind,
-    directory::Directory,
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::KeyBlockView,
     pack::Packer,
@@ -34,7 +34,7 @@ pub const FOOTER_BYTES_MAX: u64 = 256 << 20;
 #[derive(Debug)]
 pub struct Stored {
     summary: SegmentSummary,
-    directory: Directory,
+    block_index: BlockIndex,
     contents: Bytes,
 }
 
@@ -76,12 +76,12 @@ impl Stored {
             return Err("the places of blocks do not match their hash");
         }
         let head = SegmentHead::decode(header)?;
-        let directory = Directory::decode(&contents, &places, trailer.contents_offset)?;
-        if head.first_seq.0.checked_add(u64::from(directory.facts.records)).is_none() {
+        let block_index = BlockIndex::decode(&contents, &places, trailer.contents_offset)?;
+        if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
             return Err("the segment's positions go beyond the last one");
         }
-        let summary = directory.facts.clone().summary(head, trailer.digest, file_bytes);
-        Ok(Self { summary, directory, contents })
+        let summary = block_index.facts.clone().summary(head, trailer.digest, file_bytes);
+        Ok(Self { summary, block_index, contents })
     }
 
     /// What it is and holds.
@@ -93,20 +93,20 @@ impl Stored {
     /// How many blocks it has.
     #[must_use]
     pub fn blocks(&self) -> u32 {
-        self.directory.blocks.len() as u32
+        self.block_index.blocks.len() as u32
     }
 
     /// The block with the record at a position; `None` when that is not one of this segment's.
     #[must_use]
     pub fn block_of(&self, seq: Seq) -> Option<u32> {
         let number = seq.0.checked_sub(self.summary.head.first_seq.0)?;
-        self.directory.record_block(u32::try_from(number).ok()?).map(|(block, _)| block)
+        self.block_index.record_block(u32::try_from(number).ok()?).map(|(block, _)| block)
     }
 
     /// Where the bytes of a block are in the file; `None` when there is no such block.
     #[must_use]
     pub fn place(&self, block: u32) -> Option<Range<u64>> {
-        let at = self.directory.blocks.get(block as usize)?;
+        let at = self.block_index.blocks.get(block as usize)?;
         Some(at.offset..at.offset + u64::from(at.stored_bytes))
     }
 
@@ -115,7 +115,7 @@ impl Stored {
     /// # Errors
     /// What is wrong with the bytes, or that there is no such block.
     pub fn block(&self, block: u32, stored: &[u8]) -> Result<Bytes, &'static str> {
-        let at = self.directory.blocks.get(block as usize).ok_or("there is no such block")?;
+        let at = self.block_index.blocks.get(block as usize).ok_or("there is no such block")?;
         if stored.len() != at.stored_bytes as usize {
             return Err("a block has another size than its directory says");
         }
@@ -123,7 +123,7 @@ impl Stored {
         let bytes = bytes.filter(|bytes| *blake3::hash(bytes).as_bytes() == at.hash);
         let bytes = bytes.ok_or("a block does not match its hash")?;
         match at.kind {
-            Kind::Records => RecordBlockView::check(&bytes, self.directory.records_in(block)).map(drop)?,
+            Kind::Records => RecordBlockView::check(&bytes, self.block_index.records_in(block)).map(drop)?,
             Kind::Keys => KeyBlockView::check(&bytes).map(drop)?,
             _ => {}
         }

@@ -25,9 +25,9 @@ use rkyv::rancor;
 
 use super::{
     BlockCache, Segment, SegmentHead,
+    block_index::BlockIndex,
     codec::Codec,
     contents::{Place, Places},
-    directory::Directory,
     format::{HEADER_BYTES, align, digest},
     reader::{Parts, Source},
 };
@@ -146,18 +146,19 @@ impl Segment {
         if packed.summary().digest != self.summary().digest || packed.stub.is_some() {
             return Err(Error::new(Code::Internal, "a stub is written of a segment and its own packed copy"));
         }
-        let place = |block: &super::directory::Block| Place {
+        let place = |block: &super::block_index::Block| Place {
             offset: block.offset,
             stored_bytes: block.stored_bytes,
             codec: block.codec as u8,
         };
-        let places = Places { blocks: packed.directory.blocks.iter().map(place).collect() };
+        let places = Places { blocks: packed.block_index.blocks.iter().map(place).collect() };
         let places = rkyv::to_bytes::<rancor::Error>(&places)
             .map_err(|error| Error::new(Code::Internal, format!("building a stub failed: {error}")))?;
         let mut end = HEADER_BYTES as u64;
         out.write_all(&self.summary().head.encode()).map_err(failed)?;
         let pad = |end: u64, out: &mut dyn Write| out.write_all(&[0; 16][..(align(end) - end) as usize]);
-        for (number, block) in (0..).zip(&self.directory.blocks).filter(|(_, block)| !block.kind.is_payload())
+        for (number, block) in
+            (0..).zip(&self.block_index.blocks).filter(|(_, block)| !block.kind.is_payload())
         {
             pad(end, out).map_err(failed)?;
             out.write_all(&self.load(number)?).map_err(failed)?;
@@ -207,10 +208,10 @@ impl Segment {
         if *blake3::hash(&places).as_bytes() != tail.places_hash {
             return Err(source.corrupt(places_at, "the places of blocks do not match their hash"));
         }
-        let mut directory = Directory::decode(&contents, &places, tail.object_contents_at)
+        let mut block_index = BlockIndex::decode(&contents, &places, tail.object_contents_at)
             .map_err(|what| source.corrupt(places_at, what))?;
         let mut end = HEADER_BYTES as u64;
-        for block in directory.blocks.iter_mut().filter(|block| !block.kind.is_payload()) {
+        for block in block_index.blocks.iter_mut().filter(|block| !block.kind.is_payload()) {
             (block.offset, block.stored_bytes, block.codec) = (align(end), block.bytes, Codec::None);
             end = block.offset + u64::from(block.bytes);
         }
@@ -219,7 +220,7 @@ impl Segment {
         }
         let parts = Parts {
             head,
-            directory,
+            block_index,
             digest: tail.digest,
             file_bytes: tail.file_bytes,
             local_bytes: stub_bytes,
@@ -238,7 +239,7 @@ impl Segment {
     /// Where in the object the stored bytes of a block are that is not here; `None` for any other.
     #[must_use]
     pub fn cold_place(&self, block: u32) -> Option<Range<u64>> {
-        let at = self.directory.blocks.get(block as usize)?;
+        let at = self.block_index.blocks.get(block as usize)?;
         let is_cold = self.stub.is_some() && at.kind.is_payload();
         is_cold.then(|| at.offset..at.offset + u64::from(at.stored_bytes))
     }
@@ -247,8 +248,8 @@ impl Segment {
     ///
     /// # Errors
     /// What is wrong with the bytes, or that there is no such block.
-    pub fn thaw(&self, block: u32, stored: &[u8]) -> Result<Bytes, &'static str> {
-        let at = self.directory.blocks.get(block as usize).ok_or("there is no such block")?;
+    pub fn decode_fetched(&self, block: u32, stored: &[u8]) -> Result<Bytes, &'static str> {
+        let at = self.block_index.blocks.get(block as usize).ok_or("there is no such block")?;
         if stored.len() != at.stored_bytes as usize {
             return Err("a block has another size than its directory says");
         }
@@ -260,11 +261,11 @@ impl Segment {
     /// How many bytes a block has, decoded.
     #[must_use]
     pub fn block_bytes(&self, block: u32) -> Option<u32> {
-        self.directory.blocks.get(block as usize).map(|at| at.bytes)
+        self.block_index.blocks.get(block as usize).map(|at| at.bytes)
     }
 
     fn is_block(&self, number: u32, bytes: &[u8]) -> bool {
-        let at = self.directory.block(number);
+        let at = self.block_index.block(number);
         bytes.len() == at.bytes as usize && *blake3::hash(bytes).as_bytes() == at.hash
     }
 

@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::{
     LEAF_HASH_BYTES, Segment,
+    block_index::Block,
     contents::Kind,
-    directory::Block,
     format::HEADER_BYTES,
     key_block::PackedVersion,
     key_table::KeyTable,
@@ -68,7 +68,7 @@ impl Segment {
             last_timestamp_ms: 0,
         };
         let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.directory.blocks) {
+        for (number, at) in (0..).zip(&segment.block_index.blocks) {
             segment.check_zeros(end, at.offset)?;
             walk.block(number, at)?;
             end = at.offset + u64::from(at.stored_bytes);
@@ -81,7 +81,7 @@ impl Segment {
     /// from the frontier before to the root after. That they are those of its records, whoever has these can say.
     fn verify_stub(&self, mut on_leaf: impl FnMut(&Hash)) -> Result<()> {
         let segment = Self::from_stub(self.file.clone(), &self.path, self.cache.clone())?;
-        let (summary, facts) = (segment.summary(), &segment.directory.facts);
+        let (summary, facts) = (segment.summary(), &segment.block_index.facts);
         let frontier = Frontier::decode(&summary.frontier_before)
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
@@ -89,7 +89,7 @@ impl Segment {
         let mut tree = Growth::from_frontier(&frontier);
         let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
         let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.directory.blocks).filter(|(_, at)| !at.kind.is_payload()) {
+        for (number, at) in (0..).zip(&segment.block_index.blocks).filter(|(_, at)| !at.kind.is_payload()) {
             segment.check_zeros(end, at.offset)?;
             end = at.offset + u64::from(at.stored_bytes);
             let block = segment.load(number)?;
@@ -106,10 +106,10 @@ impl Segment {
             }
         }
         segment.check_zeros(end, end.next_multiple_of(super::format::ALIGN_BYTES))?;
-        if segment.load(segment.directory.subtrees)? != subtrees.as_flattened()
+        if segment.load(segment.block_index.subtrees)? != subtrees.as_flattened()
             || facts.high_subtrees != high_subtrees
         {
-            let offset = segment.directory.block(segment.directory.subtrees).offset;
+            let offset = segment.block_index.block(segment.block_index.subtrees).offset;
             return Err(segment.corrupt(offset, "the subtrees are not those of the leaf hashes"));
         }
         if tree.root().0 != facts.root_after {
@@ -158,7 +158,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             Kind::Records => {
                 let block = segment.load(number)?;
                 let view = RecordBlockView::open(&block).map_err(|what| segment.corrupt(at.offset, what))?;
-                for slot in 0..segment.directory.records_in(number) as usize {
+                for slot in 0..segment.block_index.records_in(number) as usize {
                     let row = view.row(slot).ok_or("a record points outside its block");
                     row.and_then(|row| self.record(&row)).map_err(|what| segment.corrupt(at.offset, what))?;
                 }
@@ -240,28 +240,28 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     /// Compares what only the end of the file can tell.
     fn finish(self) -> Result<()> {
         let segment = self.segment;
-        let directory = &segment.directory;
-        let mut numbers = directory.keys.iter();
+        let block_index = &segment.block_index;
+        let mut numbers = block_index.keys.iter();
         let table = self.keys.write(|expected| match numbers.next() {
             Some(number) if segment.load(*number)? == expected => Ok(()),
             number => {
-                let offset = number.map_or(0, |number| directory.block(*number).offset);
+                let offset = number.map_or(0, |number| block_index.block(*number).offset);
                 Err(segment.corrupt(offset, "the key table is not that of the records"))
             }
         })?;
-        for (number, expected) in [(directory.key_index, table.index), (directory.filter, table.filter)] {
+        for (number, expected) in [(block_index.key_index, table.index), (block_index.filter, table.filter)] {
             if segment.load(number)? != expected {
-                let offset = directory.block(number).offset;
+                let offset = block_index.block(number).offset;
                 return Err(segment.corrupt(offset, "key index or filter are not those of the records"));
             }
         }
-        let facts = &directory.facts;
+        let facts = &block_index.facts;
         if !self.leaves.is_empty() || !self.hashes.is_empty() {
             return Err(segment.corrupt(HEADER_BYTES as u64, "there is not one leaf hash for each record"));
         }
-        let subtrees = segment.load(directory.subtrees)?;
+        let subtrees = segment.load(block_index.subtrees)?;
         if subtrees != self.subtrees.as_flattened() || facts.high_subtrees != self.high_subtrees {
-            let offset = directory.block(directory.subtrees).offset;
+            let offset = block_index.block(block_index.subtrees).offset;
             return Err(segment.corrupt(offset, "the subtrees are not those of the records"));
         }
         if self.tree.root().0 != facts.root_after {

@@ -16,7 +16,7 @@ pub(super) struct Arrivals {
 
 impl Arrivals {
     /// Records have been published.
-    pub(super) fn tell(&self) {
+    pub(super) fn notify(&self) {
         // The record, then the look at who waits; those who wait count themselves, then look for the record. One of
         // the two sees the other.
         fence(Ordering::SeqCst);
@@ -87,7 +87,7 @@ mod tests {
             .collect();
         for n in 1..=ARRIVALS {
             shared.1.store(n, SeqCst);
-            shared.0.tell();
+            shared.0.notify();
             if n % 64 == 0 {
                 tokio::task::yield_now().await;
             }

@@ -30,6 +30,7 @@ mod newest;
 pub mod outcome;
 pub mod record;
 mod records;
+mod scan;
 mod segment;
 pub mod settings;
 pub mod signers;
@@ -176,6 +177,12 @@ impl State {
     #[must_use]
     pub fn settings(&self) -> Option<Settings> {
         self.writer.lock().settings
+    }
+
+    /// Whether the ledger has reached this feature level.
+    #[must_use]
+    pub fn has_level(&self, level: u32) -> bool {
+        self.settings().is_some_and(|settings| settings.feature_level >= level)
     }
 
     /// Applies what a quorum has sealed. This member's own segments are compared with it, here those that are sealed
@@ -330,7 +337,7 @@ impl State {
         self.last_time_ms.store(now, Ordering::Relaxed);
         // From here on readers see the whole batch.
         self.applied.store(into.finish().0, Ordering::Release);
-        self.arrivals.tell();
+        self.arrivals.notify();
         Ok(Outcome { first_seq: Seq(first_seq), skipped })
     }
 

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{view::SCAN_KEYS_MAX, *};
+use super::{scan::SCAN_KEYS_MAX, *};
 use crate::{
     index::IndexOptions,
     sealed::SealedOptions,

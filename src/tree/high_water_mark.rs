@@ -18,21 +18,17 @@ use std::{
 };
 
 use crate::{
-    env::{Io, OpenMode},
-    error::{Error, Result},
+    data_dir::{SmallFile, files::HIGH_WATER_FILE, with_checksum},
+    env::Io,
+    error::Result,
     proof::Hash,
     types::{LogIndex, Seq},
     wal::Wal,
 };
 
-const FILE: &str = "proven";
-
 const HEADER: &str = "scribe proven 1\n";
 
 const LOG: &str = "log ";
-
-/// Most bytes that are read of the file.
-const FILE_BYTES_MAX: u64 = 1 << 10;
 
 /// What it says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,18 +47,12 @@ impl HighWater {
     /// # Errors
     /// [`Code::Io`](crate::error::Code::Io).
     pub fn read(io: &dyn Io, data_dir: &Path) -> Result<Option<Self>> {
-        let path = data_dir.join(FILE);
-        let reading = |e| Error::io(format!("reading {}", path.display()), &e);
-        if !io.list(data_dir).map_err(reading)?.iter().any(|name| name == FILE) {
-            return Ok(None);
-        }
-        let file = io.open(&path, OpenMode::Read).map_err(reading)?;
-        let mut bytes = vec![0; file.len().map_err(reading)?.min(FILE_BYTES_MAX) as usize];
-        file.read_at(&mut bytes, 0).map_err(reading)?;
+        let file = SmallFile::new(io, data_dir, HIGH_WATER_FILE);
+        let Some(bytes) = file.read()? else { return Ok(None) };
         let high_water = Self::decode(&bytes);
         if high_water.is_none() {
             // A crash may leave it so where names and contents are not kept in order.
-            tracing::warn!(path = %path.display(), "the file is damaged: that nothing is missing cannot be told this time");
+            tracing::warn!(path = %file.path().display(), "the file is damaged: that nothing is missing cannot be told this time");
         }
         Ok(high_water)
     }
@@ -71,7 +61,7 @@ impl HighWater {
         let Self { size, root, log } = self;
         let log = log.map(|log| format!("{LOG}{log}\n")).unwrap_or_default();
         let text = format!("{HEADER}{size}\n{root}\n{log}");
-        format!("{text}{}\n", blake3::hash(text.as_bytes()).to_hex()).into_bytes()
+        with_checksum(&text).into_bytes()
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
@@ -120,25 +110,16 @@ impl HighWaterMark {
     /// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull): what was there before
     /// is still there.
     pub fn write(&self, size: Seq, root: &Hash) -> Result<()> {
-        let (path, draft) = (self.data_dir.join(FILE), self.data_dir.join("proven.tmp"));
         let high_water = HighWater { size, root: *root, log: self.wal.settled() };
-        let write = || {
-            let file = self.io.open(&draft, OpenMode::Buffered)?;
-            file.set_len(0)?;
-            file.write_at(&high_water.encode(), 0)?;
-            file.sync()?;
-            self.io.rename(&draft, &path)
-        };
-        // Its name need not be durable: an older one says less, and nothing wrong.
-        let written = write().map_err(|e| Error::io(format!("writing {}", path.display()), &e));
+        // An older mark that a crash brings back says less, and nothing wrong.
+        let written =
+            SmallFile::new(&*self.io, &self.data_dir, HIGH_WATER_FILE).replace_lazily(&high_water.encode());
         match &written {
             Ok(()) if self.failures.goes_on.swap(false, Relaxed) => {
                 tracing::info!("how far the ledger has come is noted again");
             }
             Ok(()) => {}
             Err(error) => {
-                // After a failed sync nobody knows what is in it: the next try begins another file.
-                let _ = self.io.remove(&draft);
                 self.failures.count.fetch_add(1, Relaxed);
                 if !self.failures.goes_on.swap(true, Relaxed) {
                     tracing::warn!(

@@ -32,9 +32,9 @@ use std::{
 use bytes::Bytes;
 use tokio::runtime::Handle;
 
-use self::{notes::Places, walk::Found};
+use self::{notes::Places, walk::Walked};
 use super::{
-    directory::{CACHE_BYTES, LeftBehind, Note, Progress, Report},
+    directory::{LeftBehind, Note, Progress, Report},
     links,
 };
 use crate::{
@@ -176,7 +176,7 @@ impl Archived {
         // An earlier one was chosen by somebody who knows that there are others.
         later.retain(|later| *later > newest && epoch == newest);
         let open_end = ends::judge(&manifest, (tip.next, tip.end_seq), &later).await?;
-        let cache = Arc::new(BlockCache::new(CACHE_BYTES));
+        let cache = BlockCache::scratch();
         Ok(Self {
             store,
             marker,
@@ -267,7 +267,7 @@ impl Archived {
         let sizes = notes.iter().map(|note| note.checkpoint.size());
         let mut sizes: Vec<u64> = sizes.filter(|size| self.root_at_end(*size).is_none()).collect();
         sizes.sort_unstable();
-        let Found { roots, links, chain, raw_bytes, .. } =
+        let Walked { roots, links, chain, raw_bytes, .. } =
             walk::all(self, (runtime, threads), sizes, progress, keeper)?;
         // Which names a log had before its last one is its operator's affair.
         let newest: Vec<&Note> = notes.iter().copied().filter(|note| !note.is_earlier).collect();

@@ -34,9 +34,6 @@ use crate::{
     types::{LogId, Seq, TimestampMs},
 };
 
-/// Verifying goes around the cache; opening a segment needs one all the same.
-pub(super) const CACHE_BYTES: u64 = 1 << 20;
-
 /// Records between two looks at how far it is.
 pub(super) const TICK_RECORDS: u64 = 4_096;
 
@@ -219,7 +216,7 @@ impl Plan {
     /// missing, damaged or out of place; [`Code::Io`].
     pub fn open(io: Arc<dyn Io>, dir: &Path) -> Result<Self> {
         let listing = Listing::of(&*io, dir)?;
-        let cache = Arc::new(BlockCache::new(CACHE_BYTES));
+        let cache = BlockCache::scratch();
         let (parts, chain, boundary) = (Vec::new(), Chain::new(), Vec::new());
         let mut plan = Self { io, listing, cache, parts, chain, raw_bytes: 0, file_bytes: 0, boundary };
         for number in 0..plan.listing.segments {

@@ -11,6 +11,7 @@ use std::{
 };
 
 use crate::{
+    data_dir::files::{IDENTITY_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR, WAL_DIR},
     env::{Io, OpenMode},
     error::{Code, Error, Result},
     segment::{BlockCache, Segment, file_name, is_unfinished, parse_name, parse_stub_name, stub_name},
@@ -18,16 +19,13 @@ use crate::{
 };
 
 /// Names that only a data directory has.
-const DATA_DIR_NAMES: [&str; 5] = ["identity.json", "LOCK", "wal", "segments", RESTORING_FILE];
+const DATA_DIR_NAMES: [&str; 5] = [IDENTITY_FILE, LOCK_FILE, WAL_DIR, SEGMENTS_DIR, RESTORING_FILE];
 
 /// A signed checkpoint beside the segments of a copy.
 pub const CHECKPOINT_FILE: &str = "checkpoint";
 
 /// Locked in a copy while it is brought up to date.
 pub const COPY_LOCK_FILE: &str = "copy.lock";
-
-/// What lies in a data directory for as long as a restore into it has not ended.
-pub const RESTORING_FILE: &str = "restoring";
 
 /// The write-ahead log of a data directory, from outside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,9 +79,9 @@ impl Listing {
         if !is_data_dir {
             return Self::sort_out(dir.to_path_buf(), here, None);
         }
-        let segments_dir = dir.join("segments");
+        let segments_dir = dir.join(SEGMENTS_DIR);
         let names = list(io, &segments_dir)?;
-        let wal = wal_files(io, &dir.join("wal"))?;
+        let wal = wal_files(io, &dir.join(WAL_DIR))?;
         let is_restoring = here.iter().any(|name| name == RESTORING_FILE);
         match Self::sort_out(segments_dir, names, Some(wal)) {
             // They come in any order.

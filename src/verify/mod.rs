@@ -36,7 +36,9 @@ pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer, keys};
 pub use archive::{Archived, Keeper, LookOnly};
 pub use chain::Chain;
 pub use directory::{CheckedNote, LeftBehind, Note, Plan, Progress, Report};
-pub use listing::{CHECKPOINT_FILE, COPY_LOCK_FILE, Listing, RESTORING_FILE, WalFiles};
+pub use listing::{CHECKPOINT_FILE, COPY_LOCK_FILE, Listing, WalFiles};
 pub use monitor::{Followed, Tiles, Wanting};
 pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_evidence_of};
 pub use visit::{CosignedCheckpoint, Distrust, Visit};
+
+pub use crate::data_dir::files::RESTORING_FILE;

@@ -79,17 +79,17 @@ pub(super) fn write_here(writer: &Mutex<InPlace>, bytes: u64) -> Option<MutexGua
 }
 
 /// A writer as its thread has it: for itself, or shared with those who may run it in place.
-trait Held {
+trait WriterAccess {
     fn with<R>(&mut self, act: impl FnOnce(&mut Writer, &mut dyn GroupSink) -> R) -> R;
 }
 
-impl Held for (Writer, Box<dyn GroupSink>) {
+impl WriterAccess for (Writer, Box<dyn GroupSink>) {
     fn with<R>(&mut self, act: impl FnOnce(&mut Writer, &mut dyn GroupSink) -> R) -> R {
         act(&mut self.0, &mut *self.1)
     }
 }
 
-impl Held for Arc<Mutex<InPlace>> {
+impl WriterAccess for Arc<Mutex<InPlace>> {
     fn with<R>(&mut self, act: impl FnOnce(&mut Writer, &mut dyn GroupSink) -> R) -> R {
         let InPlace { writer, sink } = &mut *self.lock();
         act(writer, sink)
@@ -122,7 +122,7 @@ pub(super) fn spawn_owning_thread(
     Ok((thread, name))
 }
 
-fn run_thread(mut held: impl Held) {
+fn run_thread(mut held: impl WriterAccess) {
     let (queue, idle_close) = held.with(|writer, _| (writer.queue.clone(), writer.config.idle_close));
     loop {
         match held.with(Writer::round) {

@@ -29,7 +29,7 @@ pub(super) const UNWRITTEN: u32 = u32::MAX;
 
 /// One entry that a reader asked for.
 #[derive(Clone, Debug)]
-pub(super) enum Found {
+pub(super) enum Location {
     InMemory(LogEntry),
     InFile(LogId, Slot),
 }
@@ -254,7 +254,7 @@ impl LogMap {
     }
 
     /// Finds the entries of a range that are here, up to `bytes_max` of payload but at least one.
-    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Found>> {
+    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Location>> {
         if range.start < self.first && range.start < range.end {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
@@ -274,8 +274,8 @@ impl LogMap {
             let id = LogId { term: slot.term, index: LogIndex(index) };
             let in_tail = index.checked_sub(tail_first).and_then(|at| self.tail.get(at as usize));
             found.push(match in_tail {
-                Some(payload) => Found::InMemory(LogEntry { id, payload: payload.clone() }),
-                None => Found::InFile(id, *slot),
+                Some(payload) => Location::InMemory(LogEntry { id, payload: payload.clone() }),
+                None => Location::InFile(id, *slot),
             });
         }
         Ok(found)
@@ -309,8 +309,8 @@ mod tests {
         log.trim_tail();
         assert_eq!(log.tail_bytes(), 20);
         let found = log.find(0..9, usize::MAX).unwrap();
-        assert!(matches!(found[2], Found::InFile(_, Slot { offset: 200, file: 1, .. })));
-        assert!(matches!(&found[3], Found::InMemory(e) if e.id == id(1, 3)));
+        assert!(matches!(found[2], Location::InFile(_, Slot { offset: 200, file: 1, .. })));
+        assert!(matches!(&found[3], Location::InMemory(e) if e.id == id(1, 3)));
         assert_eq!(found.len(), 5);
     }
 
@@ -320,7 +320,7 @@ mod tests {
         log.written(0, 1, (0..3).map(|index| (index, index * 100)));
         log.trim_tail();
         let found = log.find(0..9, usize::MAX).unwrap();
-        assert!(matches!(&found[..], [Found::InFile(..), Found::InFile(..), Found::InMemory(_)]));
+        assert!(matches!(&found[..], [Location::InFile(..), Location::InFile(..), Location::InMemory(_)]));
         log.append(&[entry(1, 3)]).unwrap();
         assert_eq!(log.tail_bytes(), 10, "it goes when the next one comes");
     }

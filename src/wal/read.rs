@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use super::{
     LogEntry, LogId,
     format::{Kind, RECORD_HEADER_BYTES, RecordHeader},
-    index::{Found, Slot},
+    index::{Location, Slot},
 };
 use crate::env::{File, Io, OpenMode};
 
@@ -64,18 +64,18 @@ impl FileTable {
     /// # Errors
     /// `NotFound` when a file has been freed in the meantime, `InvalidData` when bytes are not what was
     /// written.
-    pub(super) fn load(&self, found: Vec<Found>, check_sums: bool) -> io::Result<Vec<LogEntry>> {
+    pub(super) fn load(&self, found: Vec<Location>, check_sums: bool) -> io::Result<Vec<LogEntry>> {
         let mut entries = Vec::with_capacity(found.len());
         let mut run: Vec<(LogId, Slot)> = Vec::new();
         for one in found {
             match one {
-                Found::InFile(id, slot) => {
+                Location::InFile(id, slot) => {
                     if !run.last().is_some_and(|(_, last)| follows(last, &slot) && fits(&run, &slot)) {
                         self.load_run(&mut run, &mut entries, check_sums)?;
                     }
                     run.push((id, slot));
                 }
-                Found::InMemory(entry) => {
+                Location::InMemory(entry) => {
                     self.load_run(&mut run, &mut entries, check_sums)?;
                     entries.push(entry);
                 }

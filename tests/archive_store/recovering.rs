@@ -6,7 +6,7 @@ use scribe_ledger::{
     config::Config,
     env::{Env, Io, OpenMode, real::NoPeers},
     error::{Code, Result},
-    node::{Founding, Node, Recovered, Recovery},
+    node::{Bootstrap, Node, Recovered, Recovery},
     sim::{Failure, Fault, Op, SimIo, SimNetwork, SimRng, runtime, sim_env},
     state::{batch::Draft, link::Link},
     types::{NodeId, Seq},
@@ -119,7 +119,8 @@ fn is_recovered(disk: &SimIo, id: NodeId) {
     assert_eq!((link.epoch, link.size), (2, ANSWERED + 1));
     runtime(9).block_on(async {
         let (env, config) = (Env { network: Arc::new(NoPeers), ..sim_env(disk, disk.ops()) }, config(id));
-        let node = Node::start(env, &config, Founding::alone(id, Default::default()), options(&config)).await;
+        let node =
+            Node::start(env, &config, Bootstrap::alone(id, Default::default()), options(&config)).await;
         let node = node.unwrap();
         let (reader, identity) = (node.reader(), node.info().identity);
         for n in 0..=ANSWERED {
@@ -190,7 +191,7 @@ fn no_node_starts_in_the_middle_and_a_full_disk_is_told() {
     disk.kill();
     let refused = runtime(9).block_on(async {
         let (env, config) = (sim_env(&disk, disk.ops()), config(id));
-        let founding = Founding::alone(id, Default::default());
+        let founding = Bootstrap::alone(id, Default::default());
         let started = Node::start(env, &config, founding, options(&config)).await;
         sleep(Duration::ZERO).await;
         started.err().unwrap()

@@ -68,7 +68,7 @@ fn is_restored(disk: &SimIo, ledger: &Ledger) {
         root: Hash(last.root_after),
     };
     assert_eq!(Link::decode(&record.value).unwrap(), expected);
-    let found = node::look(&sim_env(disk, 1), Path::new(DATA)).unwrap().unwrap();
+    let found = node::inspect(&sim_env(disk, 1), Path::new(DATA)).unwrap().unwrap();
     assert_eq!((found.identity.node_id, found.identity.epoch(), found.has_log), (3, 2, true));
     assert_ne!(found.identity.cluster(), LEDGER.to_string());
 }
@@ -287,7 +287,7 @@ fn no_node_starts_on_half_a_restore() {
     assert_eq!(error.code(), Code::Io, "{error}");
     let mut config = Config::default();
     config.node.data_dir = DATA.into();
-    let founding = node::Founding::Embedded;
+    let founding = node::Bootstrap::Embedded;
     let error = node::claim(&sim_env(&disk, 1), &config, &founding).unwrap_err();
     assert!(error.message().contains("run `scribe restore` again"), "{error}");
 }

@@ -14,16 +14,17 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use scribe_ledger::{
     archive::{
-        Epoch, ObjectRef, Staged, Store, StoreError, Trouble,
-        cold::ColdCacheOptions,
-        fetched,
+        Epoch, ObjectRef, Staged, Store, StoreError, Trouble, fetched,
         name::Name,
         store::{Body, Object, Page, Put, Result as StoreResult, Swap, Version},
     },
     env::{Io, OpenMode},
     error::{Code, Error, Result},
     index::IndexOptions,
-    sealed::{Sealed, SealedOptions, thaw::Thaw},
+    sealed::{
+        Sealed, SealedOptions,
+        cold::{cache::ColdCacheOptions, fetch::RemoteBlocks},
+    },
     segment::{BlockCache, Packing, Segment, StubObject, file_name, stub_name},
     sim::{self, Failure, Fault, Op, SimIo},
     types::{Record, SegmentId, Seq},
@@ -81,11 +82,11 @@ impl Archived {
     }
 
     /// A node that keeps no copies, whose first segment has left for a store that may fail.
-    async fn without_cache(&self) -> (Arc<Sealed>, Arc<Spoiling>, Thaw) {
+    async fn without_cache(&self) -> (Arc<Sealed>, Arc<Spoiling>, RemoteBlocks) {
         let sealed = open(&self.node(1), 0).unwrap();
         self.evict(&sealed, 0).await.unwrap();
         let store = Spoiling::of(self);
-        let thaw = Thaw::new(sealed.clone(), Ok(store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
         (sealed, store, thaw)
     }
 
@@ -107,7 +108,7 @@ impl Archived {
     }
 
     /// Every record is what it was.
-    async fn check(&self, sealed: &Sealed, thaw: &Thaw) {
+    async fn check(&self, sealed: &Sealed, thaw: &RemoteBlocks) {
         for seq in 0..self.records() {
             assert_eq!(read(sealed, thaw, seq).await.unwrap(), self.record(seq));
         }
@@ -125,13 +126,13 @@ fn open(io: &SimIo, bytes_max: u64) -> Result<Arc<Sealed>> {
     Sealed::open(Arc::new(io.clone()), Path::new(DATA), options).map(Arc::new)
 }
 
-async fn read(sealed: &Sealed, thaw: &Thaw, seq: u64) -> Result<Record> {
+async fn read(sealed: &Sealed, thaw: &RemoteBlocks, seq: u64) -> Result<Record> {
     let mut held = Vec::new();
     loop {
         match sealed.record(Seq(seq)) {
             // The record's block, and that of its value.
             Err(error) if !error.cold_blocks().is_empty() && held.len() < 2 => {
-                held.push(thaw.thaw(error.cold_blocks()).await?);
+                held.push(thaw.fetch_blocks(error.cold_blocks()).await?);
             }
             found => return found.map(Option::unwrap),
         }
@@ -145,7 +146,7 @@ fn what_has_left_reads_back_however_it_was_packed() {
             let archived = archived(&[300, 1, 400, 20], packing).await;
             let io = archived.node(1);
             let sealed = open(&io, 1 << 20).unwrap();
-            let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+            let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
             let before: Vec<_> = sealed.segments().iter().map(|segment| segment.summary().clone()).collect();
             for id in 0..3 {
                 let freed = archived.evict(&sealed, id).await.unwrap();
@@ -159,7 +160,7 @@ fn what_has_left_reads_back_however_it_was_packed() {
             for reopened in [false, true] {
                 let sealed = if reopened { open(&io, 1 << 20).unwrap() } else { sealed.clone() };
                 let thaw = if reopened {
-                    Thaw::new(sealed.clone(), Ok(archived.store.clone()))
+                    RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()))
                 } else {
                     thaw.clone()
                 };
@@ -215,11 +216,11 @@ fn a_range_asks_for_what_comes_next_and_a_history_for_all_of_it() {
         let blocks = error.cold_blocks();
         assert!(blocks.iter().any(|block| block.segment == SegmentId(0)), "{blocks:?}");
         assert!(blocks.iter().any(|block| block.segment == SegmentId(1)), "{blocks:?}");
-        let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
         let (mut held, mut missing) = (Vec::new(), blocks.to_vec());
         let versions = loop {
             assert!(held.len() < 3, "records first, and then their values");
-            held.push(thaw.thaw(&missing).await.unwrap());
+            held.push(thaw.fetch_blocks(&missing).await.unwrap());
             let mut versions = scribe_ledger::types::Versions::at_most(50, usize::MAX);
             match sealed.versions_below(b"key-3", Seq(4_000), &mut versions) {
                 Err(error) => missing = error.cold_blocks().to_vec(),
@@ -251,7 +252,7 @@ fn the_disk_fails_at_every_step_of_leaving() {
                         let _ = archived.evict(sealed, 0).await;
                         if !io.is_down() {
                             // Whatever has failed: it goes on as it is.
-                            let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+                            let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
                             archived.check(sealed, &thaw).await;
                         }
                     }
@@ -265,7 +266,7 @@ fn the_disk_fails_at_every_step_of_leaving() {
                     }
                     io.disarm();
                     let sealed = open(&io, 0).unwrap();
-                    let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+                    let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
                     match sealed.sizes().cold_segments {
                         0 => stayed += 1,
                         _ => left += 1,
@@ -414,7 +415,7 @@ fn a_store_that_lies_or_is_away_is_an_error_that_says_so_and_nothing_else_is() {
         let sealed = open(&io, 1 << 20).unwrap();
         archived.evict(&sealed, 0).await.unwrap();
         let store = Spoiling::of(&archived);
-        let thaw = Thaw::new(sealed.clone(), Ok(store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
         // Once: it is fetched again, and nobody notices.
         store.spoils.store(1, Relaxed);
         assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
@@ -438,7 +439,8 @@ fn a_store_that_lies_or_is_away_is_an_error_that_says_so_and_nothing_else_is() {
         for seq in [1, 300, 599, 605] {
             assert_eq!(read(&sealed, &thaw, seq).await.unwrap(), archived.record(seq));
         }
-        let nowhere = Thaw::new(sealed.clone(), Err(StoreError::new(Trouble::Denied, "no archive here")));
+        let nowhere =
+            RemoteBlocks::new(sealed.clone(), Err(StoreError::new(Trouble::Denied, "no archive here")));
         let error = read(&sealed, &nowhere, 290).await.unwrap_err();
         assert!(error.code() == Code::Unavailable && error.message().contains("no archive here"), "{error}");
         write(&archived.disk, &object, &bytes);
@@ -538,7 +540,7 @@ fn readers_of_one_block_share_a_download_and_the_next_needs_none() {
         let sealed = open(&io, 1 << 20).unwrap();
         archived.evict(&sealed, 0).await.unwrap();
         let store = Spoiling::of(&archived);
-        let thaw = Thaw::new(sealed.clone(), Ok(store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
         let all = join_all((0..50).map(|_| read(&sealed, &thaw, 1))).await;
         assert!(all.into_iter().all(|record| record.unwrap() == archived.record(1)));
         assert_eq!(store.asked.load(Relaxed), 1);
@@ -564,7 +566,7 @@ fn the_disk_fails_at_every_step_of_keeping_a_copy() {
         let (io, sealed) = node(0);
         archived.evict(&sealed, 0).await.unwrap();
         let before = io.ops();
-        let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
         archived.check(&sealed, &thaw).await;
         let ops = io.ops() - before;
         assert!(ops > 3, "{ops}");
@@ -573,7 +575,7 @@ fn the_disk_fails_at_every_step_of_keeping_a_copy() {
                 let (io, sealed) = node(nth);
                 archived.evict(&sealed, 0).await.unwrap();
                 io.arm(Fault { op: Op::Any, nth, failure });
-                let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+                let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
                 for seq in 0..300 {
                     match read(&sealed, &thaw, seq).await {
                         Ok(record) => assert_eq!(record, archived.record(seq)),
@@ -583,7 +585,7 @@ fn the_disk_fails_at_every_step_of_keeping_a_copy() {
                 io.crash();
                 io.restart();
                 let sealed = open(&io, 64 << 10).unwrap();
-                let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+                let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
                 archived.check(&sealed, &thaw).await;
             }
         }
@@ -596,7 +598,7 @@ fn the_file_that_has_left_can_be_had_in_any_parts() {
     sim::runtime(3).block_on(async {
         let archived = archived(&[300, 1], Packing::Zstd(3)).await;
         let sealed = open(&archived.node(1), 0).unwrap();
-        let thaw = Thaw::new(sealed.clone(), Ok(archived.store.clone()));
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
         for is_cold in [false, true] {
             if is_cold {
                 for id in 0..2 {
@@ -616,7 +618,7 @@ fn the_file_that_has_left_can_be_had_in_any_parts() {
                         file.extend_from_slice(&loop {
                             match segment.file_part(range.clone()) {
                                 Err(error) if held.is_empty() && is_cold => {
-                                    held.push(thaw.thaw(error.cold_blocks()).await.unwrap());
+                                    held.push(thaw.fetch_blocks(error.cold_blocks()).await.unwrap());
                                 }
                                 part => break part.unwrap(),
                             }

@@ -16,7 +16,7 @@ use std::{
 use scribe_ledger::{
     config::Config,
     env::{Env, Io, OpenMode, real::real_env},
-    node::{Founding, Node},
+    node::{Bootstrap, Node},
     raft::Member,
     types::{NodeId, SegmentId},
     wal::{Driver, WalOptions},
@@ -125,7 +125,7 @@ fn let_files_go_until_it_dies() {
         let io = Behind::new(Deadly { io: real.io.clone(), death: Death::parse(&at) });
         let env = Env { io: Arc::new(io), ..real };
         let options = WalOptions::new(config.wal.clone(), Driver::Thread);
-        let node = Node::start(env, &config, Founding::alone(ID, Member::default()), options).await.unwrap();
+        let node = Node::start(env, &config, Bootstrap::alone(ID, Member::default()), options).await.unwrap();
         tokio::time::sleep(Duration::from_secs(20)).await;
         drop(node);
     });

@@ -13,7 +13,7 @@ use scribe_ledger::{
     archive::Entry,
     config::{Config, WalConfig},
     env::{Clock, Env, Io, Rng},
-    node::{Ended, Founding, Node, claim},
+    node::{Bootstrap, Ended, Node, claim},
     raft::Member,
     runtime::Tasks,
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng},
@@ -115,11 +115,11 @@ impl Group {
         }
     }
 
-    fn founding(&self, at: usize) -> Founding {
+    fn founding(&self, at: usize) -> Bootstrap {
         let member = |id: u64| Member { raft_addr: format!("sim:{id}"), ..Member::default() };
         match at {
-            0 => Founding::Group((1..=self.disks.len() as u64).map(|id| (id, member(id))).collect()),
-            _ => Founding::Join { cluster_id: self.cluster_id.clone(), incarnation: None },
+            0 => Bootstrap::Group((1..=self.disks.len() as u64).map(|id| (id, member(id))).collect()),
+            _ => Bootstrap::Join { cluster_id: self.cluster_id.clone(), incarnation: None },
         }
     }
 

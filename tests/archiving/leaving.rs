@@ -25,7 +25,7 @@ async fn read_all(node: &Node, tag: &str) -> u64 {
         let mut kept = Vec::new();
         let record = loop {
             match reader.record(Seq(seq)) {
-                Err(error) if kept.len() < 4 => kept.push(repairs.mend(error).await.unwrap()),
+                Err(error) if kept.len() < 4 => kept.push(repairs.repair_or_fetch(error).await.unwrap()),
                 found => break found.unwrap().unwrap(),
             }
         };
@@ -144,7 +144,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             group.disks[at].own.flip_bit(&path, 64 + group.rng.below(32), 2).unwrap();
             let damage = damaged.leaf_hash(seq).unwrap_err();
             assert_eq!(damage.damaged_segment(), Some(id));
-            let _mended = node.repairs().mend(damage).await.unwrap();
+            let _mended = node.repairs().repair_or_fetch(damage).await.unwrap();
             assert!(node.info().repaired_segments() > 0);
             node.proofs().segments()[id.0 as usize].leaf_hash(seq).unwrap();
             // And leaves again.
@@ -155,7 +155,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             let coldest = find(node);
             let seq = coldest.summary().head.first_seq;
             if let Err(error) = node.reader().record(seq) {
-                let error = node.repairs().mend(error).await.unwrap_err();
+                let error = node.repairs().repair_or_fetch(error).await.unwrap_err();
                 assert_eq!(error.code(), Code::Unavailable);
                 assert!(error.message().contains("not reached"), "{error}");
             }

@@ -8,20 +8,22 @@ use std::{
 
 use scribe_ledger::{
     cluster::{
-        fetch::{FetchOptions, Fetcher},
-        segments::{self, SaysHowItIs},
-        switch::Switch,
+        answer::{self, VitalsSource},
         vitals::Vitals,
     },
     config::{Config, WalConfig},
     env::Io,
     error::{Code, Result},
     index::IndexOptions,
-    node::{Founding, Node},
+    node::{Bootstrap, Node},
     raft::{Ahead, Member},
     sealed::{Sealed, SealedOptions},
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng, sim_env},
     state::batch::Draft,
+    transfer::{
+        fetch::{FetchOptions, Fetcher},
+        log_reset::LogReset,
+    },
     types::{LogId, LogIndex},
     wal::{Driver, WalOptions},
 };
@@ -43,7 +45,7 @@ async fn start(disk: &SimIo) -> Result<Node> {
     config.storage.tiering.enable_auto_archival = false;
     config.wal = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
     config.storage.segment_size = 4 << 10;
-    let founding = Founding::alone(1, Member::default());
+    let founding = Bootstrap::alone(1, Member::default());
     let options = WalOptions::new(config.wal.clone(), Driver::Task);
     Node::start(sim_env(disk, disk.ops()), &config, founding, options).await
 }
@@ -77,8 +79,8 @@ pub fn fetch(
     sim::runtime(seed).block_on(async {
         let cables = SimNetwork::new(seed, 0);
         let leaders = open(from).unwrap();
-        let vitals: Arc<SaysHowItIs> = Arc::new(Vitals::default);
-        segments::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new());
+        let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
+        answer::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new());
         let spoiling = Spoiling {
             inner: Arc::new(cables.link(2)),
             rng: SimRng::new(seed),
@@ -90,8 +92,8 @@ pub fn fetch(
         let mut installed = 0;
         let fetched = match open(to) {
             Ok(mine) => {
-                let switch = Switch::new(Arc::new(to.clone()), Path::new(DATA));
-                let fetcher = Fetcher::new(Arc::new(spoiling), mine, switch, options);
+                let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
+                let fetcher = Fetcher::new(Arc::new(spoiling), mine, log_reset, options);
                 let boundary = LogId { term: 1, index: LogIndex(1) };
                 let ahead = Ahead { leader: 1, address: String::new(), boundary };
                 fetcher.fetch_all(&ahead, &mut installed).await
@@ -222,17 +224,17 @@ fn only_the_marker_excuses_a_log_that_ends_early_and_nothing_one_that_is_gone() 
     let (installed, fetched, _) = fetch(&leader, &disk, 1, 0, SMALL_PARTS);
     fetched.unwrap();
     assert_eq!(installed, SEGMENTS as u64);
-    let switch = Switch::new(Arc::new(disk.clone()), Path::new(DATA));
-    switch.end().unwrap();
+    let log_reset = LogReset::new(Arc::new(disk.clone()), Path::new(DATA));
+    log_reset.end().unwrap();
     let refused = start_behind(&disk).unwrap_err();
     assert_eq!(refused.code(), Code::Corrupt);
     assert!(refused.message().contains("the log ends before entry"), "{refused}");
 
     let newest = open(&disk).unwrap().segments().last().unwrap().summary().clone();
     let before = LogId { index: LogIndex(newest.last_log.index.0 - 1), ..newest.last_log };
-    switch.announce(before).unwrap();
+    log_reset.announce(before).unwrap();
     assert!(start_behind(&disk).is_err(), "the marker says nothing of the newest segment");
-    switch.announce(newest.last_log).unwrap();
+    log_reset.announce(newest.last_log).unwrap();
     let wal = Path::new(DATA).join("wal");
     let names = disk.list(&wal).unwrap();
     assert!(!names.is_empty());

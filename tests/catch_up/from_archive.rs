@@ -9,16 +9,14 @@ use std::{
 use scribe_ledger::{
     archive::{DirectoryStore, Epoch, LedgerId, Manifest, Staged, Store, Tip, object::packing, probe::probe},
     cluster::{
-        fetch::Fetcher,
-        from_archive::FromArchive,
-        segments::{self, SaysHowItIs},
-        switch::Switch,
+        answer::{self, VitalsSource},
         vitals::Vitals,
     },
     env::{Io, OpenMode},
     error::Result,
     raft::Ahead,
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng},
+    transfer::{fetch::Fetcher, from_archive::FromArchive, log_reset::LogReset},
     types::{LogId, LogIndex},
 };
 
@@ -55,8 +53,8 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
     sim::runtime(1).block_on(async {
         let cables = SimNetwork::new(1, 0);
         let leaders = open(leader).unwrap();
-        let vitals: Arc<SaysHowItIs> = Arc::new(Vitals::default);
-        segments::serve(&cables.link(1), &leaders, &vitals, Weak::new());
+        let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
+        answer::serve(&cables.link(1), &leaders, &vitals, Weak::new());
         let network = Spoiling {
             inner: Arc::new(cables.link(2)),
             rng: SimRng::new(1),
@@ -65,12 +63,12 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
             fetched: Arc::default(),
         };
         let asked = network.fetched.clone();
-        let switch = Switch::new(Arc::new(to.clone()), Path::new(DATA));
+        let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
         let here = match open(to) {
             Ok(here) => here,
             Err(error) => return (Err(error), 0),
         };
-        let fetcher = Fetcher::new(Arc::new(network), here, switch, SMALL_PARTS)
+        let fetcher = Fetcher::new(Arc::new(network), here, log_reset, SMALL_PARTS)
             .with_archive(Some(FromArchive::new(store(archive), Epoch::FIRST)));
         let boundary = LogId { term: 1, index: LogIndex(1) };
         let ahead = Ahead { leader: 1, address: String::new(), boundary };

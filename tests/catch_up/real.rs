@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use scribe_ledger::{
     config::Config,
     env::{Env, real::real_env},
-    node::{Ended, Founding, Node},
+    node::{Bootstrap, Ended, Node},
     raft::Member,
     sim::SimNetwork,
     state::batch::Draft,
@@ -31,9 +31,9 @@ async fn start(id: NodeId, dir: &Path, network: &SimNetwork) -> Node {
     config.storage.segment_size = 64 << 10;
     let env = Env { network: Arc::new(network.link(id)), ..real_env() };
     let founding = if id == 1 {
-        Founding::Group(members)
+        Bootstrap::Group(members)
     } else {
-        Founding::Join { cluster_id: "test".into(), incarnation: None }
+        Bootstrap::Join { cluster_id: "test".into(), incarnation: None }
     };
     let options = WalOptions::new(config.wal.clone(), Driver::Thread);
     Node::start(env, &config, founding, options).await.unwrap()

@@ -12,12 +12,12 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use scribe_ledger::{
-    cluster::repair::{Repairs, SegmentSource},
     env::{File, Io, OpenMode},
     error::{Code, Error, Result},
     sealed::Sealed,
     segment::{SegmentSummary, file_name},
     sim::{self, Fault, SimIo},
+    transfer::repair::{Repairs, SegmentSource},
     types::{SegmentId, Seq},
 };
 use tokio::time::sleep;

@@ -18,10 +18,10 @@ use std::{
 use bytes::Bytes;
 use scribe_ledger::{
     access::{Act, Scope},
-    api::{App, Backend, MemberView, NodeView, Room, Status, listen, serve},
-    cluster::{admin::Admin, repair::Mended},
+    api::{App, Backend, MemberView, NodeView, Status, WritePermit, listen, serve},
     config::{LimitsConfig, RateLimitConfig},
     error::{Code, Error, Result},
+    membership::admin::Admin,
     metrics::{Metrics, MetricsSnapshot},
     node::{NoWrites, Reason},
     pipeline::message::Written,
@@ -144,17 +144,17 @@ pub const PANICS: &str = "panics";
 #[derive(Clone, Default)]
 struct Fake(Arc<Mutex<Ledger>>, watch::Sender<u64>);
 
-struct FakeRoom(Fake);
+struct FakePermit(Fake);
 
 impl Backend for Fake {
-    type Permit = FakeRoom;
+    type Permit = FakePermit;
 
-    fn permit(&self, _bytes: usize) -> Result<FakeRoom> {
+    fn permit(&self, _bytes: usize) -> Result<FakePermit> {
         if self.0.lock().unwrap().overloaded {
             let error = Error::new(Code::Overloaded, "the pipeline is full");
             return Err(error.retry_after(Duration::from_millis(1_500)));
         }
-        Ok(FakeRoom(self.clone()))
+        Ok(FakePermit(self.clone()))
     }
 
     async fn barrier(&self, _consistency: Consistency) -> Result<()> {
@@ -227,10 +227,6 @@ impl Backend for Fake {
         })
     }
 
-    async fn mend(&self, error: Error) -> Result<Mended> {
-        Err(error)
-    }
-
     fn proofs(&self) -> Result<&Proofs> {
         Err(Error::new(Code::Unavailable, "a vector proves nothing"))
     }
@@ -240,7 +236,7 @@ impl Backend for Fake {
     }
 }
 
-impl Room for FakeRoom {
+impl WritePermit for FakePermit {
     fn cover(&mut self, _bytes: usize) -> Result<()> {
         Ok(())
     }

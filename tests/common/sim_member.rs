@@ -8,7 +8,7 @@ use scribe_ledger::{
     cluster::message::Question,
     config::{Config, WalConfig},
     env::{Clock, Lane},
-    node::Founding,
+    node::Bootstrap,
     raft::Member,
     types::NodeId,
 };
@@ -38,10 +38,10 @@ pub fn address(id: NodeId) -> Member {
 }
 
 /// The first founds the group, the others come to it.
-pub fn founding(id: NodeId, founders: impl IntoIterator<Item = NodeId>) -> Founding {
+pub fn founding(id: NodeId, founders: impl IntoIterator<Item = NodeId>) -> Bootstrap {
     match id {
-        1 => Founding::Group(founders.into_iter().map(|id| (id, address(id))).collect()),
-        _ => Founding::Join { cluster_id: "sim".into(), incarnation: None },
+        1 => Bootstrap::Group(founders.into_iter().map(|id| (id, address(id))).collect()),
+        _ => Bootstrap::Join { cluster_id: "sim".into(), incarnation: None },
     }
 }
 

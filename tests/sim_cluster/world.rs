@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use scribe_ledger::{
     config::{Config, WalConfig},
     env::{Env, Io, Lane, Network, PeerHandler, Rng},
-    node::{Ended, Node, NodeInfo},
+    node::{Ended, Node, NodeInfo, StartOptions},
     pipeline::ingest::Ingest,
     proof::{Hash, checkpoint::Checkpoint, note::Note},
     raft::Sabotage,
@@ -249,12 +249,11 @@ impl World {
             let config = self.config(id);
             let mut options = WalOptions::new(config.wal.clone(), Driver::Task);
             options.sabotage = self.planted.wal;
-            let start = Node::start_sabotaged(
+            let start = Node::start(
                 self.env(id, &alive),
                 &config,
                 founding(id, 1..=self.founders),
-                options,
-                self.planted.raft,
+                StartOptions { sabotage: self.planted.raft, ..options.into() },
             );
             let started = tokio::select! {
                 biased;

@@ -15,7 +15,7 @@ use std::{
 use futures_util::future::join_all;
 use scribe_ledger::{
     env::{Clock, Env, Rng},
-    node::Node,
+    node::{Node, StartOptions},
     raft::Sabotage,
     runtime::Tasks,
     sim::{self, SimIo, SimNetwork, SimRng},
@@ -88,7 +88,8 @@ impl Group {
         };
         let config = config(id);
         let options = WalOptions::new(config.wal.clone(), Driver::Task);
-        Node::start_sabotaged(env, &config, founding(id, MEMBERS), options, self.sabotage).await.unwrap()
+        let options = StartOptions { sabotage: self.sabotage, ..options.into() };
+        Node::start(env, &config, founding(id, MEMBERS), options).await.unwrap()
     }
 
     /// Writes by some member; the record's position, and when it was asked for and answered.

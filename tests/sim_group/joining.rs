@@ -1,7 +1,7 @@
 //! A node joins a cluster that asks for it more than once: an adoption that comes late, and a power cut, at every step that
 //! the join takes on either disk. A node that was emptied after it had joined would be missing from the quorum for ever.
 //!
-//! The nodes run as in processes, with a [`Host`] around each.
+//! The nodes run as in processes, with a [`Membership`] around each.
 
 use std::{
     io,
@@ -14,15 +14,15 @@ use std::{
 };
 
 use scribe_ledger::{
-    cluster::{
-        admin::Admin,
-        control::{Ask, ask},
-        form::Addresses,
-    },
     config::Config,
     env::{Env, Io},
     error::{Code, Error, Result},
-    host::Host,
+    membership::{
+        Membership,
+        admin::Admin,
+        bootstrap::Addresses,
+        control::{ControlRequest, ask},
+    },
     node::{Node, StartNote},
     pipeline::ingest::Ingest,
     runtime::Tasks,
@@ -115,7 +115,7 @@ async fn process(
         tasks: Tasks::default(),
     };
     let addresses = Addresses { raft_addr: format!("sim:{id}"), http_addr: format!("http:{id}") };
-    let mut host = Host::simulated(&env, &config, addresses)?;
+    let mut host = Membership::simulated(&env, &config, addresses)?;
     loop {
         let founding = host.begin(&StartNote::default()).await?;
         let options = WalOptions::new(config.wal.clone(), Driver::Task);
@@ -211,7 +211,7 @@ async fn life(disks: &[SimIo; 2], rng: &SimRng, trouble: Trouble, has_peers: boo
             Event::PowerCut => {}
             Event::Adoption => {
                 let (_, _, cluster_id) = running(&founder).await;
-                let adopt = Ask::Adopt { cluster_id };
+                let adopt = ControlRequest::Adopt { cluster_id };
                 let address = format!("sim:{JOINER}");
                 // It is asked for its effect: the node may be between two starts.
                 let _ = ask(&network.link(LATE), JOINER, &address, &adopt, JOINED_WITHIN).await;

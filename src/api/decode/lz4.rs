@@ -27,13 +27,13 @@ const BLOCK_BYTES_MAX: usize = 4 << 20;
 
 /// Received bytes; the decoder sees those before `whole`.
 #[derive(Debug, Default)]
-struct Held {
+struct Buffered {
     bytes: Vec<u8>,
     read: usize,
     whole: usize,
 }
 
-impl Read for Held {
+impl Read for Buffered {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let len = out.len().min(self.whole - self.read);
         out[..len].copy_from_slice(&self.bytes[self.read..self.read + len]);
@@ -45,7 +45,7 @@ impl Read for Held {
 /// An lz4 stream, fed in pieces.
 #[derive(Debug)]
 pub struct Lz4 {
-    decoder: FrameDecoder<Held>,
+    decoder: FrameDecoder<Buffered>,
     /// FLG of the frame we are in.
     flags: Option<u8>,
     /// The end of the decoder's frame has been found.
@@ -57,7 +57,13 @@ pub struct Lz4 {
 
 impl Lz4 {
     pub fn new() -> Self {
-        Self { decoder: FrameDecoder::new(Held::default()), flags: None, ended: false, skip: 0, frames: 0 }
+        Self {
+            decoder: FrameDecoder::new(Buffered::default()),
+            flags: None,
+            ended: false,
+            skip: 0,
+            frames: 0,
+        }
     }
 
     /// Takes all of `input`, writes to `out`, returns how many bytes were written; `None` when nothing can be

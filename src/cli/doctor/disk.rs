@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::{Finding, size};
 use crate::{
     config::{Config, WalIo},
+    data_dir::files::LOCK_FILE,
     env::{AlignedBuffer, BLOCK_BYTES, real::is_in_memory},
     wal,
 };
@@ -42,7 +43,7 @@ const KINDS: [(u32, &str, &str); 6] = [
 
 /// Whether a node runs on this directory. Its lock is not touched: a node that starts in this moment would give up.
 pub(super) fn is_in_use(data_dir: &Path) -> bool {
-    let Ok(lock) = fs::metadata(data_dir.join("LOCK")) else { return false };
+    let Ok(lock) = fs::metadata(data_dir.join(LOCK_FILE)) else { return false };
     let locks = fs::read_to_string("/proc/locks").unwrap_or_default();
     let inode = format!(":{}", lock.ino());
     locks.lines().any(|line| line.split_whitespace().any(|word| word.ends_with(&inode)))

@@ -13,6 +13,7 @@ use crate::{
         Failure, bar,
         print::{Printer, Terms},
     },
+    data_dir::files::ARCHIVE_DIR,
     env::real::RealIo,
     error::{Code, Error},
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
@@ -73,7 +74,7 @@ pub(super) fn verify<W: Write>(
     });
     let is_held = !report.checkpoints.is_empty();
     // A node's own, where it is not told of another place.
-    let archive = Some(dir.join("archive")).filter(|archive| archive.is_dir());
+    let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());
     let terms = Terms { named: &named, is_held, doubt: doubt.as_deref(), archive: archive.as_deref() };
     printer.report(&report, &terms)?;
     doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))

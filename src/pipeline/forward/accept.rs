@@ -14,7 +14,7 @@ use super::{Proposer, reply::Reply};
 use crate::{
     env::{Lane, Network, PeerHandler},
     error::{Code, Error, Result},
-    pipeline::{message::Size, room::DiskRoom, unsealed::Unsealed},
+    pipeline::{backpressure::Backpressure, disk_space::DiskSpace, message::Size},
     state::{
         batch::BatchView,
         entry::{KIND_FORWARDED, is_seal_entry},
@@ -30,8 +30,8 @@ pub struct Accept(Arc<Inner>);
 
 struct Inner {
     proposer: Proposer,
-    unsealed: Unsealed,
-    room: DiskRoom,
+    unsealed: Backpressure,
+    room: DiskSpace,
     is_closed: AtomicBool,
 }
 
@@ -44,7 +44,7 @@ impl fmt::Debug for Accept {
 impl Accept {
     /// Takes batches from `network` while there is room for what they bring.
     #[must_use]
-    pub fn serve(network: &dyn Network, proposer: Proposer, unsealed: Unsealed, room: DiskRoom) -> Self {
+    pub fn serve(network: &dyn Network, proposer: Proposer, unsealed: Backpressure, room: DiskSpace) -> Self {
         let accept = Self(Arc::new(Inner { proposer, unsealed, room, is_closed: AtomicBool::new(false) }));
         let handler: PeerHandler = {
             let inner = Arc::downgrade(&accept.0);

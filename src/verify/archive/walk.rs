@@ -39,9 +39,9 @@ pub(super) fn all(
     sizes: Vec<u64>,
     progress: &Progress,
     keeper: &impl Keeper,
-) -> Result<Found> {
+) -> Result<Walked> {
     let walk = Walk { archived, runtime, keeper, sizes, progress };
-    let mut found = Found::default();
+    let mut found = Walked::default();
     let segment = |number| walk.segment(walk.entry(number)?);
     in_turn::all(archived.entries.len() as u64, threads.max(THREADS_MIN), segment, |number, verified| {
         let (summary, roots, links) = verified;
@@ -65,7 +65,7 @@ struct Walk<'a, K> {
 
 /// What a walk has found.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct Walked {
     /// Roots in the middle of segments.
     pub(super) roots: BTreeMap<u64, Hash>,
     pub(super) links: Links,
@@ -84,7 +84,7 @@ impl<K: Keeper> Walk<'_, K> {
     }
 
     /// Goes on behind the last one without a gap.
-    fn follow(&self, found: &mut Found) -> Result<(), (u64, Error)> {
+    fn follow(&self, found: &mut Walked) -> Result<(), (u64, Error)> {
         loop {
             let number = found.chain.segments;
             let Some(summary) = found.waiting.remove(&number) else { return Ok(()) };

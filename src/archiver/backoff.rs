@@ -1,0 +1,26 @@
+//! The pause between two attempts at a store that fails.
+
+use std::time::Duration;
+
+/// A pause that doubles with each failure in a row.
+pub(super) struct Backoff {
+    min: Duration,
+    max: Duration,
+    next: Duration,
+}
+
+impl Backoff {
+    pub fn new(min: Duration, max: Duration) -> Self {
+        let min = min.min(max);
+        Self { min, max, next: min }
+    }
+
+    pub fn reset(&mut self) {
+        self.next = self.min;
+    }
+
+    pub async fn wait(&mut self) {
+        tokio::time::sleep(self.next).await;
+        self.next = self.next.saturating_mul(2).min(self.max);
+    }
+}

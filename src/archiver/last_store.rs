@@ -1,0 +1,118 @@
+//! Which store this node has archived into: a small file of its own, so that a place where nothing is mounted any more is
+//! not taken for a new one.
+//!
+//! ```text
+//! scribe-ledger archive known 1\n
+//! place PATH-OR-URL\n
+//! store 32 hex digits\n
+//! BLAKE3 of the lines before, 64 hex digits\n
+//! ```
+//!
+//! Takes what a probe has found, gives it to the next start. It is advice and no promise: a file that cannot be read, or
+//! is of another place, is as none. It does not own what is made of it.
+
+use std::{path::PathBuf, sync::Arc};
+
+use crate::{
+    archive::marker::StoreId,
+    data_dir::{SmallFile, files::LAST_STORE_FILE, with_checksum},
+    env::Io,
+    error::{Error, Result},
+};
+
+const HEADER: &str = "scribe-ledger archive known 1";
+
+/// See the head of this file.
+#[derive(Clone, Debug)]
+pub(super) struct LastStore {
+    pub(super) io: Arc<dyn Io>,
+    pub(super) data_dir: PathBuf,
+}
+
+impl LastStore {
+    /// The store that was in this place.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io).
+    pub(super) fn read(&self, place: &str) -> Result<Option<StoreId>> {
+        let Some(bytes) = self.file().read()? else { return Ok(None) };
+        Ok(decode(&bytes).filter(|(there, _)| there == place).map(|(_, store)| store))
+    }
+
+    /// Notes it.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull).
+    pub(super) fn write(&self, place: &str, store: StoreId) -> Result<()> {
+        if self.read(place)? == Some(store) {
+            return Ok(());
+        }
+        self.file().replace(encode(place, store).as_bytes())
+    }
+
+    fn file(&self) -> SmallFile<'_> {
+        SmallFile::new(&*self.io, &self.data_dir, LAST_STORE_FILE)
+    }
+
+    /// What to do where the place has no archive any more, and whether `has_left` for it what is nowhere else.
+    pub(super) fn advise(&self, error: Error, has_left: bool) -> Error {
+        let what = match has_left {
+            true => {
+                format!("{error} Records that have left this node are in that archive alone: bring it back")
+            }
+            false => format!(
+                "{error} This node has archived there; to begin anew there, remove {}",
+                self.file().path().display()
+            ),
+        };
+        Error::new(error.code(), what)
+    }
+}
+
+fn encode(place: &str, store: StoreId) -> String {
+    let text = format!("{HEADER}\nplace {place}\nstore {:032x}\n", u128::from_be_bytes(store.0));
+    with_checksum(&text)
+}
+
+fn decode(bytes: &[u8]) -> Option<(String, StoreId)> {
+    let text = std::str::from_utf8(bytes).ok()?;
+    let rest = text.strip_prefix(HEADER)?.strip_prefix("\nplace ")?;
+    let (place, rest) = rest.split_once("\nstore ")?;
+    let (store, _) = rest.split_once('\n')?;
+    let store = StoreId(u128::from_str_radix(store, 16).ok()?.to_be_bytes());
+    (encode(place, store) == text).then(|| (place.to_owned(), store))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::sim::SimIo;
+
+    #[test]
+    fn it_reads_back_and_any_flip_is_as_none() {
+        let text = encode("s3://a/b", StoreId([7; 16]));
+        let golden =
+            "scribe-ledger archive known 1\nplace s3://a/b\nstore 07070707070707070707070707070707\n";
+        assert!(text.starts_with(golden), "{text}");
+        assert_eq!(decode(text.as_bytes()), Some(("s3://a/b".to_owned(), StoreId([7; 16]))));
+        for at in 0..text.len() {
+            let mut flipped = text.clone().into_bytes();
+            flipped[at] ^= 1;
+            assert_eq!((decode(&flipped), decode(&text.as_bytes()[..at])), (None, None), "byte {at}");
+        }
+    }
+
+    #[test]
+    fn it_is_of_one_place() {
+        let io: Arc<dyn Io> = Arc::new(SimIo::new(1));
+        io.create_dir_all(Path::new("/data")).unwrap();
+        let known = LastStore { io, data_dir: "/data".into() };
+        assert_eq!(known.read("/a").unwrap(), None);
+        known.write("/a", StoreId([1; 16])).unwrap();
+        assert_eq!((known.read("/a").unwrap(), known.read("/b").unwrap()), (Some(StoreId([1; 16])), None));
+        known.write("/b", StoreId([2; 16])).unwrap();
+        assert_eq!((known.read("/a").unwrap(), known.read("/b").unwrap()), (None, Some(StoreId([2; 16]))));
+    }
+}

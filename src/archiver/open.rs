@@ -1,0 +1,208 @@
+//! Opens the archive that the configuration names, and makes the stage that fills it.
+//!
+//! Takes the configuration and the environment's credentials, gives a store, which nobody has asked anything yet. It does
+//! not own the stage (`pipeline::archive`), nor the probe of the store, for which no start waits.
+
+use std::{path::PathBuf, sync::Arc, time::Duration};
+
+use super::{
+    archive::{Archive, ArchiveDeps, Options},
+    executor::ArchiveExecutor,
+    tier::{Tier, TierDeps, TierOptions},
+};
+use crate::{
+    archive::{DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, object::packing},
+    config::Config,
+    data_dir::{
+        files::{ARCHIVE_DIR, SEGMENTS_DIR},
+        identity::Identity,
+    },
+    env::Env,
+    error::{Error, Result},
+    pipeline::gauge::Gauge,
+    proof::key::Signer,
+    raft::Consensus,
+    sealed::cold::fetch::ColdStore,
+    segment::parse_stub_name,
+    state::State,
+    wal::Driver,
+};
+
+/// A store that nobody has asked anything yet, or why there can be none.
+pub type OpenedStore = Result<Arc<dyn Store>, StoreError>;
+
+/// The parts of a node that the archiver works with.
+pub struct ArchiverDeps<'a> {
+    /// From [`open_store`].
+    pub store: Option<OpenedStore>,
+    /// Whether heavy work gets a thread.
+    pub driver: Driver,
+    /// Who leads, and where entries are proposed.
+    pub consensus: &'a Consensus,
+    /// What is sealed and archived.
+    pub state: &'a Arc<State>,
+    /// Signs the checkpoints beside the segments.
+    pub signer: Option<Signer>,
+    /// What the stage holds.
+    pub gauge: Arc<Gauge>,
+}
+
+/// The archiver of a node, before its loops run.
+pub struct Archiver {
+    /// How it fares.
+    pub progress: Arc<Progress>,
+    /// Where its work is done; ended with the node.
+    pub executor: Option<Arc<ArchiveExecutor>>,
+    /// The stage, until it runs; none where nothing is archived.
+    pub stage: Option<Archive>,
+    /// The stage that lets files go, until it runs; none where none go.
+    pub tier: Option<Tier>,
+}
+
+impl Archiver {
+    /// A node that archives nothing.
+    fn off(progress: Arc<Progress>) -> Self {
+        Self { progress, executor: None, stage: None, tier: None }
+    }
+
+    /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
+    /// said, and does not keep the node from starting.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io) when the system has no thread left.
+    pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
+        let ArchiverDeps { store, driver, consensus, state, signer, gauge } = deps;
+        let tiering = &config.storage.tiering;
+        let Some(store) = store.filter(|_| tiering.enable_auto_archival) else {
+            return Ok(Self::off(Progress::off()));
+        };
+        let opened = store.and_then(|store| {
+            let cluster = LedgerId::parse(identity.cluster()).ok_or_else(|| {
+                let what =
+                    format!("the cluster's id {:?} is none that an archive is known by", identity.cluster_id);
+                StoreError::new(Trouble::Denied, what)
+            });
+            Ok((store, cluster?))
+        });
+        let (store, cluster) = match opened {
+            Ok(opened) => opened,
+            Err(error) => {
+                let (place, error) = (place(config), Error::from(error));
+                tracing::error!(%error, archive = place, "nothing is archived until this is put right");
+                let progress = Progress::of(place);
+                progress.note_failure(&error);
+                return Ok(Self::off(progress));
+            }
+        };
+        let progress = Progress::of(store.place());
+        let executor = Arc::new(ArchiveExecutor::start(driver, &env.tasks)?);
+        let tier = (tiering.local_bytes_max > 0).then(|| {
+            let deps = TierDeps {
+                consensus: consensus.clone(),
+                state: state.clone(),
+                store: store.clone(),
+                node: identity.node_id,
+                cluster,
+                epoch: Epoch(identity.epoch()),
+                executor: executor.clone(),
+                clock: env.clock.clone(),
+            };
+            let options = TierOptions {
+                local_bytes_max: tiering.local_bytes_max,
+                age_min: Duration::from_secs(tiering.age_threshold_secs),
+                retry_max: Duration::from_secs(tiering.archival_check_interval_secs),
+            };
+            Tier::new(deps, options)
+        });
+        let deps = ArchiveDeps {
+            consensus: consensus.clone(),
+            state: state.clone(),
+            store,
+            cluster,
+            epoch: Epoch(identity.epoch()),
+            signer,
+            gauge,
+            progress: progress.clone(),
+            executor: executor.clone(),
+            rng: env.rng.clone(),
+            io: env.io.clone(),
+        };
+        let options = Options {
+            packing: packing(tiering.enable_compression, tiering.compression_level),
+
+            data_dir: config.node.data_dir.clone(),
+            free_bytes_min: config.wal.disk_free_bytes_min,
+            retry_max: Duration::from_secs(tiering.archival_check_interval_secs),
+            audit_every: Duration::from_secs(tiering.audit_interval_secs),
+        };
+        Ok(Self { progress, executor: Some(executor), stage: Some(Archive::new(deps, options)), tier })
+    }
+}
+
+/// The store of the archive; none for a node that neither archives nor has anything there alone.
+pub fn open_store(env: &Env, config: &Config, identity: &Identity) -> Option<OpenedStore> {
+    // What has left is read also where nothing more is copied.
+    let has_left = || {
+        let names = env.io.list(&config.node.data_dir.join(SEGMENTS_DIR)).unwrap_or_default();
+        names.iter().any(|name| parse_stub_name(name).is_some())
+    };
+    let is_needed = config.storage.tiering.enable_auto_archival || has_left();
+    // An embedded ledger is its program's to copy.
+    if !is_needed || identity.embedded {
+        return None;
+    }
+    Some(match config.storage.s3.bucket.is_empty() {
+        true => Ok(Arc::new(DirectoryStore::new(env.io.clone(), &directory(config), identity.node_id))),
+        false => bucket(config),
+    })
+}
+
+/// The store as readers of cold records have it, or why they have none.
+pub fn cold_store(store: Option<&OpenedStore>) -> ColdStore {
+    match store {
+        Some(store) => store.clone(),
+        None => {
+            let what =
+                "this ledger has no archive, and was started with all that it has here: start it again";
+            Err(StoreError::new(Trouble::Denied, what))
+        }
+    }
+}
+
+fn directory(config: &Config) -> PathBuf {
+    match config.storage.archive_dir.as_os_str().is_empty() {
+        true => config.node.data_dir.join(ARCHIVE_DIR),
+        false => config.storage.archive_dir.clone(),
+    }
+}
+
+fn place(config: &Config) -> String {
+    match config.storage.s3.bucket.as_str() {
+        "" => directory(config).display().to_string(),
+        bucket => [&format!("s3://{bucket}"), config.storage.s3.prefix.as_str()]
+            .join("/")
+            .trim_end_matches('/')
+            .to_owned(),
+    }
+}
+
+#[cfg(feature = "s3")]
+fn bucket(config: &Config) -> Result<Arc<dyn Store>, StoreError> {
+    use crate::archive::s3::{S3Options, S3Store};
+    let variable = |name: &str| std::env::var(name).ok();
+    let options = S3Options::of(config.storage.s3.clone(), variable)?;
+    if let Some(name) = options.proxy(variable) {
+        let archive = place(config);
+        tracing::info!(
+            archive,
+            "the archive is reached through the proxy of {name}, unless NO_PROXY names its host"
+        );
+    }
+    Ok(Arc::new(S3Store::new(S3Options { tells_silence: true, ..options })?))
+}
+
+#[cfg(not(feature = "s3"))]
+fn bucket(_: &Config) -> Result<Arc<dyn Store>, StoreError> {
+    let what = "this scribe-node was built without the feature s3: take a directory, or another build";
+    Err(StoreError::new(Trouble::Denied, what))
+}

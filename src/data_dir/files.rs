@@ -1,0 +1,36 @@
+//! The names of everything in a data directory. `docs/internals/data-directory.md` says what a crash may leave of each.
+
+/// Locked while a process uses the directory.
+pub const LOCK_FILE: &str = "LOCK";
+/// Node id, cluster id and incarnation.
+pub const IDENTITY_FILE: &str = "identity.json";
+/// The incarnation of a directory that has no identity yet.
+pub const INCARNATION_FILE: &str = "incarnation";
+/// Where members reached the node when it last ran.
+pub const LAST_ADDRESS_FILE: &str = "raft-address";
+/// When a backup was last taken from the node.
+pub const LAST_BACKUP_FILE: &str = "last-backup";
+/// The key that signs this member's checkpoints.
+pub const SIGNING_KEY_FILE: &str = "signing.key";
+/// How far the tree had come, so that a start notices missing files.
+pub const HIGH_WATER_FILE: &str = "proven";
+/// The write-ahead log.
+pub const WAL_DIR: &str = "wal";
+/// Sealed segments and their stubs.
+pub const SEGMENTS_DIR: &str = "segments";
+/// The index of sealed keys.
+pub const INDEX_DIR: &str = "index";
+/// The archive, unless the configuration names another place.
+pub const ARCHIVE_DIR: &str = "archive";
+/// Which store the node last archived into.
+pub const LAST_STORE_FILE: &str = "archive.known";
+/// Copies of blocks that are only in the archive.
+pub const COLD_CACHE_FILE: &str = "cold.cache";
+/// A packed segment on its way to the archive.
+pub const STAGING_FILE: &str = "archiving.pack";
+/// Exists while fetched segments replace the log.
+pub const CATCHING_UP_FILE: &str = "catching-up";
+/// Exists while an archive or a backup is restored into the directory.
+pub const RESTORING_FILE: &str = "restoring";
+/// Exists while one member's data becomes a cluster of its own.
+pub const RECOVERING_FILE: &str = "recovering";

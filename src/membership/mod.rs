@@ -1,0 +1,603 @@
+//! A node as a process runs it: its port for other nodes, who they are, and what it starts as.
+//!
+//! ```text
+//!  open    the port is bound, the transport runs, the door answers "who are you?"
+//!    │
+//!  begin   listed peers are asked, announcements heard ─► form ─► Founding
+//!    │       found: identity on disk, then told to others      join: asks any member to be added
+//!    ▼
+//!  Node::start, by whoever runs the host
+//!    │
+//!  attach  the door takes wishes to change the cluster; strangers with a member's id are turned away
+//!    │     a lone ledger without records may be given up for another cluster: `adopted`
+//!  detach, the node stops, `make_way`, and once more from `begin`
+//! ```
+//!
+//! Takes a configuration and the seams of the machine, gives a [`Bootstrap`] and an [`Env`] whose network reaches the
+//! members. It does not own the node, nor clients.
+
+pub mod admin;
+pub mod announcement;
+pub mod bootstrap;
+pub mod control;
+mod control_server;
+pub mod discovery;
+mod moved;
+mod peer_survey;
+pub mod roll_call;
+
+use std::{collections::BTreeMap, future::Future, net::SocketAddr, path::Path, sync::Arc, time::Duration};
+
+use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
+
+use self::{
+    admin::{Admin, promote_who_caught_up, was_removed},
+    announcement::Presence,
+    bootstrap::{Addresses, BootstrapOptions, ClusterClaim, Decision, Me, Report},
+    control::{ChangeRequest, ControlReply, ControlRequest, ask},
+    control_server::{ControlServer, Intent},
+    discovery::{Discovery, DiscoverySettings},
+    moved::{keep_in_touch, update_own_address},
+    peer_survey::PeerSurvey,
+};
+use crate::{
+    cluster::{
+        peer::ANSWER_TIMEOUT,
+        transport::{
+            Bounds, Identity as TransportIdentity, Objection, PeerHello, PeerStatus, Refusal, Setup,
+            Transport,
+        },
+    },
+    config::Config,
+    data_dir::identity::incarnation,
+    env::{Env, Network},
+    error::{Code, Error, Result},
+    node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect},
+    raft::{Consensus, Member},
+    runtime::behind_others,
+    state::settings::FEATURE_LEVEL,
+    types::NodeId,
+};
+
+/// Between two tries to be added, and two looks at what the node has become.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// How long a member that was removed keeps its connections, so that it is told on them.
+const FAREWELL: Duration = Duration::from_secs(2);
+
+/// See the head of this file.
+pub struct Membership {
+    env: Env,
+    config: Config,
+    /// None where the network is simulated.
+    transport: Option<Transport>,
+    control: ControlServer,
+    cluster_id: watch::Sender<String>,
+    presence: watch::Sender<Presence>,
+    discovery: Option<Discovery>,
+    /// What runs while a node is attached.
+    attached: JoinSet<Option<()>>,
+    /// What asks to be counted in, and for those who have moved.
+    asking: JoinSet<Option<()>>,
+    refused: watch::Sender<Option<Error>>,
+}
+
+impl Membership {
+    /// Binds the port for node traffic and answers there from now on. `env`'s network is not used; `http_addr` is
+    /// what clients are told.
+    ///
+    /// # Errors
+    /// [`Code::Io`] when the port cannot be bound; [`Code::Corrupt`] for a damaged identity.
+    pub async fn open(env: &Env, config: &Config, http_addr: String) -> Result<Self> {
+        let (here, data_dir) = (env.clone(), config.node.data_dir.clone());
+        let incarnation = behind_others(move || incarnation(&here, &data_dir)).await??;
+        let listener = bind(config).await?;
+        let bound = listener.local_addr().map_err(|e| Error::io("binding node traffic", &e))?;
+        let raft_addr = config.network.raft_advertised(bound);
+        let report = Report {
+            id: config.node.id,
+            incarnation,
+            addresses: Addresses { raft_addr, http_addr },
+            cluster: None,
+            has_state: false,
+        };
+        let (cluster_id, cluster) = watch::channel(String::new());
+        let secret = config.cluster.secret.expose().as_bytes();
+        let transport = Transport::start(
+            listener,
+            Setup {
+                identity: TransportIdentity {
+                    node_id: config.node.id,
+                    incarnation,
+                    feature_level: FEATURE_LEVEL,
+                },
+                cluster_id: cluster,
+                reached_at: report.addresses.raft_addr.clone(),
+                secret: (!secret.is_empty()).then(|| secret.to_vec()),
+                bounds: Bounds::default(),
+                rng: env.rng.clone(),
+                tasks: env.tasks.clone(),
+            },
+        );
+        let env = Env { network: Arc::new(transport.clone()), ..env.clone() };
+        let mut host = Self::on(env, config, report, cluster_id);
+        host.transport = Some(transport);
+        if config.cluster.discovery.enabled {
+            let settings = DiscoverySettings::of(&config.cluster);
+            host.discovery = Some(Discovery::start(settings, host.presence.subscribe(), &host.env).await?);
+        }
+        Ok(host)
+    }
+
+    /// As [`Membership::open`], over the network that `env` has: that of a simulation, which knows this node by its id.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`] for a damaged identity.
+    #[doc(hidden)]
+    pub fn simulated(env: &Env, config: &Config, addresses: Addresses) -> Result<Self> {
+        let incarnation = incarnation(env, &config.node.data_dir)?;
+        let report = Report { id: config.node.id, incarnation, addresses, cluster: None, has_state: false };
+        Ok(Self::on(env.clone(), config, report, watch::Sender::default()))
+    }
+
+    fn on(env: Env, config: &Config, report: Report, cluster_id: watch::Sender<String>) -> Self {
+        Self {
+            presence: watch::Sender::new(presence_of(&report)),
+            control: ControlServer::open(env.network.clone(), report),
+            env,
+            config: config.clone(),
+            transport: None,
+            cluster_id,
+            discovery: None,
+            attached: JoinSet::new(),
+            asking: JoinSet::new(),
+            refused: watch::Sender::new(None),
+        }
+    }
+
+    /// Where other nodes reach this one.
+    #[must_use]
+    pub fn raft_addr(&self) -> String {
+        self.control.report().addresses.raft_addr
+    }
+
+    /// The seams, with the way to the members.
+    #[must_use]
+    pub fn env(&self) -> Env {
+        self.env.clone()
+    }
+
+    /// Finds out what the node starts as, however long that takes: others may have to come first; `note` says which.
+    ///
+    /// # Errors
+    /// [`Code::InvalidConfig`] when waiting would not help: an id that is taken, a directory of another cluster.
+    pub async fn begin(&mut self, note: &StartNote) -> Result<Bootstrap> {
+        let data_dir = self.config.node.data_dir.clone();
+        // What served the members before has stopped.
+        self.control.shut();
+        let mut found = inspect_in_background(&self.env, &data_dir).await?;
+        if let Some(old) = found
+            .as_ref()
+            .filter(|found| self.config.node.rejoin && found.identity.node_id != self.config.node.id)
+        {
+            self.leave_as(old.identity.node_id, note).await?;
+            abandon(&self.env, &data_dir)?;
+            found = None;
+        }
+        if let Some(found) = found.take_if(|found| found.has_log || found.identity.joined) {
+            let bootstrap = match found.identity.joined {
+                true => Bootstrap::Join { cluster_id: found.identity.cluster_id.clone(), incarnation: None },
+                false => self.alone(),
+            };
+            claim(&self.env, &self.config, &bootstrap)?;
+            self.keep_in_touch();
+            if found.has_log {
+                self.belongs(&found.identity.cluster_id, true);
+                return Ok(bootstrap);
+            }
+            return self.join(found.identity.cluster_id, Vec::new(), note).await;
+        }
+        let options = BootstrapOptions {
+            bootstrap: self.config.node.bootstrap,
+            rejoin: self.config.node.rejoin,
+            expect: self.config.cluster.bootstrap_expect,
+            finds_others: self.config.cluster.finds_others(),
+        };
+        // It was claimed, and its founder stopped before there was a log.
+        let founds = found.map(|found| found.identity.cluster_id);
+        let survey =
+            PeerSurvey::new(self.env.clone(), &self.config, &self.raft_addr(), self.discovery.as_ref());
+        let (intent, members, founders) = match survey
+            .decide(&self.me(founds), options, &self.control, note)
+            .await
+        {
+            Decision::Join { cluster_id, members } => (Intent::Joins(cluster_id), members, None),
+            Decision::BootstrapAlone => (Intent::Founds, BTreeMap::new(), None),
+            Decision::BootstrapWith(founders) => (Intent::Founds, BTreeMap::new(), Some(founders)),
+            Decision::Wait(why) | Decision::Refuse(why) => return Err(Error::new(Code::InvalidConfig, why)),
+        };
+        self.keep_in_touch();
+        match (self.control.commit_to(intent.clone()), founders) {
+            // A cluster may have adopted the node in the same moment.
+            (Intent::Joins(cluster_id), _) => {
+                let is_as_decided = intent == Intent::Joins(cluster_id.clone());
+                let members = if is_as_decided { members.into_iter().collect() } else { Vec::new() };
+                self.join(cluster_id, members, note).await
+            }
+            (Intent::Founds, None) => {
+                let bootstrap = self.alone();
+                let identity = claim(&self.env, &self.config, &bootstrap)?;
+                if self.config.node.bootstrap {
+                    self.belongs(&identity.cluster_id, true);
+                }
+                Ok(bootstrap)
+            }
+            (Intent::Founds, Some(founders)) => {
+                let mut members = BTreeMap::new();
+                for (id, Addresses { raft_addr, http_addr }) in founders {
+                    let incarnation = survey.incarnation(id).unwrap_or(self.control.report().incarnation);
+                    members.insert(id, Member { raft_addr, http_addr, incarnation, stays_learner: false });
+                }
+                let bootstrap = Bootstrap::Group(members);
+                let identity = claim(&self.env, &self.config, &bootstrap)?;
+                self.belongs(&identity.cluster_id, true);
+                Ok(bootstrap)
+            }
+        }
+    }
+
+    /// Goes on to look for members where the configuration says, from before the node starts: it may wait for them.
+    fn keep_in_touch(&mut self) {
+        let peers = self.config.cluster.peers.clone();
+        let announced = self.discovery.as_ref().map(Discovery::seen);
+        if !peers.is_empty() || announced.is_some() {
+            let look = keep_in_touch(self.env.network.clone(), peers, announced);
+            self.asking.spawn(self.env.tasks.named("look-for-members", look));
+        }
+    }
+
+    fn me(&self, founds: Option<String>) -> Me {
+        let Report { id, incarnation, addresses, .. } = self.control.report();
+        Me { id, incarnation, addresses, founds }
+    }
+
+    fn alone(&self) -> Bootstrap {
+        let Report { id, incarnation, addresses, .. } = self.control.report();
+        let Addresses { raft_addr, http_addr } = addresses;
+        Bootstrap::alone(id, Member { raft_addr, http_addr, incarnation, stays_learner: false })
+    }
+
+    /// Tells others which cluster this node is of.
+    fn belongs(&self, cluster_id: &str, is_member: bool) {
+        let mut report = self.control.report();
+        report.cluster =
+            (!cluster_id.is_empty()).then(|| ClusterClaim { cluster_id: cluster_id.into(), is_member });
+        report.has_state = is_member && !cluster_id.is_empty();
+        self.presence.send_replace(presence_of(&report));
+        self.cluster_id.send_replace(cluster_id.into());
+        // Last, because it is what a cluster waits for that has adopted the node.
+        self.control.set_report(report);
+    }
+
+    /// Makes the directory a joining node's and asks members to be added, where any are known; a leader that wanted
+    /// the node adds it by itself.
+    async fn join(
+        &mut self,
+        cluster_id: String,
+        members: Vec<(NodeId, Addresses)>,
+        note: &StartNote,
+    ) -> Result<Bootstrap> {
+        let incarnation = self.control.report().incarnation;
+        claim_to_join(&self.env, &self.config, &cluster_id, incarnation)?;
+        self.belongs(&cluster_id, false);
+        let bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: Some(incarnation) };
+        tracing::info!(cluster_id, "joining a cluster");
+        let members: Vec<(NodeId, String)> = match members.is_empty() {
+            true => {
+                self.config.cluster.peers.iter().map(|peer| (crate::env::ANYBODY, peer.clone())).collect()
+            }
+            false => members.into_iter().map(|(id, member)| (id, member.raft_addr)).collect(),
+        };
+        // Meanwhile the node starts: the cluster may need its vote to have a leader who can count it in.
+        let change_request = ChangeRequest::Add { node: self.control.report(), stays_learner: false };
+        let (asker, refused, note) = (self.asker(), self.refused.clone(), note.clone());
+        self.asking.spawn(self.env.tasks.named("ask-to-join", async move {
+            if let Err(error) = asker.ask(&members, change_request, &note).await {
+                refused.send_replace(Some(error));
+            }
+        }));
+        Ok(bootstrap)
+    }
+
+    fn asker(&self) -> Asker {
+        Asker { network: self.env.network.clone(), me: self.control.report().addresses.raft_addr }
+    }
+
+    /// Waits until the cluster has refused this node, and says why: it was not counted in, or it was removed, or its id
+    /// is another's. The future is good for as long as the host is.
+    pub fn refused(&self) -> impl Future<Output = Error> + Send + use<> {
+        let mut refused = self.refused.subscribe();
+        let not_admitted = self.transport.as_ref().map(Transport::not_admitted);
+        async move {
+            let refused = async {
+                match refused.wait_for(Option::is_some).await.map(|error| error.clone()) {
+                    Ok(Some(error)) => error,
+                    _ => std::future::pending().await,
+                }
+            };
+            let not_admitted = async {
+                let Some(mut not_admitted) = not_admitted else { return std::future::pending().await };
+                match not_admitted.wait_for(Option::is_some).await.map(|why| why.clone()) {
+                    Ok(Some(why)) => {
+                        Error::new(Code::Conflict, format!("the cluster refuses this node: {why}"))
+                    }
+                    _ => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                biased;
+                error = refused => error,
+                error = not_admitted => error,
+            }
+        }
+    }
+
+    /// Has the cluster take the member out that this directory was.
+    async fn leave_as(&self, old: NodeId, note: &StartNote) -> Result<()> {
+        tracing::info!(
+            old,
+            new = self.config.node.id,
+            "coming back under a new id: the old one leaves first"
+        );
+        let peers: Vec<_> =
+            self.config.cluster.peers.iter().map(|peer| (crate::env::ANYBODY, peer.clone())).collect();
+        self.asker().ask(&peers, ChangeRequest::Remove(vec![old]), note).await
+    }
+
+    /// The started node takes part in the cluster from here on.
+    pub fn attach(&mut self, info: &NodeInfo) -> Admin {
+        let consensus = info.consensus().clone();
+        let cluster_id = info.identity.cluster_id.clone();
+        let patience = self.config.consensus.leader_patience;
+        let (network, stay) = (self.env.network.clone(), Arc::new(self.control.clone()));
+        let admin = Admin::new(consensus.clone(), network, &cluster_id, stay, patience);
+        if let Some(transport) = &self.transport {
+            let consensus = consensus.clone();
+            transport.set_admission(Arc::new(move |hello| admit(&consensus, hello)));
+        }
+        let tasks = self.env.tasks.clone();
+        self.attached.spawn(tasks.named("promote", promote_who_caught_up(consensus.clone())));
+        let (env, data_dir) = (self.env.clone(), self.config.node.data_dir.clone());
+        let here = self.control.report().addresses;
+        let say = update_own_address(here, env, data_dir, consensus.clone(), admin.clone());
+        self.attached.spawn(tasks.named("say-address", say));
+        let part = part_from_the_removed(consensus.clone(), self.transport.clone(), self.refused.clone());
+        self.attached.spawn(tasks.named("part-from-removed", part));
+        self.attached.spawn(tasks.named("tell-changes", consensus.clone().log_changes()));
+        // A ledger that nobody has asked for and nobody has used makes way for the one that adopts the node.
+        let may_make_way = !self.config.node.bootstrap && !info.identity.joined;
+        let is_droppable = {
+            let info = info.clone();
+            move || may_make_way && info.is_unused()
+        };
+        self.control.attach(admin.clone(), Arc::new(is_droppable.clone()));
+        match is_droppable() {
+            false => self.belongs(&cluster_id, true),
+            true => {
+                log_standalone(&self.control.report());
+                // Whoever adopts it must be able to talk with it.
+                self.belongs("", false);
+                let (control, presence, told) =
+                    (self.control.clone(), self.presence.clone(), self.cluster_id.clone());
+                self.attached.spawn(tasks.named("make-way", async move {
+                    while is_droppable() {
+                        sleep(PAUSE).await;
+                    }
+                    let mut report = control.report();
+                    report.cluster = Some(ClusterClaim { cluster_id: cluster_id.clone(), is_member: true });
+                    report.has_state = true;
+                    // Whoever has adopted the node meanwhile hears that it has a ledger once it has stopped.
+                    if control.set_report_if_undecided(report.clone()) {
+                        presence.send_replace(presence_of(&report));
+                        told.send_replace(cluster_id);
+                    }
+                }));
+            }
+        }
+        admin
+    }
+
+    /// Waits until another cluster adopts the node, whose own ledger is given up by [`Membership::make_way`].
+    pub async fn adopted(&self) -> String {
+        self.control.adopted().await
+    }
+
+    /// Gives the directory of the node, which has stopped, to the cluster that has adopted it, where one has; not if
+    /// the ledger was used meanwhile. From here on the node is that cluster's, also after a crash.
+    ///
+    /// # Errors
+    /// [`Code::Io`] when the disk fails.
+    pub fn make_way(&self, is_unused: bool) -> Result<()> {
+        let Some(cluster_id) = self.control.joins() else { return Ok(()) };
+        if !is_unused {
+            tracing::warn!(
+                cluster_id,
+                "a client has written meanwhile: the node keeps its ledger, and is not adopted"
+            );
+            // The cluster is told so by the next start, which finds the log.
+            return Ok(());
+        }
+        abandon(&self.env, &self.config.node.data_dir)?;
+        claim_to_join(&self.env, &self.config, &cluster_id, self.control.report().incarnation)?;
+        self.belongs(&cluster_id, false);
+        Ok(())
+    }
+
+    /// The node is about to stop.
+    pub async fn detach(&mut self) {
+        self.control.detach();
+        self.attached.shutdown().await;
+        self.asking.shutdown().await;
+    }
+
+    /// The nodes that have been talked with.
+    #[must_use]
+    pub fn peers(&self) -> Vec<PeerStatus> {
+        self.transport.as_ref().map_or_else(Vec::new, Transport::peers)
+    }
+
+    /// Ends connections and announcements.
+    pub async fn stop(mut self) {
+        self.detach().await;
+        if let Some(discovery) = self.discovery.take() {
+            discovery.stop().await;
+        }
+        if let Some(transport) = self.transport.take() {
+            transport.stop().await;
+        }
+    }
+}
+
+/// Asks members for something.
+struct Asker {
+    network: Arc<dyn Network>,
+    /// Where this node itself is reached.
+    me: String,
+}
+
+impl Asker {
+    /// Asks one member after the other until one has fulfilled the wish; done at once when none is known.
+    async fn ask(
+        &self,
+        members: &[(NodeId, String)],
+        change_request: ChangeRequest,
+        note: &StartNote,
+    ) -> Result<()> {
+        let others: Vec<_> = members.iter().filter(|(_, address)| *address != self.me).collect();
+        let mut said = String::new();
+        while !others.is_empty() {
+            for (id, address) in &others {
+                let question = ControlRequest::Change(change_request.clone());
+                let why = match ask(&*self.network, *id, address, &question, ANSWER_TIMEOUT).await {
+                    Ok(ControlReply::Done) => return Ok(()),
+                    Ok(ControlReply::Refused { retry: false, why }) => {
+                        return Err(Error::new(Code::Conflict, format!("the cluster refuses: {why}")));
+                    }
+                    Ok(ControlReply::Refused { why, .. }) => why,
+                    Ok(_) => format!("the node at {address} knows of no leader"),
+                    Err(unanswered) => unanswered.error.message().to_owned(),
+                };
+                if why != said {
+                    tracing::info!(why, "waiting for the cluster");
+                    note.set(format!("it waits for the cluster: {why}"));
+                    said = why;
+                }
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+}
+
+/// A ledger of its own is what a node founds that was told of nobody else, and three such nodes are three ledgers.
+fn log_standalone(Report { id, addresses, .. }: &Report) {
+    let address = &addresses.raft_addr;
+    tracing::info!(
+        "this node has a ledger of its own, which nobody else belongs to. To make it a member of a cluster, send one of \
+         that cluster's nodes: POST /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; or start nodes \
+         that found one together with the same --peers and cluster.bootstrap_expect"
+    );
+}
+
+/// Ends the connections of members that are removed, once they have had time to hear of it on them; and tells this one
+/// when it is itself removed, which it may have seen in the log.
+async fn part_from_the_removed(
+    consensus: Consensus,
+    transport: Option<Transport>,
+    refused: watch::Sender<Option<Error>>,
+) {
+    let (me, mut removed) = (consensus.id(), consensus.removed());
+    loop {
+        removed.mark_unchanged();
+        if consensus.was_removed(me) {
+            refused.send_replace(Some(Error::new(Code::Conflict, was_removed(me))));
+            return;
+        }
+        if let Some(transport) = &transport {
+            transport.ask_admission_again();
+        }
+        if removed.changed().await.is_err() {
+            return;
+        }
+        if !consensus.was_removed(me) {
+            sleep(FAREWELL).await;
+        }
+    }
+}
+
+/// Whether a node that says this of itself may talk with this member.
+fn admit(consensus: &Consensus, hello: &PeerHello) -> std::result::Result<(), Refusal> {
+    let id = hello.node_id;
+    let refused = |why| Err(Refusal::new(Objection::NotAdmitted, why));
+    if consensus.was_removed(id) {
+        return refused(was_removed(id));
+    }
+    match consensus.member(id) {
+        Some(member) if member.incarnation != 0 && member.incarnation != hello.incarnation => {
+            refused(format!(
+                "node id {id} belongs to another member, at {}: a data directory that was lost or copied needs --rejoin and \
+             a new --node-id",
+                member.raft_addr
+            ))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn presence_of(report: &Report) -> Presence {
+    let Report { id, incarnation, addresses, cluster, has_state } = report;
+    Presence {
+        cluster_id: cluster.as_ref().map(|cluster| cluster.cluster_id.clone()).unwrap_or_default(),
+        node_id: *id,
+        incarnation: *incarnation,
+        raft_addr: addresses.raft_addr.clone(),
+        http_addr: addresses.http_addr.clone(),
+        has_state: *has_state,
+    }
+}
+
+/// As [`look`], where a disk that takes its time holds up nobody else, not even the task that waits: it hears signals, too.
+async fn inspect_in_background(env: &Env, data_dir: &Path) -> Result<Option<ExistingLedger>> {
+    let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
+    behind_others(move || inspect(&env, &data_dir)).await?
+}
+
+/// Binds the configured address. A node that nobody was told to look for takes another port where the usual one is taken,
+/// so that several can be tried out on one machine; a port that somebody has chosen is that one or none.
+async fn bind(config: &Config) -> Result<TcpListener> {
+    let wanted = config.network.raft_bind();
+    let given_by = match config.network.raft_port_given_by.0.as_str() {
+        "" => "network.raft_listen_addr, network.raft_tcp_port",
+        given_by => given_by,
+    };
+    let failed = |e| Error::io(format!("binding node traffic to {wanted} ({given_by})"), &e);
+    match TcpListener::bind(&wanted).await {
+        Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && is_on_its_own(config) => {
+            let listener = TcpListener::bind((config.network.raft_listen_addr.as_str(), 0)).await;
+            let listener = listener.map_err(failed)?;
+            let port = listener.local_addr().map_or(0, |bound: SocketAddr| bound.port());
+            tracing::warn!(wanted, port, "the port for node traffic is taken, another one is used");
+            Ok(listener)
+        }
+        result => result.map_err(failed),
+    }
+}
+
+fn is_on_its_own(config: &Config) -> bool {
+    let cluster = &config.cluster;
+    config.network.raft_port_given_by.0.is_empty()
+        && !cluster.finds_others()
+        && cluster.bootstrap_expect <= 1
+        && !config.node.bootstrap
+        && !config.node.rejoin
+}

@@ -1,0 +1,532 @@
+//! How a node starts. The order matters:
+//!
+//! ```text
+//! lock_and_identify   nothing is read while another process may write, or in another node's directory
+//! check_files         log and segments are only read, so that a refusal leaves the disk as it was
+//! open_storage        prove, seal and index run before the replay, which closes segments as it did the first time
+//! join_consensus      the log is replayed, and Raft runs
+//! serve_members       before any waiting: the leader asks how this member is, and may send it to fetch segments
+//! wait_for_log        until all that was committed is applied, or nobody leads; fetched segments begin the start again
+//! agree_on_settings   the first entry of a new ledger, before any client's
+//! assemble            the pipeline takes writes, and the long-lived tasks run
+//! ```
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{
+    Bootstrap, Identity, Node, NodeInfo, StartNote,
+    claim::lock_and_identify,
+    consistency::{self, CheckedFiles, check_files},
+    info::vitals,
+    last_backup::LastBackup,
+    options::{origin_of, state_options, wanted_settings},
+    writes,
+};
+use crate::{
+    archive::Epoch,
+    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store},
+    cluster::{
+        answer::{self, VitalsSource},
+        attest::attest_what_is_sealed,
+        cosign::collect_signatures,
+        cosigner::Cosigner,
+        enrol::enrol_own_key,
+        level::raise_feature_level,
+        vitals::{PeerVitals, keep_asking},
+    },
+    config::Config,
+    data_dir::{Lock, signing_key},
+    env::Env,
+    error::{Code, Error, Result},
+    pipeline::{
+        Gauges, Pipeline, PipelineDeps,
+        apply::Apply,
+        background::{Background, BackgroundDeps},
+    },
+    proof::key::Signer,
+    raft::{Consensus, Member, Sabotage, finish_changes, replace_who_is_gone},
+    read::{LiveKeys, Proofs, Reader},
+    runtime::Task,
+    sealed::cold::fetch::RemoteBlocks,
+    state::{
+        State,
+        settings::{FEATURE_LEVEL, Settings},
+    },
+    transfer::{
+        catch_up::CatchUp,
+        fetch::{FetchOptions, Fetcher},
+        from_archive::FromArchive,
+        log_reset::LogReset,
+        repair::Repairs,
+        sources::members_and_archive,
+    },
+    tree::{HighWater, HighWaterMark, Tree},
+    wal::{Wal, WalOptions},
+    witness::{Witnesses, have_cosigned},
+};
+
+/// How long a leader that starts waits for the clocks of a majority before it gives entries their time.
+const CLOCKS_PATIENCE: Duration = Duration::from_secs(1);
+
+/// How a node is started, beside its configuration. [`WalOptions`] alone convert into the usual way.
+#[derive(Clone, Debug)]
+pub struct StartOptions {
+    /// The log's settings, and who drives its writer: a thread, or a task in a simulation.
+    pub wal: WalOptions,
+    /// Where the start reports what it waits for.
+    pub note: StartNote,
+    /// The newest feature level that the node understands. Tests lower it to play an older build.
+    pub feature_level: u32,
+    /// Planted bugs.
+    #[doc(hidden)]
+    pub sabotage: Sabotage,
+}
+
+impl From<WalOptions> for StartOptions {
+    fn from(wal: WalOptions) -> Self {
+        Self { wal, note: StartNote::default(), feature_level: FEATURE_LEVEL, sabotage: Sabotage::default() }
+    }
+}
+
+impl Node {
+    /// Opens the data directory, recovers, and joins consensus. Returns when the node is ready to serve.
+    ///
+    /// A member that is too far behind for the leader's log fetches segments first.
+    ///
+    /// # Errors
+    /// A directory that is in use, belongs to another node or is damaged; a disk that fails, or is full; a ledger of a newer
+    /// feature level.
+    pub async fn start(
+        env: Env,
+        config: &Config,
+        bootstrap: Bootstrap,
+        options: impl Into<StartOptions>,
+    ) -> Result<Self> {
+        let (options, began) = (options.into(), Instant::now());
+        loop {
+            match attempt(&env, config, &bootstrap, &options, began).await {
+                Ok(Some(node)) => return Ok(node),
+                Ok(None) => {}
+                Err(error) if error.code() == Code::DiskFull => {
+                    return Err(consistency::no_room_to_start(&*env.io, config, &error));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+/// Goes through the steps once. No node means that segments were fetched, which the next attempt opens.
+async fn attempt(
+    env: &Env,
+    config: &Config,
+    bootstrap: &Bootstrap,
+    options: &StartOptions,
+    began: Instant,
+) -> Result<Option<Node>> {
+    let witnesses = Arc::new(Witnesses::new(config.ledger.witnesses()?)?);
+    options.note.set("it is recovering its log");
+    let (lock, identity) = lock_and_identify(env, config, bootstrap)?;
+    let store = open_store(env, config, &identity);
+    let start = Start { env, config, bootstrap, options, began, identity, store, witnesses };
+    let files = check_files(env, config, &start.identity, start.archive(), options.wal.clone()).await?;
+    tracing::debug!("starting: segments and log are read, and nothing is missing");
+    let storage = start.open_storage(files)?;
+    let consensus = start.join_consensus(&storage).await?;
+    // From here on the node goes by the time of the majority, should its own clock be far off.
+    let env = &Env { clock: consensus.clocks().clone(), ..env.clone() };
+    let start = Start { env, ..start };
+    let mut joined = start.serve_members(&storage, consensus);
+    let is_recovered = match start.wait_for_log(&storage, &joined).await? {
+        Waited::Recovered => true,
+        Waited::NoLeader => false,
+        Waited::FetchedSegments(why) => {
+            unwind(storage, joined).await?;
+            tracing::info!(why, "the start begins again");
+            return Ok(None);
+        }
+    };
+    start.finish_recovery(&storage, &mut joined, is_recovered)?;
+    start.agree_on_settings(&storage.state, &joined.consensus).await?;
+    start.assemble(lock, storage, joined).await.map(Some)
+}
+
+/// What every step needs.
+struct Start<'a> {
+    env: &'a Env,
+    config: &'a Config,
+    bootstrap: &'a Bootstrap,
+    options: &'a StartOptions,
+    began: Instant,
+    identity: Identity,
+    store: Option<OpenedStore>,
+    witnesses: Arc<Witnesses>,
+}
+
+/// The open files, and the stages behind the answer.
+struct Storage {
+    background: Background,
+    signer: Option<Signer>,
+    mark: HighWaterMark,
+    high_water: Option<HighWater>,
+    wal: Wal,
+    state: Arc<State>,
+    tree: Arc<Tree>,
+    gauges: Gauges,
+    /// Segments that `check_files` had to fetch again.
+    repaired: u64,
+}
+
+/// A member that deals with other members, and not yet with clients.
+struct Joined {
+    tasks: Vec<Task>,
+    peers: PeerVitals,
+    catch_up: CatchUp,
+    vitals: Arc<VitalsSource>,
+    /// Set when the node serves; `vitals` reports from it.
+    serving: Arc<OnceLock<NodeInfo>>,
+    repairs: Repairs,
+    remote_blocks: RemoteBlocks,
+    cosigner: Option<Arc<Cosigner>>,
+    disputes: Arc<AtomicU64>,
+    consensus: Consensus,
+}
+
+/// How the wait for the log has ended.
+enum Waited {
+    Recovered,
+    NoLeader,
+    FetchedSegments(String),
+}
+
+impl Start<'_> {
+    fn archive(&self) -> Option<FromArchive> {
+        let store = self.store.as_ref()?.as_ref().ok()?;
+        Some(FromArchive::new(store.clone(), Epoch(self.identity.epoch())))
+    }
+
+    fn log_reset(&self) -> LogReset {
+        LogReset::new(self.env.io.clone(), &self.config.node.data_dir)
+    }
+
+    fn open_storage(&self, files: CheckedFiles) -> Result<Storage> {
+        let Self { env, config, options, .. } = *self;
+        let CheckedFiles { segments, repaired, log, high_water } = files;
+        let data_dir = &config.node.data_dir;
+        let sealed = Arc::new(segments.open()?);
+        let tree = Arc::new(Tree::open(sealed.clone())?);
+        let state = Arc::new(State::open(sealed, state_options(config, env))?);
+        state.settings().map_or(Ok(()), |settings| settings.check_known(options.feature_level))?;
+        if options.sabotage.forget_answers {
+            state.forget_answers();
+        }
+        if options.sabotage.forget_forwarded {
+            state.forget_forwarded();
+        }
+        let wal = log.begin()?;
+        let mark = HighWaterMark::new(env.io.clone(), data_dir.clone(), wal.clone());
+        let signer = match self.bootstrap {
+            Bootstrap::Embedded => None,
+            _ => Some(signing_key::open(env, data_dir, &origin_of(&config.ledger, &self.identity))?),
+        };
+        let gauges = Gauges::default();
+        let deps = BackgroundDeps {
+            state: state.clone(),
+            tree: tree.clone(),
+            signer: signer.clone(),
+            mark: mark.clone(),
+            high_water,
+            wal: wal.clone(),
+            driver: options.wal.driver,
+            tasks: &env.tasks,
+        };
+        let background = Background::start(deps, &gauges)?;
+        Ok(Storage { background, signer, mark, high_water, wal, state, tree, gauges, repaired })
+    }
+
+    async fn join_consensus(&self, storage: &Storage) -> Result<Consensus> {
+        let Self { env, config, options, .. } = *self;
+        let Storage { background, wal, state, gauges, .. } = storage;
+        let apply = Arc::new(Apply::new(
+            state.clone(),
+            gauges.apply.clone(),
+            background.notifier.clone(),
+            options.feature_level,
+            config.storage.unsealed_bytes_max,
+        ));
+        let founders = match self.bootstrap {
+            // A node that has joined a cluster never bootstraps one, whatever it is told now.
+            Bootstrap::Join { .. } => BTreeMap::new(),
+            _ if self.identity.joined => BTreeMap::new(),
+            Bootstrap::Group(members) => members.clone(),
+            Bootstrap::Embedded => BTreeMap::from([(config.node.id, Member::default())]),
+        };
+        let boundaries = background.boundaries.clone();
+        let newest = boundaries.borrow().as_ref().map(|newest| newest.log);
+        let log_reset = self.log_reset();
+        log_reset.finish(wal, state.sealed().dir(), newest).await?;
+        let consensus =
+            Consensus::start(env, config, founders, wal.clone(), apply, boundaries, options.sabotage).await?;
+        log_reset.end()?;
+        Ok(consensus)
+    }
+
+    fn serve_members(&self, storage: &Storage, consensus: Consensus) -> Joined {
+        let Env { network, tasks, .. } = self.env;
+        let (sealed, free_bytes_min) = (storage.state.sealed(), self.config.wal.disk_free_bytes_min);
+        let disputes = Arc::<AtomicU64>::default();
+        let cosigner = storage.signer.clone().map(|signer| {
+            Arc::new(Cosigner {
+                signer,
+                tree: storage.tree.clone(),
+                checkpoints: storage.background.checkpoint.subscribe(),
+                state: storage.state.clone(),
+                consensus: consensus.clone(),
+                disputes: disputes.clone(),
+                disputed: Mutex::default(),
+            })
+        });
+
+        let sources = members_and_archive(consensus.clone(), network.clone(), self.archive());
+        let remote_blocks =
+            RemoteBlocks::new(sealed.clone(), cold_store(self.store.as_ref())).watched_by(tasks);
+        let repairs = Repairs::new(sealed.clone(), sources, free_bytes_min)
+            .with_initial_count(storage.repaired)
+            .with_remote_blocks(remote_blocks.clone())
+            .watched_by(tasks);
+        let options = FetchOptions {
+            skip_verification: self.options.sabotage.skip_verification,
+            bytes_per_sec: self.config.cluster.catch_up_bytes_per_sec,
+            ..FetchOptions::new(free_bytes_min)
+        };
+        let fetcher = Fetcher::new(network.clone(), sealed.clone(), self.log_reset(), options)
+            .with_archive(self.archive());
+
+        let serving = Arc::<OnceLock<NodeInfo>>::default();
+        let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());
+        answer::serve(&**network, sealed, &vitals, cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade));
+        let catch_up = CatchUp::start(fetcher, consensus.too_far_ahead(), tasks);
+        // Asking the others shows them this member's address: a leader may still look for it at an older one.
+        let (peers, cosigned) = (PeerVitals::default(), self.witnesses.cosigned.clone());
+        let ask =
+            keep_asking(self.config.node.id, consensus.clone(), network.clone(), peers.clone(), cosigned);
+        let tasks = vec![tasks.spawn("vitals", ask)];
+        Joined {
+            tasks,
+            peers,
+            catch_up,
+            vitals,
+            serving,
+            repairs,
+            remote_blocks,
+            cosigner,
+            disputes,
+            consensus,
+        }
+    }
+
+    async fn wait_for_log(&self, storage: &Storage, joined: &Joined) -> Result<Waited> {
+        self.options.note.set("it waits for a leader of its cluster to say what it lacks, and gets that");
+        let has_records = storage.state.settings().is_some();
+        let patience = self.config.consensus.leader_patience;
+        tokio::select! {
+            biased;
+            recovered = joined.consensus.recovered() => recovered.map(|()| Waited::Recovered),
+            why = storage.wal.poisoned() => Err(Error::new(Code::Io, why)),
+            panicked = self.env.tasks.panicked() => Err(Error::new(Code::Internal, panicked.to_string())),
+            why = joined.catch_up.wants_restart() => Ok(Waited::FetchedSegments(why)),
+            () = nobody_leads_for(patience, &joined.consensus), if has_records => Ok(Waited::NoLeader),
+        }
+    }
+
+    /// Lets checkpoints be signed: now, or once a leader has brought this member up to date.
+    fn finish_recovery(&self, storage: &Storage, joined: &mut Joined, is_recovered: bool) -> Result<()> {
+        let applied = storage.state.applied();
+        if let Some(high_water) =
+            storage.high_water.filter(|_| joined.consensus.positions().voters.len() == 1)
+        {
+            consistency::check_records(&self.config.node.data_dir, high_water.size, applied)?;
+        }
+        let recovery = storage.background.recovery();
+        if is_recovered || storage.high_water.is_some_and(|high_water| applied >= high_water.size) {
+            recovery.finish();
+        } else {
+            let consensus = joined.consensus.clone();
+            joined.tasks.push(self.env.tasks.spawn("recovery", async move {
+                if consensus.recovered().await.is_ok() {
+                    recovery.finish();
+                }
+            }));
+        }
+        if !is_recovered {
+            tracing::warn!("nobody leads the cluster: stale reads are served, all else waits for a quorum");
+        }
+        Ok(())
+    }
+
+    async fn agree_on_settings(&self, state: &State, consensus: &Consensus) -> Result<()> {
+        let feature_level = self.options.feature_level;
+        let settings = Settings { feature_level, ..wanted_settings(self.config) };
+        match state.settings() {
+            None if consensus.is_leader() => {
+                consensus.commit(settings.encode()?).await.map_err(|refusal| {
+                    let what = format!("the cluster settings could not be agreed on: {refusal:?}");
+                    Error::new(Code::Internal, what)
+                })?;
+            }
+            // The feature level follows the members by itself.
+            Some(in_force) if Settings { feature_level, ..in_force } != settings => tracing::warn!(
+                ?in_force,
+                configured = ?settings,
+                "the ledger keeps the cluster settings it was founded with; this node's configuration differs"
+            ),
+            // A follower learns the settings from the log.
+            None | Some(_) => {}
+        }
+        Ok(())
+    }
+
+    async fn assemble(&self, lock: Lock, storage: Storage, mut joined: Joined) -> Result<Node> {
+        let Self { env, config, .. } = *self;
+        let archiver = self.open_archiver(&storage, &joined.consensus)?;
+        let pipeline = self.start_pipeline(&storage, &mut joined).await;
+        let Storage { background, signer, mark, wal, state, tree, gauges, .. } = storage;
+        let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
+        let archive = archiver.progress.clone();
+        let proofs =
+            Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
+        let info = NodeInfo {
+            identity: self.identity.clone(),
+            profile: config.profile.clone(),
+            consensus: joined.consensus.clone(),
+            state: state.clone(),
+            wal,
+            gauges,
+            live_keys: LiveKeys::of(state.clone(), env.tasks.clone()),
+            tree,
+            others: joined.peers,
+            network: env.network.clone(),
+            disputes: joined.disputes,
+            repairs: joined.repairs,
+            remote_blocks: joined.remote_blocks,
+            archive,
+            ingest: pipeline.ingest(),
+            mark,
+            witnesses: self.witnesses.clone(),
+            clock: env.clock.clone(),
+            last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
+            started: self.began,
+        };
+        joined.serving.get_or_init(|| info.clone());
+        let mut node = Node {
+            info,
+            pipeline,
+            background,
+            catch_up: joined.catch_up,
+            tasks: joined.tasks,
+            watch: env.tasks.clone(),
+            archiving: archiver.executor.clone(),
+            _vitals: joined.vitals,
+            _cosigner: joined.cosigner,
+            reader: Reader::new(joined.consensus, state),
+            proofs,
+            shutdown_timeout: config.limits.shutdown_timeout,
+            _lock: lock,
+        };
+        self.start_tasks(&mut node, archiver, signer);
+        Ok(node)
+    }
+
+    fn open_archiver(&self, storage: &Storage, consensus: &Consensus) -> Result<Archiver> {
+        let deps = ArchiverDeps {
+            store: self.store.clone(),
+            driver: self.options.wal.driver,
+            consensus,
+            state: &storage.state,
+            signer: storage.signer.clone(),
+            gauge: storage.gauges.archive.clone(),
+        };
+        Archiver::open(self.env, self.config, &self.identity, deps)
+    }
+
+    async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined) -> Pipeline {
+        let Env { clock, network, tasks, rng, .. } = self.env;
+        let consensus = &joined.consensus;
+        let deps = PipelineDeps {
+            clock: clock.clone(),
+            wal: storage.wal.clone(),
+            consensus: consensus.clone(),
+            state: storage.state.clone(),
+            boundaries: storage.background.boundaries.clone(),
+            network: network.clone(),
+            tasks: tasks.clone(),
+            disk_is_full: storage.background.disk_is_full.clone(),
+            life: rng.next_u64(),
+        };
+        joined.tasks.extend([
+            tasks.spawn("finish-changes", finish_changes(consensus.clone())),
+            tasks.spawn("replace-the-gone", replace_who_is_gone(consensus.clone(), network.clone())),
+        ]);
+        if consensus.is_leader() && consensus.positions().voters.len() > 1 {
+            consensus.clocks().compared(CLOCKS_PATIENCE).await;
+        }
+        Pipeline::start(self.config, deps, &storage.gauges)
+    }
+
+    fn start_tasks(&self, node: &mut Node, archiver: Archiver, signer: Option<Signer>) {
+        let Node { info, tasks, watch, background, proofs, .. } = node;
+        let consensus = || info.consensus.clone();
+        let state = || info.state.clone();
+        let network = || info.network.clone();
+        let level = self.options.feature_level;
+        tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
+        tasks.push(watch.spawn("attest", attest_what_is_sealed(consensus(), state(), network())));
+        if let Some(signer) = signer {
+            let Identity { node_id, incarnation, .. } = self.identity;
+            let key = signer.verifier_key().clone();
+            let enrol = enrol_own_key(consensus(), state(), network(), node_id, incarnation, key);
+            tasks.push(watch.spawn("enrol-key", enrol));
+            let shown = background.checkpoint.clone();
+            if !self.witnesses.is_empty() {
+                let ask = have_cosigned(self.witnesses.clone(), consensus(), proofs.clone(), shown.clone());
+                tasks.push(watch.spawn("witnesses", ask));
+            }
+            let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());
+            tasks.push(watch.spawn("cosign", collect));
+        }
+        tasks.extend(archiver.stage.map(|stage| watch.spawn("archive", stage.run())));
+        tasks.extend(archiver.tier.map(|tier| watch.spawn("tier", tier.run())));
+        tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
+    }
+}
+
+/// Stops what an attempt has started, so that the next one can open the files.
+async fn unwind(storage: Storage, joined: Joined) -> Result<()> {
+    for task in joined.tasks {
+        task.stop().await;
+    }
+    joined.catch_up.stop().await;
+    joined.consensus.stop().await;
+    let failed = storage.background.stop().await;
+    storage.wal.close().map_err(|e| Error::io("closing the write-ahead log", &e))?;
+    failed.map_or(Ok(()), |why| Err(Error::new(Code::Internal, why)))
+}
+
+/// Waits until no leader has been known for so long, in one stretch: there is no quorum then, and what this member has is
+/// all that it will have for now.
+async fn nobody_leads_for(patience: Duration, consensus: &Consensus) {
+    let mut since = Instant::now();
+    while since.elapsed() < patience {
+        tokio::time::sleep(patience / 20).await;
+        if consensus.is_led() {
+            since = Instant::now();
+        }
+    }
+}

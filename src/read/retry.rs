@@ -1,0 +1,59 @@
+//! Runs a read; if it hits a damaged segment, or blocks that are only in the archive, waits for the repair or the download
+//! and runs it again. A read that succeeds at once costs nothing more.
+
+use std::future::Future;
+
+use crate::{
+    error::{Error, Result},
+    transfer::repair::Repairs,
+};
+
+/// The most segments that are repaired for one answer: a page goes through many.
+const REPAIRS_MAX: usize = 16;
+
+/// How often cold blocks are fetched for one answer: a walk finds out with each what comes next.
+const FETCHES_MAX: usize = 1_000;
+
+/// The result of a read that may need repairs.
+///
+/// # Errors
+/// The read's own; why a segment cannot be repaired.
+pub async fn retry_after_repair<T, F>(repairs: Option<&Repairs>, mut read: impl FnMut() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    match (read().await, repairs) {
+        // Boxed, so that the future of an ordinary read stays small.
+        (Err(error), Some(repairs)) if is_repairable(&error) => Box::pin(retry(repairs, read, error)).await,
+        (result, _) => result,
+    }
+}
+
+fn is_repairable(error: &Error) -> bool {
+    error.damaged_segment().is_some() || !error.cold_blocks().is_empty()
+}
+
+async fn retry<T, F>(repairs: &Repairs, mut read: impl FnMut() -> F, mut error: Error) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    let (mut repaired, mut fetched) = (Vec::new(), Vec::new());
+    loop {
+        if !is_repairable(&error) {
+            return Err(error);
+        }
+        match error.damaged_segment() {
+            // Kept until the answer is there: the next try finds all that was fetched for the ones before.
+            None if fetched.len() < FETCHES_MAX => fetched.push(repairs.repair_or_fetch(error).await?),
+            segment @ Some(_) if !repaired.contains(&segment) && repaired.len() < REPAIRS_MAX => {
+                drop(repairs.repair_or_fetch(error).await?);
+                repaired.push(segment);
+            }
+            _ => return Err(error),
+        }
+        match read().await {
+            Err(next) => error = next,
+            done => return done,
+        }
+    }
+}

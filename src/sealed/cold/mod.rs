@@ -1,0 +1,12 @@
+//! Segments whose records are only in the archive.
+//!
+//! ```text
+//! evict: a stub replaces the file     a read misses the cache (memory, then a ring on disk) ─► fetch ─► the read again
+//!                                                                    the archive is away: breaker ─┘ refuses at once
+//! ```
+
+mod breaker;
+pub mod cache;
+mod evict;
+pub mod fetch;
+mod ring;

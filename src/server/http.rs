@@ -1,0 +1,85 @@
+//! The clients' port. It stays bound while servers take turns on it: a stand-in during each start, then the node's.
+
+use std::{io, net::SocketAddr, sync::Arc};
+
+use tokio::{sync::oneshot, task::JoinHandle};
+
+use crate::{
+    api::{self, App, Backend, Guard, Listeners, NodeView},
+    config::Config,
+    error::{Error, Result},
+    metrics::Metrics,
+    runtime::Tasks,
+};
+
+/// The bound port, and what all servers on it share.
+pub(super) struct HttpPort<'a> {
+    config: &'a Config,
+    tasks: &'a Tasks,
+    /// None once the port is released.
+    listener: Option<Listeners>,
+    pub bound: SocketAddr,
+    pub metrics: Arc<Metrics>,
+    guard: Guard,
+}
+
+impl<'a> HttpPort<'a> {
+    pub async fn bind(
+        config: &'a Config,
+        tasks: &'a Tasks,
+        metrics: Arc<Metrics>,
+        guard: Guard,
+    ) -> Result<Self> {
+        let bind = config.network.http_bind();
+        let failed =
+            |e| Error::io(format!("binding HTTP to {bind} (network.listen_addr, network.client_port)"), &e);
+        let listener = Listeners::bind(&bind).await.map_err(failed)?;
+        let bound = listener.local_addr().map_err(failed)?;
+        Ok(Self { config, tasks, listener: Some(listener), bound, metrics, guard })
+    }
+
+    /// Another handle of the socket, for one server.
+    pub fn share(&mut self) -> Result<Listeners> {
+        let listener = self.listener.take().ok_or_else(|| io::Error::from(io::ErrorKind::NotConnected));
+        let (kept, shared) =
+            listener.and_then(Listeners::shared).map_err(|e| Error::io("sharing the HTTP socket", &e))?;
+        self.listener = Some(kept);
+        Ok(shared)
+    }
+
+    /// Starts a server on a handle from [`HttpPort::share`].
+    pub fn serve<B: Backend>(&self, listener: Listeners, backend: B, node: Arc<dyn NodeView>) -> Running {
+        let app = App {
+            backend,
+            node,
+            metrics: self.metrics.clone(),
+            limits: self.config.limits.clone(),
+            rate_limit: self.config.rate_limit(),
+            guard: self.guard.clone(),
+            slow_request: self.config.logging.slow_request,
+        };
+        let (stop, stopped) = oneshot::channel();
+        let serve = api::serve(app, listener, async move { drop(stopped.await) });
+        Running { stop, server: tokio::spawn(self.tasks.named("clients-accept", serve)) }
+    }
+
+    /// Lets the port close with the running server. Otherwise clients would go on connecting to a node that answers nobody.
+    pub fn release(&mut self) {
+        self.listener = None;
+    }
+}
+
+/// A running HTTP server.
+pub(super) struct Running {
+    stop: oneshot::Sender<()>,
+    server: JoinHandle<Option<bool>>,
+}
+
+impl Running {
+    /// Takes no more requests and finishes those under way; false if some were cut off.
+    pub async fn close(self) -> bool {
+        // The receiver is gone only if the server has ended by itself.
+        let _ = self.stop.send(());
+        self.server.await.ok().flatten().unwrap_or(false)
+    }
+}

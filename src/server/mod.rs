@@ -1,0 +1,73 @@
+//! The server process: its runtime, its signals, the clients' port, and the supervisor that runs a node behind them.
+
+mod http;
+mod reload;
+mod service_manager;
+mod signals;
+mod supervisor;
+
+use std::sync::Arc;
+
+use self::{http::HttpPort, signals::Signals, supervisor::Supervisor};
+use crate::{
+    api::Guard,
+    config::{Config, NodeArgs},
+    env::{
+        Env,
+        real::{descriptors_max, reserved_descriptors},
+    },
+    error::{Error, Result},
+    logging::LogWriter,
+    metrics::Metrics,
+};
+
+/// Serves until a signal stops the process or the node cannot go on.
+///
+/// # Errors
+/// Why the node did not start, or had to stop.
+pub fn run(env: &Env, args: &NodeArgs, config: &Config, log: &LogWriter) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(worker_threads(config))
+        .enable_all()
+        .build()
+        .map_err(|e| Error::io("starting the async runtime", &e))?;
+    let result = runtime.block_on(serve(env, args, config, log));
+    // Nothing that was answered is still under way; what else runs may be dropped.
+    runtime.shutdown_background();
+    result
+}
+
+/// Half the cores, unless the configuration says otherwise: the log's writer needs one beside them, and a
+/// record that passes from thread to thread pays for every wake-up (measured on two cores: one worker
+/// answers a lone client a fifth faster than two, and loses nothing under load).
+fn worker_threads(config: &Config) -> usize {
+    match config.node.worker_threads {
+        0 => std::thread::available_parallelism().map_or(1, |cores| cores.get() / 2).max(1),
+        threads => threads,
+    }
+}
+
+async fn serve(env: &Env, args: &NodeArgs, config: &Config, log: &LogWriter) -> Result<()> {
+    log_connection_limit(config.limits.max_connections as u64);
+    let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
+    let guard = Guard::new(config, env.clock.clone())?;
+    if let Some(warning) = guard.warning() {
+        tracing::warn!("{warning}");
+    }
+    env.tasks.let_run("reload", reload::renew_keys(hangup, args.clone(), guard.clone()));
+    let metrics = Arc::new(Metrics::new().with_lost_log_lines(log.lost()));
+    let http = HttpPort::bind(config, &env.tasks, metrics, guard).await?;
+    Supervisor { env, config, http, shutdown }.run().await
+}
+
+/// Every connection is a descriptor, and some are kept from clients.
+fn log_connection_limit(wanted: u64) {
+    let all = descriptors_max();
+    let for_clients = all.saturating_sub(reserved_descriptors(all));
+    if for_clients < wanted {
+        tracing::info!(
+            "fewer than {for_clients} clients can be connected at a time, not limits.max_connections = {wanted}: this \
+             process may have {all} files open (ulimit -n, LimitNOFILE=)"
+        );
+    }
+}

@@ -1,0 +1,89 @@
+//! Tells whoever started the process as a service that the node is ready, or about to stop: the protocol of systemd's
+//! `sd_notify(3)`, for units of `Type=notify`.
+
+use std::{
+    ffi::OsStr,
+    io,
+    os::unix::net::{SocketAddr, UnixDatagram},
+    time::Duration,
+};
+
+/// How long a service manager that does not read may hold up the node.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// What a service manager is told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// Clients are served.
+    Ready,
+    /// The node finishes what it has begun, and ends.
+    Stopping,
+}
+
+/// Tells the service manager, if there is one: the environment's `NOTIFY_SOCKET` is where it listens.
+pub fn notify(state: State) {
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    if let Err(error) = send(&socket, state) {
+        tracing::warn!(%error, ?socket, ?state, "the service manager could not be told of the node's state");
+    }
+}
+
+fn send(socket: &OsStr, state: State) -> io::Result<()> {
+    let message = match state {
+        State::Ready => "READY=1",
+        State::Stopping => "STOPPING=1",
+    };
+    let sender = UnixDatagram::unbound()?;
+    sender.set_write_timeout(Some(PATIENCE))?;
+    sender.connect_addr(&address(socket)?)?;
+    sender.send(message.as_bytes()).map(drop)
+}
+
+/// A path, or a name that is in no file system and begins with `@`.
+fn address(socket: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    {
+        use std::os::{linux::net::SocketAddrExt, unix::ffi::OsStrExt};
+        if let Some(name) = socket.as_bytes().strip_prefix(b"@") {
+            return SocketAddr::from_abstract_name(name);
+        }
+    }
+    SocketAddr::from_pathname(socket)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[track_caller]
+    fn assert_told(socket: &OsStr) {
+        let manager = UnixDatagram::bind_addr(&address(socket).unwrap()).unwrap();
+        manager.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        for (state, expected) in [(State::Ready, "READY=1"), (State::Stopping, "STOPPING=1")] {
+            send(socket, state).unwrap();
+            let mut message = [0; 64];
+            let length = manager.recv(&mut message).unwrap();
+            assert_eq!(&message[..length], expected.as_bytes());
+        }
+    }
+
+    #[test]
+    fn it_is_told_at_a_path() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_told(dir.path().join("notify").as_os_str());
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn it_is_told_at_an_abstract_name() {
+        assert_told(OsStr::new(&format!("@scribe-test/{}", std::process::id())));
+    }
+
+    #[test]
+    fn nobody_there_is_an_error_and_no_panic() {
+        let dir = tempfile::tempdir().unwrap();
+        for socket in [dir.path().join("nobody").as_os_str(), OsStr::new(""), OsStr::new(&"x".repeat(200))] {
+            assert!(send(socket, State::Ready).is_err(), "{socket:?}");
+        }
+    }
+}

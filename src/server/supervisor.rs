@@ -1,0 +1,215 @@
+//! Starts the node, serves clients with it and stops it; again, when a cluster has adopted it or it has fetched segments.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
+
+use super::{http::HttpPort, service_manager, signals::Shutdown};
+use crate::{
+    api::{Listeners, Live, Starting},
+    config::Config,
+    env::{Env, real::is_in_memory},
+    error::{Code, Error, Result},
+    logging,
+    membership::Membership,
+    node::{Ended, Node, NodeInfo, StartNote, StartOptions},
+    wal::{Driver, WalOptions},
+};
+
+/// How long what is left of a node may take to let go of its files.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// Between two looks whether it has.
+const RELEASE_PAUSE: Duration = Duration::from_millis(2);
+
+/// What outlives a restart of the node.
+pub(super) struct Supervisor<'a> {
+    pub env: &'a Env,
+    pub config: &'a Config,
+    pub http: HttpPort<'a>,
+    pub shutdown: Shutdown,
+}
+
+/// What comes after a node has served.
+enum Next {
+    Exit,
+    Restart(String),
+}
+
+impl Supervisor<'_> {
+    pub async fn run(mut self) -> Result<()> {
+        let mut membership = None;
+        let ended = self.supervise(&mut membership).await;
+        self.http.release();
+        if let Some(membership) = membership {
+            membership.stop().await;
+        }
+        ended
+    }
+
+    async fn supervise(&mut self, membership: &mut Option<Membership>) -> Result<()> {
+        loop {
+            let Some((node, membership)) = self.start(membership).await? else {
+                // As after a crash: whatever the start was doing, the next one does it again.
+                tracing::info!("stopped while starting");
+                return Ok(());
+            };
+            let next = match self.http.share() {
+                Ok(listener) => self.serve(listener, &node, membership).await,
+                Err(error) => Err(error),
+            };
+            let is_unused = node.info().is_unused();
+            let in_use = node.info().watch_use();
+            let stopped = node.stop().await;
+            let next = next?;
+            stopped?;
+            if matches!(next, Next::Exit) {
+                tracing::info!("stopped");
+                return Ok(());
+            }
+            released(in_use).await;
+            membership.make_way(is_unused)?;
+        }
+    }
+
+    /// Starts the node while a stand-in answers clients. No node means that a signal came first.
+    async fn start<'m>(
+        &mut self,
+        membership: &'m mut Option<Membership>,
+    ) -> Result<Option<(Node, &'m mut Membership)>> {
+        let Self { env, config, .. } = *self;
+        let note = StartNote::default();
+        let starting = Starting::new(config.node.id, &config.profile, note.clone());
+        let listener = self.http.share()?;
+        let stand_in = self.http.serve(listener, starting.clone(), Arc::new(starting));
+        let http_addr = config.network.http_advertised(self.http.bound);
+        let start = async {
+            let membership = match membership {
+                Some(membership) => membership,
+                none => none.insert(Membership::open(env, config, http_addr).await?),
+            };
+            Ok(Some((start_node(config, membership, note).await?, membership)))
+        };
+        let started = tokio::select! {
+            biased;
+            panicked = env.tasks.panicked() => Err(Error::new(Code::Internal, panicked.to_string())),
+            started = start => started,
+            () = self.shutdown.requested() => Ok(None),
+        };
+        if !matches!(started, Ok(Some(_))) {
+            self.http.release();
+        }
+        stand_in.close().await;
+        started
+    }
+
+    /// Serves clients until the node has to stop, and finishes their requests.
+    async fn serve(&mut self, listener: Listeners, node: &Node, membership: &mut Membership) -> Result<Next> {
+        let info = node.info();
+        let admin = membership.attach(&info);
+        let live = Live {
+            ingest: node.ingest(),
+            reader: node.reader(),
+            proofs: node.proofs(),
+            admin,
+            repairs: node.repairs(),
+        };
+        let server = self.http.serve(listener, live, Arc::new(info.clone()));
+        self.announce_ready(&info, membership);
+        let metrics = self.http.metrics.clone();
+        let hour =
+            self.env.tasks.spawn("metrics-hour", async move { metrics.keep_hour(|| info.applied().0).await });
+
+        let next = tokio::select! {
+            biased;
+            ended = node.ended() => match ended {
+                Ended::Failed(why) => Err(Error::new(Code::Io, why)),
+                Ended::Restart(why) => Ok(Next::Restart(why)),
+            },
+            why = membership.refused() => Err(why),
+            cluster_id = membership.adopted() => Ok(Next::Restart(format!("cluster {cluster_id} has adopted the node"))),
+            () = self.shutdown.requested() => Ok(Next::Exit),
+        };
+        match &next {
+            Err(why) => tracing::error!(why = why.message(), "the node cannot go on; it stops"),
+            Ok(Next::Restart(why)) => tracing::info!(why, "the node starts again"),
+            Ok(Next::Exit) => tracing::info!("stopping: no new connections, requests under way are finished"),
+        }
+        if !matches!(next, Ok(Next::Restart(_))) {
+            service_manager::notify(service_manager::State::Stopping);
+            self.http.release();
+        }
+        drop(hour);
+        membership.detach().await;
+        if !server.close().await {
+            tracing::warn!("some requests were cut off after limits.shutdown_timeout");
+        }
+        next
+    }
+
+    fn announce_ready(&self, info: &NodeInfo, membership: &Membership) {
+        let config = self.config;
+        let data_dir = config.node.data_dir.as_path();
+        if is_in_memory(data_dir) {
+            tracing::warn!(
+                data_dir = %data_dir.display(),
+                "the data directory is on a memory file system: all of the ledger is gone when the machine stops"
+            );
+        }
+        tracing::info!(
+            target: logging::READY,
+            node_id = info.identity.node_id,
+            named = (!config.node.name.0.is_empty()).then_some(&*config.node.name.0),
+            cluster_id = info.identity.cluster_id,
+            http_addr = %self.http.bound,
+            raft_addr = membership.raft_addr(),
+            data_dir = %data_dir.display(),
+            profile = config.profile,
+            records = info.applied().0,
+            wal = info.wal().1.writer,
+            "ready"
+        );
+        service_manager::notify(service_manager::State::Ready);
+    }
+}
+
+/// Starts the node on a thread of its own: a long replay blocks, and signals and probes must not wait for it.
+async fn start_node(config: &Config, membership: &mut Membership, note: StartNote) -> Result<Node> {
+    let refused = membership.refused();
+    tokio::pin!(refused);
+    let bootstrap = tokio::select! {
+        biased;
+        why = &mut refused => return Err(why),
+        bootstrap = membership.begin(&note) => bootstrap?,
+    };
+    let (config, env) = (config.clone(), membership.env());
+    let (done, started) = oneshot::channel();
+    let runtime = tokio::runtime::Handle::current();
+    let tasks = env.tasks.clone();
+    let start = move || {
+        let options = StartOptions { note, ..WalOptions::new(config.wal.clone(), Driver::Thread).into() };
+        // The receiver is gone when the process is stopping.
+        let _ = done.send(runtime.block_on(Node::start(env, &config, bootstrap, options)));
+    };
+    tasks.thread("start", start).map_err(|e| Error::io("starting a thread", &e))?;
+    tokio::select! {
+        biased;
+        why = refused => Err(why),
+        started = started => match started {
+            Ok(started) => started,
+            Err(_) => Err(Error::new(Code::Internal, tasks.panicked().await.to_string())),
+        },
+    }
+}
+
+/// Waits until nothing of a node that has stopped is in use any more, so that its files can be opened again: an
+/// answer's last steps may outlive the answer.
+async fn released(in_use: impl Fn() -> bool) {
+    let give_up = Instant::now() + RELEASE_PATIENCE;
+    while in_use() && Instant::now() < give_up {
+        sleep(RELEASE_PAUSE).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! How a segment from elsewhere gets its name.
+//!
+//! ```text
+//! segment-n.seg.part created ─► filled ─► synced ─► verified ─► renamed to segment-n.seg ─► directory synced
+//! ```
+//!
+//! A crash leaves what had the name before, or the whole new file. The next attempt or start removes a partial one.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use crate::{
+    env::{File, Io, OpenMode},
+    error::{Code, Error, Result},
+    segment::{BlockCache, Segment, SegmentSummary, file_name, partial_name, remove},
+    types::SegmentId,
+};
+
+/// Checks that `dir` has room for segment `id` of so many `bytes`, beyond the `free_bytes_min` that the log needs.
+///
+/// # Errors
+/// [`Code::DiskFull`], [`Code::Io`].
+pub fn check_space(io: &dyn Io, dir: &Path, id: SegmentId, bytes: u64, free_bytes_min: u64) -> Result<()> {
+    let free =
+        io.free_bytes(dir).map_err(|e| Error::io(format!("looking for space in {}", dir.display()), &e))?;
+    if free.saturating_sub(free_bytes_min) < bytes {
+        let what = format!("segment {id} of {bytes} bytes would leave too little free space");
+        return Err(Error::new(Code::DiskFull, what));
+    }
+    Ok(())
+}
+
+/// A segment under its partial name. Every call blocks, and fails with [`Code::Io`] or [`Code::DiskFull`] when the disk does.
+#[derive(Clone)]
+pub struct Incoming {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+    id: SegmentId,
+    /// The file to fill.
+    pub file: Arc<dyn File>,
+    /// Where that file is.
+    pub path: PathBuf,
+}
+
+impl Incoming {
+    /// An empty file for segment `id` in `dir`.
+    pub fn create(io: &Arc<dyn Io>, dir: &Path, id: SegmentId) -> Result<Self> {
+        // An older partial file may have pages that a failed sync lost and that look clean: never write over it.
+        remove(&**io, &dir.join(partial_name(id)))?;
+        let incoming = Self::resume(io, dir, id)?;
+        // Or a crash could give the older partial file the final name.
+        io.sync_dir(dir).map_err(|e| failed("creating", &incoming.path, &e))?;
+        Ok(incoming)
+    }
+
+    /// The file for segment `id` in `dir`, with whatever an earlier attempt has written to it.
+    pub fn resume(io: &Arc<dyn Io>, dir: &Path, id: SegmentId) -> Result<Self> {
+        let path = dir.join(partial_name(id));
+        let file = io.open(&path, OpenMode::Buffered).map_err(|e| failed("creating", &path, &e))?;
+        Ok(Self { io: io.clone(), dir: dir.to_path_buf(), id, file, path })
+    }
+
+    /// Syncs the filled file and opens it, which checks its header and footer only: [`Code::Corrupt`] if they are damaged.
+    pub fn open(&self) -> Result<Segment> {
+        self.file.sync().map_err(|e| failed("syncing", &self.path, &e))?;
+        Segment::open(&*self.io, &self.path, BlockCache::scratch())
+    }
+
+    /// As [`Incoming::open`]; then asks `is_wanted`, and checks every byte.
+    pub fn verify(&self, is_wanted: impl FnOnce(&SegmentSummary) -> Result<()>) -> Result<SegmentSummary> {
+        let segment = self.open()?;
+        is_wanted(segment.summary())?;
+        segment.verify(|_| ())?;
+        Ok(segment.summary().clone())
+    }
+
+    /// Passes `result` on, and removes the file if it is an error.
+    pub fn discard_on_error<T>(&self, result: Result<T>) -> Result<T> {
+        result.inspect_err(|_| drop(remove(&*self.io, &self.path)))
+    }
+
+    /// Gives the verified file the segment's name, durably.
+    pub fn install(self) -> Result<()> {
+        let path = self.dir.join(file_name(self.id));
+        self.io.rename(&self.path, &path).map_err(|e| failed("naming", &path, &e))?;
+        // From here on a start finds the new file; after the next line, also after a crash. So there is never a gap before
+        // the segment that is installed next.
+        self.io.sync_dir(&self.dir).map_err(|e| failed("naming", &path, &e))
+    }
+}
+
+fn failed(doing: &str, path: &Path, error: &io::Error) -> Error {
+    Error::io(format!("{doing} {}", path.display()), error)
+}
