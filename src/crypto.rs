@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 pub use crate::proof::hash::HASH_BYTES;
 use crate::proof::{Hash, merkle_map};
 
-/// See the head of this file.
+/// A Merkle tree over keys and values, under the names that `SimpleScribeLedger` programs use.
 #[derive(Clone, Debug)]
 pub struct MerkleTree {
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,

@@ -144,7 +144,7 @@ pub trait File: Debug + Send + Sync {
     fn sync(&self) -> io::Result<()>;
     /// Size in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether it has no bytes.
+    /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
@@ -193,11 +193,11 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// All of them, by number.
+    /// All lanes, by number.
     pub const ALL: [Self; 5] = [Self::Urgent, Self::Append, Self::Propose, Self::Control, Self::Fetch];
 }
 
-/// Whoever answers at the address: for [`Network::call`], before it is known who that is.
+/// Stands for any node in [`Network::call`], where only an address is known.
 pub const ANYBODY: NodeId = 0;
 
 /// Answers a request of the member whose id is given. Handlers of a lane are called in the order requests
@@ -209,7 +209,7 @@ pub type PeerHandler = Arc<dyn Fn(NodeId, Bytes) -> BoxFuture<'static, io::Resul
 pub struct Traffic {
     /// Connections that came to be, both ways.
     pub connects: u64,
-    /// Those of them that took the place of one which this node had dialed and lost.
+    /// Connections that replaced one which this node had dialed and lost.
     pub reconnects: u64,
     /// Connections that were refused, here or there, and strangers whom others have pushed out.
     pub refused: u64,

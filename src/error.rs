@@ -29,7 +29,7 @@ pub enum Code {
     IdempotencyMismatch,
     /// Credentials are missing or wrong.
     Unauthorized,
-    /// Whoever asks may not do this.
+    /// The caller lacks the grant for this.
     Forbidden,
     /// This client is over its own limit.
     RateLimited,
@@ -69,7 +69,7 @@ pub enum Advice {
 }
 
 impl Code {
-    /// All of them.
+    /// All codes.
     pub const ALL: [Self; 22] = [
         Self::Malformed,
         Self::InvalidKey,

@@ -73,7 +73,7 @@ pub struct Ledger {
     ingest: Ingest,
     reader: Reader,
     info: NodeInfo,
-    /// `None` only while it closes.
+    /// `None` only while the ledger closes.
     running: Option<Running>,
     path: PathBuf,
     /// Removed when everything above is gone.
@@ -145,7 +145,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// The directory that holds it.
+    /// The directory that holds the ledger.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

@@ -52,16 +52,16 @@ use crate::{
 /// Where a member without a log gets its ledger from. One that has a log goes on with it.
 #[derive(Clone, Debug)]
 pub enum Bootstrap {
-    /// It founds a ledger with these members, itself among them, all of them voters.
+    /// The node founds a ledger with these members, itself among them, all of them voters.
     Group(BTreeMap<NodeId, Member>),
-    /// It comes to a ledger that others have founded, and waits for a leader that counts it in.
+    /// The node comes to a ledger that others have founded, and waits for a leader that counts it in.
     Join {
         /// Which ledger.
         cluster_id: String,
         /// What the others know this node's directory by; drawn where nobody has been told.
         incarnation: Option<u64>,
     },
-    /// It founds a ledger for the process it is a part of, which nobody else reaches.
+    /// The node founds a ledger for the process it is a part of, which nobody else reaches.
     Embedded,
 }
 
@@ -90,9 +90,9 @@ impl Bootstrap {
 /// Why a node does not go on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ended {
-    /// It cannot.
+    /// The node has failed, for this reason.
     Failed(String),
-    /// It is to be stopped and started again, from the same directory: what it lacked is there.
+    /// The node is to be stopped and started again, from the same directory: what it lacked is there.
     Restart(String),
 }
 

@@ -44,7 +44,7 @@ pub async fn behind_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 
     let (tell, told) = oneshot::channel();
     let thread = std::thread::Builder::new().name("behind".into()).spawn(move || {
         give_way_to_others(Priority::Low);
-        // Whoever has given it up is not told.
+        // The caller may have stopped waiting.
         drop(tell.send(work()));
     });
     thread.map_err(|e| Error::new(Code::Internal, format!("starting a thread: {e}")))?;
@@ -54,13 +54,13 @@ pub async fn behind_others<T: Send + 'static>(work: impl FnOnce() -> T + Send + 
 /// How far a thread stands behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Priority {
-    /// It gets its share of a core, and rests beside many clients.
+    /// The thread gets its share of a core, and rests beside many clients.
     Equal,
-    /// It gets about a quarter of a core that another thread wants, too.
+    /// The thread gets about a quarter of a core that another thread wants, too.
     Less,
-    /// It gets about a tenth of a core that another thread wants, too.
+    /// The thread gets about a tenth of a core that another thread wants, too.
     Low,
-    /// It gets next to nothing of one.
+    /// The thread gets next to nothing of a core that another thread wants.
     Lowest,
 }
 

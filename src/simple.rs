@@ -13,7 +13,7 @@ use crate::{
     ledger::{Batch, Ledger},
 };
 
-/// See the head of this file.
+/// A [`Ledger`] under the names that published manuals use.
 #[derive(Debug)]
 pub struct SimpleScribeLedger(Ledger);
 
@@ -134,7 +134,7 @@ impl SimpleScribeLedger {
         batches.into_iter().try_for_each(|batch| self.apply_batch(batch))
     }
 
-    /// The same: what is applied is on disk.
+    /// Applies the batches; nothing needs a flush, since what is applied is on disk.
     ///
     /// # Errors
     /// As [`SimpleScribeLedger::apply_batches`].

@@ -154,7 +154,7 @@ impl Op {
 pub struct Record {
     /// Its position.
     pub seq: Seq,
-    /// What it did.
+    /// What the record did.
     pub op: Op,
     /// When its entry was proposed, by the leader's clock; never less than an earlier record's.
     pub timestamp_ms: TimestampMs,

@@ -36,7 +36,7 @@ pub const FRAME_HEAD_BYTES: usize = 8;
 /// A frame's fixed part as it was sent: nothing about it is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHead {
-    /// What it does; see [`Op::from_byte`].
+    /// What the operation does; see [`Op::from_byte`].
     pub op: u8,
     /// 0.
     pub reserved: u8,
@@ -47,7 +47,7 @@ pub struct FrameHead {
 }
 
 impl FrameHead {
-    /// Reads it.
+    /// Decodes a frame's head.
     #[inline]
     #[must_use]
     pub const fn from_bytes(bytes: &[u8; FRAME_HEAD_BYTES]) -> Self {
@@ -60,7 +60,7 @@ impl FrameHead {
         }
     }
 
-    /// Writes it.
+    /// Encodes the frame's head.
     #[must_use]
     pub const fn to_bytes(self) -> [u8; FRAME_HEAD_BYTES] {
         let ([key0, key1], [value0, value1, value2, value3]) =

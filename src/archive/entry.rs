@@ -32,7 +32,7 @@ const CHECKED_BYTES: usize = ENTRY_BYTES - 32;
 /// What the archive has of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Whose segment it is.
+    /// The ledger that the segment belongs to.
     pub ledger: LedgerId,
     /// In which manifest the entry stands.
     pub epoch: Epoch,

@@ -106,7 +106,7 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
     for _ in 0..TRIES {
         let there = look(store).await?;
         if let Some((holder, object)) = &there {
-            // One that an older build has written is given its check.
+            // A fence that an older build wrote gets its checksum.
             if *holder == own && object.bytes == own.encode() {
                 return Ok(());
             }

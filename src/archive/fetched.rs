@@ -26,7 +26,7 @@ use crate::{
 /// A larger one does not stay in memory: twice what a segment of the usual size has.
 const MEMORY_BYTES_MAX: usize = 128 << 20;
 
-/// See the head of this file.
+/// A downloaded object, readable as a file.
 #[derive(Debug)]
 struct Fetched {
     bytes: u64,

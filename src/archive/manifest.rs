@@ -53,9 +53,9 @@ pub struct Manifest {
 
 /// Where a segment's object comes from.
 enum Source {
-    /// It is to be uploaded.
+    /// The object is to be uploaded.
     Staged(Staged),
-    /// It is there.
+    /// The object is in the store already.
     There(ObjectRef),
 }
 
@@ -84,7 +84,7 @@ pub struct Tip {
 pub struct Gap {
     /// The entry that comes next, and is missing.
     pub missing: Name,
-    /// One behind it.
+    /// An entry that exists behind the gap.
     pub there: Name,
 }
 
@@ -149,13 +149,13 @@ impl Manifest {
         self.epoch
     }
 
-    /// Whose it is.
+    /// The ledger that the archive belongs to.
     #[must_use]
     pub const fn ledger(&self) -> LedgerId {
         self.ledger
     }
 
-    /// Where it is.
+    /// Where the manifest is.
     #[must_use]
     pub const fn store(&self) -> &Arc<dyn Store> {
         &self.store

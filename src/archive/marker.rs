@@ -19,7 +19,7 @@ pub struct StoreId(pub [u8; 16]);
 /// What the marker says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whose archive it is.
+    /// The ledger that the archive belongs to.
     pub ledger: LedgerId,
     /// Which one.
     pub store: StoreId,

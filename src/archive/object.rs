@@ -47,13 +47,13 @@ use crate::{
 /// Which object, and what its bytes are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectRef {
-    /// In whose directory it is.
+    /// The epoch in whose directory the object lies.
     pub epoch: Epoch,
-    /// Which segment it is.
+    /// The segment that the object holds.
     pub segment: SegmentId,
-    /// How many bytes it has.
+    /// How many bytes the object has.
     pub bytes: u64,
-    /// BLAKE3 of all of them.
+    /// BLAKE3 of the object's bytes.
     pub hash: [u8; 32],
 }
 
@@ -123,7 +123,7 @@ impl Staged {
         Ok(staged)
     }
 
-    /// What it is.
+    /// The object that the upload will create.
     #[must_use]
     pub const fn object(&self) -> &ObjectRef {
         &self.object
@@ -294,7 +294,7 @@ impl Cold {
         self.stored.summary()
     }
 
-    /// How many blocks it has.
+    /// How many blocks the segment has.
     #[must_use]
     pub fn blocks(&self) -> u32 {
         self.stored.blocks()

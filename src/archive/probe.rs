@@ -90,7 +90,7 @@ async fn mark(store: &dyn Store, ledger: LedgerId, rng: &dyn Rng) -> Result<Stor
         Err(error) if error.trouble() == Trouble::NotFound => {
             let own = Marker { ledger, store: StoreId(random(rng)) };
             store.put_once(&name, Bytes::from(own.encode()).into()).await?;
-            // Whoever else wrote one at the same time, all read the same one now.
+            // Several nodes may have written a marker at once: all read the winner's.
             store.get(&name).await?
         }
         Err(error) => return Err(error),
@@ -147,7 +147,7 @@ async fn compares_before_it_sets(store: &dyn Store, rng: &dyn Rng) -> Result<boo
             Err(error) if error.trouble() == Trouble::Broken => return Ok(false),
             Err(error) => return Err(error),
         }
-        // It is not as it was before any more, so this must not happen.
+        // The object has changed since `before`, so the store must refuse this write.
         return match store.compare_and_set(&name, Some(&before), own()).await {
             Ok(swap) => Ok(matches!(swap, Swap::Changed(_)) && !store.has_refused(Condition::IfMatch)),
             Err(error) if error.trouble() == Trouble::Broken => Ok(false),

@@ -29,7 +29,7 @@ pub enum Condition {
     Starting,
     /// The store does what it is asked.
     Ok,
-    /// It does not.
+    /// The last attempt has failed.
     Failing(Failure),
 }
 
@@ -38,7 +38,7 @@ pub enum Condition {
 pub enum Failure {
     /// The store does not answer: it is tried again.
     Away,
-    /// It refuses, belongs to another ledger, or this node's disk fails: an operator has to act.
+    /// The store refuses, belongs to another ledger, or this node's disk fails: an operator has to act.
     Refused,
     /// The store, or this node's disk, has no room.
     Full,
@@ -87,7 +87,7 @@ impl Condition {
     }
 }
 
-/// See the head of this file.
+/// The archive's condition and counters, for status and metrics.
 #[derive(Debug, Default)]
 pub struct Progress {
     place: String,

@@ -108,9 +108,9 @@ pub enum Condition {
 /// What became of a write of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Put {
-    /// It is there, and was not before.
+    /// The object is there, and was not before.
     Created,
-    /// It was there already, with the same bytes.
+    /// The object was there already, with the same bytes.
     AlreadyThereSame,
     /// Something else has this name, and keeps it.
     Conflict,
@@ -176,7 +176,7 @@ pub enum Body {
 pub const PIECE_BYTES: u32 = 1 << 20;
 
 impl Body {
-    /// How many bytes it has.
+    /// How many bytes the body has.
     #[must_use]
     pub fn len(&self) -> u64 {
         match self {
@@ -185,7 +185,7 @@ impl Body {
         }
     }
 
-    /// Whether it has none.
+    /// Whether the body is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
@@ -247,15 +247,15 @@ pub fn unreadable(name: &Name, error: &io::Error) -> StoreError {
 /// What is the matter with a store, by what can be done about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// It does not answer, or asks to be spared: try again later.
+    /// The store does not answer, or asks to be spared: try again later.
     Away,
-    /// It answers and refuses: credentials, rights, region, a bucket that is gone. An operator has to act.
+    /// The store answers and refuses: credentials, rights, region, a bucket that is gone. An operator has to act.
     Denied,
     /// There is no such object.
     NotFound,
     /// The answer is not what was asked for: bytes are missing, or too many, or make no sense.
     Broken,
-    /// It has no room left.
+    /// The store has no room left.
     Full,
 }
 

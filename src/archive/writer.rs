@@ -4,7 +4,7 @@ use std::{io, sync::Arc};
 
 use crate::env::{Appender, File};
 
-/// See the head of this file.
+/// Writes a file sequentially and hashes what it writes.
 #[derive(Debug)]
 pub struct Writer {
     file: Appender,

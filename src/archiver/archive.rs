@@ -130,7 +130,7 @@ impl Archive {
     #[must_use]
     pub fn new(deps: ArchiveDeps, options: Options) -> Self {
         let ArchiveDeps { store, cluster, epoch, .. } = &deps;
-        // Whoever founded the ledger is called like it.
+        // A ledger has the id of the cluster that bootstrapped it.
         let manifest = (*epoch == Epoch::FIRST).then(|| Manifest::new(store.clone(), *cluster, *epoch));
         Self {
             deps,
@@ -289,7 +289,7 @@ impl Archive {
         Ok(())
     }
 
-    /// It is probed like any other: it may be another ledger's.
+    /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
         tracing::warn!(archive, "another store has taken the archive's place");
@@ -376,7 +376,7 @@ impl Archive {
                 self.audit.postpone(objects, self.options.retry_max);
                 return match Failure::of(&error) {
                     Failure::Away => Err(error),
-                    // It is not the archive that is there.
+                    // Another store may be in the archive's place.
                     _ => self.look().await,
                 };
             }

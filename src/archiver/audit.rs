@@ -18,7 +18,7 @@ use crate::{
     types::SegmentId,
 };
 
-/// See the head of this file.
+/// The objects still to be checked, and the findings so far.
 #[derive(Debug, Default)]
 pub(super) struct Audit {
     waiting: VecDeque<ObjectRef>,
@@ -26,7 +26,7 @@ pub(super) struct Audit {
     not_before: Option<Instant>,
     /// Objects that are lost or damaged.
     wrong: BTreeMap<SegmentId, Error>,
-    /// Those that could not be looked for, or not be put back yet.
+    /// Objects that could not be looked for, or not be put back yet.
     failed: BTreeMap<SegmentId, Error>,
     wrong_checkpoint: Option<Error>,
 }
@@ -46,7 +46,7 @@ impl Audit {
         !self.waiting.is_empty() && self.not_before.is_none_or(|at| at <= Instant::now())
     }
 
-    /// Some of them.
+    /// The next few objects to check.
     pub(super) fn next(&mut self) -> Vec<ObjectRef> {
         let count = self.waiting.len().min(REQUESTS);
         self.waiting.drain(..count).collect()

@@ -22,7 +22,7 @@ use crate::{
 /// How long a stop waits for the piece of work that is under way: a store on a dead disk may hold it for ever.
 const STOP_PATIENCE: Duration = Duration::from_secs(5);
 
-/// See the head of this file.
+/// Runs the archiver's heavy work: on a thread of its own, or in place in a simulation.
 #[derive(Debug)]
 pub struct ArchiveExecutor(Option<Thread>);
 
@@ -88,7 +88,7 @@ impl ArchiveExecutor {
     pub async fn stop(&self) {
         let running = self.0.as_ref().and_then(|thread| thread.running.lock().take());
         let Some(Running { stop, ended, thread }) = running else { return };
-        // It has ended by itself where nobody takes this.
+        // Without a receiver the thread has ended already.
         let _ = stop.send(());
         if timeout(STOP_PATIENCE, ended).await.is_ok() {
             // What is left of it is its return.

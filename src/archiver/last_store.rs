@@ -22,7 +22,7 @@ use crate::{
 
 const HEADER: &str = "scribe-ledger archive known 1";
 
-/// See the head of this file.
+/// The file that names the store last archived into.
 #[derive(Clone, Debug)]
 pub(super) struct LastStore {
     pub(super) io: Arc<dyn Io>,
@@ -39,7 +39,7 @@ impl LastStore {
         Ok(decode(&bytes).filter(|(there, _)| there == place).map(|(_, store)| store))
     }
 
-    /// Notes it.
+    /// Records which store is in this place.
     ///
     /// # Errors
     /// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull).

@@ -26,11 +26,11 @@ pub(super) const REQUESTS: usize = 16;
 /// What was found of an object.
 #[derive(Debug)]
 pub(super) enum AuditResult {
-    /// It is there.
+    /// The object is there.
     There,
-    /// It was not, and is again.
+    /// The object was missing and has been uploaded again.
     PutBack,
-    /// It is lost or damaged, and this node can do nothing about it: what an operator can.
+    /// The object is lost or damaged and this node cannot replace it; the text says what an operator can do.
     Lost(String),
     /// This could not be told, or done, now.
     Failed(Error),
@@ -106,7 +106,7 @@ async fn put_back(
     };
     match done {
         Ok(()) => AuditResult::PutBack,
-        // It is repaired, and packed then.
+        // The segment is being repaired, and is packed on a later attempt.
         Err(error) if error.damaged_segment().is_some() => AuditResult::Failed(error),
         Err(error) => {
             let what = format!(
@@ -132,7 +132,7 @@ fn pack(object: &ObjectRef, segments: &Segments, staging: &Staging) -> Result<Ag
         return Ok(Again::Cannot("this node does not have its segment's file"));
     };
     staging.check_room(segment.summary().file_bytes)?;
-    // It may have been packed by another configuration.
+    // The object may have been packed by another configuration.
     let others = [Packing::Lz4, Packing::None].into_iter().chain((1..=9).map(Packing::Zstd));
     let others = others.filter(|other| *other != staging.packing);
     for packing in [staging.packing].into_iter().chain(others) {

@@ -49,7 +49,7 @@ pub struct ArchiverDeps<'a> {
 
 /// The archiver of a node, before its loops run.
 pub struct Archiver {
-    /// How it fares.
+    /// How the archive fares.
     pub progress: Arc<Progress>,
     /// Where its work is done; ended with the node.
     pub executor: Option<Arc<ArchiveExecutor>>,

@@ -54,7 +54,7 @@ impl Target {
 /// What became of a segment that was to be archived.
 #[derive(Debug)]
 pub(super) enum Added {
-    /// It is in the archive.
+    /// The segment is in the archive.
     Archived {
         /// Where the manifest ends now.
         tip: Tip,

@@ -23,7 +23,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 #[derive(Clone, Copy)]
 #[repr(u8)]
 enum Exit {
-    /// It failed: a restart may help.
+    /// The node failed: a restart may help.
     Failed = 1,
     /// A flag or a setting is wrong; nothing on disk was touched.
     Configuration = 2,

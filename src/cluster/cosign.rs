@@ -57,7 +57,7 @@ struct Progress {
     rests_until: Option<Instant>,
     /// Questions in a row without an answer.
     failures: u32,
-    /// It has been said that its tree differs.
+    /// Whether the member's differing tree has been logged.
     is_disputed: bool,
 }
 
@@ -157,7 +157,7 @@ pub async fn collect_signatures(
 
 /// What became of a question.
 enum Verdict {
-    /// It has signed, or has not come as far.
+    /// The member has signed, or has not come as far.
     Agreed,
     Disputed,
 }

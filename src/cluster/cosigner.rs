@@ -78,7 +78,7 @@ impl Cosigner {
         let cosigner = cosigner.upgrade().ok_or_else(stopping)?;
         let here =
             without_blocking_others(HEAVY_BYTES, || cosigner.tree.root_at(size)).inspect_err(|error| {
-                // Whoever asks comes again.
+                // The member that asked will ask again after the repair.
                 let _ = cosigner.state.sealed().start_repair(error);
             })?;
         if here == root {

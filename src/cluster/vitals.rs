@@ -42,7 +42,7 @@ pub struct CatchingUp {
     pub segments: u64,
     /// How many the leader has listed so far.
     pub of: u64,
-    /// Bytes fetched since it began.
+    /// Bytes fetched since the catch-up began.
     pub bytes: u64,
 }
 
@@ -64,7 +64,7 @@ pub struct Vitals {
     pub trouble: Option<String>,
     /// One past the last log entry that it has applied.
     pub applied: u64,
-    /// While it fetches segments.
+    /// Progress, while the member fetches segments.
     pub catching_up: Option<CatchingUp>,
     /// What its own clock shows; nothing from a version that does not tell.
     pub clock_ms: Option<TimestampMs>,

@@ -39,7 +39,7 @@ pub const DIRECTORY_FORMAT: u32 = 1;
 pub struct Identity {
     /// Version of the directory's layout.
     pub format: u32,
-    /// The member that owns it.
+    /// The owner of the directory.
     pub node_id: NodeId,
     /// The ledger it is a part of: 128 random bits in hex, drawn by its founder.
     pub cluster_id: String,

@@ -33,7 +33,7 @@ impl AlignedBuffer {
         self.bytes_mut()
     }
 
-    /// What it holds.
+    /// What the buffer holds.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.memory[self.start..self.start + self.used]

@@ -11,7 +11,7 @@ use super::{AlignedBuffer, BLOCK_BYTES, File, refuses_direct};
 /// Written together. Each direct write that grows a file costs the file system a commit.
 const WRITE_BYTES: usize = 4 << 20;
 
-/// See the head of this file.
+/// Appends to a file through a buffer.
 #[derive(Debug)]
 pub struct Appender {
     file: Arc<dyn File>,
@@ -77,7 +77,7 @@ impl Appender {
         Ok(())
     }
 
-    /// Writes what it holds.
+    /// Writes what the buffer holds.
     ///
     /// # Errors
     /// The file's.

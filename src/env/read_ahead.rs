@@ -18,7 +18,7 @@ const READ_BYTES: usize = 2 << 20;
 pub struct ReadAhead {
     /// Open as [`OpenMode::ReadDirect`](super::OpenMode::ReadDirect).
     direct: Arc<dyn File>,
-    /// The same file, for its last bytes, and where its file system does not do that.
+    /// The file opened without direct I/O: for its last bytes, and on file systems that have none.
     file: Arc<dyn File>,
     len: u64,
     piece: Mutex<Piece>,

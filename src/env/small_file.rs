@@ -56,7 +56,7 @@ fn replace(io: &dyn Io, rng: &dyn Rng, path: &Path, bytes: &[u8], is_secret: boo
         // From here on readers find the new bytes.
     };
     if let Err(error) = write() {
-        // It may not be there; nothing reads it either way.
+        // The draft may not be there; nothing reads it either way.
         let _ = io.remove(&draft);
         return Err(error);
     }

@@ -264,7 +264,7 @@ impl OnDisk {
         let merged = self.rows.tree.compact(strategy, SeqNo::MAX);
         self.fjall("merging", merged.map_err(fjall::Error::Storage)).or_else(|error| {
             if matches!(error, IndexError::Damaged { .. }) {
-                // It may know which file it is.
+                // A full check may name the damaged file.
                 check_files(self.home.path(), &self.home.tables(), Depth::Whole)?;
             }
             Err(error)

@@ -64,7 +64,7 @@ impl Home {
             Ok(format) if format == FORMAT => self.remove(&self.removed()),
             Ok(format) if format == FORMAT_BEFORE => {
                 self.remove(&self.removed())?;
-                // Whoever has it open is of the release before, and merges by its own rules.
+                // A process that has the index open is an older release, which merges by its own rules.
                 self.check_not_in_use()?;
                 self.begin()
             }

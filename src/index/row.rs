@@ -42,7 +42,7 @@ pub const SEQ_MAX: Seq = Seq((1 << 63) - 1);
 pub struct Newest {
     /// Where the record is; at most [`SEQ_MAX`].
     pub seq: Seq,
-    /// Whether it deleted the key.
+    /// Whether the record deleted the key.
     pub is_tombstone: bool,
 }
 

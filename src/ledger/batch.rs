@@ -61,13 +61,13 @@ impl Batch {
         Ok(self)
     }
 
-    /// How many operations it holds.
+    /// How many operations the batch holds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.draft.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the batch is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.draft.is_empty()

@@ -22,7 +22,7 @@ impl Ledger {
         self.merkle_tree_seeing(|_| {})
     }
 
-    /// The same, and shows every record that is in it.
+    /// Builds the tree, and calls `see` with every record in it.
     pub(crate) fn merkle_tree_seeing(&self, mut see: impl FnMut(&Record)) -> Result<MerkleTree> {
         let mut failed: Option<Error> = None;
         let pairs = self.scan(..).map_while(|record| {

@@ -39,7 +39,7 @@ const CAUGHT_UP_ENTRIES: u64 = 64;
 
 /// Whether this member's cluster may be given up for another one, as an unused ledger of a single node is.
 pub trait Stay: fmt::Debug + Send + Sync {
-    /// It stays from now on; false where it is about to make way.
+    /// The node stays from now on; false where it is about to make way.
     fn stay(&self) -> bool;
 
     /// Takes one [`Stay::stay`] back.
@@ -298,7 +298,7 @@ impl Admin {
                     ));
                 }
                 if members.contains(&self.me) {
-                    // Whoever leads then does it.
+                    // The next leader makes the change.
                     let stay = positions.voters.iter().filter(|voter| !members.contains(voter));
                     let stays = stay.max_by_key(|voter| self.consensus.is_answered_by(**voter));
                     let Some(heir) = stays else { return Ok(()) };

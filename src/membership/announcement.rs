@@ -46,11 +46,11 @@ pub struct Presence {
     pub node_id: NodeId,
     /// Which of the processes or directories with this id it is.
     pub incarnation: u64,
-    /// Where members reach it, `HOST:PORT`.
+    /// Where members reach the node, `HOST:PORT`.
     pub raft_addr: String,
-    /// Where clients reach it, `HOST:PORT`.
+    /// Where clients reach the node, `HOST:PORT`.
     pub http_addr: String,
-    /// Whether it has a log.
+    /// Whether the node has a log.
     pub has_state: bool,
 }
 

@@ -76,7 +76,7 @@ pub struct Report {
     pub addresses: Addresses,
     /// The cluster it belongs to, or is to belong to.
     pub cluster: Option<ClusterClaim>,
-    /// Whether it has a log.
+    /// Whether the node has a log.
     pub has_state: bool,
 }
 

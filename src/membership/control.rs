@@ -41,7 +41,7 @@ pub enum ControlRequest {
 pub enum ChangeRequest {
     /// A node is to belong to the cluster.
     Add {
-        /// What it says of itself.
+        /// What the node says of itself.
         node: Report,
         /// Whether it is to serve reads and never vote.
         // The name on the wire is that of the first release.
@@ -61,11 +61,11 @@ pub enum ChangeRequest {
 pub enum ControlReply {
     /// To [`ControlRequest::Who`].
     Me(Report),
-    /// It is done.
+    /// The change is done.
     Done,
     /// Ask the leader, or later where none is known.
     NotLed(Option<NodeId>),
-    /// It cannot be done.
+    /// The change cannot be done.
     Refused {
         /// Whether that may change by itself.
         retry: bool,

@@ -51,7 +51,7 @@ struct Inner {
 
 /// What this node says of itself, and what it is about to become.
 struct Status {
-    /// It names a cluster once the data directory is of it.
+    /// Names a cluster once the data directory belongs to it.
     report: Report,
     /// What the node is engaged for while it is of no cluster.
     engaged: Option<Intent>,
@@ -62,9 +62,9 @@ struct Status {
 /// What a node has given its word for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Intent {
-    /// It becomes a member of this cluster.
+    /// The node becomes a member of this cluster.
     Joins(String),
-    /// It founds one.
+    /// The node bootstraps a cluster.
     Founds,
 }
 
@@ -168,7 +168,7 @@ impl ControlServer {
         }
     }
 
-    /// It does not run any more.
+    /// The node does not run any more.
     pub fn detach(&self) {
         *self.0.node.lock() = None;
     }
@@ -176,7 +176,7 @@ impl ControlServer {
     async fn answer(&self, from: NodeId, question: ControlRequest) -> ControlReply {
         let change_request = match question {
             ControlRequest::Who => return ControlReply::Me(self.report()),
-            // It may wait until the node has stopped, so it must not hold anything of it.
+            // An adoption may wait until the node has stopped, so it must hold no part of the node.
             ControlRequest::Adopt { cluster_id } => return self.adopt(from, cluster_id).await,
             ControlRequest::Change(change_request) => change_request,
         };

@@ -164,7 +164,7 @@ impl Discovery {
         self.seen.clone()
     }
 
-    /// The address it listens on.
+    /// The address discovery listens on.
     #[must_use]
     pub const fn local_addr(&self) -> SocketAddr {
         self.local

@@ -65,7 +65,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// How long a member that was removed keeps its connections, so that it is told on them.
 const FAREWELL: Duration = Duration::from_secs(2);
 
-/// See the head of this file.
+/// A process's place in its cluster; outlives restarts of the node.
 pub struct Membership {
     env: Env,
     config: Config,
@@ -203,7 +203,7 @@ impl Membership {
             expect: self.config.cluster.bootstrap_expect,
             finds_others: self.config.cluster.finds_others(),
         };
-        // It was claimed, and its founder stopped before there was a log.
+        // The directory was claimed, and the node stopped before there was a log.
         let founds = found.map(|found| found.identity.cluster_id);
         let survey =
             PeerSurvey::new(self.env.clone(), &self.config, &self.raft_addr(), self.discovery.as_ref());
@@ -385,7 +385,7 @@ impl Membership {
             false => self.belongs(&cluster_id, true),
             true => {
                 log_standalone(&self.control.report());
-                // Whoever adopts it must be able to talk with it.
+                // A cluster that wants to adopt the node must be able to connect.
                 self.belongs("", false);
                 let (control, presence, told) =
                     (self.control.clone(), self.presence.clone(), self.cluster_id.clone());
@@ -396,7 +396,7 @@ impl Membership {
                     let mut report = control.report();
                     report.cluster = Some(ClusterClaim { cluster_id: cluster_id.clone(), is_member: true });
                     report.has_state = true;
-                    // Whoever has adopted the node meanwhile hears that it has a ledger once it has stopped.
+                    // A cluster that has adopted the node meanwhile learns of its ledger once the node has stopped.
                     if control.set_report_if_undecided(report.clone()) {
                         presence.send_replace(presence_of(&report));
                         told.send_replace(cluster_id);

@@ -148,7 +148,7 @@ impl PeerSurvey {
             let seen = seen.borrow();
             let announced = seen.nodes.values().chain(&seen.double).map(|heard| &heard.announcement.presence);
             for report in announced.map(Report::from) {
-                // Whoever has answered has said more, and later.
+                // A node's answer is newer and fuller than its announcement.
                 if !reports
                     .iter()
                     .any(|known| (known.id, known.incarnation) == (report.id, report.incarnation))

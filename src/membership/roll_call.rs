@@ -89,7 +89,7 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
         Setup {
             identity: life,
             cluster_id,
-            // Nobody shall call it.
+            // No member should call this process back.
             reached_at: String::new(),
             secret: (!secret.is_empty()).then(|| secret.to_vec()),
             bounds: Bounds::default(),

@@ -40,9 +40,9 @@ const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";
 /// What a copy has now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BackedUp {
-    /// Segments in it.
+    /// Segments in the copy.
     pub segments: u64,
-    /// Those that were copied this time.
+    /// Segments that were copied this time.
     pub copied: u64,
     /// Their bytes.
     pub copied_bytes: u64,
@@ -232,7 +232,7 @@ pub fn backup(
 /// How many records a data directory is known to have held, sealed or not; a running node notes that once a second.
 #[must_use]
 pub fn records_known(io: &dyn Io, data_dir: &Path) -> Seq {
-    // It is a lower bound, and nothing rests on it.
+    // The high-water mark is a lower bound, and nothing rests on it.
     HighWater::read(io, data_dir).ok().flatten().map_or(Seq(0), |high_water| high_water.size)
 }
 

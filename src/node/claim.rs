@@ -23,7 +23,7 @@ use crate::{
 /// What a data directory says of its node.
 #[derive(Clone, Debug)]
 pub struct ExistingLedger {
-    /// Whose it is.
+    /// The owner of the directory.
     pub identity: Identity,
     /// Whether it holds a log or segments.
     pub has_log: bool,

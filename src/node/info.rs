@@ -54,7 +54,7 @@ const SHUTDOWN: &str = "shutdown";
 /// What a running node can tell about itself. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct NodeInfo {
-    /// Who it is.
+    /// Who the node is.
     pub identity: Identity,
     /// Name of its configuration profile.
     pub profile: String,
@@ -120,7 +120,7 @@ impl NodeInfo {
         self.state.settings()
     }
 
-    /// Sizes of what it holds.
+    /// Sizes of what the node holds.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
         self.state.sizes()
@@ -207,7 +207,7 @@ impl NodeInfo {
         }
     }
 
-    /// The same of this node alone.
+    /// The archive's condition as this node itself finds it.
     fn own_archive_condition(&self) -> (&'static str, Option<String>) {
         let (condition, why) = match (self.archive.now(), self.cold_trouble()) {
             // Copying may have nothing to do meanwhile.
@@ -269,7 +269,7 @@ impl NodeInfo {
     #[must_use]
     pub fn stages(&self) -> Vec<Reading> {
         let mut stages = self.gauges.read();
-        // It takes one segment at a time out of what waits on the disk.
+        // The archiver holds one segment at a time; its queue is what waits on disk.
         if let Some(archive) = stages.iter_mut().find(|stage| stage.name == self.gauges.archive.name()) {
             let ArchiveLag { segments, bytes, oldest } = self.archive_lag();
             *archive = Reading { depth: segments, bytes, oldest, ..archive.clone() };
@@ -372,7 +372,7 @@ impl NodeInfo {
         self.network.traffic()
     }
 
-    /// Time since it was started.
+    /// Time since the node was started.
     #[must_use]
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()

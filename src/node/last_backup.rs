@@ -14,7 +14,7 @@ use crate::{
     types::{Seq, TimestampMs},
 };
 
-/// See the head of this file.
+/// When the last backup was taken, and how far it reached.
 #[derive(Debug)]
 pub(super) struct LastBackup {
     env: Env,

@@ -96,7 +96,7 @@ pub(super) struct NextEpoch<'a> {
 }
 
 impl NextEpoch<'_> {
-    /// See the head of this file. `ledger` is what the node will be told of its ledger.
+    /// Writes key, link, log and identity. `ledger` is the configuration that the node will run with.
     ///
     /// # Errors
     /// [`Code::Corrupt`] for a last segment without a state to go on from; [`Code::InvalidConfig`] for an origin that

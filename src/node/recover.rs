@@ -94,7 +94,7 @@ pub struct Survey {
     pub last: LogId,
     /// The members of its cluster, this one among them.
     pub members: BTreeMap<NodeId, Member>,
-    /// Those who vote: a majority of each of these sets decides.
+    /// The voters: a majority of each of these sets decides.
     pub voters: Vec<BTreeSet<NodeId>>,
     /// What the archive has, where there is one that answers.
     pub archive: Option<InArchive>,
@@ -105,7 +105,7 @@ pub struct Survey {
 /// How far an archive goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InArchive {
-    /// Where it is.
+    /// Where the archive is.
     pub place: String,
     /// The newest epoch that was claimed there: a later one than the member's is another cluster's, which goes on with the
     /// ledger.
@@ -114,7 +114,7 @@ pub struct InArchive {
     pub records: Seq,
 }
 
-/// What came of it.
+/// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recovered {
     /// The new cluster. Its link tells how many records were recovered.

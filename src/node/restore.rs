@@ -103,7 +103,7 @@ impl Restore {
         }
         let lock = lock(&*env.io, data_dir)?;
         if has(RESTORING_FILE) && has(IDENTITY_FILE) {
-            // It was killed behind its end.
+            // The restore was killed after its last step but one.
             SmallFile::new(&*env.io, data_dir, RESTORING_FILE).remove()?;
             return refused(format!("{dir} is restored already: start a node on it"));
         }

@@ -22,7 +22,7 @@ impl StartNote {
         *self.0.lock() = what;
     }
 
-    /// What it waits for.
+    /// What the start waits for.
     #[must_use]
     pub fn get(&self) -> String {
         self.0.lock().clone()

@@ -23,24 +23,24 @@ use crate::{
 /// Why a node takes no writes. [`Reason::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reason {
-    /// It does not serve yet: it recovers, or others have to come first.
+    /// The node does not serve yet: it recovers, or others have to come first.
     Starting,
-    /// It is about to end.
+    /// The node is about to end.
     Stopping,
     /// Its write-ahead log has failed, or consensus has: it ends, too.
     LogFailed,
     /// No leader is known that a quorum follows.
     NoQuorum,
-    /// It is no member of the cluster any more.
+    /// The node is no member of the cluster any more.
     Removed,
     /// The disk of whoever leads has no room.
     DiskFull,
-    /// Whoever leads takes none for a reason that only a newer version knows.
+    /// The leader refuses writes for a reason that only a newer version knows.
     Leader,
 }
 
 impl Reason {
-    /// All of them.
+    /// All reasons.
     pub const ALL: [Self; 7] = [
         Self::Starting,
         Self::Stopping,
@@ -94,7 +94,7 @@ impl NoWrites {
 }
 
 impl NodeInfo {
-    /// Whether it takes writes now.
+    /// Whether the node takes writes now.
     ///
     /// # Errors
     /// Why not.

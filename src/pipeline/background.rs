@@ -64,7 +64,7 @@ pub struct Background {
 }
 
 impl Background {
-    /// Starts them.
+    /// Starts the stages.
     ///
     /// # Errors
     /// [`Code::Corrupt`](crate::error::Code::Corrupt) when the newest segment has no boundary.
@@ -168,7 +168,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// It is: checkpoints may be signed from what is applied now on.
+    /// Marks recovery as finished. From now on checkpoints may be signed.
     pub fn finish(&self) {
         // The first time counts.
         let _ = self.recovered.set(self.state.applied());

@@ -25,7 +25,7 @@ impl DiskSpace {
         Self { wal, unsealed }
     }
 
-    /// Whether it takes writes.
+    /// Whether the disk has room for writes.
     ///
     /// # Errors
     /// [`Code::DiskFull`], for the log or for segments, and [`Code::Unavailable`] after a failure; nothing was written.

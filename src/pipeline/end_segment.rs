@@ -16,7 +16,7 @@ use crate::{
     types::Seq,
 };
 
-/// See the head of this file. Cheap to clone.
+/// Ends the open segment on request. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct EndSegment {
     consensus: Consensus,
@@ -58,7 +58,7 @@ impl EndSegment {
         let end = self.state.applied();
         while self.state.closed_end() < end {
             match self.forward.deliver(seal_entry()).await {
-                // It may be in the log; a second one ends the next segment, which does no harm.
+                // The entry may be in the log; a second one ends the next segment, which does no harm.
                 Err(error) if error.code() == Code::OutcomeUnknown => {}
                 Err(error) if error.code() == Code::Corrupt => {
                     let what =

@@ -66,7 +66,7 @@ pub struct Forward {
     bounds: Bounds,
 }
 
-/// How long it waits.
+/// How long a forwarded entry waits.
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     /// For a leader to be found.
@@ -77,13 +77,13 @@ pub struct Bounds {
 
 /// What became of one try.
 enum Fate {
-    /// It is over, with the outcome or with a refusal: then it is in nobody's log by this try.
+    /// The attempt has an outcome, or was refused and put the entry into no log.
     Ended(Result<Outcome>),
-    /// It is in nobody's log by this try: whoever was asked does not lead.
+    /// The member asked does not lead: this attempt put the entry into no log.
     NotLed(String),
-    /// It may be in a log: whoever was asked did not answer.
+    /// The member asked did not answer: the entry may be in a log.
     Unanswered(String),
-    /// It may be in a log: this leader says so, and cannot know more.
+    /// This leader says that the entry may be in a log, and cannot know more.
     Unknown(NodeId, Error),
 }
 

@@ -32,7 +32,7 @@ struct Inner {
 pub struct Reading {
     /// Which stage.
     pub name: &'static str,
-    /// Items in it.
+    /// Items in the stage.
     pub depth: u64,
     /// Their bytes.
     pub bytes: u64,
@@ -105,7 +105,7 @@ pub struct Stay {
 }
 
 impl Stay {
-    /// More joins it.
+    /// Counts more items and bytes in this stay.
     pub fn grow(&mut self, items: u64, bytes: u64) {
         self.items += items;
         self.bytes += bytes;

@@ -88,7 +88,7 @@ async fn find_heir(consensus: &Consensus, forward: &Forward, mine: Fitness) -> O
     best(mine, heirs.into_iter().zip(answers).map(fitness))
 }
 
-/// Whoever leads best, if that is better than this member does; the first of equals.
+/// The fittest successor, if it is fitter than this member; the first of equals.
 fn best(mine: Fitness, heirs: impl Iterator<Item = (NodeId, Fitness)>) -> Option<NodeId> {
     let first = heirs.reduce(|best, other| if other.1 > best.1 { other } else { best });
     first.filter(|(_, fitness)| *fitness > mine).map(|(id, _)| id)

@@ -22,7 +22,7 @@ const QUIET: Duration = Duration::from_secs(5);
 /// When so many segments wait, sealing will soon wait for the index.
 const URGENT_SEGMENTS: usize = UNINDEXED_MAX / 2;
 
-/// Feeds it.
+/// Feeds the index.
 pub struct FeedIndex {
     sealed: Arc<Sealed>,
     seal: Notifier,
@@ -67,7 +67,7 @@ impl Worker for FeedIndex {
     }
 }
 
-/// Merges what it was fed.
+/// Merges what the index was fed.
 pub struct MergeIndex(Arc<Sealed>);
 
 impl MergeIndex {

@@ -172,7 +172,7 @@ impl Permit {
                     steps::add("batch", proposed.saturating_duration_since(since));
                     steps::add("replicate", proposed.elapsed());
                 }
-                // It may have been in no entry.
+                // The request may have been in no entry.
                 Err(_) => steps::add("pipeline", since.elapsed()),
             }
         }

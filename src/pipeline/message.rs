@@ -36,7 +36,7 @@ pub enum ToBatch {
 pub enum Size {
     /// Somebody waits for each record.
     Small,
-    /// They bring records in bulk, or large ones.
+    /// The requests bring records in bulk, or large ones.
     Large,
 }
 
@@ -54,7 +54,7 @@ impl Size {
 /// An admitted request.
 #[derive(Debug)]
 pub struct Write {
-    /// What it does.
+    /// What the request does.
     pub draft: Draft,
     /// Where its answer goes.
     pub reply: oneshot::Sender<Result<Written>>,
@@ -86,7 +86,7 @@ pub struct Closed {
     pub waiting: Vec<Waiting>,
     /// Whether it holds one request and no other is in the stage or in flight.
     pub alone: bool,
-    /// Of which size they are.
+    /// Of which size the requests are.
     pub size: Size,
 }
 
@@ -95,7 +95,7 @@ pub struct Closed {
 pub struct Waiting {
     /// Number of its first operation in the batch.
     pub first_op: u32,
-    /// How many it has.
+    /// How many operations the request has.
     pub op_count: u32,
     /// Where its answer goes.
     pub reply: oneshot::Sender<Result<Written>>,
@@ -103,7 +103,7 @@ pub struct Waiting {
     pub room: Reservation,
 }
 
-/// Those who wait for an entry in flight.
+/// The requests that wait for an entry in flight.
 #[derive(Debug)]
 pub struct InFlight {
     /// Of their entry.
@@ -115,7 +115,7 @@ pub struct InFlight {
 }
 
 impl InFlight {
-    /// They wait.
+    /// These requests begin to wait.
     #[must_use]
     pub fn new(size: Size, waiting: Vec<Waiting>) -> Self {
         Self { size, since: Instant::now(), waiting, rooms: Vec::new() }

@@ -135,11 +135,11 @@ pub struct Pipeline {
 pub struct PipelineDeps {
     /// Time.
     pub clock: Arc<dyn Clock>,
-    /// Asked whether it takes writes.
+    /// The log, asked whether it takes writes.
     pub wal: Wal,
     /// Where entries are proposed.
     pub consensus: Consensus,
-    /// What they are applied to.
+    /// What entries are applied to.
     pub state: Arc<State>,
     /// Tells of every segment that is sealed.
     pub boundaries: Boundaries,

@@ -137,7 +137,7 @@ impl Prove {
         if when.elapsed() < MARK_EVERY {
             return Next::In(MARK_EVERY);
         }
-        // One that fails has said so. What it noted before is still true, so nothing waits for it.
+        // A failed write has been logged. The older mark is still true, so nothing waits for the new one.
         let (told, next) = match self.mark.write(size, &root) {
             Ok(()) => (size, Next::Rung),
             Err(_) => (told, Next::In(MARK_EVERY)),

@@ -36,7 +36,7 @@ struct Inner {
     clock: Arc<EntryClock>,
     forward: Forward,
     settled: Inbox<ToBatch>,
-    /// Those that were proposed here and are not answered yet, and perhaps some that are.
+    /// Entries that were proposed here and are not answered yet, and perhaps some that are.
     in_flight: Mutex<Vec<Weak<Mutex<InFlight>>>>,
     gauge: Arc<Gauge>,
     tasks: Tasks,
@@ -67,7 +67,7 @@ impl Replicate {
         let stay = gauge.enter(1, bytes as u64);
         tracing::debug!(bytes, requests = waiting.len(), "an entry is on its way");
         let leads = consensus.can_commit();
-        // Whoever leads sets the time.
+        // The leader sets the time.
         let time = if leads { clock.stamp(state.last_time_ms()) } else { 0 };
         let entry = match without_blocking_others(bytes, || batch.encode(time)) {
             Ok(entry) => entry,
@@ -85,7 +85,7 @@ impl Replicate {
         self.note_in_flight(&waiting);
         let (this, again) = (self.clone(), entry.clone());
         let answered = move |result| match result {
-            // It lost the lead between the question and the proposal.
+            // This member lost the lead between the question and the proposal.
             Err(Refusal::NotLeader { .. }) => this.forward(again, waiting, stay),
             Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
             Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
@@ -101,7 +101,7 @@ impl Replicate {
 
     fn forward(self, entry: Bytes, waiting: Arc<Mutex<InFlight>>, stay: Stay) {
         let tasks = self.0.tasks.clone();
-        // Whoever panics here settles nothing, and `batch` would wait for it.
+        // A task that panics here completes no entry, and `batch` would wait for ever.
         tasks.let_run("forward", async move {
             let result = self.0.forward.deliver(entry).await;
             self.complete(&waiting, result, stay);

@@ -122,7 +122,7 @@ impl Seal {
 impl Worker for Seal {
     const NAME: &'static str = "seal";
     const LINGER: Duration = Duration::ZERO;
-    // It is in the log.
+    // What is not sealed at a stop is in the log.
     const FINISHES: bool = false;
     // Records wait for it in memory, up to a bound; whoever sends some waits for an answer.
     const PRIORITY: Option<Priority> = Some(Priority::Less);

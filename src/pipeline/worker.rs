@@ -49,7 +49,7 @@ pub trait Worker: Send + 'static {
 pub enum Next {
     /// At once: there may be more.
     Now,
-    /// When it is rung for.
+    /// When the worker is notified.
     Rung,
     /// After this time, rung for or not.
     In(Duration),
@@ -148,7 +148,7 @@ pub fn spawn<W: Worker>(
     let (end, ended) = watch::channel(None);
     let notified = notifier.clone();
     let tasks = tasks.clone();
-    // Whoever hears that it has ended finds noted that it has panicked.
+    // A panic is recorded before the worker's end is reported.
     let thread = match driver {
         Driver::Thread => {
             let run = move || {
@@ -254,7 +254,7 @@ impl Running {
         self.notifier.close();
         let why = self.stopped().await;
         if let Some(thread) = self.thread.take() {
-            // It has said why it ended; what is left of it is its return.
+            // The worker has reported its end: the thread is about to return.
             let _ = thread.join();
         }
         why

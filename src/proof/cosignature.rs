@@ -44,7 +44,7 @@ pub struct WitnessKey {
 }
 
 impl WitnessKey {
-    /// The name it signs under.
+    /// The name the key signs under.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name

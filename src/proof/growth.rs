@@ -14,7 +14,7 @@ use super::{frontier::Frontier, hash::Hash, tile::TILE_HEIGHT, tree::fold_peaks}
 /// Entries of a full tile.
 const WIDTH: u64 = 1 << TILE_HEIGHT;
 
-/// See the head of this file.
+/// A tree that grows leaf by leaf, and reports the subtrees that it completes.
 #[derive(Clone, Debug, Default)]
 pub struct Growth {
     /// The right edge within the last tile of each level: fewer than 256 entries, lowest level first.

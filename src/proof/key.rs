@@ -177,7 +177,7 @@ impl Signer {
         Ok(Self { public: VerifierKey::new(name, key.verifying_key())?, key })
     }
 
-    /// The name it signs under.
+    /// The name the key signs under.
     #[must_use]
     pub fn name(&self) -> &str {
         self.public.name()

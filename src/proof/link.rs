@@ -16,7 +16,7 @@ use crate::{
     types::RESERVED_KEY_PREFIX,
 };
 
-/// See the head of this file.
+/// The first record of an epoch: names the log that it continues.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     /// The ledger, by the id of the cluster that founded it: the same through all restores.

@@ -26,7 +26,7 @@ const HASHES_MAX: usize = 63;
 /// Most bytes of a submission: a size, the proof, and the longest note.
 pub const SUBMISSION_BYTES_MAX: usize = NOTE_BYTES_MAX + 64 * 64;
 
-/// See the head of this file.
+/// A request that a witness cosign a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Submission {
     /// Size of the checkpoint that the witness has cosigned before; 0 for none.

@@ -73,7 +73,7 @@ impl Alone {
         membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
     }
 
-    /// Those of them who vote: a majority of each of these sets decides, of which there are two while voters change.
+    /// The voters: a majority of each of these sets decides. There are two sets while voters change.
     #[must_use]
     pub fn voters(&self) -> Vec<BTreeSet<NodeId>> {
         self.state_machine.membership().membership().get_joint_config().clone()

@@ -45,7 +45,7 @@ pub enum CatchUpAnswer {
     Reached,
     /// Not yet.
     Working,
-    /// It knows of a newer leader or candidate.
+    /// The member knows of a newer leader or candidate.
     HigherVote(Vote),
 }
 
@@ -54,7 +54,7 @@ pub enum CatchUpAnswer {
 pub struct Ahead {
     /// Who leads.
     pub leader: NodeId,
-    /// Where it is reached.
+    /// Where the leader is reached.
     pub address: String,
     /// What has to be reached.
     pub boundary: LogId,

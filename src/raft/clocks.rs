@@ -35,7 +35,7 @@ struct Reading {
 }
 
 impl Reading {
-    /// What it shows now.
+    /// What the clock shows now.
     fn now_ms(&self) -> TimestampMs {
         self.ms.saturating_add(u64::try_from(self.at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }

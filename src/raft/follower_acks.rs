@@ -57,7 +57,7 @@ pub struct FollowerAcks {
     news: Notify,
     /// What each follower has said to have.
     kept: Mutex<BTreeMap<NodeId, Kept>>,
-    /// Those that were found to lack some of it.
+    /// Followers that were found to lack entries which they had acknowledged.
     lost: Mutex<BTreeSet<NodeId>>,
     /// When a leader was last heard by this member, who follows it.
     leader: Mutex<Option<Instant>>,
@@ -134,7 +134,7 @@ impl FollowerAcks {
         *self.leader.lock() = Some(Instant::now());
     }
 
-    /// When it has last.
+    /// When this member last heard from a leader.
     #[must_use]
     pub fn leader_at(&self) -> Option<Instant> {
         *self.leader.lock()

@@ -106,7 +106,7 @@ pub enum Consistency {
     /// Sees every write that was answered before the read began, on any node.
     #[default]
     Linearizable,
-    /// The same as long as clocks run at the same speed: the leader's lease instead of a round trip.
+    /// Linearizable as long as clocks run at the same speed: the leader's lease instead of a round trip.
     Lease,
     /// Whatever this node has applied.
     Stale,
@@ -115,12 +115,12 @@ pub enum Consistency {
 /// Why a proposal has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// It provably never entered the log: this member does not lead. It may be proposed again.
+    /// The entry provably never entered the log: this member does not lead. It may be proposed again.
     NotLeader {
         /// Who does, if known.
         leader: Option<NodeId>,
     },
-    /// It may be in the log, now or later.
+    /// The entry may be in the log, now or later.
     Unknown(String),
 }
 

@@ -147,7 +147,7 @@ impl Peer {
             return Box::pin(ready(Err(Unreachable::from_string(why).into())));
         }
         let unheard = self.unheard.clone();
-        // Before anybody can answer it.
+        // Before anybody can answer the request.
         let sent = heard.now();
         let answer = self.send(lane, Request::Append(append), RPCTypes::AppendEntries, patience);
         Box::pin(async move {

@@ -63,7 +63,7 @@ struct Inner {
 #[derive(Default)]
 struct Rounds {
     is_running: bool,
-    /// Those whom the next round will serve.
+    /// The readers that the next round will serve.
     waiting: Vec<oneshot::Sender<Round>>,
 }
 

@@ -118,7 +118,7 @@ fn vote(bytes: &[u8]) -> Result<Vote> {
 }
 
 impl Request {
-    /// The bytes of it.
+    /// Encodes the request.
     ///
     /// # Errors
     /// As entries' encoding.
@@ -200,7 +200,7 @@ impl Request {
 }
 
 impl Reply {
-    /// The bytes of it.
+    /// Encodes the reply.
     ///
     /// # Errors
     /// [`Code::Internal`] when memory is short.

@@ -11,7 +11,7 @@ pub struct Sabotage {
     pub join_running_round: bool,
     /// A leader answers reads under a lease without looking at the lease.
     pub skip_lease: bool,
-    /// Whoever does not lead answers reads from what it has.
+    /// A follower answers reads without asking the leader.
     pub read_anywhere: bool,
     /// Reads do not wait until the entry that they need is applied.
     pub skip_apply_wait: bool,

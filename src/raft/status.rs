@@ -33,14 +33,14 @@ pub struct Positions {
     pub voters: Vec<NodeId>,
     /// Whether a change of the voters is half-way: a majority of those before and one of those after it have to agree.
     pub is_joint: bool,
-    /// Everyone in it.
+    /// All members of the cluster.
     pub members: BTreeMap<NodeId, Member>,
     /// Where others stand in the log: one past the last entry that each is known to have. Only of a leader.
     pub replicated: BTreeMap<NodeId, u64>,
 }
 
 impl Consensus {
-    /// Where it stands.
+    /// Where this member stands.
     #[must_use]
     pub fn positions(&self) -> Positions {
         let metrics = self.raft.metrics();

@@ -21,7 +21,7 @@ const BYTES_MAX: usize = 256 << 10;
 /// Records that follow each other, those of other keys left out.
 #[derive(Clone, Debug, Default)]
 pub struct Stretch {
-    /// Those that were wanted.
+    /// The records whose keys have the prefix.
     pub records: Vec<Record>,
     /// Where to go on; where the stretch began if nothing is written there yet.
     pub next: Seq,

@@ -89,7 +89,7 @@ impl LiveKeys {
                 && schedule.next.is_none_or(|next| Instant::now() >= next)
         };
         if is_due && !self.0.counting.swap(true, Ordering::AcqRel) {
-            // Whoever owns the counter need not wait for a count to end.
+            // A weak handle, so that a node that stops need not wait for a count to end.
             let inner = Arc::downgrade(&self.0);
             let thread = self.0.tasks.thread("count-keys", move || {
                 give_way_to_others(Priority::Lowest);
@@ -168,7 +168,7 @@ struct Count {
     live: u64,
     /// Where the next page begins.
     after: Option<Bytes>,
-    /// How long it has read.
+    /// How long the count has read.
     worked: Duration,
 }
 

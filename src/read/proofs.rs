@@ -30,7 +30,7 @@ use crate::{
     types::{Op, Record, SegmentId, Seq},
 };
 
-/// See the head of this file. Cheap to clone.
+/// Checkpoints, proofs and sealed segments, for verifiers. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Proofs {
     state: Arc<State>,

@@ -25,7 +25,7 @@ const MANY_PER_SEC: u64 = 1_000;
 /// For each part of the time that it works, a thread rests so many parts beside many clients.
 const REST_PARTS: u32 = 7;
 
-/// And one of the lowest priority so many beside a bulk load.
+/// Beside a bulk load, a thread of the lowest priority rests so many times as long as it works.
 const REST_PARTS_BESIDE_LOAD: u32 = 3;
 
 /// Bulk requests a second that make a load.

@@ -36,7 +36,7 @@ struct Watch {
 pub struct Panicked {
     /// Its name.
     pub task: String,
-    /// What it said.
+    /// The panic's message.
     pub why: String,
 }
 

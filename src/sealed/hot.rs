@@ -24,7 +24,7 @@ const RECORD_BYTES_MAX: usize = 4 << 10;
 #[derive(Clone, Debug)]
 struct Entry {
     record: Record,
-    /// It is the newest version of its key in so many segments, from the first on.
+    /// The record is the newest version of its key in so many segments, from the first on.
     segments: usize,
 }
 

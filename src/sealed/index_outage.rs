@@ -17,7 +17,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(300);
 /// A failure so long after the one before is a new story.
 const CALM: Duration = Duration::from_secs(1_800);
 
-/// See the head of this file.
+/// Whether the index has failed, and when to try it again.
 #[derive(Debug, Default)]
 pub(super) struct Outage(Mutex<Option<Failed>>);
 

@@ -55,7 +55,7 @@ pub type Segments = Arc<Vec<Arc<Segment>>>;
 /// Has the segment repaired that an error is about; whether that is being tried.
 pub type StartRepair = Box<dyn Fn(&Error) -> bool + Send + Sync>;
 
-/// See the head of this module.
+/// All sealed segments and their index, read as one.
 pub struct Sealed {
     io: Arc<dyn Io>,
     dir: PathBuf,
@@ -153,7 +153,7 @@ impl Sealed {
         &self.dir
     }
 
-    /// The disk they are on.
+    /// The disk the segments are on.
     #[must_use]
     pub fn io(&self) -> &Arc<dyn Io> {
         &self.io
@@ -299,7 +299,7 @@ impl Sealed {
         self.outage.rest()
     }
 
-    /// The same from the key tables alone: slow, and right whatever has become of the index.
+    /// A key's newest version from the key tables alone: slow, and right whatever has become of the index.
     fn newest_without_index(
         &self,
         segments: &Segments,
@@ -412,13 +412,13 @@ pub struct SealedSizes {
     pub segment_bytes: u64,
     /// Bytes that they have on this node's disk.
     pub local_bytes: u64,
-    /// Those whose records are in the archive alone.
+    /// Segments whose records are in the archive alone.
     pub cold_segments: u64,
     /// Bytes of their keys and values.
     pub raw_bytes: u64,
     /// Bytes of their filters and directories in memory.
     pub resident_bytes: u64,
-    /// Those that the index does not cover yet.
+    /// Segments that the index does not cover yet.
     pub unindexed_segments: u64,
     /// Bytes of the index's files.
     pub index_bytes: u64,

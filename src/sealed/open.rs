@@ -77,7 +77,7 @@ impl Sealed {
 }
 
 impl ExistingSegments {
-    /// The newest of them.
+    /// The newest segment.
     #[must_use]
     pub fn newest(&self) -> Option<&SegmentSummary> {
         self.segments.last().map(|segment| segment.summary())

@@ -36,7 +36,7 @@ const BLOCK_OVERHEAD_BYTES: u64 = 128;
 pub(super) struct BlockKey {
     /// Which opening of which file: a file that is opened again starts anew.
     pub(super) file: u64,
-    /// Which block of it.
+    /// Which block of the file.
     pub(super) block: u32,
 }
 
@@ -76,7 +76,7 @@ impl BlockCache {
         Arc::new(Self::new(1 << 20))
     }
 
-    /// The same, and blocks that are in the archive are looked for in `cold`.
+    /// Looks in `cold` for blocks that are only in the archive.
     #[must_use]
     pub fn with_cold(self, cold: Arc<dyn ColdBlocks>) -> Self {
         Self { cold: Some(cold), ..self }
@@ -93,7 +93,7 @@ impl BlockCache {
         self.blocks.weight()
     }
 
-    /// How many blocks it holds.
+    /// How many blocks the cache holds.
     #[must_use]
     pub fn blocks(&self) -> usize {
         self.blocks.len()

@@ -7,7 +7,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Codec {
-    /// As it is.
+    /// Not compressed.
     None = 0,
     /// The LZ4 block format, without a length in front: the directory has it.
     Lz4 = 1,
@@ -18,7 +18,7 @@ pub(super) enum Codec {
 /// How the blocks of a copy are to be stored, each where that makes it smaller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packing {
-    /// As they are.
+    /// Not compressed.
     None,
     /// By LZ4: fast.
     Lz4,
@@ -77,7 +77,7 @@ impl Packing {
         let (codec, stored) = match self {
             Self::None => return None,
             Self::Lz4 => (Codec::Lz4, lz4_flex::block::compress(block)),
-            // It fails only when memory is short: then the block is stored as it is.
+            // Compression fails only when memory is short: then the block is stored as it is.
             Self::Zstd(level) => (Codec::Zstd, zstd::bulk::compress(block, i32::from(level)).ok()?),
         };
         (stored.len() < block.len()).then_some((codec, stored))

@@ -68,7 +68,7 @@ impl KeyBlock {
         self.rows.is_empty()
     }
 
-    /// Whether it has its size.
+    /// Whether the block is full.
     pub(super) fn is_full(&self) -> bool {
         self.keys.len() + 4 * (self.rows.len() + self.versions.len()) >= KEY_BLOCK_BYTES
     }
@@ -116,7 +116,7 @@ impl<'a> KeyBlockView<'a> {
         Ok(view)
     }
 
-    /// How many keys it has.
+    /// How many keys the block has.
     pub(super) fn len(&self) -> usize {
         self.0.rows.len()
     }

@@ -101,7 +101,7 @@ pub const RECORDS_MAX: u32 = 1 << 29;
 pub struct RecordRef<'a> {
     /// Its position: the one after the last record's.
     pub seq: Seq,
-    /// What it did.
+    /// What the record did.
     pub op: Op,
     /// Its entry's time; never less than an earlier record's.
     pub timestamp_ms: TimestampMs,
@@ -119,7 +119,7 @@ pub struct RecordRef<'a> {
 pub struct Version {
     /// Where its record is.
     pub seq: Seq,
-    /// What it did.
+    /// What the record did.
     pub op: Op,
 }
 
@@ -165,7 +165,7 @@ impl SegmentSummary {
         self.head.id
     }
 
-    /// How many records it holds.
+    /// How many records the segment holds.
     #[must_use]
     pub const fn records(&self) -> u64 {
         self.end_seq.0 - self.head.first_seq.0

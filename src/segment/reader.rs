@@ -208,7 +208,7 @@ impl Segment {
         self.contents_at.0
     }
 
-    /// What it is and holds.
+    /// What the segment is and holds.
     #[must_use]
     pub const fn summary(&self) -> &SegmentSummary {
         &self.summary

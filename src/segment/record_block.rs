@@ -80,7 +80,7 @@ impl RecordBlock {
         }
     }
 
-    /// How many records it has.
+    /// How many records the block has.
     pub(super) fn len(&self) -> usize {
         self.slots.len()
     }

@@ -62,7 +62,7 @@ impl Records<'_> {
     fn ahead(&self, number: u32, error: Error) -> Error {
         let Some(cold) = error.cold_blocks().first().copied() else { return error };
         let block_index = &self.segment.block_index;
-        // Whoever goes through many will want those behind them soon.
+        // A long walk will soon want the following records, too.
         let end = if self.left.len() < WALK_RECORDS { self.left.end } else { u32::MAX };
         let mut bytes = 0;
         let blocks =

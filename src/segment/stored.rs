@@ -84,13 +84,13 @@ impl Stored {
         Ok(Self { summary, block_index, contents })
     }
 
-    /// What it is and holds.
+    /// What the segment is and holds.
     #[must_use]
     pub const fn summary(&self) -> &SegmentSummary {
         &self.summary
     }
 
-    /// How many blocks it has.
+    /// How many blocks the segment has.
     #[must_use]
     pub fn blocks(&self) -> u32 {
         self.block_index.blocks.len() as u32

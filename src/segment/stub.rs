@@ -49,11 +49,11 @@ const MAGIC: [u8; 8] = *b"SCRIBSTB";
 /// Which object of the archive holds the segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StubObject {
-    /// In whose directory it is.
+    /// The epoch in whose directory the object lies.
     pub epoch: u32,
-    /// How many bytes it has.
+    /// How many bytes the object has.
     pub bytes: u64,
-    /// BLAKE3 of all of them.
+    /// BLAKE3 of the object's bytes.
     pub hash: [u8; 32],
 }
 

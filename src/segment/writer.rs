@@ -44,7 +44,7 @@ pub struct FinishInfo<'a> {
     /// Roots of the complete subtrees of [`SUBTREE_LEAVES`](super::SUBTREE_LEAVES) leaves whose last leaf is
     /// here, in order.
     pub subtrees: &'a [[u8; LEAF_HASH_BYTES]],
-    /// The same of [`HIGH_SUBTREE_LEAVES`](super::HIGH_SUBTREE_LEAVES) leaves.
+    /// Roots of the subtrees of [`HIGH_SUBTREE_LEAVES`](super::HIGH_SUBTREE_LEAVES) leaves.
     pub high_subtrees: &'a [[u8; LEAF_HASH_BYTES]],
     /// The idempotency outcomes to carry, at most [`IDEMPOTENCY_BYTES_MAX`].
     pub idempotency: &'a [u8],
@@ -139,7 +139,7 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// How many records it has.
+    /// How many records the segment has.
     #[must_use]
     pub const fn records(&self) -> u64 {
         self.records as u64

@@ -67,12 +67,12 @@ pub struct Fault {
 /// How a file system without `O_DIRECT` says so.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Refusal {
-    /// It has it.
+    /// The file system has direct I/O.
     #[default]
     Never,
-    /// It refuses the flag: direct files are ordinary ones.
+    /// The file system refuses the flag: direct files are ordinary ones.
     AtOpen,
-    /// It accepts the flag, and then refuses every read and write.
+    /// The file system accepts the flag, and then refuses every read and write.
     AtUse,
 }
 

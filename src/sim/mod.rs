@@ -84,7 +84,7 @@ impl SimClock {
         Self { now_ms: AtomicU64::new(now_ms), asleep_ms: AtomicU64::new(0) }
     }
 
-    /// Moves it on.
+    /// Moves the clock on.
     pub fn advance(&self, ms: u64) {
         self.now_ms.fetch_add(ms, Relaxed);
     }

@@ -18,7 +18,7 @@ use crate::{
     types::{SegmentId, Seq},
 };
 
-/// See the head of this file. Nothing is archived by default.
+/// How far the archive reaches. Nothing is archived by default.
 #[derive(Archive, Serialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Archived {
     /// Which life of the ledger has archived it, from 1; 0 where nothing is.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
 use tokio::sync::Notify;
 
-/// See the head of this file.
+/// Wakes watchers when records are applied.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     waiting: AtomicUsize,
@@ -42,7 +42,7 @@ impl Arrivals {
     }
 }
 
-/// One that waits, for as long as it does.
+/// Counts a watcher for as long as it waits.
 struct Counted<'a>(&'a AtomicUsize);
 
 impl<'a> Counted<'a> {

@@ -40,7 +40,7 @@ impl From<&SegmentSummary> for Fingerprint {
     }
 }
 
-/// See the head of this file.
+/// The fingerprints of segments that a quorum has sealed alike.
 #[derive(Archive, Serialize, Clone, Debug, PartialEq, Eq)]
 pub struct Attestation {
     first: u64,

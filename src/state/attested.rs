@@ -15,7 +15,7 @@ use crate::{
 /// Fingerprints that are kept: 64 bytes each.
 const FINGERPRINTS_MAX: usize = 256;
 
-/// See the head of this file.
+/// What a quorum has attested, to compare this member's segments with.
 #[derive(Debug, Default)]
 pub(super) struct Attested {
     /// One past the newest attested segment.

@@ -197,13 +197,13 @@ impl Draft {
         })
     }
 
-    /// How many operations it holds.
+    /// How many operations the draft holds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.ops.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the draft is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
@@ -305,13 +305,13 @@ impl Batch {
         self.blob.len() + bytes <= REQUEST_BYTES_MAX
     }
 
-    /// How many operations it holds.
+    /// How many operations the batch holds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.ops.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the batch is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.ops.is_empty()
@@ -359,7 +359,7 @@ pub struct BatchView {
 /// One operation of a [`BatchView`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpView<'a> {
-    /// What it does.
+    /// What the operation does.
     pub op: Op,
     /// To which key.
     pub key: &'a [u8],
@@ -421,13 +421,13 @@ impl BatchView {
         self.archived().timestamp_ms.into()
     }
 
-    /// How many operations it holds.
+    /// How many operations the batch holds.
     #[must_use]
     pub fn len(&self) -> usize {
         self.archived().ops.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the batch is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -26,7 +26,7 @@ use crate::{
     types::TimestampMs,
 };
 
-/// See the head of this file.
+/// The replicated state at the end of a segment.
 #[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Boundary {
     /// Time of the last entry.

@@ -42,7 +42,7 @@ const HEAD_BYTES: usize = 1 + 4 * 8;
 /// Whose entry it is, and which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// The member that forwards it.
+    /// The member that forwards the entry.
     pub member: NodeId,
     /// Which life of the member's process that is.
     pub life: u64,
@@ -80,7 +80,7 @@ impl Mark {
 /// What is known of forwarded entries. See the head of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Forwarded {
-    /// Whoever was heard of last is the last.
+    /// The most recently seen comes last.
     lives: Vec<Life>,
 }
 

@@ -111,7 +111,7 @@ impl Table {
         Ok(())
     }
 
-    /// How many answers it holds.
+    /// How many answers the table holds.
     pub fn len(&self) -> usize {
         self.answers.len()
     }

@@ -24,7 +24,7 @@ use super::{
 };
 use crate::types::{Op, Seq};
 
-/// See the head of this file.
+/// The records of one segment in memory, by position and by key.
 #[derive(Debug)]
 pub struct Memtable {
     first_seq: Seq,

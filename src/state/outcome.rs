@@ -45,7 +45,7 @@ pub enum Why {
 /// The first answer to a request with an idempotency key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// It appended this many records from this position.
+    /// The request appended this many records from this position.
     Written {
         /// Position of the first.
         first_seq: Seq,
@@ -99,7 +99,7 @@ const NONE: u64 = u64::MAX;
 /// newest   u64, max = none
 /// ```
 impl Outcome {
-    /// Writes it behind `out`.
+    /// Appends the encoded outcome to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_u64_le(self.first_seq.0);
         // A batch has no more operations than this can count.

@@ -82,7 +82,7 @@ impl ClosedSegment {
         self.table.first_seq()
     }
 
-    /// About the memory it takes.
+    /// About the memory the segment takes.
     pub(super) fn bytes(&self) -> u64 {
         let records = self.table.records();
         records.bytes() + (records.next_seq() - self.table.first_seq().0) * RECORD_OVERHEAD_BYTES

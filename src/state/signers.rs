@@ -29,7 +29,7 @@ pub const VERIFIER_KEY_BYTES_MAX: usize = 4 << 10;
 /// A member's key, from the entry on that says so.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Enrolment {
-    /// Whose it is.
+    /// The member that signs with the key.
     pub member: NodeId,
     /// Which of the directories with the member's id holds it.
     pub incarnation: u64,

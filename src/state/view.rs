@@ -25,7 +25,7 @@ use crate::{
     types::{Op, Seq},
 };
 
-/// See the head of this file.
+/// The memtables at one moment.
 #[derive(Clone, Debug)]
 pub struct View {
     pub(super) open: Arc<Memtable>,

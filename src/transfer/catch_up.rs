@@ -45,12 +45,12 @@ impl CatchUp {
         let mut wish = self.wish.clone();
         match wish.wait_for(Option::is_some).await.ok().and_then(|why| why.clone()) {
             Some(why) => why,
-            // It has been stopped.
+            // The task has been stopped.
             None => std::future::pending().await,
         }
     }
 
-    /// Stops it where it is.
+    /// Stops the task, also in the middle of a segment.
     pub async fn stop(self) {
         self.task.stop().await;
     }

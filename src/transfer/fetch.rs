@@ -76,7 +76,7 @@ pub struct Fetcher {
 pub struct Progress(Arc<Mutex<Option<CatchingUp>>>);
 
 impl Progress {
-    /// How far it is now.
+    /// How far the catch-up is now.
     #[must_use]
     pub fn get(&self) -> Option<CatchingUp> {
         *self.0.lock()

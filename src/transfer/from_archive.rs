@@ -41,7 +41,7 @@ impl FromArchive {
         Self { store, epoch }
     }
 
-    /// Where it is.
+    /// Where the archive is.
     #[must_use]
     pub fn place(&self) -> &str {
         self.store.place()

@@ -73,7 +73,7 @@ impl LogReset {
         let Some(newest) = newest.filter(|newest| !wal.has_reached(*newest)) else { return Ok(()) };
         tracing::info!(entry = newest.index.0, "the log goes on behind the segments that were fetched");
         let failed = |e| Error::io("setting the write-ahead log to go on behind fetched segments", &e);
-        // They take the log's place: from now on their names have to last.
+        // The segments take the log's place: from now on their names have to last.
         self.io.sync_dir(segments_dir).map_err(failed)?;
         let (done, durable) = oneshot::channel();
         wal.restart_behind(newest, Box::new(move |result| drop(done.send(result)))).map_err(failed)?;

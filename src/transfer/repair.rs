@@ -55,7 +55,7 @@ const REST: Duration = Duration::from_secs(1);
 
 /// Another place where a segment may be.
 pub trait SegmentSource: Send + Sync {
-    /// What a person calls it.
+    /// The source's name in messages.
     fn name(&self) -> String;
 
     /// Whether it is the archive: what is damaged there is sought at the others.
@@ -90,7 +90,7 @@ enum Damage {
 /// What a repair has come to; none while it runs.
 type Outcome = Option<Result<()>>;
 
-/// See the head of this file. Cheap to clone.
+/// Repairs damaged segments, each once however many readers ask. Cheap to clone.
 #[derive(Clone)]
 pub struct Repairs {
     inner: Arc<Inner>,
@@ -113,7 +113,7 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    /// Those that run, and those that have failed and when.
+    /// Repairs that run, and those that have failed and when.
     repairs: BTreeMap<SegmentId, (watch::Receiver<Outcome>, Option<Instant>)>,
     tasks: JoinSet<Option<()>>,
     watch: Tasks,
@@ -140,21 +140,21 @@ impl Repairs {
         Self { inner, remote_blocks: None }
     }
 
-    /// And so many have been fetched before, by the start.
+    /// Counts the segments that the start has repaired.
     #[must_use]
     pub fn with_initial_count(self, repaired: u64) -> Self {
         self.inner.repaired.fetch_add(repaired, Relaxed);
         self
     }
 
-    /// And `tasks` hears of one that panics.
+    /// Reports a repair that panics to `tasks`.
     #[must_use]
     pub fn watched_by(self, tasks: &Tasks) -> Self {
         self.inner.state.lock().watch = tasks.clone();
         self
     }
 
-    /// And cold blocks are fetched.
+    /// Also fetches blocks that are only in the archive.
     #[must_use]
     pub fn with_remote_blocks(self, remote_blocks: RemoteBlocks) -> Self {
         Self { remote_blocks: Some(remote_blocks), ..self }
@@ -210,7 +210,7 @@ impl Repairs {
                 }
                 _ => Ok(()),
             },
-            // It has been stopped.
+            // The repair has been stopped.
             Ok(Err(_)) => Err(damage),
             Err(_) => {
                 let what = format!("{damage}; segment {id} is being repaired: ask again");
@@ -275,7 +275,8 @@ impl Inner {
             tracing::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
         } else {
             let verified = without_blocking_others(wanted.file_bytes as usize, || segment.verify(|_| ()));
-            // Whoever was at the old file has only now said so; or the disk has thought better of it.
+            // A whole segment needs nothing: another repair replaced its file while the reader had the old one open, or
+            // the read error was transient.
             let Err(damage) = verified else { return Ok(()) };
             tracing::warn!(segment = %id, %damage, "a sealed segment is damaged: it is taken from elsewhere");
         }

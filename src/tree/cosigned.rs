@@ -33,7 +33,7 @@ pub struct CosignedCheckpoint {
     pub by: BTreeSet<String>,
 }
 
-/// See the head of this file. Cheap to clone; all clones are the same.
+/// The checkpoints that witnesses have cosigned. Cheap to clone; all clones are the same.
 #[derive(Clone, Debug, Default)]
 pub struct Cosigned(watch::Sender<Vec<Arc<CosignedCheckpoint>>>);
 

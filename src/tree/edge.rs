@@ -14,7 +14,7 @@ const CHUNK_LEAVES: u64 = 1 << 14;
 /// The commitment of the value at a position.
 pub type ValueCommitment = (Seq, Hash);
 
-/// See the head of this file.
+/// The hashes of the tree that are not in segments yet.
 #[derive(Debug)]
 pub(super) struct Edge {
     pub(super) growth: Growth,
@@ -62,7 +62,7 @@ impl Edge {
                 Some(chunk) if within > 0 => chunk.push(*leaf),
                 _ => {
                     let mut chunk = Vec::with_capacity(CHUNK_LEAVES as usize);
-                    // Those before the first leaf are in segments: nobody asks for them here.
+                    // Hashes before the first leaf are in segments: nobody asks for them here.
                     chunk.resize(within, Hash::default());
                     chunk.push(*leaf);
                     self.chunks.push_back(chunk);

@@ -30,7 +30,7 @@ const HEADER: &str = "scribe proven 1\n";
 
 const LOG: &str = "log ";
 
-/// What it says.
+/// How far the tree and the log had come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HighWater {
     /// Size of the tree.
@@ -74,7 +74,7 @@ impl HighWater {
     }
 }
 
-/// Who writes it.
+/// Writes the high-water mark of a data directory.
 #[derive(Clone, Debug)]
 pub struct HighWaterMark {
     io: Arc<dyn Io>,

@@ -42,7 +42,7 @@ use crate::{
     types::Seq,
 };
 
-/// See the head of this module.
+/// The Merkle tree over all proven records.
 #[derive(Debug)]
 pub struct Tree {
     sealed: Arc<Sealed>,

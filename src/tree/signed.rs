@@ -12,7 +12,7 @@ use crate::{
 /// A checkpoint with this member's signature, and those of others as they come in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signed {
-    /// Records it covers.
+    /// Records the checkpoint covers.
     pub size: Seq,
     /// Root of the tree over them.
     pub root: Hash,

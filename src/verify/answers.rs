@@ -58,7 +58,7 @@ pub struct InclusionAnswer {
 pub struct RecordAnswer {
     /// Its position.
     pub seq: Seq,
-    /// What it did.
+    /// What the record did.
     pub op: Op,
     /// When.
     pub timestamp_ms: TimestampMs,
@@ -80,7 +80,7 @@ struct RawRecord {
 }
 
 impl ConsistencyAnswer {
-    /// Reads it.
+    /// Parses the server's answer.
     ///
     /// # Errors
     /// [`ProofError::Malformed`] for a document of another shape, or hashes that are not hashes.
@@ -90,7 +90,7 @@ impl ConsistencyAnswer {
 }
 
 impl InclusionAnswer {
-    /// Reads it.
+    /// Parses the server's answer.
     ///
     /// # Errors
     /// As [`ConsistencyAnswer::read`]; also for bytes that are not a leaf.
@@ -100,7 +100,7 @@ impl InclusionAnswer {
 }
 
 impl RecordAnswer {
-    /// Reads it.
+    /// Parses the server's answer.
     ///
     /// # Errors
     /// As [`ConsistencyAnswer::read`].

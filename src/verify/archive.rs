@@ -94,7 +94,7 @@ pub struct Archived {
     notes: Vec<(String, Bytes)>,
     unnamed: Vec<String>,
     cache: Arc<BlockCache>,
-    /// Who may write to it.
+    /// Who may write to the archive.
     holder: Option<Claim>,
     /// The newest epoch that has a manifest here.
     newest: Epoch,
@@ -154,7 +154,7 @@ impl Archived {
         };
         let notes = manifest.checkpoints(tip.end_seq).await?;
         let named = |note: Bytes| {
-            // It has been read as one before.
+            // The note has been parsed before.
             let size = note::Note::parse(&note).and_then(|note| note.text().parse::<Checkpoint>());
             let size = size.map_or(0, |checkpoint| checkpoint.size());
             let name = layout::checkpoint(epoch, size, blake3::hash(&note).as_bytes());
@@ -263,7 +263,7 @@ impl Archived {
     ) -> Result<Report> {
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
-        // Whoever opens a segment knows the root at its end already.
+        // The root at a segment's end is in its footer, and need not be computed.
         let sizes = notes.iter().map(|note| note.checkpoint.size());
         let mut sizes: Vec<u64> = sizes.filter(|size| self.root_at_end(*size).is_none()).collect();
         sizes.sort_unstable();

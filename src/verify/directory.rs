@@ -58,7 +58,7 @@ impl Note {
         Ok(Self { name: name.to_owned(), checkpoint, signers, is_earlier: false })
     }
 
-    /// The same, as one of an archive that a newer one covers.
+    /// Marks the note as an archived checkpoint that a newer one covers.
     pub(super) fn into_earlier(self) -> Self {
         Self { is_earlier: true, ..self }
     }
@@ -100,11 +100,11 @@ impl Note {
 /// A signed checkpoint, and what a report says of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedNote {
-    /// What it was called.
+    /// The checkpoint's name in the report.
     pub name: String,
-    /// The log it is of.
+    /// The log the checkpoint is of.
     pub origin: String,
-    /// How many records it covers.
+    /// How many records the checkpoint covers.
     pub size: u64,
     /// The known keys that signed it, `name+id`.
     pub signers: Vec<String>,
@@ -140,7 +140,7 @@ pub struct Report {
     pub records: Seq,
     /// Segments.
     pub segments: u64,
-    /// Those of them whose records are in the archive alone: their leaf hashes were verified, and nothing else of them.
+    /// Segments whose records are only in the archive: their leaf hashes were verified, and nothing else.
     pub cold: Vec<u64>,
     /// Root of the tree of all of them.
     pub root: Hash,
@@ -181,7 +181,7 @@ pub struct Report {
 pub struct LeftBehind {
     /// The earlier one.
     pub epoch: u32,
-    /// The first of them.
+    /// The first of these records.
     pub from: Seq,
     /// One past the last.
     pub end: Seq,

@@ -26,7 +26,7 @@ pub(super) fn all<T>(
     let (next, state) = (AtomicU64::new(0), Mutex::new((done, None::<(u64, Error)>)));
     let run = || loop {
         let number = next.fetch_add(1, Relaxed);
-        // One that was taken before the one that is wrong is finished: it may be wrong too, and the first.
+        // Items before the failed one are still finished: one of them may fail too, and would be the first.
         if number >= count || state.lock().1.as_ref().is_some_and(|(first, _)| *first < number) {
             return;
         }

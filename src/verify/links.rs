@@ -65,7 +65,7 @@ pub(super) fn within(segment: &Segment, path: &Path) -> Result<Links> {
 /// Root of the tree of all records before this one of the segment.
 fn root_before(segment: &Segment, seq: Seq) -> Result<Hash> {
     let summary = segment.summary();
-    // It has been verified with all its leaves.
+    // The segment has been verified with all its leaves.
     let mut frontier = Frontier::decode(&summary.frontier_before)
         .map_err(|error| Error::new(Code::Corrupt, error.to_string()))?;
     let leaves = segment.leaf_hashes(summary.head.first_seq..seq)?;

@@ -43,7 +43,7 @@ pub struct Listing {
     pub segments_dir: PathBuf,
     /// How many there are: numbers 0 to before this, without a gap.
     pub segments: u64,
-    /// Those of them whose records are in the archive alone.
+    /// Segments whose records are in the archive alone.
     pub cold: BTreeSet<u64>,
     /// Segments that were being written, or that a crash left behind: no part of the ledger.
     pub unfinished: Vec<String>,
@@ -84,7 +84,7 @@ impl Listing {
         let wal = wal_files(io, &dir.join(WAL_DIR))?;
         let is_restoring = here.iter().any(|name| name == RESTORING_FILE);
         match Self::sort_out(segments_dir, names, Some(wal)) {
-            // They come in any order.
+            // A restore writes segments in any order.
             Err(error) if is_restoring && error.code() == Code::Corrupt => {
                 let what = format!(
                     "{} is being restored, and that has not ended: not all of its segments are there yet. Run `scribe \

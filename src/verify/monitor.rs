@@ -35,7 +35,7 @@ const FORMAT: u32 = 1;
 /// Most bytes that are read of a state file.
 const FILE_BYTES_MAX: u64 = 8 << 20;
 
-/// See the head of this file.
+/// How far a monitor has followed a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Followed {
     remembered: Remembered,
@@ -149,7 +149,7 @@ pub struct Tiles(BTreeMap<Tile, Vec<Hash>>);
 pub enum Wanting {
     /// This one is needed, too: fetch it, and ask again.
     Tile(Tile),
-    /// They do not prove it.
+    /// The hashes do not prove what the checkpoint says.
     Proof(Distrust),
 }
 

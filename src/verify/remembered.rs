@@ -30,7 +30,7 @@ const FILE_BYTES_MAX: u64 = 8 << 20;
 /// Longest file name that is made of an origin as it is.
 const NAME_BYTES_MAX: usize = 120;
 
-/// See the head of this file.
+/// The newest checkpoint that a verifier has accepted, kept on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     keys: Vec<VerifierKey>,
@@ -65,7 +65,7 @@ impl Remembered {
         &self.note
     }
 
-    /// What it says.
+    /// The checkpoint itself.
     #[must_use]
     pub const fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
@@ -177,7 +177,7 @@ pub struct Evidence<'a> {
     pub found: &'a str,
     /// What is remembered of its log.
     pub remembered: Option<&'a Remembered>,
-    /// The checkpoint that it shows.
+    /// The checkpoint that the server shows.
     pub served: &'a str,
     /// What else it has answered, by path; null where the notes say it all.
     pub answers: serde_json::Value,

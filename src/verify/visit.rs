@@ -35,7 +35,7 @@ impl From<ProofError> for Distrust {
     }
 }
 
-/// See the head of this file.
+/// One verification of a server.
 #[derive(Clone, Debug)]
 pub struct Visit {
     checkpoint: Checkpoint,
@@ -227,7 +227,7 @@ impl Visit {
 /// A checkpoint that enough witnesses have cosigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CosignedCheckpoint {
-    /// What it says.
+    /// The checkpoint itself.
     pub checkpoint: Checkpoint,
     /// The witnesses, `name+id`, and when they have cosigned it, in seconds since 1970.
     pub by: Vec<(String, u64)>,

@@ -81,7 +81,7 @@ impl OpeningState {
         }
     }
 
-    /// The records that restate it.
+    /// The records that restate this state.
     pub(super) fn records(&self) -> impl Iterator<Item = Record<'_>> {
         let vote = self.vote.as_ref().map(|vote| Record { kind: Kind::Vote, id: None, payload: vote });
         let purged = self.purged.map(|id| bare(Kind::Purge, Some(id)));

@@ -55,7 +55,7 @@ pub struct GroupHeader {
     pub sequence: u64,
     /// Bytes of its records.
     pub body_bytes: u64,
-    /// How many records it holds.
+    /// How many records the group holds.
     pub records: u32,
 }
 
@@ -181,7 +181,7 @@ impl Kind {
 /// One record, with its payload in place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
-    /// What it does.
+    /// What the record does.
     pub kind: Kind,
     /// To which id.
     pub id: Option<LogId>,
@@ -216,7 +216,7 @@ impl Record<'_> {
 /// What a record's header says; to be believed after its group's sum, or [`RecordHeader::fits`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// What it does.
+    /// What the record does.
     pub kind: Kind,
     /// To which id.
     pub id: Option<LogId>,

@@ -32,7 +32,7 @@ pub(super) struct CurrentFile {
     pub(super) bytes: u64,
 }
 
-/// See the head of this file.
+/// The files that the log's writer fills and frees.
 pub(super) struct LogFiles {
     pub(super) dir: LogDir,
     pub(super) pool: FilePool,
@@ -145,7 +145,7 @@ impl LogFiles {
         let open = self.dir.env.io.open(&file.path, OpenMode::Buffered);
         match open.and_then(|open| open.set_len(used)) {
             Ok(()) => file.bytes = used,
-            // It only costs space.
+            // The file only costs space.
             Err(error) => tracing::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
         }
         self.note_disk();
@@ -167,7 +167,7 @@ impl LogFiles {
                 self.dir.env.io.remove(&file.path)
             };
             if let Err(error) = freed {
-                // It stays until the next start, which finds it purged again.
+                // The file stays until the next start, which finds it purged again.
                 tracing::warn!(path = %file.path.display(), %error, "freeing a log file failed");
             }
             self.files.pop_front();

@@ -7,7 +7,7 @@ use hdrhistogram::Histogram;
 /// Whether the log takes writes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WalHealth {
-    /// It does.
+    /// The log accepts writes.
     Ok,
     /// Free space is below the watermark, or there was no room for the next file. What is queued waits, and
     /// goes on by itself when there is room again.

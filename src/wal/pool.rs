@@ -145,7 +145,7 @@ impl Drop for FilePool {
     fn drop(&mut self) {
         if let Some((requests, thread)) = self.helper.take() {
             drop(requests);
-            // It has nothing more to say; what it left half-filled the next start removes.
+            // The next start removes a file that the thread left half filled.
             let _ = thread.join();
         }
     }

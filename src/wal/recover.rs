@@ -83,7 +83,7 @@ pub(super) struct Replay {
 pub struct GroupPlace {
     /// Of its file.
     pub path: PathBuf,
-    /// Where it starts.
+    /// Where the group starts.
     pub offset: u64,
     /// With its padding.
     pub bytes: u64,

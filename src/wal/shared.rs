@@ -61,7 +61,7 @@ impl Shared {
 
     /// Refuses all later changes; the first reason stays.
     pub(super) fn poison_with(&self, why: &str) {
-        // Whoever is queueing a change is before this, and answered by the writer, or after it and refused.
+        // A change is either queued before this and answered by the writer, or comes after it and is refused.
         let _log = self.log.lock();
         self.poison.send_if_modified(|reason| {
             let first = reason.is_none();

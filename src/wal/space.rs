@@ -21,7 +21,7 @@ use crate::{config::WalConfig, env::Io};
 /// Free space is asked for at most this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// See the head of this file.
+/// Tracks the free space of the log's disk.
 pub(super) struct Space {
     io: Arc<dyn Io>,
     dir: PathBuf,

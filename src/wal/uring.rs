@@ -90,7 +90,7 @@ mod linux {
     /// Entries of each ring; far more than there are pieces.
     const RING_ENTRIES: usize = 32;
 
-    /// See the head of this file.
+    /// Writes groups through io_uring.
     pub(super) struct UringSink {
         // Before the executor, so that it is closed while there is one.
         open: Option<OpenFile>,

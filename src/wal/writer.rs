@@ -47,7 +47,7 @@ pub(super) enum Round {
 
 /// Why a group was not written.
 enum WriteError {
-    /// There is no room for it: it can be tried again.
+    /// There is no room for the group: it can be tried again.
     NoSpace,
     /// The disk failed: nobody knows what is there now.
     Failed(io::Error),

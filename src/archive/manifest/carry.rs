@@ -123,7 +123,7 @@ impl Manifest {
             let entry = Entry { epoch: self.epoch, ..entry.clone() };
             let put = self.store.put_once(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
             if put == Put::Conflict {
-                // It was lost and entered again before, by an object of this epoch.
+                // The entry was lost and entered again before, by an object of this epoch.
                 let there = self.entry(entry.object.segment).await?;
                 if there.is_none_or(|there| there.digest != entry.digest) {
                     return Err(self.damaged(&name, "it is of another segment than this node has sealed"));

@@ -72,7 +72,8 @@ impl Manifest {
     /// Where this manifest, of an earlier epoch, parts; none where it has not begun.
     async fn fork(&self, own: &impl Fn(SegmentId) -> Option<Own>) -> Result<Option<Fork>> {
         let Some(last) = self.newest().await? else { return Ok(None) };
-        // One that a restored cluster had only begun to carry over has the rest of its entries, and not that one.
+        // A manifest that a restored cluster had only begun to carry over has the rest of its entries, and not that
+        // one.
         if self.epoch > Epoch::FIRST && self.entry(SegmentId(0)).await?.is_none() {
             return Ok(None);
         }

@@ -40,7 +40,7 @@ where
         SdkError::ServiceError(answer) => {
             verdict(answer.raw().status().as_u16(), answer.err().code().unwrap_or_default())
         }
-        // It ended early, or is no answer of S3.
+        // The response ended early, or is no answer of S3.
         _ => (Trouble::Away, "its answer could not be read: try again later"),
     };
     let why = match error {

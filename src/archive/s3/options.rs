@@ -189,7 +189,7 @@ impl S3Options {
         self.tries_time(self.attempt_time(bytes))
     }
 
-    /// The same, where one may take so long.
+    /// The time of all attempts together, where `one` may take so long.
     pub(super) fn tries_time(&self, one: Duration) -> Duration {
         one * self.attempts.max(1) + WAITS_MAX
     }

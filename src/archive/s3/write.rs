@@ -167,7 +167,7 @@ impl S3Store {
             return Err(judged);
         }
         match self.get(name).await {
-            // It was us: the answer to an earlier try was lost.
+            // The write is ours: the answer to an earlier attempt was lost.
             Ok(object) if object.bytes == *bytes => Ok(Tried::Is(Swap::Done(object.version))),
             Ok(object) if !is_expected(expected, &object.version) => {
                 Ok(Tried::Is(Swap::Changed(Some(object.version))))

@@ -60,11 +60,11 @@ pub struct Now {
 /// Why an announcement is not taken.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ignored {
-    /// It is this node's own, or not newer than what is known. That is no news to anybody.
+    /// The announcement is this node's own, or no newer than the last one.
     Old,
     /// Its bytes are no announcement for this node.
     Unreadable(Unreadable),
-    /// It is of another cluster.
+    /// The announcement is of another cluster.
     OtherCluster { node_id: NodeId, cluster_id: String },
     /// Another process announces this node's id. It is kept as [`Seen::double`].
     OwnId { raft_addr: String },

@@ -14,7 +14,7 @@ use crate::{
     verify::{Archived, Plan},
 };
 
-/// See the head of this file.
+/// The ledger that is restored: its id, its epoch and its last segment.
 #[derive(Clone, Debug)]
 pub struct Origin {
     /// What it is, in one line.
@@ -29,7 +29,7 @@ pub struct Origin {
     pub(super) cluster: Option<LedgerId>,
     /// Its last segment.
     pub(super) last: SegmentId,
-    /// That one's digest.
+    /// The digest of the last segment.
     pub(super) digest: [u8; 32],
 }
 

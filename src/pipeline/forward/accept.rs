@@ -101,7 +101,7 @@ impl Inner {
                 return Ok(());
             }
             self.room.check()?;
-            // It is about to be every member's, so what this one cannot read must not get that far.
+            // The entry is about to be every member's, so what this one cannot read must not get that far.
             BatchView::open(batch_of(from, &entry)?)?;
             self.unsealed.wait_for_room(Size::of(entry.len())).await
         };

@@ -35,7 +35,7 @@ pub struct Numbers {
 #[derive(Debug, Default)]
 struct Given {
     next: u64,
-    /// Those whose outcome is waited for.
+    /// Entries whose outcome is waited for.
     unsettled: BTreeSet<u64>,
 }
 

@@ -16,10 +16,10 @@ use crate::{
     state::outcome::Outcome,
 };
 
-/// See the head of this file.
+/// The leader's answer to a forwarded entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
-    /// It is on a quorum's disks and applied.
+    /// The entry is on a quorum's disks and applied.
     Outcome(Outcome),
     /// The member asked does not lead; the batch is not in its log.
     NotLed,
@@ -50,7 +50,7 @@ const CODES: [Code; 8] = [
 ];
 
 impl Reply {
-    /// The bytes of it.
+    /// Encodes the reply.
     ///
     /// # Errors
     /// [`Code::Internal`] for more than 2^32 skipped operations, which no batch has.

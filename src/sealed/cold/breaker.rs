@@ -40,7 +40,7 @@ pub(super) struct Failed {
     pub(super) is_silence: bool,
 }
 
-/// See the head of this file.
+/// A circuit breaker for downloads from the archive.
 #[derive(Debug, Default)]
 pub(super) struct Breaker {
     last: Option<Failed>,
@@ -87,7 +87,7 @@ impl Breaker {
         self.away = match failed.failure {
             Failure::Away if failed.is_silence => FAILURES,
             Failure::Away => self.away.saturating_add(1),
-            // It answers.
+            // The store answers.
             Failure::Refused | Failure::Full | Failure::Broken => 0,
         };
         self.tried_at = None;

@@ -41,7 +41,7 @@ pub struct ColdCacheOptions {
     pub free_bytes_min: u64,
 }
 
-/// See the head of this file.
+/// Cold blocks that were fetched: pinned in memory, and kept in a ring on disk.
 pub struct ColdCache {
     io: Arc<dyn Io>,
     path: PathBuf,
@@ -69,7 +69,7 @@ pub struct PinnedBlock {
 }
 
 impl PinnedBlock {
-    /// Which one it is.
+    /// Which block this is.
     #[must_use]
     pub const fn block(&self) -> ColdBlock {
         self.block
@@ -99,7 +99,7 @@ pub struct ColdCacheSizes {
     pub bytes: u64,
     /// Reads of cold blocks that found one.
     pub hits: u64,
-    /// Those that did not.
+    /// Lookups that found no copy.
     pub misses: u64,
 }
 

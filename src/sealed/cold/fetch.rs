@@ -68,13 +68,13 @@ const STILL: Duration = Duration::from_secs(3);
 /// How long a reader waits. The download goes on without him.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// The same while the archive is away: what finds out whether it is back goes on without him, too.
+/// How long a reader waits while the archive is away; the probing download continues without it.
 const PATIENCE_AWAY: Duration = Duration::from_millis(500);
 
 /// Where cold blocks are, or why they cannot be had.
 pub type ColdStore = Result<Arc<dyn Store>, StoreError>;
 
-/// See the head of this file. Cheap to clone.
+/// Downloads blocks that are only in the archive. Cheap to clone.
 #[derive(Clone)]
 pub struct RemoteBlocks(Arc<Inner>);
 
@@ -117,7 +117,7 @@ pub struct Downloads {
     pub downloads: u64,
     /// Their bytes.
     pub bytes: u64,
-    /// Those that failed, or brought something else than was sealed.
+    /// Downloads that failed, or brought something else than was sealed.
     pub errors: u64,
 }
 
@@ -140,7 +140,7 @@ impl RemoteBlocks {
         }))
     }
 
-    /// And `tasks` hears of a download that panics.
+    /// Reports a download that panics to `tasks`.
     #[must_use]
     pub fn watched_by(self, tasks: &Tasks) -> Self {
         self.0.state.lock().watch = tasks.clone();
@@ -169,7 +169,7 @@ impl RemoteBlocks {
         let mut state = self.0.state.lock();
         state.is_stopped = true;
         state.tasks.abort_all();
-        // Whoever waits for one that never began hears of it, too.
+        // This also wakes readers that wait for a download which never began.
         state.under_way.clear();
     }
 
@@ -201,7 +201,8 @@ impl RemoteBlocks {
                 {
                     waiting.push(outcome.clone());
                 } else if !sealed.cold().has(block) || blocks.len() == 1 {
-                    // One that is here and asked for alone was found wrong, or is just being written over.
+                    // The disk cache may have this block although the read failed on it: the copy is bad, or the ring
+                    // is overwriting it. Fetch it again.
                     extend(&mut runs, sealed, block);
                 }
             }
@@ -259,7 +260,7 @@ fn given_up() -> Error {
 fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock) {
     let segments = sealed.segments();
     let Some(segment) = usize::try_from(block.segment.0).ok().and_then(|at| segments.get(at)) else { return };
-    // It may be here again.
+    // The segment's file may have come back meanwhile.
     let (Some(object), Some(place)) = (segment.stub(), segment.cold_place(block.block)) else { return };
     if let Some(run) = runs.last_mut()
         && run.blocks.last().is_some_and(|last| last.segment == block.segment)

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::types::ColdBlock;
 
-/// See the head of this file.
+/// Hands out space in the cache's file; the oldest blocks make way.
 #[derive(Debug)]
 pub(super) struct Ring {
     bytes_max: u64,
@@ -22,7 +22,7 @@ pub(super) struct Ring {
     given: u64,
     /// Rooms that nothing newer overlaps, the oldest first.
     rooms: VecDeque<Reservation>,
-    /// Those that are filled.
+    /// Reservations that are filled.
     filled: BTreeMap<ColdBlock, Reservation>,
     bytes: u64,
 }
@@ -37,12 +37,12 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Where it begins.
+    /// Where the reservation begins.
     pub(super) const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// Where it ends.
+    /// Where the reservation ends.
     pub(super) fn end(&self) -> u64 {
         self.offset + u64::from(self.bytes)
     }

@@ -42,7 +42,7 @@ pub(super) async fn judge(
     let found = behind(manifest, next, end).await?;
     let entry = layout::entry(manifest.epoch(), next);
     if let Some(name) = found.further {
-        // It may have grown since its entries were read.
+        // The archive may have grown since its entries were read.
         return match manifest.entry(next).await? {
             None => Err(taken(place, &entry, &name)),
             Some(_) => Ok(None),

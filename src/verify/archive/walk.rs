@@ -71,7 +71,7 @@ pub(super) struct Walked {
     pub(super) links: Links,
     /// Where the segments end that have been verified without a gap.
     pub(super) chain: Chain,
-    /// Those behind a gap.
+    /// Segments behind a gap.
     waiting: BTreeMap<u64, SegmentSummary>,
     /// Bytes of keys and values.
     pub(super) raw_bytes: u64,
