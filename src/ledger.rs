@@ -7,10 +7,10 @@
 //!  get, history, scan, len ──► Reader ──► state            on the caller's thread, past every queue
 //! ```
 //!
-//! Takes calls from any number of threads and blocks each until it is done; gives [`Record`]s and positions.
-//! It owns a thread for the pipeline, whose clients are the callers. It does not own the stages, the formats
-//! or recovery: those are [`Node`]'s, of which a ledger is one with a single voter, without sockets. So a
-//! directory that was written here can become a server's (`scribe-node --adopt-embedded`).
+//! Takes calls from any number of threads and blocks each until it is done; gives [`Record`]s and positions. It owns a
+//! thread for the pipeline, whose clients are the callers. This module does not own the stages, the formats or
+//! recovery: those are [`Node`]'s, of which a ledger is one with a single voter, without sockets. So a directory that
+//! was written here can become a server's (`scribe-node --adopt-embedded`).
 //!
 //! Reads need no barrier: a sole voter has applied whatever it has answered, so that every thread reads its
 //! own writes, and those of others that were answered before the read began.

@@ -6,8 +6,8 @@
 //!                               └────────────────────┴─► the line is lost, and counted
 //! ```
 //!
-//! A log is somebody else's to read: the reader of a pipe may be dead or asleep, the disk under a file full. None of that
-//! may hold up whoever logs, or end it. It does not own what is said.
+//! A log is somebody else's to read: the reader of a pipe may be dead or asleep, the disk under a file full. None of
+//! that may hold up whoever logs, or end it.
 
 use std::{
     collections::VecDeque,

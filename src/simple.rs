@@ -36,7 +36,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::open`].
     ///
     /// # Errors
-    /// As there; so everywhere below.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn new(path: impl AsRef<Path>) -> Result<Self> {
         Ledger::open(path).map(Self)
     }
@@ -44,7 +44,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::temp`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn temp() -> Result<Self> {
         Ledger::temp().map(Self)
     }
@@ -52,7 +52,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::put`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         self.0.put(key, value).map(drop)
     }
@@ -60,7 +60,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::get`], with a copy of the value.
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Vec<u8>>> {
         Ok(self.0.get(key)?.map(Into::into))
     }
@@ -68,7 +68,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::put_typed`]: the value is stored as JSON, so that other clients can read it, too.
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn put_bincode<T: Serialize + ?Sized>(&self, key: impl AsRef<[u8]>, value: &T) -> Result<()> {
         self.0.put_typed(key, value).map(drop)
     }
@@ -76,7 +76,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::get_typed`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn get_bincode<T: DeserializeOwned>(&self, key: impl AsRef<[u8]>) -> Result<Option<T>> {
         self.0.get_typed(key)
     }
@@ -100,7 +100,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::clear`].
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn clear(&self) -> Result<()> {
         self.0.clear().map(drop)
     }
@@ -114,7 +114,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::apply_batch`]; one without writes is applied, too.
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn apply_batch(&self, SimpleBatch(writes): SimpleBatch) -> Result<()> {
         let mut batch = Batch::new();
         for (key, value) in &writes {
@@ -145,7 +145,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::compute_merkle_root`]; `None` where no key is live.
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn compute_merkle_root(&self) -> Result<Option<[u8; HASH_BYTES]>> {
         let is_empty = self.0.is_empty()?;
         Ok((!is_empty).then_some(self.0.compute_merkle_root()?.0))
@@ -154,7 +154,7 @@ impl SimpleScribeLedger {
     /// As [`Ledger::generate_merkle_proof`], with the pair that it is about.
     ///
     /// # Errors
-    /// As there.
+    /// Those of the [`Ledger`] call behind this one.
     pub fn generate_merkle_proof(&self, key: impl AsRef<[u8]>) -> Result<Option<MerkleProof>> {
         let key = key.as_ref();
         let mut value = None;

@@ -1,8 +1,7 @@
 //! What a client and a server both have to spell alike: names of headers and media types, binary frames, and text in
 //! whatever coding it was saved.
 //!
-//! Takes and gives bytes; it knows neither end. What a header means, and which frames are refused, the server
-//! decides.
+//! What a header means, and which frames are refused, the server decides.
 //!
 //! ```text
 //! frame = op u8 (1 put, 2 delete) | 0 u8 | key_len u16 | value_len u32 | key | value      little-endian

@@ -10,8 +10,8 @@
 //! compare_and_set   lock ─► compare ─► .tmp ─► write ─► sync ─► rename to the name ─► sync directory
 //! ```
 //!
-//! Whatever has its name is whole. Calls block the thread for as long as the disk takes, after handing its other
-//! tasks on. It does not own what objects mean, nor whether other nodes see the same directory.
+//! Whatever has its name is whole. Calls block the thread for as long as the disk takes, after handing its other tasks
+//! on.
 
 use std::{
     collections::BTreeSet,
@@ -194,7 +194,7 @@ impl DirectoryStore {
             return Err(StoreError::new(Trouble::Broken, what));
         }
         let read = if bytes >= PAST_CACHE_BYTES_MIN && offset.is_multiple_of(BLOCK_BYTES as u64) {
-            self.read_past_cache((name, &*file), offset, bytes as usize)
+            self.read_past_cache(name, &*file, offset, bytes as usize)
         } else {
             let mut out = vec![0; bytes as usize];
             file.read_at(&mut out, offset).map(|()| out.into())
@@ -203,12 +203,7 @@ impl DirectoryStore {
     }
 
     /// What was written is read back from the disk itself, and not what the page cache has of it.
-    fn read_past_cache(
-        &self,
-        (name, file): (&Name, &dyn File),
-        offset: u64,
-        bytes: usize,
-    ) -> io::Result<Bytes> {
+    fn read_past_cache(&self, name: &Name, file: &dyn File, offset: u64, bytes: usize) -> io::Result<Bytes> {
         let mut out = AlignedBuffer::default();
         let (blocks, last) = out.space(bytes).split_at_mut(bytes - bytes % BLOCK_BYTES);
         let direct = self.io.open(&self.path(name), OpenMode::ReadDirect);

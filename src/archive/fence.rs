@@ -11,10 +11,9 @@
 //! archiving, although it may still run: two clusters that go on from one ledger are two ledgers. Of two that claim
 //! the same epoch the first has it. A claim stays until a later epoch's.
 //!
-//! Takes a store and who claims, gives `Ok` or who has it. It does not own when that is asked: at the start of
-//! whoever archives, and again before each entry of the manifest. A store that does not honour `If-Match`, or refuses it, lets
-//! two claims of one moment both through, until they ask again: the later epoch has it then, or the last of two that are
-//! equal.
+//! This module does not own when the fence is checked: at the start of whoever archives, and again before each entry of the
+//! manifest. A store that does not honour `If-Match`, or refuses it, lets two claims of one moment both through, until
+//! they ask again: the later epoch has it then, or the last of two that are equal.
 
 use bytes::Bytes;
 

@@ -1,7 +1,6 @@
 //! An object that has been fetched whole: every byte of it once, and compared with its name on the way.
 //!
-//! Takes an object's name, gives a file that can be read like a local segment's, however the blocks in it are packed.
-//! A large one lies in a file without a name, all others in memory. It does not own what is in it.
+//! A large one lies in a file without a name, all others in memory.
 
 use std::{
     io::{self, Read, Seek, SeekFrom, Write},

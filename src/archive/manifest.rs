@@ -8,9 +8,8 @@
 //! follow   list entries ─► get each ─► it continues the one before ─► the caller; up to a gap, which a writer fills
 //! ```
 //!
-//! Takes packed segments and signed checkpoints, gives entries. Two leaders may add the same segment at once: one
-//! entry wins, and both go on from it. It does not own which node archives, nor the tree: that a root is right is for
-//! whoever verifies segments to say.
+//! Two leaders may add the same segment at once: one entry wins, and both go on from it. This module does not own which
+//! node archives, nor the tree: that a root is right is for whoever verifies segments to say.
 
 mod carry;
 mod fork;

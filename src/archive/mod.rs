@@ -24,9 +24,8 @@
 //! a ledger whose every part is there: wherever an archiving process dies, what it leaves is a shorter ledger or an
 //! object that nobody names. The replicated state at its end is in the last segment, as in every segment.
 //!
-//! Takes open segments and a place, gives objects, their checks and their blocks. It does not own when segments are
-//! archived, when files leave this node, whether a tree's roots are right (a verifier's work), nor any task: callers await.
-//! Nothing in it trusts a store.
+//! This module does not own when segments are archived, when files leave this node, whether a tree's roots are right (a
+//! verifier's work), nor any task: callers await. Nothing in it trusts a store.
 
 pub mod dir_store;
 pub mod entry;

@@ -1,8 +1,8 @@
 //! What the archive asks of a store, and how a store says that it cannot.
 //!
-//! Takes names and bytes, gives bytes back. Six calls, so that a directory and an object store can both make them
-//! true; nothing is ever removed. A store keeps or loses bytes as it likes: whoever reads them checks them, and no
-//! answer makes this process allocate more than it asked for.
+//! Six calls, so that a directory and an object store can both make them true; nothing is ever removed. A store keeps
+//! or loses bytes as it likes: whoever reads them checks them, and no answer makes this process allocate more than it
+//! asked for.
 
 use std::{fmt, io, path::PathBuf, sync::Arc};
 

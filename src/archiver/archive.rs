@@ -2,15 +2,15 @@
 //!
 //! ```text
 //!  sealed (of several voters: attested) ─► pack ─► upload, read back ─► checkpoint ─► entry of the manifest
-//!                                          └────────────── apart ───────────────────────────┘ │
+//!                                          └──────────── executor ──────────────────────────┘ │
 //!                                                  raft: KIND_ARCHIVED ◄──────────────────────┘
 //!                                                    └─► apply, on every member: archived
 //! ```
 //!
-//! Takes segments, gives objects and how far they go. Who leads reads the manifest that is in its own store and goes on
-//! behind it: what another leader has archived there is not uploaded again, and what it had not finished is. A follower
-//! probes its store once and otherwise only applies. Where every node has a directory of its own, each leader completes
-//! its own, and `archived` is what some leader has in its.
+//! Who leads reads the manifest that is in its own store and goes on behind it: what another leader has archived there
+//! is not uploaded again, and what it had not finished is. A follower probes its store once and otherwise only applies.
+//! Where every node has a directory of its own, each leader completes its own, and `archived` is what some leader has
+//! in its.
 //!
 //! The cluster claims the archive when its leader begins, and looks whether it still has it before each segment. A cluster
 //! that was restored has the archive under its own epoch; the one before it, which may run on, finds that claim, says so
@@ -18,10 +18,10 @@
 //! A restored ledger's id is in its link, the record that its epoch begins with.
 //!
 //! Whatever fails is tried again, later and later; nothing waits for it. Now and then a leader reads the whole manifest
-//! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost can be put back
-//! while its segment's file is still here, an entry while that or its object is, the newest checkpoint always. Memory is
-//! some megabytes. It does not own objects, names and their order in the store ([`crate::archive`]), nor when files leave
-//! ([`super::tier`]).
+//! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost can be put
+//! back while its segment's file is still here, an entry while that or its object is, the newest checkpoint always.
+//! Memory is some megabytes. This module does not own objects, names and their order in the store ([`crate::archive`]),
+//! nor when files leave ([`super::tier`]).
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Which objects of the archive are still to be looked for, and what is known to be wrong with those that were, and with
 //! the newest checkpoint.
 //!
-//! Takes what was found, gives which objects come next and what to tell. Pure but for its log lines.
+//! Pure but for its log lines.
 
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -8,8 +8,7 @@
 //! BLAKE3 of the lines before, 64 hex digits\n
 //! ```
 //!
-//! Takes what a probe has found, gives it to the next start. It is advice and no promise: a file that cannot be read, or
-//! is of another place, is as none. It does not own what is made of it.
+//! The file is advice and no promise: a file that cannot be read, or is of another place, is as none.
 
 use std::{path::PathBuf, sync::Arc};
 

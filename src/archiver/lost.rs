@@ -4,9 +4,9 @@
 //! the manifest's objects ─► there, of their size? ─► packed again, as they were ─► put, read back
 //! ```
 //!
-//! Takes some of the objects that a leader has read of the manifest, and asks for the size of each, a request for each and
-//! none of their bytes: one that has other bytes is for `scribe verify --archive` to find, and for an operator to remove.
-//! Gives what was found of each. It does not own when that is asked, nor when it is asked again.
+//! Takes some of the objects that a leader has read of the manifest, and asks for the size of each, a request for each
+//! and none of their bytes: one that has other bytes is for `scribe verify --archive` to find, and for an operator to
+//! remove. Gives what was found of each.
 
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Opens the archive that the configuration names, and makes the stage that fills it.
 //!
-//! Takes the configuration and the environment's credentials, gives a store, which nobody has asked anything yet. It does
-//! not own the stage (`pipeline::archive`), nor the probe of the store, for which no start waits.
+//! This module does not own the stage (`archive`), nor the probe of the store, for which no start waits.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

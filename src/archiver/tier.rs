@@ -12,7 +12,8 @@
 //! switched on for all members, or for none. Which files leave first is by number; the newest segment never does, nor
 //! one that may hold the link to the epoch before, which has to be read before the archive can be.
 //!
-//! It does not own how a file is exchanged for its stub (`sealed`), nor how records are read then (`sealed::thaw`).
+//! This module does not own how a file is exchanged for its stub (`sealed`), nor how records are read then
+//! (`sealed::cold`).
 
 use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 

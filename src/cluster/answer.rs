@@ -1,8 +1,7 @@
-//! Gives sealed segments to members that are behind, and signatures: the answering end of [`Lane::Fetch`].
+//! Answers the questions that members ask on [`Lane::Fetch`]: vitals, fingerprints, parts of segments, signatures.
 //!
-//! Takes questions, gives lists and bytes of files as they are; those about signatures it passes on to `sign`. It does not own the files, nor whether what it
-//! gives is sound: whoever fetches a segment verifies all of it. One part is read at a time, beside the runtime's
-//! other tasks, so that clients hardly notice.
+//! Files are sent unchecked, since the member that fetches a segment verifies all of it. One part is read at a time, so that
+//! clients hardly notice.
 
 use std::{
     io,

@@ -2,16 +2,15 @@
 //!
 //! ```text
 //!  leader                                        every voter
-//!  attest ── sealed from n on? ───────────────►  segments
+//!  attest ── sealed from n on? ───────────────►  answer
 //!     ▲ ◄──── roots, digests ─────────────────      │
 //!     │ a quorum has the same                       │
 //!     └─► raft: KIND_SEALED ─► apply, on every member: is mine the same? ─► go on, or stop
 //! ```
 //!
-//! Takes what is sealed here and what others say is sealed there, proposes entries. It asks only while there are full
-//! segments that are not attested, so an idle ledger is quiet, and it remembers nothing: whoever leads next asks
-//! again. A voter that is alone has nobody to compare itself with, and attests nothing. It does not own the
-//! comparison (`state`) nor the answers (`segments`).
+//! This module asks only while there are full segments that are not attested, so an idle ledger is quiet, and it
+//! remembers nothing: whoever leads next asks again. A voter that is alone has nobody to compare itself with, and
+//! attests nothing.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

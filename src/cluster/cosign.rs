@@ -1,15 +1,15 @@
 //! Gathers other members' signatures for this member's checkpoints.
 //!
 //! ```text
-//!  prove ─► checkpoint, signed here ─► cosign ── size, root ─────────────► every other member: sign
+//!  prove ─► checkpoint, signed here ─► cosign ── size, root ─────────────► every other member: cosigner
 //!                    ▲                    ▲ ◄── signature line, or why not ──   │
 //!                    └─ one more line ────┘                                 its own tree
 //! ```
 //!
-//! Takes checkpoints as they are signed here, adds to the newest the lines of others, each of which was verified with
-//! a key that the log names for that member. One question is under way to each member, ten a second at most, and none
+//! Takes checkpoints as they are signed here, adds to the newest the lines of others, each of which was verified with a
+//! key that the log names for that member. One question is under way to each member, ten a second at most, and none
 //! once all have signed: a quiet ledger is quiet. What comes for a checkpoint that is not the newest any more is
-//! dropped. It does not own the answers (`sign`), nor who serves checkpoints.
+//! dropped.
 
 use std::{
     collections::BTreeMap,

@@ -1,9 +1,9 @@
 //! Signs other members' checkpoints: the answering end of [`Question::Sign`] and [`Question::Enrol`].
 //!
 //! Takes a size and a root, gives a signature line if this member has signed as many records itself and its own tree
-//! has the same root. It never takes the other's word for anything, and it may be asked for what it has not reached: it
-//! waits a moment then. It does not own who asks (`cosign`, `enrol`), nor when this member signs for itself
-//! (`pipeline::prove`), which is only what was recovered, applied and proven.
+//! has the same root. This module never takes the other's word for anything, and it may be asked for what it has not
+//! reached: it waits a moment then. This module does not own who asks (`cosign`, `enrol`), nor when this member signs
+//! for itself (`pipeline::prove`), which is only what was recovered, applied and proven.
 //!
 //! [`Question::Sign`]: super::message::Question::Sign
 //! [`Question::Enrol`]: super::message::Question::Enrol
@@ -53,7 +53,7 @@ pub struct Cosigner {
     pub consensus: Consensus,
     /// How often another member's root was found to differ from this one's.
     pub disputes: Arc<AtomicU64>,
-    /// Of whom it has been said.
+    /// The members whose differing trees have been logged.
     pub disputed: Mutex<BTreeSet<NodeId>>,
 }
 

@@ -2,12 +2,9 @@
 //!
 //! ```text
 //!  member that finds its key missing in the state          leader
-//!  enrol ── I sign with this ───────────────────────────►  sign (Desk::enrol)
+//!  enrol ── I sign with this ───────────────────────────►  Cosigner::enrol
 //!                                                            └─► raft: KIND_SIGNER ─► apply, on every member
 //! ```
-//!
-//! Takes this member's key and what is known of keys, and is done once it is among them. It does not own the table of
-//! keys (`state`).
 
 use std::{sync::Arc, time::Duration};
 

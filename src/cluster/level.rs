@@ -2,8 +2,7 @@
 //!
 //! Members say their level when they connect (`transport`). Where all of them are connected and of a newer build than
 //! the ledger needs, whoever leads proposes the settings in force with the highest level that all understand. Of a
-//! member that is down nobody knows what it will come back as, so the level waits for it. It does not own what a
-//! level allows (`state`).
+//! member that is down nobody knows what it will come back as, so the level waits for it.
 
 use std::{sync::Arc, time::Duration};
 

@@ -5,8 +5,8 @@
 //!      └─► Others ─► status pages, metrics
 //! ```
 //!
-//! Takes answers, gives the newest of each member and how old it is; the time in them goes to `raft::clocks`. It decides
-//! nothing: who leads and who is counted on is Raft's to know. JSON, so that versions may add fields.
+//! Takes answers, gives the newest of each member and how old it is; the time in them goes to `raft::clocks`. It
+//! decides nothing: who leads and who is counted on is Raft's to know. JSON, so that versions may add fields.
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 

@@ -1,8 +1,5 @@
 //! Who a data directory belongs to.
 //!
-//! Takes the disk and who wants the directory, gives its [`Identity`] or says why it is not theirs. It does
-//! not own the lock, nor anything else in the directory.
-//!
 //! ```text
 //! { "format": 1, "node_id": 1, "cluster_id": "32 hex digits", "incarnation": "16 hex digits",
 //!   "joined": true, "embedded": true }

@@ -1,7 +1,6 @@
 //! The operating system behind the seams: a file system, the wall clock, the kernel's randomness.
 //!
-//! Takes nothing but system calls; gives [`env`](super) its real implementations. It does not own
-//! retries (a failed write or sync is the caller's to judge) nor what files mean.
+//! This module does not own retries (a failed write or sync is the caller's to judge) nor what files mean.
 
 use std::{io, sync::Arc, time::Duration};
 

@@ -33,7 +33,7 @@ pub fn replace_small(io: &dyn Io, rng: &dyn Rng, path: &Path, bytes: &[u8]) -> i
 /// As [`replace_small`], and nobody but the file's owner can read it at any time.
 ///
 /// # Errors
-/// As there.
+/// As [`replace_small`].
 pub fn replace_secret(io: &dyn Io, rng: &dyn Rng, path: &Path, bytes: &[u8]) -> io::Result<()> {
     replace(io, rng, path, bytes, true)
 }

@@ -8,9 +8,9 @@
 //!  level 4, 6                                                                                          and so on
 //! ```
 //!
-//! Takes runs, never single rows: nothing passes fjall's journal or its memtables, so there is nothing to
-//! sync but the run itself, and a crash leaves either the list with the run or the one without it. It does
-//! not own what a run may be; it trusts the order that it has been promised.
+//! Takes runs, never single rows: nothing passes fjall's journal or its memtables, so there is nothing to sync but the
+//! run itself, and a crash leaves either the list with the run or the one without it. This module does not own what a
+//! run may be; it trusts the order that it has been promised.
 //!
 //! Runs are merged by tiers: a row is written once when it comes, and once more each time that there is eight times
 //! as much, whatever keys there are. fjall's own levels would write a row of random key anew for every few that
@@ -106,7 +106,7 @@ pub(super) struct OnDisk {
     _database: Database,
     rows: Keyspace,
     intake: Mutex<Intake>,
-    /// Rung when runs were merged, and when the index closes.
+    /// Notified when runs were merged, and when the index closes.
     changed: Condvar,
     /// Held by who merges.
     merging: Mutex<()>,

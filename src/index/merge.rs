@@ -1,8 +1,8 @@
 //! Several sorted streams of rows made one: each key once, with its newest version.
 //!
 //! Takes the key tables of segments that follow each other, in any order; gives the run that
-//! [`Index::ingest`](super::Index::ingest) takes. Holds one row of each stream and nothing else, so that its
-//! memory does not depend on how much it merges: one large run costs the index less than many small ones.
+//! [`Index::ingest`](super::Index::ingest) takes. Holds one row of each stream and nothing else, so that its memory
+//! does not depend on how much it merges: one large run costs the index less than many small ones.
 //!
 //! A heap keeps the streams in the order of their next keys. Most keys differ in their first sixteen bytes, which are
 //! compared as one number, before the keys are. (With eight, the merge of keys that begin alike cost twice as much.)

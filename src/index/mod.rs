@@ -10,10 +10,10 @@
 //!  tables (fjall) │ position row, in the same step ◄── block cache, ≤ ¾ of cache_bytes ─┘
 //! ```
 //!
-//! Takes sorted runs of rows, each covering the records from where the last one ended, and gives the newest
-//! row of a key, rows in key order, and the position up to which it has come. Deleted keys stay, as
-//! tombstones: the history of a key begins at its newest record, whatever that did. It knows nothing of
-//! segments, and it does not own older versions, what is not sealed yet, or when a run is due.
+//! Takes sorted runs of rows, each covering the records from where the last one ended, and gives the newest row of a
+//! key, rows in key order, and the position up to which it has come. Deleted keys stay, as tombstones: the history of a
+//! key begins at its newest record, whatever that did. This module knows nothing of segments, and it does not own older
+//! versions, what is not sealed yet, or when a run is due.
 //!
 //! **It holds nothing that segments cannot give again.** So it is never repaired: when anything about it is
 //! wrong, it says [`IndexError::Damaged`], and its owner calls [`Index::rebuild_from_scratch`] and feeds it

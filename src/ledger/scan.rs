@@ -1,7 +1,7 @@
 //! Many records, one after the other, in pages of bounded size.
 //!
-//! Takes keys and a reader, gives iterators. A page is at most a thousand records or a megabyte, so that going
-//! through a ledger of any size costs the memory of a page.
+//! A page is at most a thousand records or a megabyte, so that going through a ledger of any size costs the memory of a
+//! page.
 
 use std::{
     ops::{Range, RangeFrom, RangeFull, RangeInclusive, RangeTo, RangeToInclusive},

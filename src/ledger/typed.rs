@@ -1,9 +1,8 @@
 //! Values of Rust types.
 //!
-//! Takes anything that serde can write, gives it back. A value is stored as JSON (RFC 8259): it names its fields,
-//! so that a type may gain one with a default and still read what was written before, and whoever reads the ledger
-//! by other means, over HTTP or in ten years, sees what it is. Where size or speed count for more, encode the
-//! value yourself and store the bytes.
+//! A value is stored as JSON (RFC 8259): it names its fields, so that a type may gain one with a default and still read
+//! what was written before, and whoever reads the ledger by other means, over HTTP or in ten years, sees what it is.
+//! Where size or speed count for more, encode the value yourself and store the bytes.
 
 use serde::{Serialize, de::DeserializeOwned};
 

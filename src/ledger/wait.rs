@@ -1,7 +1,6 @@
 //! How a synchronous caller waits for asynchronous work, whoever it is.
 //!
-//! Takes a future or a closure, gives its result. It does not own a runtime: a caller may itself be on a thread
-//! of one, where entering another is a panic.
+//! This module does not own a runtime: a caller may itself be on a thread of one, where entering another is a panic.
 
 use std::{
     pin::pin,

@@ -6,8 +6,7 @@
 //! ```
 //!
 //! Every wish may be repeated: what holds already is done. A node that is added does not vote until it has caught up
-//! ([`promote_who_caught_up`]). It does not own memberships (`raft`) nor how a node without a ledger finds its way
-//! here (`form`).
+//! ([`promote_who_caught_up`]).
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 

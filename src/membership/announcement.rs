@@ -1,8 +1,6 @@
 //! What a node calls out to whoever may hear it, as the bytes of one datagram.
 //!
-//! Takes an [`Announcement`] and the key of the cluster's secret, gives bytes; and back, if they were made with
-//! that key. It does not own whether an announcement is new, or whom it concerns: see
-//! [`discovery`](super::discovery).
+//! This module does not own whether an announcement is new, or whom it concerns: see [`discovery`](super::discovery).
 //!
 //! ```text
 //!  0    8      9      10        18           26          34        42
@@ -57,7 +55,7 @@ pub struct Presence {
 /// One announcement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Announcement {
-    /// Of whom.
+    /// The node that announces itself.
     pub presence: Presence,
     /// When, by the announcing node's clock.
     pub timestamp_ms: TimestampMs,

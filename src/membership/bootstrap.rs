@@ -1,9 +1,9 @@
 //! What a node without a ledger does when it starts: found one, join one, wait, or give up. One that has a ledger goes on
 //! with it, whoever else is around.
 //!
-//! Takes what the node is, what its configuration asks for and what the nodes it hears say of themselves; gives
-//! one [`Decision`]. A pure function: hearing, waiting and doing are the caller's, who comes back with every news
-//! until the answer is something other than [`Decision::Wait`].
+//! Takes what the node is, what its configuration asks for and what the nodes it hears say of themselves; gives one
+//! [`Decision`]. A pure function: hearing, waiting and doing are the caller's, who comes back with every news until the
+//! answer is something other than [`Decision::Wait`].
 //!
 //! ```text
 //!  its id is another's ─► Refuse

@@ -6,8 +6,7 @@
 //! Change(…)                    asked of any member, done by the leader: add, remove, promote, hand over
 //! ```
 //!
-//! Small and rare, so JSON, which lets versions add fields. It does not own what becomes of an answer: see
-//! [`form`](super::bootstrap) and [`admin`](super::admin).
+//! Small and rare, so JSON, which lets versions add fields.
 
 use std::{io, time::Duration};
 

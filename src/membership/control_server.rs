@@ -147,7 +147,7 @@ impl ControlServer {
             if let Some(cluster_id) = self.joins() {
                 return cluster_id;
             }
-            // The door holds the other end.
+            // The control server holds the other end.
             let _ = standing.changed().await;
         }
     }
@@ -201,7 +201,7 @@ impl ControlServer {
                 if let Some(told) = self.consider(from, &cluster_id) {
                     return told;
                 }
-                // The door holds the other end.
+                // The control server holds the other end.
                 let _ = standing.changed().await;
             }
         };
@@ -258,6 +258,6 @@ impl Stay for ControlServer {
 
 impl fmt::Debug for ControlServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Door").field(&self.report()).finish()
+        f.debug_tuple("ControlServer").field(&self.report()).finish()
     }
 }

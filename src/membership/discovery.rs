@@ -1,8 +1,7 @@
 //! Finding nodes that nobody has listed: each calls out who it is, by UDP, and listens for the others.
 //!
-//! Takes what this node says of itself and the cluster's secret; gives the nodes that are heard. It does not own
-//! what follows from it: an announcement is a hint where to ask, and whoever is found still has to prove itself on
-//! the connection.
+//! This module does not own what follows: an announcement is a hint where to ask, and whoever is found still
+//! has to prove itself on the connection.
 //!
 //! ```text
 //!  presence ─► sign ─► 16 ports at every address,        datagrams ─► MAC ─► newer? same cluster? ─► seen

@@ -1,22 +1,20 @@
-//! A node as a process runs it: its port for other nodes, who they are, and what it starts as.
+//! Who bootstraps a cluster, joins it and leaves it.
 //!
 //! ```text
-//!  open    the port is bound, the transport runs, the door answers "who are you?"
+//!  open    the port for members is bound, the transport runs, control_server answers "who are you?"
 //!    │
-//!  begin   listed peers are asked, announcements heard ─► form ─► Founding
-//!    │       found: identity on disk, then told to others      join: asks any member to be added
+//!  begin   peer_survey asks listed peers and reads discovery ─► bootstrap decides
+//!    │       bootstrap: the identity is on disk before others hear of it      join: asks any member to be added
 //!    ▼
-//!  Node::start, by whoever runs the host
+//!  Node::start, by the server's supervisor
 //!    │
-//!  attach  the door takes wishes to change the cluster; strangers with a member's id are turned away
+//!  attach  admin takes requests to change the cluster; strangers with a member's id are refused
 //!    │     a lone ledger without records may be given up for another cluster: `adopted`
 //!  detach, the node stops, `make_way`, and once more from `begin`
 //! ```
-//!
-//! Takes a configuration and the seams of the machine, gives a [`Bootstrap`] and an [`Env`] whose network reaches the
-//! members. It does not own the node, nor clients.
 
 pub mod admin;
+mod admission;
 pub mod announcement;
 pub mod bootstrap;
 pub mod control;
@@ -31,7 +29,8 @@ use std::{collections::BTreeMap, future::Future, net::SocketAddr, path::Path, sy
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 use self::{
-    admin::{Admin, promote_who_caught_up, was_removed},
+    admin::{Admin, promote_who_caught_up},
+    admission::{admit, part_from_the_removed},
     announcement::Presence,
     bootstrap::{Addresses, BootstrapOptions, ClusterClaim, Decision, Me, Report},
     control::{ChangeRequest, ControlReply, ControlRequest, ask},
@@ -43,17 +42,14 @@ use self::{
 use crate::{
     cluster::{
         peer::ANSWER_TIMEOUT,
-        transport::{
-            Bounds, Identity as TransportIdentity, Objection, PeerHello, PeerStatus, Refusal, Setup,
-            Transport,
-        },
+        transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
     },
     config::Config,
     data_dir::identity::incarnation,
     env::{Env, Network},
     error::{Code, Error, Result},
     node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect},
-    raft::{Consensus, Member},
+    raft::Member,
     runtime::behind_others,
     state::settings::FEATURE_LEVEL,
     types::NodeId,
@@ -61,9 +57,6 @@ use crate::{
 
 /// Between two tries to be added, and two looks at what the node has become.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// How long a member that was removed keeps its connections, so that it is told on them.
-const FAREWELL: Duration = Duration::from_secs(2);
 
 /// A process's place in its cluster; outlives restarts of the node.
 pub struct Membership {
@@ -314,7 +307,7 @@ impl Membership {
     }
 
     /// Waits until the cluster has refused this node, and says why: it was not counted in, or it was removed, or its id
-    /// is another's. The future is good for as long as the host is.
+    /// is another's. The future is good for as long as the membership is.
     pub fn refused(&self) -> impl Future<Output = Error> + Send + use<> {
         let mut refused = self.refused.subscribe();
         let not_admitted = self.transport.as_ref().map(Transport::not_admitted);
@@ -507,51 +500,6 @@ fn log_standalone(Report { id, addresses, .. }: &Report) {
          that cluster's nodes: POST /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; or start nodes \
          that found one together with the same --peers and cluster.bootstrap_expect"
     );
-}
-
-/// Ends the connections of members that are removed, once they have had time to hear of it on them; and tells this one
-/// when it is itself removed, which it may have seen in the log.
-async fn part_from_the_removed(
-    consensus: Consensus,
-    transport: Option<Transport>,
-    refused: watch::Sender<Option<Error>>,
-) {
-    let (me, mut removed) = (consensus.id(), consensus.removed());
-    loop {
-        removed.mark_unchanged();
-        if consensus.was_removed(me) {
-            refused.send_replace(Some(Error::new(Code::Conflict, was_removed(me))));
-            return;
-        }
-        if let Some(transport) = &transport {
-            transport.ask_admission_again();
-        }
-        if removed.changed().await.is_err() {
-            return;
-        }
-        if !consensus.was_removed(me) {
-            sleep(FAREWELL).await;
-        }
-    }
-}
-
-/// Whether a node that says this of itself may talk with this member.
-fn admit(consensus: &Consensus, hello: &PeerHello) -> std::result::Result<(), Refusal> {
-    let id = hello.node_id;
-    let refused = |why| Err(Refusal::new(Objection::NotAdmitted, why));
-    if consensus.was_removed(id) {
-        return refused(was_removed(id));
-    }
-    match consensus.member(id) {
-        Some(member) if member.incarnation != 0 && member.incarnation != hello.incarnation => {
-            refused(format!(
-                "node id {id} belongs to another member, at {}: a data directory that was lost or copied needs --rejoin and \
-             a new --node-id",
-                member.raft_addr
-            ))
-        }
-        _ => Ok(()),
-    }
 }
 
 fn presence_of(report: &Report) -> Presence {

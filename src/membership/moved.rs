@@ -8,7 +8,7 @@
 //! Whether it has moved it knows by the address that it had before, which a small file keeps. What is written down may well
 //! be another one, by which others reach it and it does not reach itself (NAT).
 //!
-//! It does not own connections: the transport calls a member where it says that it is (`cluster::transport`).
+//! This module does not own connections: the transport calls a member where it says that it is (`cluster::transport`).
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 

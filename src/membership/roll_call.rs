@@ -5,8 +5,6 @@
 //!              ── "who are you?" ─────────► a member of this cluster, or somebody else
 //!              ── anything else ──────────► silent: nothing can be told
 //! ```
-//!
-//! Takes the members as the node's log names them, gives a [`Verdict`]. It does not own what becomes of that.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

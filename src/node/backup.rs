@@ -10,8 +10,8 @@
 //! there. A signed checkpoint may lie beside the segments.
 //!
 //! Takes a directory to copy into, and segments of whoever has them: [`backup`] those of a directory, `scribe backup`
-//! those of a server. It does not own whether the ledger is whole: `scribe verify` says that of the copy, as of the
-//! original.
+//! those of a server. This module does not own whether the ledger is whole: `scribe verify` says that of the copy, as
+//! of the original.
 
 use std::{
     collections::BTreeSet,

@@ -1,7 +1,6 @@
-//! A data directory before a node starts on it: whose it is, and making it somebody's.
+//! Reads, claims or wipes a data directory before its node starts.
 //!
-//! What other nodes are told of this one before it starts has to be on disk first, so that a crash in between does
-//! not make another node of it.
+//! The identity is durable before other nodes are told of it, or a crash in between would bring up a different node.
 
 use std::path::Path;
 

@@ -7,9 +7,8 @@
 //! ```
 //!
 //! Takes a directory whose lock is held, gives its log and its segments, read and not changed, but for segments that
-//! cannot be opened and are brought back from elsewhere. A start that refuses here leaves the disk as it
-//! was, so that whoever brings back what is missing finds the node as it was, too. It does not own what is wrong within
-//! a log or a segment: those say so themselves.
+//! cannot be opened and are brought back from elsewhere. A start that refuses here leaves the disk as it was, so that
+//! whoever brings back what is missing finds the node as it was, too.
 
 use std::path::Path;
 

@@ -1,7 +1,6 @@
 //! What a running node can tell about itself, and whether it is well.
 //!
-//! Takes handles of its parts, gives what they say, at once and from memory. It changes nothing, and keeps nothing running
-//! but its parts' memory.
+//! This module changes nothing, and keeps nothing running but its parts' memory.
 
 use std::{
     sync::{

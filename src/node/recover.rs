@@ -16,8 +16,7 @@
 //! there is applied once more behind what has been sealed, and what [`NextEpoch`] does can be begun anew. Nothing is removed
 //! before what takes its place is durable and has been read back.
 //!
-//! Takes the directory of a member that does not run, gives that of a new cluster. It does not own whether the others are
-//! lost: see [`roll_call`](crate::membership::roll_call).
+//! This module does not own whether the others are lost: see [`roll_call`](crate::membership::roll_call).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

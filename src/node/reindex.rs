@@ -1,8 +1,8 @@
 //! Building the index of a stopped node anew, on request.
 //!
-//! Takes a data directory whose node does not run, throws its index away and feeds a new one every segment. The
-//! log, the segments and whose the directory is stay as they are. A node does the same by itself when it finds
-//! its index damaged; this is for whoever does not want to wait for that, or wants to see it done.
+//! Takes a data directory whose node does not run, throws its index away and feeds a new one every segment. The log,
+//! the segments and whose the directory is stay as they are. A node does the same by itself when it finds its index
+//! damaged; this is for whoever does not want to wait for that, or wants to see it done.
 
 use std::path::Path;
 

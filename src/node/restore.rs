@@ -10,8 +10,7 @@
 //! node starts, and a restore that was killed is begun again: what is in place is verified again and stays.
 //!
 //! Takes an archive that is being verified, which hands each segment over ([`Keeper`]), or a copy, whose segments are
-//! put in place first ([`Restore::copy`]) and verified there; gives a directory. It does not own the verification, nor
-//! what is shown of it, nor what is known of the ledger before ([`Origin`]).
+//! put in place first ([`Restore::copy`]) and verified there; gives a directory.
 
 mod origin;
 

@@ -6,8 +6,8 @@
 //!                                                                       one log line when it changes ◄─┘
 //! ```
 //!
-//! Takes what the parts of the node say of themselves. It refuses nothing itself: admission (`pipeline::ingest`) and
-//! whoever looks for a leader (`pipeline::forward`) do, each by the same parts.
+//! This module refuses nothing itself: admission (`pipeline::ingest`) and whoever looks for a leader
+//! (`pipeline::forward`) do, each by the same parts.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Proposes the end of a segment that has been open for long, so that a ledger with few writes is sealed, too.
 //!
-//! Only the leader decides when, by the time that it gives entries: the clock may stand behind the records or have jumped.
-//! What the entry means is decided by the log (`state`). It does not own segments that are full, which end by themselves.
+//! Only the leader decides when, by the time that it gives entries: the clock may stand behind the records or have
+//! jumped. What the entry means is decided by the log (`state`). This module does not own segments that are full, which
+//! end by themselves.
 
 use std::{sync::Arc, time::Duration};
 

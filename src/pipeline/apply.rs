@@ -1,7 +1,7 @@
 //! Stage 4, apply: gives committed entries their meaning, in log order.
 //!
-//! Takes entries' bytes from Raft's state machine, on every member alike, gives outcomes. It never waits:
-//! a state machine that blocks would hold up elections. It does not own the state (`crate::state`).
+//! Takes entries' bytes from Raft's state machine, on every member alike, gives outcomes. This module never waits: a
+//! state machine that blocks would hold up elections.
 
 use std::sync::Arc;
 

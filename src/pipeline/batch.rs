@@ -1,9 +1,8 @@
 //! Stage 2, batch: gathers requests into entries.
 //!
-//! Takes admitted requests, gives closed batches to `replicate`. Natural batching: with nothing in flight
-//! a request is proposed at once, alone; while entries are in flight, arrivals gather into the next one,
-//! so that batches grow exactly as fast as the disk makes them wait. What gathers and when it closes is decided in
-//! `gathering`. It does not own the entry's bytes (`state::batch`) nor its fate (`replicate`).
+//! Takes admitted requests, gives closed batches to `replicate`. Natural batching: with nothing in flight a request is
+//! proposed at once, alone; while entries are in flight, arrivals gather into the next one, so that batches grow
+//! exactly as fast as the disk makes them wait. What gathers and when it closes is decided in `gathering`.
 
 use std::sync::Arc;
 

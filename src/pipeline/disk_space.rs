@@ -1,7 +1,7 @@
 //! Whether this member's disk has room for more writes.
 //!
-//! Takes what the log says of its next file and what waits for its segment; gives the refusal of a write. It does not
-//! own who is refused: a leader's writes are (`ingest`, `forward::Accept`), a follower sends them on.
+//! This module does not own who is refused: a leader's writes are (`ingest`, `forward::Accept`), a follower sends them
+//! on.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! Ends the open segment because somebody asks, and waits until it is a file here.
 //!
 //! What ends it is an entry of the log, as where it has been open for long (`age`), so that every member cuts the same
-//! segment. Takes nothing, gives how far the ledger is sealed: at least all that was answered before the call. It does not
-//! own what the entry means (`state`), nor the file (`seal`).
+//! segment. Takes nothing, gives how far the ledger is sealed: at least all that was answered before the call.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,7 +1,7 @@
 //! The time that entries get: the wall clock, as long as it makes sense.
 //!
-//! Takes the wall clock, monotonic time and the ledger's last time; gives each entry its time. It does not own what time
-//! is for (idempotency answers expire by it, segments end by it), nor whose clock is right (`raft::clocks`).
+//! This module does not own what time is for (idempotency answers expire by it, segments end by it), nor whose clock is
+//! right (`raft::clocks`).
 //!
 //! A wall clock is set by people and daemons, sometimes wrongly, and no such moment may stop writes or make windows of
 //! time end at once. So the time of entries never goes back, and one run of a leader moves it at no less than half and no

@@ -5,12 +5,11 @@
 //!            answer ◄────────── Reply ◄──────────────────────── outcome ◄──┘
 //! ```
 //!
-//! Takes whole entries as `batch` closed them, gives their outcomes. Each has a number of this member's, by which the ledger
-//! knows it (`numbers`): when a leader dies or falls silent, the next one gets it again, it is written once, and whoever
-//! waits has waited longer. In a ledger below feature level 3 there are no numbers: there a batch is sent again only while
-//! it provably is in nobody's log, and whatever else goes wrong is an outcome unknown. An entry of no bytes asks a member
-//! whether it would have room for others; the one that ends the open segment goes the same way, without a number. It does
-//! not own admission of clients (`ingest`) nor what an entry means (`apply`).
+//! Each entry has a number of this member's, by which the ledger knows it (`numbers`): when a leader dies or falls silent,
+//! the next one gets it again, it is written once, and whoever waits has waited longer. In a ledger below feature level
+//! 3 there are no numbers: there a batch is sent again only while it provably is in nobody's log, and whatever else
+//! goes wrong is an outcome unknown. An entry of no bytes asks a member whether it would have room for others; the one
+//! that ends the open segment goes the same way, without a number.
 
 mod accept;
 mod numbers;

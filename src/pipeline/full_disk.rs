@@ -2,7 +2,8 @@
 //!
 //! Takes what the log says of its room, tells `batch`, which refuses what is in no entry yet, and answers what is in
 //! flight as unknown: it cannot be taken back. Other members' batches that wait here are answered where they are
-//! proposed (`forward`). It does not own admission, which asks the log itself, nor who leads then (`hand_over`).
+//! proposed (`forward`). This module does not own admission, which asks the log itself, nor who leads then
+//! (`hand_over`).
 
 use std::time::Duration;
 

@@ -6,9 +6,6 @@
 //!                                    │ all well again, or              └─► nobody ─► leads on, looks again
 //!                                    └ another leads ─► begin anew
 //! ```
-//!
-//! Takes what the log and the unsealed records say of the disk, and what the members' clocks say of each other. It does
-//! not own refusing writes (`ingest`, `forward::Accept`), nor how leadership passes, nor whose clock is right (`raft`).
 
 use std::time::Duration;
 

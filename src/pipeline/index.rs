@@ -55,7 +55,7 @@ impl Worker for FeedIndex {
         let is_load = std::mem::replace(&mut self.segments, segments) != segments;
         if !self.sealed.feed_index(is_load)? {
             if self.sealed.index_trouble().is_none() {
-                return Ok(if is_load { Next::In(QUIET) } else { Next::Rung });
+                return Ok(if is_load { Next::In(QUIET) } else { Next::Notified });
             }
             // Segments are sealed without it meanwhile.
             self.seal.notify();
@@ -85,6 +85,6 @@ impl Worker for MergeIndex {
     const PRIORITY: Option<Priority> = Some(Priority::Lowest);
 
     fn work(&mut self) -> Result<Next> {
-        Ok(if self.0.merge_index() { Next::Now } else { Next::Rung })
+        Ok(if self.0.merge_index() { Next::Now } else { Next::Notified })
     }
 }

@@ -1,10 +1,9 @@
 //! Stage 1, ingest: admits a client's write by bytes, or refuses it before anything is proposed.
 //!
-//! Takes requests from the servers, gives them to `batch`, and hands the caller its answer. It owns the
-//! byte budget of the pipeline: a request asks for room before its body is read and gives the room back
-//! when it is answered, so memory is bounded however slow the disk is; and it waits while too much is applied
-//! and not yet sealed, so that apply never has to. It does not own what is in a
-//! request ([`Draft`]) nor when it is proposed.
+//! Takes requests from the servers, gives them to `batch`, and hands the caller its answer. It owns the byte budget of
+//! the pipeline: a request asks for room before its body is read and gives the room back when it is answered, so memory
+//! is bounded however slow the disk is; and it waits while too much is applied and not yet sealed, so that apply never
+//! has to.
 
 use std::{
     sync::{
@@ -106,7 +105,7 @@ impl Ingest {
     /// Ends the open segment; see [`EndSegment::end`].
     ///
     /// # Errors
-    /// As there, and as [`Ingest::permit`].
+    /// Those of ending the segment, and of [`Ingest::permit`].
     pub async fn end_segment(&self) -> Result<Seq> {
         self.0.check_open()?;
         self.0.end_segment.end().await
@@ -125,7 +124,7 @@ impl Admission {
                 .retry_after(Duration::from_secs(1)));
         }
         match check_log(&self.wal) {
-            // Its log grows by what others write all the same; where another leads, that one's disk counts.
+            // A follower with a full disk still admits writes: they go into the leader's log, so the leader's disk decides.
             Err(why) if why.code() == Code::DiskFull && !self.consensus.is_leader() => Ok(()),
             checked => checked,
         }

@@ -1,9 +1,9 @@
 //! Answers those who would wait for a quorum that is not there, on a leader that was left alone.
 //!
 //! Takes what consensus says of its quorum, tells `batch`, which refuses what is in no entry yet and answers what is in
-//! flight as unknown: another leader may have it, or this one may get it through later. Other members' batches that wait
-//! here are answered where they are proposed (`forward`). A new write is refused by `forward`, too, once it finds no leader
-//! that can commit.
+//! flight as unknown: another leader may have it, or this one may get it through later. Other members' batches that
+//! wait here are answered where they are proposed (`forward`). A new write is refused by `forward`, too, once it finds
+//! no leader that can commit.
 
 use std::time::Duration;
 

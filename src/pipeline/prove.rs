@@ -1,8 +1,8 @@
 //! Stage 5, prove: hashes what is applied into the tree, and signs how far it has come.
 //!
-//! Takes applied records from the state, gives leaf hashes to the [`Tree`] and signed checkpoints to whoever
-//! watches. Nobody's answer waits for it but those that asked for a receipt. It does not own the tree, the key,
-//! nor segments: it wakes `seal` once a full segment is proven.
+//! Takes applied records from the state, gives leaf hashes to the [`Tree`] and signed checkpoints to whoever watches.
+//! Nobody's answer waits for it but those that asked for a receipt. This module does not own the tree, the key, nor
+//! segments: it wakes `seal` once a full segment is proven.
 
 use std::{
     collections::BTreeSet,
@@ -132,14 +132,14 @@ impl Prove {
         let (size, root) = self.tree.head();
         let (told, when) = self.high_water;
         if size == told || !self.has_recovered(size) {
-            return Next::Rung;
+            return Next::Notified;
         }
         if when.elapsed() < MARK_EVERY {
             return Next::In(MARK_EVERY);
         }
         // A failed write has been logged. The older mark is still true, so nothing waits for the new one.
         let (told, next) = match self.mark.write(size, &root) {
-            Ok(()) => (size, Next::Rung),
+            Ok(()) => (size, Next::Notified),
             Err(_) => (told, Next::In(MARK_EVERY)),
         };
         self.high_water = (told, Instant::now());

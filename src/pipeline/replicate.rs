@@ -1,9 +1,8 @@
 //! Stage 3, replicate: proposes entries and answers those who wait for them.
 //!
-//! Takes closed batches, stamps them with the leader's time and gives them to Raft, which makes them
-//! durable on a quorum and applies them; where another member leads, it sends them there (`forward`). It has no
-//! queue of its own: what is in flight is bounded by `batch`, in entries, and by `ingest`, in bytes. It does not
-//! own the log nor what applying means.
+//! Takes closed batches, stamps them with the leader's time and gives them to Raft, which makes them durable on a
+//! quorum and applies them; where another member leads, it sends them there (`forward`). This module has no queue of
+//! its own: what is in flight is bounded by `batch`, in entries, and by `ingest`, in bytes.
 
 use std::sync::{Arc, Weak};
 

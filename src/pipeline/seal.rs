@@ -1,7 +1,7 @@
 //! Stage 6, seal: turns full segments that are proven into files.
 //!
-//! Takes closed segments from the state, oldest first, gives immutable files to `sealed` and boundaries to
-//! consensus, which then gives up the log before them. It does not own where a segment ends (`state`), its format
+//! Takes closed segments from the state, oldest first, gives immutable files to `sealed` and boundaries to consensus,
+//! which then gives up the log before them. This module does not own where a segment ends (`state`), its format
 //! (`segment`), nor the index, which it wakes.
 //!
 //! A crash at any moment leaves a segment whole or not at all; the one that was lost is cut again, the same, when
@@ -128,13 +128,13 @@ impl Worker for Seal {
     const PRIORITY: Option<Priority> = Some(Priority::Less);
 
     fn work(&mut self) -> Result<Next> {
-        let Some((closed, end)) = self.state.oldest_closed() else { return Ok(Next::Rung) };
+        let Some((closed, end)) = self.state.oldest_closed() else { return Ok(Next::Notified) };
         let sealed = self.state.sealed();
         // An index whose disk fails holds up reads, not writes.
         let waits_for_index = sealed.unindexed() >= UNINDEXED_MAX && sealed.index_trouble().is_none();
         if end > self.tree.size() || waits_for_index {
             // `prove` and `index` ring when they have come further.
-            return Ok(Next::Rung);
+            return Ok(Next::Notified);
         }
         if !self.wal.has_reached(closed.last_log) {
             return Ok(Next::In(LOG_RETRY));

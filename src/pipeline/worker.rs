@@ -50,8 +50,8 @@ pub enum Next {
     /// At once: there may be more.
     Now,
     /// When the worker is notified.
-    Rung,
-    /// After this time, rung for or not.
+    Notified,
+    /// After this time, notified or not.
     In(Duration),
 }
 
@@ -107,13 +107,13 @@ impl Notifier {
             }
         }
         if !linger.is_zero() && !self.is_closed() {
-            // Rung as it is, nobody wakes it before its time.
+            // The flag stays set, so no notification wakes the worker early.
             self.0.wake.wait_for(&mut sleeping, linger);
         }
     }
 }
 
-/// Has the damage repaired that a stage has met; whether the stage is to try again.
+/// Starts a repair of the segment that an error names. True if the stage should try again.
 pub type RepairHook = Arc<dyn Fn(&Error) -> bool + Send + Sync>;
 
 /// How soon a stage tries again that has met damage.
@@ -178,7 +178,7 @@ fn run_thread<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Option
         while !notifier.is_closed() {
             time_max = match piece(&mut worker) {
                 Ok(Next::Now) => continue,
-                Ok(Next::Rung) => None,
+                Ok(Next::Notified) => None,
                 Ok(Next::In(time)) => Some(time),
                 Err(why) => return Some(why),
             };
@@ -206,7 +206,7 @@ async fn run_task<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Op
                     tokio::task::yield_now().await;
                     continue;
                 }
-                Ok(Next::Rung) => None,
+                Ok(Next::Notified) => None,
                 Ok(Next::In(time)) => Some(time),
                 Err(why) => return Some(why),
             };
@@ -283,7 +283,7 @@ mod tests {
         fn work(&mut self) -> Result<Next> {
             if self.0 == 0 {
                 self.1.send_modify(|done| *done += 1);
-                return Ok(Next::Rung);
+                return Ok(Next::Notified);
             }
             self.0 -= 1;
             Err(Error::new(Code::Corrupt, "a block is damaged").of_damage(Some(SegmentId(7))))

@@ -3,8 +3,6 @@
 //! ```text
 //! u16 length | leaf | u16 length | leaf | …          lengths are big-endian; as many leaves as the tile is wide
 //! ```
-//!
-//! Takes leaves, gives bytes, and back. It does not own what a leaf's bytes mean, nor where they are kept.
 
 use super::{error::ProofError, tile::Tile};
 

@@ -7,8 +7,7 @@
 //! <extension> …                  none of ours; those of others are kept
 //! ```
 //!
-//! Takes a size and a root, gives the text of a signed note, and back. It does not own when a checkpoint may be
-//! signed: a log must never sign two that contradict each other.
+//! This module does not own when a checkpoint may be signed: a log must never sign two that contradict each other.
 
 use std::{fmt, str::FromStr};
 

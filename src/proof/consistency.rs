@@ -1,7 +1,7 @@
 //! Consistency proofs: that a tree is an earlier one with leaves appended, and nothing else changed.
 //!
-//! RFC 6962, section 2.1.2, and the verifier of RFC 9162, section 2.1.4.2. The proof's length follows from the
-//! two sizes, and no other is accepted. It does not own the signatures under the two roots.
+//! RFC 6962, section 2.1.2, and the verifier of RFC 9162, section 2.1.4.2. The proof's length follows from the two
+//! sizes, and no other is accepted. This module does not own the signatures under the two roots.
 
 use super::{
     error::ProofError,

@@ -9,8 +9,8 @@
 //! — <name> <base64 of key id[4] ‖ time u64 ‖ signature[64]>        a line of that note, beside the log's own
 //! ```
 //!
-//! Takes notes and keys, gives signature lines, times and verdicts. A key of a cosigner is another type than a log's,
-//! so that neither can be taken for the other. It does not own what a cosigner has to check before it signs.
+//! A key of a cosigner is another type than a log's, so that neither can be taken for the other. This module does not
+//! own what a cosigner has to check before it signs.
 
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
@@ -74,7 +74,7 @@ impl WitnessKey {
 
 impl fmt::Display for WitnessKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_vkey(f, COSIGNATURE_V1, (&self.name, self.id, &self.key))
+        write_vkey(f, COSIGNATURE_V1, &self.name, self.id, &self.key)
     }
 }
 

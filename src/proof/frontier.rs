@@ -1,8 +1,7 @@
 //! The frontier of a tree: the roots of the complete subtrees that cover its leaves from the left.
 //!
-//! It is all that appending needs, and all that the root needs: at most 63 hashes, whatever the tree holds.
-//! Takes leaf hashes (or the roots of aligned complete subtrees), gives root and bytes. It does not own the
-//! hashes below it: proofs are built from a [`HashSource`](super::tree::HashSource).
+//! A frontier is all that appending needs, and all that the root needs: at most 63 hashes, whatever the tree holds.
+//! This module does not own the hashes below it: proofs are built from a [`HashSource`](super::tree::HashSource).
 //!
 //! ```text
 //! 11 leaves = 0b1011:   peaks of 8, 2 and 1 leaves, left to right

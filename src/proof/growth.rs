@@ -6,8 +6,7 @@
 //! tile level 0      256 leaves make one ▲
 //! ```
 //!
-//! Takes leaf hashes, gives the frontier and every closed root once. Whoever keeps those roots can build any
-//! hash of the tree from one short run of them at each level. It does not own where they are kept.
+//! Whoever keeps those roots can build any hash of the tree from one short run of them at each level.
 
 use super::{frontier::Frontier, hash::Hash, tile::TILE_HEIGHT, tree::fold_peaks};
 

@@ -1,7 +1,7 @@
 //! The hashes of the tree: 32 bytes of SHA-256, in the two domains of RFC 6962, section 2.1.
 //!
-//! Takes leaf bytes and pairs of hashes, gives hashes; and their spellings as hex and base64, each of which is
-//! read back at exactly 32 bytes. It does not own the shape of the tree, nor what a leaf's bytes mean.
+//! Takes leaf bytes and pairs of hashes, gives hashes; and their spellings as hex and base64, each of which is read
+//! back at exactly 32 bytes.
 
 use std::{fmt, str::FromStr};
 

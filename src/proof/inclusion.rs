@@ -1,8 +1,8 @@
 //! Inclusion proofs: that a leaf is the one at its index in the tree with a given root.
 //!
-//! RFC 6962, section 2.1.1; what is accepted is what RFC 9162, section 2.1.3.2, accepts. A proof is the siblings on the way
-//! from the leaf to the root, the leaf's own first; its length follows from index and size, and no other is
-//! accepted. It does not own the signature under the root, nor what the leaf's bytes mean.
+//! RFC 6962, section 2.1.1; what is accepted is what RFC 9162, section 2.1.3.2, accepts. A proof is the siblings on the
+//! way from the leaf to the root, the leaf's own first; its length follows from index and size, and no other is
+//! accepted. This module does not own the signature under the root, nor what the leaf's bytes mean.
 
 use super::{
     error::ProofError,

@@ -4,9 +4,6 @@
 //! verifier key    <name>+<key id, 8 hex digits>+<base64 of 0x01 ‖ public key>
 //! key id          first 4 bytes of SHA-256(name ‖ "\n" ‖ 0x01 ‖ public key)
 //! ```
-//!
-//! Takes names and 32 bytes of seed or text, gives signatures and verdicts. It does not own where seeds come
-//! from or are kept, nor which keys are to be believed.
 
 use std::{fmt, str::FromStr};
 
@@ -62,7 +59,9 @@ pub fn check_key_name(name: &str) -> Result<(), ProofError> {
 pub(super) fn write_vkey(
     f: &mut fmt::Formatter<'_>,
     signature_type: u8,
-    (name, id, key): (&str, KeyId, &VerifyingKey),
+    name: &str,
+    id: KeyId,
+    key: &VerifyingKey,
 ) -> fmt::Result {
     let typed: Vec<u8> = [signature_type].into_iter().chain(key.to_bytes()).collect();
     write!(f, "{name}+{id}+{}", to_base64(&typed))
@@ -139,7 +138,7 @@ impl VerifierKey {
 
 impl fmt::Display for VerifierKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write_vkey(f, ED25519, (&self.name, self.id, &self.key))
+        write_vkey(f, ED25519, &self.name, self.id, &self.key)
     }
 }
 

@@ -1,7 +1,7 @@
 //! A record's leaf in the Merkle tree: its bytes and their hash.
 //!
-//! Takes a record's parts, gives the 91 bytes that the tree commits to and their RFC 6962 leaf hash; and reads
-//! such bytes back for a verifier. It does not own the tree, nor where leaf hashes are kept.
+//! Takes a record's parts, gives the 91 bytes that the tree commits to and their RFC 6962 leaf hash; and reads such
+//! bytes back for a verifier.
 //!
 //! ```text
 //! offset  0        1     2        3    11            19            27               59

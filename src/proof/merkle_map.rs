@@ -1,7 +1,7 @@
 //! A Merkle tree over key–value pairs: what a map holds, as one hash, and proofs that it holds a pair.
 //!
-//! Takes pairs, gives an RFC 6962 tree (SHA-256) whose leaves are the pairs in the order of their keys. It is
-//! the tree of one state, and has nothing to do with the tree over all records, which is the ledger's history.
+//! Takes pairs, gives an RFC 6962 tree (SHA-256) whose leaves are the pairs in the order of their keys. It is the tree
+//! of one state, and has nothing to do with the tree over all records, which is the ledger's history.
 //!
 //! ```text
 //! leaf data   u32 key length, big-endian | key | value

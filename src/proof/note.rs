@@ -6,8 +6,7 @@
 //! — <key name> <base64 of key id[4] ‖ signature>                 one line for each signature
 //! ```
 //!
-//! Takes bytes and known keys, gives the text and the keys that signed it. It does not own what the text says,
-//! and nobody should read it before a known key has vouched for it.
+//! This module does not own what the text says, and nobody should read it before a known key has vouched for it.
 
 use std::{fmt, str::FromStr};
 

@@ -10,9 +10,8 @@
 //! <the signed checkpoint, as it was served>
 //! ```
 //!
-//! Takes a leaf, its inclusion proof and a checkpoint, gives text and a verdict. It does not own the keys a
-//! verifier believes. The extra data is hearsay by the format's own words; here it is the leaf itself, which
-//! the inclusion proof vouches for.
+//! The extra data is hearsay by the format's own words; here it is the leaf itself, which the inclusion proof vouches
+//! for.
 
 use std::{fmt, str::FromStr};
 

@@ -7,7 +7,7 @@
 //! <the signed checkpoint>
 //! ```
 //!
-//! Takes a size, a proof and a note, gives text, and back. It does not own whether any of it holds.
+//! This module does not own whether any of it holds.
 
 use std::fmt;
 

@@ -11,9 +11,6 @@
 //!                  entries/<index>[.p/<width>]          the leaves themselves, beside a tile of level 0
 //! bytes            hash 0 | hash 1 | … | hash width - 1
 //! ```
-//!
-//! Takes coordinates, paths and bytes, gives each from the others. It does not own where tiles are kept, nor
-//! which checkpoints were signed.
 
 use std::{fmt, str::FromStr};
 

@@ -1,8 +1,7 @@
 //! A tree over its tiles: any hash of the tree from the few tiles that hold or imply it.
 //!
-//! This is how a proof is built from what a node stores, and how a client builds one from what it fetches
-//! (which needs no trust: a proof that leads to a signed root vouches for the tiles it came from). It does not
-//! own the tiles.
+//! This is how a proof is built from what a node stores, and how a client builds one from what it fetches (which needs
+//! no trust: a proof that leads to a signed root vouches for the tiles it came from).
 
 use std::{cell::RefCell, collections::BTreeMap};
 

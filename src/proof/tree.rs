@@ -9,8 +9,6 @@
 //! level 1  (1,0) (1,1) (1,2) (1,3) (1,4)
 //! level 0   0 1   2 3   4 5   6 7   8 9   10          a tree of 11 leaves
 //! ```
-//!
-//! Takes a [`HashSource`], gives roots and frontiers. It does not own where hashes are kept.
 
 use super::{
     error::ProofError,

@@ -1,8 +1,8 @@
 //! A log that nobody will lead again: its entries are applied without consensus, also those that were never known here
 //! to be committed.
 //!
-//! Takes the log of a stopped member and what applies entries, on the same road as a start ([`replay`](mod@super::replay)).
-//! It does not own what becomes of the ledger then.
+//! Takes the log of a stopped member and what applies entries, on the same road as a start
+//! ([`replay`](mod@super::replay)).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

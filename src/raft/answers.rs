@@ -1,7 +1,7 @@
 //! What this member answers to the others' Raft messages.
 //!
-//! Takes requests from the [`Network`] seam's lanes `Urgent` and `Append`, gives them to
-//! openraft, and its answers back. It does not own connections, nor what is forwarded or fetched.
+//! Takes requests from the [`Network`] seam's lanes `Urgent` and `Append`, gives them to openraft, and its answers
+//! back.
 //!
 //! A member that is full lets its leader wait with entries, and only with those: it still votes, still hears
 //! heartbeats, and the leader's quorum goes on without it.
@@ -36,7 +36,7 @@ struct Deps {
     reads: ReadIndex,
     behind: Behind,
     replica: Arc<dyn Replica>,
-    heard: Arc<FollowerAcks>,
+    acks: Arc<FollowerAcks>,
     /// Held by whoever waits for room, so that entries go on in the order they came.
     room: tokio::sync::Mutex<()>,
     leases: Leases,
@@ -59,11 +59,12 @@ pub fn serve(
     raft: &Raft<TypeConfig, StateMachine>,
     reads: &ReadIndex,
     behind: Behind,
-    (replica, heard): (Arc<dyn Replica>, Arc<FollowerAcks>),
+    replica: Arc<dyn Replica>,
+    acks: Arc<FollowerAcks>,
     leases: Leases,
 ) {
     let (raft, reads, room) = (raft.clone(), reads.clone(), tokio::sync::Mutex::new(()));
-    let deps = Deps { raft, reads, behind, replica, heard, room, leases, network: network.clone() };
+    let deps = Deps { raft, reads, behind, replica, acks, room, leases, network: network.clone() };
     let deps = Arc::new(deps);
     network.serve(Lane::Urgent, handler(deps.clone(), Lane::Urgent));
     network.serve(Lane::Append, handler(deps, Lane::Append));
@@ -102,7 +103,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                     }
                     let answer = raft.append_entries(append).await.map_err(|e| failed(&e))?;
                     if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                        deps.heard.note_leader();
+                        deps.acks.note_leader();
                         deps.note_long_lease(from);
                     }
                     Reply::Append(answer)

@@ -1,4 +1,4 @@
-//! What openraft says when it says no, in words for whoever asked: its own name its types, for its developers.
+//! Messages for openraft's errors. Its own messages name its types, which mean nothing to a client or an operator.
 
 use openraft::errors::{ChangeMembershipError, ClientWriteError, Fatal, LinearizableReadError, RaftError};
 

@@ -1,4 +1,4 @@
-//! Who has answered this leader, and when what they answered was sent: whether it led at a moment is for these to say.
+//! Which followers have acknowledged this leader, and when the acknowledged request was sent: the evidence that it still led.
 //!
 //! ```text
 //!  begin ──► sent ──────► answered: this follower knew of no later leader at some time after `begin`
@@ -7,8 +7,7 @@
 //!
 //! Takes what each append said and when it was handed to the network. openraft keeps such times, too, and reads are
 //! asked of it first; but it takes an append without entries for answered with the one before it, as of when the later
-//! one was made (read in its source): a leader that stood still meanwhile could read under a lease that is over. It does not
-//! own which reads ask (`read_index`, `Consensus::read_barrier`).
+//! one was made (read in its source): a leader that stood still meanwhile could read under a lease that is over.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -143,7 +142,7 @@ impl FollowerAcks {
     /// Whether it has in the last `patience`.
     #[must_use]
     pub fn leader_within(&self, patience: Duration) -> bool {
-        self.leader.lock().is_some_and(|heard| heard.elapsed() < patience)
+        self.leader.lock().is_some_and(|at| at.elapsed() < patience)
     }
 
     /// Whether a quorum of each of these configurations has answered in `term` what was sent in the last `lease`.
@@ -212,74 +211,74 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_lease_counts_from_what_was_sent_and_is_of_its_term() {
-        let (heard, three) = (FollowerAcks::new(1), configs([&[1, 2, 3]]));
-        assert!(!heard.within(LEASE, 5, &three), "alone");
-        assert!(!heard.leader_within(LEASE), "never");
-        heard.note_leader();
-        assert!(heard.leader_within(LEASE));
-        assert!(heard.within(LEASE, 5, &configs([&[1]])), "it is the quorum");
-        let sent = heard.now();
+        let (acks, three) = (FollowerAcks::new(1), configs([&[1, 2, 3]]));
+        assert!(!acks.within(LEASE, 5, &three), "alone");
+        assert!(!acks.leader_within(LEASE), "never");
+        acks.note_leader();
+        assert!(acks.leader_within(LEASE));
+        assert!(acks.within(LEASE, 5, &configs([&[1]])), "it is the quorum");
+        let sent = acks.now();
         tokio::time::advance(LEASE / 2).await;
-        heard.note(2, 5, sent);
-        assert!(heard.within(LEASE, 5, &three) && !heard.within(LEASE, 6, &three));
-        assert!(!heard.within(LEASE, 5, &configs([&[1, 2, 3, 4, 5]])));
-        assert!(!heard.within(LEASE, 5, &configs([&[1, 2, 3], &[1, 3, 4]])), "one of two configurations");
+        acks.note(2, 5, sent);
+        assert!(acks.within(LEASE, 5, &three) && !acks.within(LEASE, 6, &three));
+        assert!(!acks.within(LEASE, 5, &configs([&[1, 2, 3, 4, 5]])));
+        assert!(!acks.within(LEASE, 5, &configs([&[1, 2, 3], &[1, 3, 4]])), "one of two configurations");
         tokio::time::advance(LEASE / 2).await;
-        assert!(!heard.within(LEASE, 5, &three), "not from when the answer came");
-        assert!(!heard.leader_within(LEASE));
-        assert!(!heard.has_answered_within(LEASE, 2) && heard.has_answered_within(LEASE * 2, 2));
-        assert!(!heard.has_answered_within(LEASE * 2, 3), "never");
-        heard.note_kept(2, 5, heard.now(), 7);
-        heard.note_kept(2, 5, heard.now(), 6);
-        assert!(heard.has_kept(2, 5, 7) && !heard.has_kept(2, 5, 8) && !heard.has_kept(2, 6, 1));
-        assert!(!heard.has_kept(3, 5, 0));
-        assert!(heard.keeps(2, 7) && !heard.keeps(2, 8) && !heard.keeps(3, 0));
+        assert!(!acks.within(LEASE, 5, &three), "not from when the answer came");
+        assert!(!acks.leader_within(LEASE));
+        assert!(!acks.has_answered_within(LEASE, 2) && acks.has_answered_within(LEASE * 2, 2));
+        assert!(!acks.has_answered_within(LEASE * 2, 3), "never");
+        acks.note_kept(2, 5, acks.now(), 7);
+        acks.note_kept(2, 5, acks.now(), 6);
+        assert!(acks.has_kept(2, 5, 7) && !acks.has_kept(2, 5, 8) && !acks.has_kept(2, 6, 1));
+        assert!(!acks.has_kept(3, 5, 0));
+        assert!(acks.keeps(2, 7) && !acks.keeps(2, 8) && !acks.keeps(3, 0));
         // An older answer that comes late changes nothing.
-        let (older, newer) = (heard.now(), heard.now());
-        heard.note(3, 5, newer);
-        heard.note(3, 5, older);
-        assert_eq!(heard.newest.lock()[&3].sent, newer);
+        let (older, newer) = (acks.now(), acks.now());
+        acks.note(3, 5, newer);
+        acks.note(3, 5, older);
+        assert_eq!(acks.newest.lock()[&3].sent, newer);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_read_is_confirmed_by_what_was_sent_after_it_began() {
-        let (heard, three) = (FollowerAcks::new(1), configs([&[1, 2, 3]]));
-        let before = heard.now();
-        let begin = heard.now();
+        let (acks, three) = (FollowerAcks::new(1), configs([&[1, 2, 3]]));
+        let before = acks.now();
+        let begin = acks.now();
         // The clock has not moved in between.
-        heard.note(2, 5, before);
-        assert!(!heard.wait_since(begin, 5, &three, LEASE).await);
-        let after = heard.now();
+        acks.note(2, 5, before);
+        assert!(!acks.wait_since(begin, 5, &three, LEASE).await);
+        let after = acks.now();
         let answer = async {
             tokio::time::sleep(LEASE / 2).await;
-            heard.note(3, 5, after);
+            acks.note(3, 5, after);
         };
-        let (confirmed, ()) = tokio::join!(heard.wait_since(begin, 5, &three, LEASE), answer);
+        let (confirmed, ()) = tokio::join!(acks.wait_since(begin, 5, &three, LEASE), answer);
         assert!(confirmed);
-        assert!(!heard.wait_since(begin, 6, &three, LEASE).await, "of another term");
-        assert!(!heard.wait_for(3, LEASE).await, "what was sent before does not count");
+        assert!(!acks.wait_since(begin, 6, &three, LEASE).await, "of another term");
+        assert!(!acks.wait_for(3, LEASE).await, "what was sent before does not count");
         let answer = async {
             tokio::task::yield_now().await;
-            heard.note(3, 5, heard.now());
+            acks.note(3, 5, acks.now());
         };
-        assert!(tokio::join!(heard.wait_for(3, LEASE), answer).0);
+        assert!(tokio::join!(acks.wait_for(3, LEASE), answer).0);
     }
 
     /// A member was made a voter for what it had said before its directory was emptied.
     #[tokio::test(start_paused = true)]
     async fn what_a_follower_has_now_is_what_it_says_now() {
-        let heard = FollowerAcks::new(1);
-        heard.note_kept(2, 5, heard.now(), 7);
-        assert!(!heard.wait_kept(2, 7, LEASE).await, "said before");
+        let acks = FollowerAcks::new(1);
+        acks.note_kept(2, 5, acks.now(), 7);
+        assert!(!acks.wait_kept(2, 7, LEASE).await, "said before");
         let says = |index| {
-            let heard = &heard;
+            let acks = &acks;
             async move {
                 tokio::task::yield_now().await;
-                heard.note_kept(2, 5, heard.now(), index);
+                acks.note_kept(2, 5, acks.now(), index);
             }
         };
-        assert!(!tokio::join!(heard.wait_kept(2, 7, LEASE), says(6)).0, "less than before");
-        assert!(tokio::join!(heard.wait_kept(2, 7, LEASE), says(8)).0);
-        assert!(heard.has_kept(2, 5, 8));
+        assert!(!tokio::join!(acks.wait_kept(2, 7, LEASE), says(6)).0, "less than before");
+        assert!(tokio::join!(acks.wait_kept(2, 7, LEASE), says(8)).0);
+        assert!(acks.has_kept(2, 5, 8));
     }
 }

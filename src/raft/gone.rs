@@ -5,9 +5,9 @@
 //!                                         └ if no connection to it is left
 //! ```
 //!
-//! A process that ends closes its connections, one that stands still or is cut off does not: the rest of the election timeout
-//! is for those. What is safe does not rest on it: nobody votes before the lease is over that it gave, and nobody asks for
-//! votes who would not get them (pre-vote). It does not own elections (openraft).
+//! A process that ends closes its connections, one that stands still or is cut off does not: the rest of the election
+//! timeout is for those. What is safe does not rest on it: nobody votes before the lease is over that it gave, and
+//! nobody asks for votes who would not get them (pre-vote).
 
 use std::{sync::Arc, time::Duration};
 
@@ -38,7 +38,7 @@ pub async fn replace_who_is_gone(consensus: Consensus, network: Arc<dyn Network>
         };
         let level = network.feature_level(leader);
         connected = level.map(|level| (leader, level)).or(connected);
-        let heard = consensus.heard.leader_at();
+        let heard = consensus.acks.leader_at();
         let its_turn = heard.map(|heard| heard + consensus.lease + TURN * turns_before);
         if let Some(its_turn) = its_turn.filter(|its_turn| *its_turn > Instant::now()) {
             sleep_until(its_turn).await;

@@ -1,4 +1,4 @@
-//! Tells the log, a line each, who leads and who belongs to the group.
+//! Logs each change of the leader and of the membership.
 //!
 //! Takes what consensus knows, gives lines at level info; it decides nothing. A membership is told when it is committed
 //! and no other is under way, so that a change is one line, whatever steps it takes.

@@ -1,7 +1,7 @@
 //! The log as Raft wants it, over the log as we write it.
 //!
-//! Takes openraft's calls, gives them to the WAL's one ordered queue in the order they came, so that a
-//! vote and an append can never change places. It does not own bytes on disk (`crate::wal`).
+//! Takes openraft's calls, gives them to the WAL's one ordered queue in the order they came, so that a vote and an
+//! append can never change places.
 
 use std::{
     fmt::Debug,

@@ -1,8 +1,7 @@
 //! Who belongs to the group: its members, and the ways to change them.
 //!
 //! Takes changes on the member that leads and makes them entries of the log; openraft takes a group through a joint
-//! membership where voters change (Ongaro's thesis, section 4.3). It does not own who wants a change
-//! (`crate::cluster`) nor connections.
+//! membership where voters change (Ongaro's thesis, section 4.3).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -129,13 +128,13 @@ impl Consensus {
 
     /// Whether a member answers what this leader sends from now on, heartbeats at least.
     pub async fn answers(&self, id: NodeId) -> bool {
-        id == self.me || self.heard.wait_for(id, self.silence_max).await
+        id == self.me || self.acks.wait_for(id, self.silence_max).await
     }
 
     /// Whether a member has the log up to this entry now: it says so to what this leader sends from now on. What it has
     /// said before may be lost.
     pub async fn still_has(&self, id: NodeId, index: u64) -> bool {
-        self.heard.wait_kept(id, index, self.silence_max).await
+        self.acks.wait_kept(id, index, self.silence_max).await
     }
 
     /// Hands leadership to another voter and waits until it leads.

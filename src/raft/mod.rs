@@ -6,8 +6,8 @@
 //!                 └─► state_machine ─► Replica::apply ─► OnAnswer   the proposer hears
 //! ```
 //!
-//! Takes opaque proposals and gives outcomes, positions and read barriers. It does not own what a
-//! proposal means (`pipeline::apply` behind [`Replica`]) nor admission (`pipeline::ingest`).
+//! Takes opaque proposals and gives outcomes, positions and read barriers. This module does not own what a proposal
+//! means (`pipeline::apply` behind [`Replica`]) nor admission (`pipeline::ingest`).
 //!
 //! openraft's own snapshot, purge and lag limits count entries, and one of our entries is anything from
 //! a byte to a hundred megabytes: they are switched off, and bounds in bytes are ours.
@@ -131,7 +131,7 @@ pub struct Consensus {
     me: NodeId,
     sole_voter: Arc<AtomicBool>,
     reads: ReadIndex,
-    heard: Arc<FollowerAcks>,
+    acks: Arc<FollowerAcks>,
     removed: watch::Receiver<BTreeSet<NodeId>>,
     patience: Duration,
     /// For how long a leader may read without asking, after a quorum has heard it.
@@ -206,13 +206,13 @@ impl Consensus {
         let sole_voter = log.sole_voter();
         let stopped = |e: &dyn fmt::Display| Error::new(Code::Internal, format!("consensus stopped: {e}"));
         let metrics = Arc::<OnceLock<_>>::default();
-        let heard = Arc::new(FollowerAcks::new(me));
+        let acks = Arc::new(FollowerAcks::new(me));
         let lease = Duration::from_millis(lease);
         let peers = Peers {
             network: env.network.clone(),
             me,
             metrics: metrics.clone(),
-            heard: heard.clone(),
+            acks: acks.clone(),
             unheard: Arc::new(Unheard::new(me, longest_lease * 2, lease * 2)),
         };
         let start = Raft::new(me, config, peers, log, state_machine);
@@ -222,10 +222,10 @@ impl Consensus {
         // Set once, here.
         let _ = metrics.set(raft.metrics());
         let (behind, too_far_ahead) = Behind::new(wal.clone());
-        let reads = ReadIndex::new(raft.clone(), env, heard.clone(), patience, sabotage);
+        let reads = ReadIndex::new(raft.clone(), env, acks.clone(), patience, sabotage);
         let lease_end = waits_for_lease.then(|| Instant::now() + longest_lease);
         let leases = Leases { longest: longest_lease, end: Mutex::new(lease_end) };
-        answers::serve(env.network.clone(), &raft, &reads, behind, (replica, heard.clone()), leases);
+        answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), leases);
         if let Some(end) = lease_end {
             env.tasks.let_run("stand-for-election", stand_for_election_from(raft.clone(), end));
         }
@@ -243,7 +243,7 @@ impl Consensus {
             me,
             sole_voter,
             reads,
-            heard,
+            acks,
             removed,
             patience,
             too_far_ahead,
@@ -322,7 +322,7 @@ impl Consensus {
             Consistency::Lease if self.raft.is_leader() => {
                 let (term, configs) = term_and_voters(&self.raft);
                 match self.raft.get_read_log_id(ReadPolicy::LeaseRead).await {
-                    Ok((index, _)) if self.heard.within(self.lease, term, &configs) => *index.log_id(),
+                    Ok((index, _)) if self.acks.within(self.lease, term, &configs) => *index.log_id(),
                     // The lease has run out, or never began: a round of heartbeats says the same.
                     _ => self.reads.get().await.map_err(|why| unconfirmed(&why))?,
                 }

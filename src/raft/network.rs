@@ -1,8 +1,4 @@
 //! Raft's messages to other members, through the node's [`Network`] seam.
-//!
-//! Takes openraft's calls, gives bytes to the seam and answers back. It does not own connections, nor who
-//! may talk to whom: a node's own seam today has no peers at all ([`NoPeers`](crate::env::real::NoPeers)),
-//! a simulation's has.
 
 use std::{
     collections::BTreeSet,
@@ -74,7 +70,7 @@ pub struct Peers {
     /// What the running consensus says of itself, once it runs.
     pub metrics: Arc<OnceLock<Metrics>>,
     /// Where it is noted who has answered.
-    pub heard: Arc<FollowerAcks>,
+    pub acks: Arc<FollowerAcks>,
     /// Whether this leader has anything to say.
     pub unheard: Arc<Unheard>,
 }
@@ -93,7 +89,7 @@ pub struct Peer {
     /// first says without entries is about those before it, and must not overtake them.
     sends_entries: bool,
     metrics: Arc<OnceLock<Metrics>>,
-    heard: Arc<FollowerAcks>,
+    acks: Arc<FollowerAcks>,
     unheard: Arc<Unheard>,
 }
 
@@ -140,7 +136,7 @@ impl Peer {
         let (previous, last) = (append.prev_log_id, append.entries.last().map(|entry| entry.log_id));
         self.sends_entries |= !append.entries.is_empty();
         let lane = if self.sends_entries { Lane::Append } else { Lane::Urgent };
-        let (id, term, heard) = (self.id, append.vote.leader_id.term, self.heard.clone());
+        let (id, term, acks) = (self.id, append.vote.leader_id.term, self.acks.clone());
         if self.metrics.get().is_some_and(|metrics| self.unheard.is_silent(term, &configs_in(metrics))) {
             let why =
                 "no quorum answers this leader: it is silent, so that those who hear it may elect another";
@@ -148,20 +144,20 @@ impl Peer {
         }
         let unheard = self.unheard.clone();
         // Before anybody can answer the request.
-        let sent = heard.now();
+        let sent = acks.now();
         let answer = self.send(lane, Request::Append(append), RPCTypes::AppendEntries, patience);
         Box::pin(async move {
             match answer.await? {
                 Reply::Append(reply) => {
                     unheard.note_answer(id, term);
                     if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-                        heard.note(id, term, sent);
+                        acks.note(id, term, sent);
                     }
                     let is_whole = match &reply {
                         AppendEntriesResponse::PartialSuccess(up_to) => *up_to == last,
                         _ => true,
                     };
-                    check_kept(&heard, id, (term, sent), &reply, (previous, last))?;
+                    check_kept(&acks, id, term, sent, &reply, (previous, last))?;
                     Ok((reply.into_stream_result(previous, last.or(previous)), is_whole))
                 }
                 _ => Err(unexpected(id)),
@@ -174,9 +170,10 @@ impl Peer {
 /// forget nothing, and a leader must not come to harm by one whose directory was taken back to an older state. What that
 /// follower says it has counts no more while this leader leads.
 fn check_kept(
-    heard: &FollowerAcks,
+    acks: &FollowerAcks,
     id: NodeId,
-    (term, sent): (u64, Moment),
+    term: u64,
+    sent: Moment,
     reply: &AppendEntriesResponse<TypeConfig>,
     (previous, last): (Option<LogId>, Option<LogId>),
 ) -> Result<(), RPCError<TypeConfig>> {
@@ -185,21 +182,21 @@ fn check_kept(
         AppendEntriesResponse::PartialSuccess(up_to) => *up_to,
         AppendEntriesResponse::HigherVote(_) => None,
         AppendEntriesResponse::Conflict => {
-            let lost = previous.filter(|previous| heard.has_kept(id, term, previous.index));
+            let lost = previous.filter(|previous| acks.has_kept(id, term, previous.index));
             let Some(lost) = lost else { return Ok(()) };
             let why = format!(
                 "member {id} lacks entry {}, which it had said to have: its directory was taken back to an older state; \
                  remove it, and let it come back with --rejoin and a new --node-id",
                 lost.index
             );
-            if heard.is_first_loss(id) {
+            if acks.is_first_loss(id) {
                 tracing::error!("{why}");
             }
             return Err(Unreachable::from_string(why).into());
         }
     };
     if let Some(kept) = kept {
-        heard.note_kept(id, term, sent, kept.index);
+        acks.note_kept(id, term, sent, kept.index);
     }
     Ok(())
 }
@@ -228,7 +225,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
             address: member.raft_addr.clone(),
             sends_entries: false,
             metrics: self.metrics.clone(),
-            heard: self.heard.clone(),
+            acks: self.acks.clone(),
             unheard: self.unheard.clone(),
         }
     }
@@ -242,11 +239,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (patience, sent) = (option.hard_ttl(), self.heard.now());
+        let (patience, sent) = (option.hard_ttl(), self.acks.now());
         let (term, ends) = (rpc.vote.leader_id.term, (rpc.prev_log_id, rpc.entries.last().map(|e| e.log_id)));
         match self.send(Lane::Append, Request::Append(rpc), RPCTypes::AppendEntries, patience).await? {
             Reply::Append(reply) => {
-                check_kept(&self.heard, self.id, (term, sent), &reply, ends)?;
+                check_kept(&self.acks, self.id, term, sent, &reply, ends)?;
                 Ok(reply)
             }
             _ => Err(unexpected(self.id)),
@@ -262,7 +259,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (id, heard) = (self.id, self.heard.clone());
+        let (id, acks) = (self.id, self.acks.clone());
         let appends = input.map(move |append| {
             // A heartbeat that is late is of no use; entries take what the cable and the other's disk need.
             let patience = match append.entries.is_empty() {
@@ -278,7 +275,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let answer = answer.and_then(|(result, _)| match &result {
                 // A member of an older version may look at this append before it has taken those ahead of it, which it
                 // has answered since. openraft would take it for one whose log was taken back, and panic.
-                Err(StreamAppendError::Conflict(lacks)) if heard.keeps(id, lacks.index) => {
+                Err(StreamAppendError::Conflict(lacks)) if acks.keeps(id, lacks.index) => {
                     Err(Unreachable::from_string("an append was answered before those ahead of it").into())
                 }
                 _ => Ok(result),

@@ -7,8 +7,7 @@
 //!                 but never more than keep_bytes_for_followers behind the end
 //! ```
 //!
-//! Takes new boundaries and what openraft knows of other members, gives it purge points. It does not own the log's
-//! files, nor what becomes of a member that needs more: that takes segments.
+//! This module does not own the log's files, nor what becomes of a member that needs more: that takes segments.
 
 use std::time::Duration;
 

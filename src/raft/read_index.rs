@@ -54,7 +54,7 @@ struct Inner {
     network: Arc<dyn Network>,
     tasks: Tasks,
     rounds: Mutex<Rounds>,
-    heard: Arc<FollowerAcks>,
+    acks: Arc<FollowerAcks>,
     /// For how long readers are kept waiting for a leader.
     patience: Duration,
     sabotage: Sabotage,
@@ -72,12 +72,12 @@ impl ReadIndex {
     pub fn new(
         raft: Raft<TypeConfig, StateMachine>,
         env: &Env,
-        heard: Arc<FollowerAcks>,
+        acks: Arc<FollowerAcks>,
         patience: Duration,
         sabotage: Sabotage,
     ) -> Self {
         let (network, tasks, rounds) = (env.network.clone(), env.tasks.clone(), Mutex::default());
-        Self(Arc::new(Inner { raft, network, tasks, rounds, heard, patience, sabotage }))
+        Self(Arc::new(Inner { raft, network, tasks, rounds, acks, patience, sabotage }))
     }
 
     /// The entry that has to be applied before a read that begins now is answered.
@@ -152,13 +152,14 @@ impl Inner {
                 return known.ok_or((None, "nothing is committed".into()));
             }
             // Before the index is looked up: it has to be this term's, or a later one's.
-            let (begin, (term, configs)) = (self.heard.now(), term_and_voters(&self.raft));
+            let (begin, (term, configs)) = (self.acks.now(), term_and_voters(&self.raft));
             match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-                Ok((index, _)) => match self.heard.wait_since(begin, term, &configs, self.patience / 4).await
-                {
-                    true => Ok(*index.log_id()),
-                    false => Err((None, "no quorum has answered since the read began".into())),
-                },
+                Ok((index, _)) => {
+                    match self.acks.wait_since(begin, term, &configs, self.patience / 4).await {
+                        true => Ok(*index.log_id()),
+                        false => Err((None, "no quorum has answered since the read began".into())),
+                    }
+                }
                 Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                     Err((forward.leader_id, "no leader is known".into()))
                 }

@@ -1,7 +1,6 @@
 //! Where a member stands: its role and its log's ends, who leads, and whether anybody follows.
 //!
-//! Takes what openraft's metrics and our own record of what was heard say, gives what others decide by. Nothing is asked
-//! of anybody for it. It does not own what a read has to wait for ([`Consensus::read_barrier`]).
+//! Nothing is asked of anybody for it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -96,7 +95,7 @@ impl Consensus {
         match self.raft.server_metrics().borrow_watched().current_leader {
             None => false,
             Some(leader) if leader == self.me => self.can_commit(),
-            Some(_) => self.heard.leader_within(self.silence_max),
+            Some(_) => self.acks.leader_within(self.silence_max),
         }
     }
 
@@ -104,7 +103,7 @@ impl Consensus {
     /// somebody.
     #[must_use]
     pub fn is_answered_by(&self, id: NodeId) -> bool {
-        id == self.me || self.heard.has_answered_within(self.silence_max, id)
+        id == self.me || self.acks.has_answered_within(self.silence_max, id)
     }
 
     /// Whether a member had this id and has left: then nobody has it any more.

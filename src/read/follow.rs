@@ -1,7 +1,7 @@
 //! Records in the order they were written, from any of them on, a stretch at a time.
 //!
-//! Takes a position, gives the next records from wherever they are now: a reader that stays behind finds them
-//! sealed, one that keeps up finds them in memory, and neither makes anyone keep them. It does not wait: see
+//! Takes a position, gives the next records from wherever they are now: a reader that stays behind finds them sealed,
+//! one that keeps up finds them in memory, and neither makes anyone keep them. This module does not wait: see
 //! [`Reader::written_beyond`].
 
 use bytes::Bytes;

@@ -1,8 +1,7 @@
 //! What a node gives to whoever checks it: checkpoints, tiles, proofs and receipts.
 //!
-//! Takes positions and sizes, gives what [`crate::proof`] verifies. All of it is about records that are proven, and
-//! what is proven never changes: nothing here needs a fresh read. It does not own the tree, nor when a checkpoint is
-//! signed (`pipeline::prove`). Everything but [`Proofs::checkpoint`] may read the disk.
+//! All of it is about records that are proven, and what is proven never changes: nothing here needs a fresh read.
+//! Everything but [`Proofs::checkpoint`] may read the disk.
 
 use std::{ops::Range, sync::Arc, time::Duration};
 

@@ -1,10 +1,9 @@
 //! How much of the machine is for work behind the answer: all that is left while nobody waits, an eighth of each
 //! thread's time while many clients do. What nobody will wait for before long, a quarter beside a bulk load.
 //!
-//! A low priority alone is not enough: the disk knows none, and the other half of a core is slower while this half works.
-//! Threads that stand behind others ([`give_way_to_others`](super::give_way_to_others)) say now and then, between two
-//! pieces of work, that they can [`pause`]; on all others, and in simulations, that does nothing. It does not own what the
-//! work is.
+//! A low priority alone is not enough: the disk knows none, and the other half of a core is slower while this half
+//! works. Threads that stand behind others ([`give_way_to_others`](super::give_way_to_others)) say now and then,
+//! between two pieces of work, that they can [`pause`]; on all others, and in simulations, that does nothing.
 
 use std::{
     cell::Cell,

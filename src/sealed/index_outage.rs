@@ -1,7 +1,7 @@
 //! An index that cannot be used: how often it is tried anew, and what is said of it.
 //!
-//! The first time it is built anew at once, since a flipped bit is gone with the file that it was in. A disk that goes on
-//! to fail is asked more and more seldom. It does not own the index, nor who answers in its place.
+//! The first time it is built anew at once, since a flipped bit is gone with the file that it was in. A disk that goes
+//! on to fail is asked more and more seldom.
 
 use std::time::Duration;
 

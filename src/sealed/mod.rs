@@ -10,10 +10,9 @@
 //! install(segment) ─► list of segments (ArcSwap) … feed_index: several key tables merged into one run
 //! ```
 //!
-//! Takes finished segments in order, gives records and positions. Nothing in here ever changes, so a reader that
-//! has the list needs no lock. It does not own what is not sealed yet (`state`), the tree, or when a segment is
-//! cut. The index may be lost at any time: it is built again from the segments, whose key tables answer
-//! meanwhile.
+//! Nothing in here ever changes, so a reader that has the list needs no lock. This module does not own what is not
+//! sealed yet (`state`), the tree, or when a segment is cut. The index may be lost at any time: it is built again from
+//! the segments, whose key tables answer meanwhile.
 
 pub mod cold;
 mod feed;
@@ -236,8 +235,8 @@ impl Sealed {
         let _ = self.start_repair.set(start_repair);
     }
 
-    /// Has the damage repaired that a stage has met; whether it is worth to try again later. Before somebody repairs, it
-    /// is.
+    /// Starts a repair of the segment that `error` names. True if the caller should retry later: a repair runs, or repairs
+    /// are not set up yet, early in a start.
     #[must_use]
     pub fn start_repair(&self, error: &Error) -> bool {
         error.damaged_segment().is_some()

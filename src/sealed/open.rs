@@ -70,7 +70,7 @@ impl Sealed {
     /// [`Sealed::find`] and [`ExistingSegments::open`] in one.
     ///
     /// # Errors
-    /// As theirs.
+    /// Those of [`Sealed::find`] and [`ExistingSegments::open`].
     pub fn open(io: Arc<dyn Io>, data_dir: &Path, options: SealedOptions) -> Result<Self> {
         Self::find(io, data_dir, options)?.open()
     }

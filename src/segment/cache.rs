@@ -1,8 +1,8 @@
 //! Blocks that were read and checked, shared by all segments.
 //!
 //! Takes blocks as they are loaded and gives them back until they are the least useful of `bytes_max` bytes:
-//! `quick_cache`'s CLOCK-Pro, which a scan does not wash out. What is in it has passed every check. It does not
-//! own loading; two readers who miss the same block at once load it once.
+//! `quick_cache`'s CLOCK-Pro, which a scan does not wash out. What is in it has passed every check. This module does
+//! not own loading; two readers who miss the same block at once load it once.
 
 use std::{
     fmt,

@@ -1,7 +1,7 @@
 //! From records in order to the key table, its index and its filter. Pure: no I/O.
 //!
-//! Takes every record's key, holds them until the segment ends (48 bytes and the key each), sorts, and gives
-//! the blocks one after the other. A verifier makes the table anew in the same way and compares bytes.
+//! Takes every record's key, holds them until the segment ends (48 bytes and the key each), sorts, and gives the blocks
+//! one after the other. A verifier makes the table anew in the same way and compares bytes.
 
 use std::cmp::Ordering;
 

@@ -12,9 +12,9 @@
 //! ```
 //!
 //! Takes records by borrowed views and writes them under a temporary name; after sync and rename the file never
-//! changes. Gives records by position (the address of everything) and positions by key, sharing the bytes of
-//! cached blocks. It does not own when a segment is cut, which segments there are, nor the tree: frontier, root
-//! and idempotency outcomes are bytes to it.
+//! changes. Gives records by position (the address of everything) and positions by key, sharing the bytes of cached
+//! blocks. This module does not own when a segment is cut, which segments there are, nor the tree: frontier, root and
+//! idempotency outcomes are bytes to it.
 //!
 //! Only what the log decided goes in, so equal logs give equal files. Every byte is under a hash that is checked
 //! before the byte is believed: the trailer's own, the digest over header and contents, and in the contents a

@@ -1,8 +1,8 @@
 //! The same segment, stored in another way.
 //!
-//! Takes the blocks of a segment in order, gives the bytes of a file with the same header and contents, hence the
-//! same digest, whose blocks are compressed one by one: an archived object that can still be read by ranges. With
-//! [`Packing::None`] it is the local file again, bit for bit. It does not own where the bytes go.
+//! Takes the blocks of a segment in order, gives the bytes of a file with the same header and contents, hence the same
+//! digest, whose blocks are compressed one by one: an archived object that can still be read by ranges. With
+//! [`Packing::None`] it is the local file again, bit for bit.
 
 use std::io::{self, Write};
 

@@ -1,8 +1,8 @@
 //! A block of records. Pure: no I/O.
 //!
-//! Takes records in order until the block is full, gives one rkyv archive; reads records in place from it. It
-//! does not own large values, which lie raw in blocks of their own, nor records' positions: the directory knows
-//! the first one's and they are dense.
+//! Takes records in order until the block is full, gives one rkyv archive; reads records in place from it. This module
+//! does not own large values, which lie raw in blocks of their own, nor records' positions: the directory knows the
+//! first one's and they are dense.
 //!
 //! ```text
 //! slot   at u32 | value bytes u32 | key bytes u16 | op u8 | 0       12 bytes a record, found by its number

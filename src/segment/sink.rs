@@ -1,7 +1,4 @@
 //! Blocks on their way into a file.
-//!
-//! Takes blocks in file order, gives the two halves of their directory. It does not own what is in them, nor how large
-//! the writes are.
 
 use std::{io, path::PathBuf};
 

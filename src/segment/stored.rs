@@ -5,8 +5,8 @@
 //!                                                        └► every block in order ─► Rebuild ─► the local file
 //! ```
 //!
-//! Takes the ends of a segment's file, however its blocks are stored, gives ranges of bytes to fetch and checks
-//! what comes back. It does not own where the bytes come from, nor keep any of them.
+//! Takes the ends of a segment's file, however its blocks are stored, gives ranges of bytes to fetch and checks what
+//! comes back.
 
 use std::{io, io::Write, ops::Range};
 

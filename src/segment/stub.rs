@@ -14,9 +14,6 @@
 //! the size of the file that went, and object hash with epoch the object's name. `check` is BLAKE3 of the tail before
 //! it: nothing else is believed first. What stays is what a start, proofs, lookups of keys and the index need; what
 //! went can be fetched block by block, and checked against the contents.
-//!
-//! Takes a segment and its packed copy, gives a stub's bytes; takes those, gives the segment again, as far as it is
-//! here. It does not own when that is done, nor where the object is.
 
 use std::{io::Write, ops::Range, path::Path, sync::Arc};
 

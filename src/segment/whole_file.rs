@@ -4,9 +4,6 @@
 //! header │ block block block … │ contents │ places │ trailer        drawn in format
 //!            └ from the file, or cold: whoever asks has them fetched, and asks again
 //! ```
-//!
-//! Takes a range of the file that every member writes of the segment, gives its bytes, bit for bit, also while this node
-//! has no more than the stub. It does not own the fetching.
 
 use std::ops::Range;
 

@@ -1,10 +1,10 @@
 //! Writing a segment.
 //!
-//! Takes records in order and their leaf hashes, gives a durable file under its final name, or nothing that a
-//! reader would take for a segment. Records, values and leaf hashes are written past the page cache: most are in memory
-//! as long as they are new, and are read seldom later. Memory is one block of records, one of leaf hashes, four
-//! megabytes on their way to the file, and every record's key (48 bytes and the key). It blocks, and does not own a
-//! thread; it does not know the tree.
+//! Takes records in order and their leaf hashes, gives a durable file under its final name, or nothing that a reader
+//! would take for a segment. Records, values and leaf hashes are written past the page cache: most are in memory as
+//! long as they are new, and are read seldom later. Memory is one block of records, one of leaf hashes, four megabytes
+//! on their way to the file, and every record's key (48 bytes and the key). It blocks, and does not own a thread; it
+//! does not know the tree.
 
 use std::{
     path::{Path, PathBuf},

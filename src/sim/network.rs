@@ -6,9 +6,9 @@
 //!                                             └─► ConnectionReset ◄┘  some time later, as a connection would break
 //! ```
 //!
-//! Takes requests from one member's [`Network`] seam and brings them to another's handler. Every delay and
-//! loss comes from the seed; a request can be lost before or after it was acted upon, so that "it did not
-//! happen" and "it happened but nobody told" both occur. What is not lost on a lane arrives in order.
+//! Takes requests from one member's [`Network`] seam and brings them to another's handler. Every delay and loss comes
+//! from the seed; a request can be lost before or after it was acted upon, so that "it did not happen" and "it happened
+//! but nobody told" both occur. What is not lost on a lane arrives in order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,8 +1,8 @@
 //! The entry that says how far the ledger is in the archive, so that every member knows.
 //!
 //! Takes what a leader has uploaded, read back and entered into the manifest of its store, gives the entry's bytes.
-//! It does not own the upload ([`crate::archive`], the archive stage), nor where a position in it leads to: objects
-//! are named by the store's manifest alone.
+//! This module does not own the upload ([`crate::archive`], the archive stage), nor where a position in it leads to:
+//! objects are named by the store's manifest alone.
 //!
 //! ```text
 //! entry     = kind u8 = 7 | rkyv archive of Archived (root at the end)

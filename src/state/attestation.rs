@@ -1,7 +1,6 @@
 //! The entry that says what a quorum has sealed: how a member finds out that its copy differs.
 //!
-//! Takes fingerprints that a quorum of the voters was found to agree on, gives the entry's bytes. It does not own
-//! who asks members ([`crate::cluster`]) nor what becomes of one that differs (the state).
+//! Takes fingerprints that a quorum of the voters was found to agree on, gives the entry's bytes.
 //!
 //! ```text
 //! entry        = kind u8 = 5 | rkyv archive of Attestation (root at the end)

@@ -1,9 +1,8 @@
 //! The bytes of a Raft entry: how many records travel, are agreed on and are kept as one.
 //!
-//! Takes operations as they were decoded from a client's body ([`Draft`]), gives the immutable bytes
-//! that the log stores and every replica applies ([`Batch`], read in place through [`BatchView`]).
-//! It does not own sequence numbers, time or conditions' outcomes: `apply` decides those, from these
-//! bytes alone.
+//! Takes operations as they were decoded from a client's body ([`Draft`]), gives the immutable bytes that the log
+//! stores and every replica applies ([`Batch`], read in place through [`BatchView`]). This module does not own sequence
+//! numbers, time or conditions' outcomes: `apply` decides those, from these bytes alone.
 //!
 //! ```text
 //! entry  = kind u8 = 1 | rkyv archive of Batch (root at the end)

@@ -5,9 +5,10 @@
 //! row      = member u64 | life u64 | settled u64 | outcomes u32 | of each: number u64, ops u32, outcome
 //! ```
 //!
-//! A member numbers what it forwards, anew in each life of its process, and says with every entry below which number it has
-//! heard of all: outcomes are kept for the others. (Ongaro's thesis, section 6.3, with members in place of clients.) It
-//! does not own sending (`pipeline::forward`), nor clients' idempotency keys (`idempotency`), which it would push out.
+//! A member numbers what it forwards, anew in each life of its process, and says with every entry below which number it
+//! has heard of all: outcomes are kept for the others. (Ongaro's thesis, section 6.3, with members in place of
+//! clients.) It does not own sending (`pipeline::forward`), nor clients' idempotency keys (`idempotency`), which it
+//! would push out.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,6 @@
 //! First answers by idempotency key: replicated, bounded in number, expired by entry time.
 //!
-//! Takes hashes and answers, gives the first answer again. It knows no clock: time is the entry's.
+//! This module knows no clock: time is the entry's.
 //!
 //! An answer at rest, little-endian; those that a segment was the first to give follow each other in it:
 //!

@@ -9,9 +9,9 @@
 //!        └► Sealed          all that is older, in files
 //! ```
 //!
-//! Takes entries in log order, gives [`Outcome`]s and reads. Determinism is its law: no clock, no
-//! randomness, no map order, no local configuration decides an outcome. It does not own durability
-//! (the log does) nor waiting (the pipeline does).
+//! Takes entries in log order, gives [`Outcome`]s and reads. Determinism is its law: no clock, no randomness, no map
+//! order, no local configuration decides an outcome. This module does not own durability (the log does) nor waiting
+//! (the pipeline does).
 //!
 //! Locks are taken in the order writer, then a memtable's.
 

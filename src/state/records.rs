@@ -1,8 +1,6 @@
 //! The records of one memtable by their position, sharing the bytes of the entries they came in.
 //!
-//! Takes batches in log order and gives records by [`Seq`]. It does not own keys' newest versions
-//! (`newest`) nor key order (`keys`). Nothing is ever removed or changed here: older versions are
-//! reached by following [`Slot::prev`] from a newer one.
+//! Nothing is ever removed or changed here: older versions are reached by following [`Slot::prev`] from a newer one.
 
 use crate::{
     state::{

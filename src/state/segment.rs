@@ -1,7 +1,7 @@
 //! The segment that is being filled, and those that are full and in memory.
 //!
-//! Where a segment ends is decided here, by the log and the cluster's settings alone, so that every member cuts
-//! the same ones. It does not own their records ([`Memtable`]) nor their files.
+//! Where a segment ends is decided here, by the log and the cluster's settings alone, so that every member cuts the
+//! same ones.
 
 use std::sync::Arc;
 

@@ -1,8 +1,6 @@
 //! The keys that members sign checkpoints with: replicated, so that every member names the same to verifiers.
 //!
-//! Takes a member's word for its key, gives the bytes of the entry that adds it and of the rows that boundaries keep.
-//! A key stays when its member leaves: what it has signed stays verifiable. It does not own who asks for an enrolment
-//! ([`crate::cluster`]) nor what a key is for ([`crate::proof`]).
+//! A key stays when its member leaves: what it has signed stays verifiable.
 //!
 //! ```text
 //! entry        = kind u8 = 6 | rkyv archive of Form (root at the end)

@@ -2,8 +2,7 @@
 //!
 //! Takes the word of leaders whose log begins behind this member's end, gives the wish to be started again once
 //! segments are in place. Whatever breaks off the fetching, what is in place stays, and is worth a restart: the next
-//! attempt, of the same leader or another, goes on from there. It does not own files or checks (`fetch`), nor the
-//! start (`node`).
+//! attempt, of the same leader or another, goes on from there.
 
 use std::{collections::BTreeMap, time::Duration};
 

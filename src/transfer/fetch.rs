@@ -6,10 +6,10 @@
 //!        └─► parts, PARTS_AT_ONCE at once ┘
 //! ```
 //!
-//! Takes the address of a leader, who says which segments there are, gives files under their final names, each of which was verified from end to end
-//! and goes on where the one before it ends. Nothing that another member says is believed: a segment that is not
-//! sound is removed, and the leader given up. A crash leaves each segment whole in its place or not at all. It does
-//! not own when segments are fetched, nor what becomes of the log.
+//! Takes the address of a leader, who says which segments there are, gives files under their final names, each of which
+//! was verified from end to end and goes on where the one before it ends. Nothing that another member says is believed:
+//! a segment that is not sound is removed, and the leader given up. A crash leaves each segment whole in its place or
+//! not at all.
 
 use std::sync::Arc;
 

@@ -5,9 +5,8 @@
 //! marker: whose ─► entry of the segment: is it the one that the leader lists? ─► object ─► the segment's file, bit for bit
 //! ```
 //!
-//! Takes a store and which segment is wanted, gives its file. What it writes is verified by whoever asked; an object was
-//! compared with its name and its blocks with their sums on the way. It does not own what is done where the archive has
-//! nothing, or does not answer.
+//! What it writes is verified by whoever asked; an object was compared with its name and its blocks with their sums on
+//! the way.
 
 use std::{future::Future, sync::Arc, time::Duration};
 

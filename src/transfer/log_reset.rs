@@ -1,4 +1,4 @@
-//! The switch from the old log to segments that were fetched: a marker before, a restart after.
+//! Lets the log continue behind segments that were fetched: a marker before, a restart after.
 //!
 //! ```text
 //! data_dir/catching-up    "scribe catching up 1\n", then term and index of the boundary and BLAKE3 of the lines
@@ -8,9 +8,9 @@
 //! start:    segments open ─► log goes on behind the newest ─► consensus runs ─► marker removed
 //! ```
 //!
-//! A log that ends before the newest segment has lost entries that this member has acknowledged, and the node does
-//! not start; but for the marker, which says that the segments up to its boundary came from another member, who had
-//! them from a quorum. Whatever step a crash undoes, the next start does again. It does not own the segments.
+//! A log that ends before the newest segment has lost entries that this member has acknowledged, and the node does not
+//! start; but for the marker, which says that the segments up to its boundary came from another member, who had them
+//! from a quorum. Whatever step a crash undoes, the next start does again.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,7 +29,7 @@ use crate::{
 
 const HEADER: &str = "scribe catching up 1\n";
 
-/// The switch of a data directory.
+/// The log reset of a data directory.
 #[derive(Clone, Debug)]
 pub struct LogReset {
     io: Arc<dyn Io>,
@@ -37,7 +37,7 @@ pub struct LogReset {
 }
 
 impl LogReset {
-    /// The switch of this data directory.
+    /// The log reset of this data directory.
     #[must_use]
     pub fn new(io: Arc<dyn Io>, data_dir: &Path) -> Self {
         Self { io, data_dir: data_dir.to_path_buf() }

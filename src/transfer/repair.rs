@@ -10,9 +10,8 @@
 //!  read, again ◄── replace ◄── segment-n.seg      named over the damaged file
 //! ```
 //!
-//! Takes errors that name a damaged segment, gives back when its file is whole again, or why it is not. What a segment
-//! has to be is known here: its summary was checked when it was opened, and nothing that another member says is
-//! believed. A crash leaves the old file or the new one. It does not own which sources there are, nor who reads.
+//! What a segment has to be is known here: its summary was checked when it was opened, and nothing that another member
+//! says is believed. A crash leaves the old file or the new one.
 
 use std::{
     collections::BTreeMap,

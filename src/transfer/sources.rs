@@ -1,7 +1,4 @@
 //! Where else a segment is: at the other members, and in the archive.
-//!
-//! Takes the membership as it is when a repair begins, gives a source for each other member and one for the archive. It does not own what is
-//! done with what they give (`repair`).
 
 use std::{path::Path, sync::Arc};
 

@@ -8,10 +8,9 @@
 //!                                    └── the archive, as this cluster's, or a member
 //! ```
 //!
-//! Takes a number, before anything of the node runs, gives when the file is whole, or what the operator can do. What is
-//! fetched has to be whole in itself, go on from the tree of the segment before it and end with the tree that the one
-//! behind it goes on from; the log tells at the start whether the newest one is the right one. The damaged file stays
-//! until then. It does not own which segments are damaged, nor repairs of those that could be opened (`repair`).
+//! What is fetched has to be whole in itself, go on from the tree of the segment before it and end with the tree that
+//! the one behind it goes on from; the log tells at the start whether the newest one is the right one. The damaged file
+//! stays until then.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Takes notes with lines of witnesses, keeps one as long as no newer one has all of its witnesses: whichever of them a
-//! verifier asks for, it finds the newest that they have cosigned. It does not own who witnesses are, nor whether their
-//! lines hold: whoever adds some has checked them, and verifiers do again.
+//! verifier asks for, it finds the newest that they have cosigned. This module does not own who witnesses are, nor
+//! whether their lines hold: whoever adds some has checked them, and verifiers do again.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 

@@ -5,9 +5,8 @@
 //!                     ("log 17"; none of a build that did not say), and BLAKE3 of the lines before (hex), a line each
 //! ```
 //!
-//! What is proven is durable, so a start that finds less has lost files: the end of a log, which no other file
-//! names, or all of it. It is written now and then and at a stop, and it is only a lower bound: losing it loses
-//! nothing else. It does not own what follows from it.
+//! What is proven is durable, so a start that finds less has lost files: the end of a log, which no other file names,
+//! or all of it. It is written now and then and at a stop, and it is only a lower bound: losing it loses nothing else.
 
 use std::{
     path::{Path, PathBuf},

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Takes leaf hashes in order ([`Tree::extend`]), gives tiles, and through them roots and proofs of any size it has
-//! had. It does not own records, segments, nor when it may be signed for (`pipeline::prove`).
+//! had.
 
 mod cosigned;
 mod edge;

@@ -17,7 +17,7 @@
 //! each thread (large ones lie in a file meanwhile), its keys, and the manifest's entries. There are two threads at
 //! least: while one object is on its way another one is verified. Objects that no entry names are left out and told.
 //!
-//! It does not own what becomes of a verified segment: a [`Keeper`] may put it somewhere, or have it already.
+//! This module does not own what becomes of a verified segment: a [`Keeper`] may put it somewhere, or have it already.
 
 mod ends;
 mod notes;
@@ -268,7 +268,7 @@ impl Archived {
         let mut sizes: Vec<u64> = sizes.filter(|size| self.root_at_end(*size).is_none()).collect();
         sizes.sort_unstable();
         let Walked { roots, links, chain, raw_bytes, .. } =
-            walk::all(self, (runtime, threads), sizes, progress, keeper)?;
+            walk::all(self, runtime, threads, sizes, progress, keeper)?;
         // Which names a log had before its last one is its operator's affair.
         let newest: Vec<&Note> = notes.iter().copied().filter(|note| !note.is_earlier).collect();
         links::check_order(&links, &newest, Some(&self.marker.ledger.to_string()))?;

@@ -1,7 +1,6 @@
 //! Numbered pieces of work, done by several threads: taken in turn, finished in any order.
 //!
-//! Takes what is to be done with a number, and what becomes of it then, one at a time. Of several pieces that are wrong the
-//! first is told, whichever thread meets it. It does not own what the pieces are.
+//! Of several pieces that are wrong the first is told, whichever thread meets it.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},

@@ -4,9 +4,8 @@
 //! … record 999 │ 1000: the link │ 1001 …       size = its own position, root = that of the tree of all records before it
 //! ```
 //!
-//! Takes segments whose records have been verified, gives their links, or what one of them says that is not so. Then
-//! takes all of them, and the checkpoints: the epochs go on, the ledger stays the same, and whoever signed the tree before
-//! a link is who the link names. It does not own the records, nor whether there has to be a link.
+//! Then takes all of them, and the checkpoints: the epochs go on, the ledger stays the same, and whoever signed the
+//! tree before a link is who the link names.
 
 use std::{collections::BTreeMap, path::Path};
 

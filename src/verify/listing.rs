@@ -1,8 +1,8 @@
 //! Which files a directory has, and what they claim to be by their names.
 //!
-//! Takes a data directory, or a directory that holds segments and nothing else, as a copy does. Reads names and
-//! sizes only, creates nothing, and is safe beside a node that runs: segments never change, what is being written has
-//! another name, and a file that goes because the archive has it leaves a stub first.
+//! Takes a data directory, or a directory that holds segments and nothing else, as a copy does. Reads names and sizes
+//! only, creates nothing, and is safe beside a node that runs: segments never change, what is being written has another
+//! name, and a file that goes because the archive has it leaves a stub first.
 
 use std::{
     collections::BTreeSet,

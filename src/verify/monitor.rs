@@ -6,7 +6,7 @@
 //!
 //! A monitor looks at every entry once: each stretch of entries makes the tree grow that the monitor keeps the edge of,
 //! and a proof from the log's tiles leads from there to the signed root. So what is remembered always held, also in the
-//! middle of a large log. It does not own how tiles and entries are fetched.
+//! middle of a large log.
 
 use std::{collections::BTreeMap, io::ErrorKind, path::Path};
 

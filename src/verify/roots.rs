@@ -1,7 +1,6 @@
 //! The root of the tree at sizes in the middle of a segment, for checkpoints that were signed there.
 //!
-//! Takes a segment's leaf hashes as they are made anew from its records. A segment without such a size costs
-//! nothing, so that few checkpoints slow few segments down.
+//! A segment without such a size costs nothing, so that few checkpoints slow few segments down.
 
 use crate::proof::{Hash, frontier::Frontier};
 

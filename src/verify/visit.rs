@@ -1,10 +1,9 @@
 //! One visit to a server: from the checkpoint that is remembered to the one that it shows now. Pure: no I/O.
 //!
-//! Takes what the server answers, says what to ask next and whether to believe it. The order is that of the
-//! methods: whose signature it is ([`Visit::open`]), that nothing was taken away or changed
-//! ([`Visit::check_growth`]), that records are what the tree holds ([`Visit::check_sample`]), and then what to
-//! remember ([`Visit::remember`]). Roots and sizes of the server's proofs are never used: only those that were
-//! signed are.
+//! Takes what the server answers, says what to ask next and whether to believe it. The order is that of the methods:
+//! whose signature it is ([`Visit::open`]), that nothing was taken away or changed ([`Visit::check_growth`]), that
+//! records are what the tree holds ([`Visit::check_sample`]), and then what to remember ([`Visit::remember`]). Roots
+//! and sizes of the server's proofs are never used: only those that were signed are.
 
 use std::{collections::BTreeSet, fmt};
 

@@ -1,9 +1,9 @@
 //! Who calls the writer: a thread of its own, a task of the current runtime, or a test step by step.
 //!
-//! Takes the queue's wake-ups; decides only when to call [`Writer::round`] and how long to wait. The
-//! writer itself is the same synchronous code under all of them, and nothing here polls: with an empty
-//! queue the driver sleeps until something comes, or until an idle closing group is due. While the thread
-//! sleeps, whoever appends may run the writer in its place ([`write_here`]).
+//! Takes the queue's wake-ups; decides only when to call [`Writer::round`] and how long to wait. The writer itself is
+//! the same synchronous code under all of them, and nothing here polls: with an empty queue the driver sleeps until
+//! something comes, or until an idle closing group is due. While the thread sleeps, whoever appends may run the writer
+//! in its place ([`write_here`]).
 
 use std::{
     io,

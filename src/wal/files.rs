@@ -4,9 +4,6 @@
 //! wal-00000000000000000007-5ac1e0f29bd04c7e.log   the seventh file, with the generation of its groups
 //! spare-9e3779b97f4a7c15.log                      a filled file that waits for a number
 //! ```
-//!
-//! It does not own how files are made ([`pool`](super::pool)) nor when they are taken and freed
-//! ([`log_files`](super::log_files)).
 
 use std::{
     io::{self, ErrorKind},

@@ -1,7 +1,6 @@
 //! One group as bytes, in pieces that memory can hold.
 //!
-//! Takes a header and records, fills whatever memory it is given with the next bytes of the group. The header
-//! holds the sum of everything behind it, so it is known last:
+//! The header holds the sum of everything behind it, so it is known last:
 //!
 //! ```text
 //! fill    head | piece 1 ……… | piece 2 ……… | piece 3 …… 0 0 0 |
@@ -9,8 +8,7 @@
 //!            └───────────── header(), with the sum ◄──────────┘
 //! ```
 //!
-//! Pieces may reach the disk in any order, because a group whose sum does not fit is no group. It does not own
-//! memory, nor files: those are the [`sink`](super::sink)'s.
+//! Pieces may reach the disk in any order, because a group whose sum does not fit is no group.
 
 use super::format::{GROUP_HEADER_BYTES, GroupHeader, RECORD_HEADER_BYTES, Record, Sum};
 

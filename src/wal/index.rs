@@ -1,9 +1,8 @@
 //! What the log holds now, in memory: where each entry is, and the newest entries themselves.
 //!
-//! Takes every change at the moment it is queued, so that an entry is readable as soon as `append`
-//! returns; the writer reports back where entries went. It does not own files, nor the question what is
-//! durable. One mutex guards it, held for moments; sending to the queue happens inside, so that memory
-//! and queue always agree about the order.
+//! Takes every change at the moment it is queued, so that an entry is readable as soon as `append` returns; the writer
+//! reports back where entries went. One mutex guards it, held for moments; sending to the queue happens inside, so that
+//! memory and queue always agree about the order.
 
 use std::{collections::VecDeque, io, ops::Range};
 

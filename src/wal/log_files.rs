@@ -1,8 +1,7 @@
 //! The files that a running log consists of: the current one, those before it, and how one follows another.
 //!
-//! Takes filled files from the [`pool`](super::pool) and gives back what is no longer needed. A file in use has
-//! a number, which orders it, and a random generation, without which no group counts. It does not own groups:
-//! what is written, and when a purge is durable, is the [`writer`](super::writer)'s.
+//! A file in use has a number, which orders it, and a random generation, without which no group counts. This module
+//! does not own groups: what is written, and when a purge is durable, is the [`writer`](super::writer)'s.
 
 use std::{
     collections::VecDeque,

@@ -15,9 +15,9 @@
 //!         └─► completions, in order
 //! ```
 //!
-//! Takes opaque entries, votes, truncations and purges; gives them back after any crash: all that was
-//! completed, in order, nothing invented, no holes. It does not own what entries mean, how much of the log
-//! is kept (purging is the caller's decision), or how much may be queued (admission is).
+//! Takes opaque entries, votes, truncations and purges; gives them back after any crash: all that was completed, in
+//! order, nothing invented, no holes. This module does not own what entries mean, how much of the log is kept (purging
+//! is the caller's decision), or how much may be queued (admission is).
 //!
 //! The bytes are drawn in [`format`](mod@format), the files in `files`, what a crash can leave behind and
 //! how it is judged in `recover`.

@@ -1,8 +1,8 @@
 //! Opening a log: recovery, then the first changes to the disk, then the writer.
 //!
-//! Takes a directory and options, gives a running [`Wal`]. It does not own what recovery judges, nor what the
-//! writer does afterwards; it owns their order. Nothing on disk changes before the log is known to be sound, and
-//! whoever has more to ask of it, such as whether it goes on where other files end, asks between the two steps:
+//! This module does not own what recovery judges, nor what the writer does afterwards; it owns their order. Nothing on
+//! disk changes before the log is known to be sound, and whoever has more to ask of it, such as whether it goes on
+//! where other files end, asks between the two steps:
 //!
 //! ```text
 //! Wal::recover ─► RecoveredWal::state ─► RecoveredWal::begin
@@ -68,7 +68,7 @@ impl Wal {
     /// [`Wal::recover`] and [`RecoveredWal::begin`] in one.
     ///
     /// # Errors
-    /// As theirs.
+    /// Those of recovering and of beginning the log.
     pub fn open(env: &Env, dir: &Path, options: WalOptions) -> Result<Self> {
         Self::recover(env, dir, options)?.begin()
     }

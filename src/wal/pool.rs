@@ -1,10 +1,9 @@
 //! Files that are ready before they are needed.
 //!
-//! Takes what is freed, gives files filled with zeros. A write into blocks that were written before is about
-//! twice as fast as one that makes a file grow, so files are filled ahead, off the commit path where there is
-//! a thread for that, and a freed file becomes a spare instead of being removed. Taking a spare into use gives
-//! it a new name with a new random generation, so that the groups it still holds are dead at once. It does not
-//! own names and numbers of files in use, nor when one may be freed.
+//! Takes what is freed, gives files filled with zeros. A write into blocks that were written before is about twice as
+//! fast as one that makes a file grow, so files are filled ahead, off the commit path where there is a thread for that,
+//! and a freed file becomes a spare instead of being removed. Taking a spare into use gives it a new name with a new
+//! random generation, so that the groups it still holds are dead at once.
 
 use std::{
     io,

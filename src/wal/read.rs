@@ -1,7 +1,6 @@
 //! Reading entries back from files.
 //!
-//! Takes places from [`index`](super::index), gives entries whose sums were checked. Files are opened
-//! when first read and known by number; it does not own when they come and go, that is the writer's.
+//! Files are opened when first read and known by number; it does not own when they come and go, that is the writer's.
 
 use std::{
     collections::BTreeMap,

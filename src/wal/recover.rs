@@ -1,8 +1,7 @@
 //! Reading the log's files at start: what is whole, what was torn, what is damaged.
 //!
-//! Takes a directory, gives the log's state and where every entry is. It changes nothing on disk: cutting
-//! a torn tail is the caller's, after everything here has succeeded. Payloads are checked and passed over,
-//! never gathered, so memory depends on the number of entries alone.
+//! This module changes nothing on disk: cutting a torn tail is the caller's, after everything here has succeeded.
+//! Payloads are checked and passed over, never gathered, so memory depends on the number of entries alone.
 //!
 //! Groups are followed by sequence, through the files in order of their numbers. Where a group is not
 //! whole the log of that file ends, and one question decides what that means: is there a whole group of

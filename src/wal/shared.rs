@@ -1,6 +1,4 @@
 //! What the handles of a log share with its writer: the map, what waits, and why it stopped.
-//!
-//! It does not own the queue itself, nor any decision: those who share it lock it for moments.
 
 use std::{
     collections::VecDeque,

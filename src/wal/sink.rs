@@ -1,7 +1,7 @@
 //! How a group gets from memory to the disk: the part of the writer that exists more than once.
 //!
-//! Takes an encoded group and a place in a file, returns when all of it is durable. What goes into a group, in
-//! which file, and what happens after an error is the [`writer`](super::writer)'s, the same for all sinks.
+//! Takes an encoded group and a place in a file, returns when all of it is durable. What goes into a group, in which
+//! file, and what happens after an error is the [`writer`](super::writer)'s, the same for all sinks.
 //!
 //! ```text
 //! direct     O_DIRECT | O_DSYNC, one call after the other on the writer's thread

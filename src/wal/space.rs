@@ -1,7 +1,6 @@
 //! Whether the disk has room for what comes next.
 //!
-//! Takes what the file system says, what the pool held back and what the writer met; gives
-//! [`WalHealth`]. It does not own the decision to refuse writes, which is admission's, nor who is told (`node/writes.rs`).
+//! This module does not own the decision to refuse writes, which is admission's, nor who is told (`node/writes.rs`).
 
 use std::{
     path::PathBuf,

@@ -1,10 +1,10 @@
 //! The sink on io_uring: several pieces of a large group under way at once, while the next one is encoded.
 //!
-//! Takes groups as every [`sink`](super::sink) does. A group of one piece is written by an ordinary call, because
-//! there is nothing to overlap and the detour through a ring costs a small group a third more (`cargo bench
-//! --bench wal`). It does not own waiting: the writer's thread sleeps on its queue like any other, and enters the
-//! executor only while it has a large group to write, so that an idle log costs nothing. The executor has no
-//! other task, so that making and renaming files, which the thread does between groups, holds nobody up.
+//! A group of one piece is written by an ordinary call, because there is nothing to overlap and the detour through a
+//! ring costs a small group a third more (`cargo bench --bench wal`). This module does not own waiting: the writer's
+//! thread sleeps on its queue like any other, and enters the executor only while it has a large group to write, so that
+//! an idle log costs nothing. The executor has no other task, so that making and renaming files, which the thread does
+//! between groups, holds nobody up.
 //!
 //! ```text
 //! encode piece 1 ─► 2 ─► 3 ─► … ─► head, with the sum

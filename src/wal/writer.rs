@@ -1,9 +1,9 @@
 //! The group committer: everything that waits becomes one group, one sync, and then everyone is told.
 //!
-//! Takes changes from the queue in order, gives durable groups, the places of entries, and completions. It
-//! does not own threads or waiting: [`driver`](super::driver) calls [`Writer::round`] and acts on what it
-//! says; nor how bytes reach the disk, which is the [`sink`](super::sink)'s. At most one group is ever
-//! unsynced, so a crash can tear only the last one.
+//! Takes changes from the queue in order, gives durable groups, the places of entries, and completions. This module
+//! does not own threads or waiting: [`driver`](super::driver) calls [`Writer::round`] and acts on what it says; nor how
+//! bytes reach the disk, which is the [`sink`](super::sink)'s. At most one group is ever unsynced, so a crash can tear
+//! only the last one.
 
 use std::{
     collections::VecDeque,

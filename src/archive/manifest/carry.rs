@@ -11,8 +11,7 @@
 //! copied. An epoch is there for those who restore as soon as its entry 0 is: so that one is the last to be written, and
 //! until then the archive's newest epoch is the one before, whole.
 //!
-//! Takes the manifest of a new epoch and what is sealed here, gives entries. It does not own the objects' contents: they
-//! were verified by the restore that made this node.
+//! This module does not own the objects' contents: they were verified by the restore that made this node.
 
 use bytes::Bytes;
 

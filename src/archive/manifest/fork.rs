@@ -8,9 +8,6 @@
 //!
 //! Entries are chained by digests: where one is the same in both, all before it are. So a listing tells how far an epoch
 //! goes, and a few entries where it parts, however long it is.
-//!
-//! Takes the segments of a ledger, gives a [`Fork`] for each earlier epoch of its archive. It does not own what is said of
-//! one, nor whether anybody misses the records.
 
 use super::{EPOCHS_MAX, Manifest};
 use crate::{

@@ -1,7 +1,7 @@
 //! What an S3 error means, and what to do about it.
 //!
-//! Takes what the SDK gives up with, after its own tries; gives one of our five troubles. It decides by status and
-//! code alone, because messages differ from server to server.
+//! Takes what the SDK gives up with, after its own tries; gives one of our five troubles. It decides by status and code
+//! alone, because messages differ from server to server.
 
 use aws_sdk_s3::{
     config::http::HttpResponse,

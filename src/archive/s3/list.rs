@@ -1,8 +1,7 @@
 //! Names in a bucket, a page at a time.
 //!
-//! Takes a directory and what to go on behind, gives names in byte order. A page without anything on it may have more
-//! behind it, as where objects were removed in great number: then the store's own token leads on. It does not believe that
-//! names come in order, or that an end is one.
+//! A page without anything on it may have more behind it, as where objects were removed in great number: then the
+//! store's own token leads on. This module does not believe that names come in order, or that an end is one.
 
 use super::S3Store;
 use crate::archive::{

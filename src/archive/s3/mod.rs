@@ -6,9 +6,8 @@
 //! ```
 //!
 //! Takes the calls of [`Store`], sends signed requests (`client`), reads what comes. Writes and their conditions are in
-//! `write`, names in `list`, what an error means in `judge`. The SDK sends and checks no checksums of its own, which some
-//! servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write. It does not own what
-//! objects mean.
+//! `write`, names in `list`, what an error means in `judge`. The SDK sends and checks no checksums of its own, which
+//! some servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write.
 
 use std::{fmt, future::Future, time::Duration};
 

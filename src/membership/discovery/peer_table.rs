@@ -1,7 +1,7 @@
 //! Who has been heard, and what of it to believe.
 //!
-//! Takes announcements whose MAC is right and keeps the newest of every other node, for a while. Plain functions
-//! of what is given: no socket, no clock. What is not taken is an [`Ignored`] with its reason.
+//! Takes announcements whose MAC is right and keeps the newest of every other node, for a while. Plain functions of
+//! what is given: no socket, no clock. What is not taken is an [`Ignored`] with its reason.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -1,9 +1,9 @@
 //! What is known of a ledger that is restored: by its archive, or by a copy of its segments.
 //!
-//! Takes either before it is verified, gives what the new cluster is told of the old one: whose ledger it is, which epoch
-//! it had come to, how it ends. An archive says that itself. A copy says it by the newest link among its records, or,
-//! where the ledger was never restored, by the names of the keys that sign for it, which are the cluster's unless its
-//! operator has chosen another name.
+//! Takes either before it is verified, gives what the new cluster is told of the old one: whose ledger it is, which
+//! epoch it had come to, how it ends. An archive says that itself. A copy says it by the newest link among its records,
+//! or, where the ledger was never restored, by the names of the keys that sign for it, which are the cluster's unless
+//! its operator has chosen another name.
 
 use crate::{
     archive::{Epoch, LedgerId},

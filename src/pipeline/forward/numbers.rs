@@ -1,7 +1,4 @@
 //! The numbers of the entries that this process forwards, by which the ledger knows one that comes to it twice.
-//!
-//! Takes notice of entries as they leave and are settled; gives each its mark. It does not own what is known of them
-//! ([`crate::state::forwarded`]).
 
 use std::{
     collections::BTreeSet,

@@ -7,9 +7,8 @@
 //!                                                      └──────────────── it is still away ────────────┘
 //! ```
 //!
-//! A circuit breaker: each download of a store that does not answer takes seconds to say so, and readers who wait for that
-//! learn no more than from the last one. Takes how downloads end, gives whether the next one may begin. Pure but for its
-//! arguments.
+//! A circuit breaker: each download of a store that does not answer takes seconds to say so, and readers who wait for
+//! that learn no more than from the last one. Pure but for its arguments.
 
 use std::time::Duration;
 

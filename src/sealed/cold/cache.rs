@@ -5,9 +5,8 @@
 //!         └─► cold.cache, until newer ones need the room      a file of at most `bytes_max` bytes, see ring
 //! ```
 //!
-//! Takes decoded blocks, gives them back as long as they are here. The file begins empty with every start and is never
-//! synced: nothing in it is believed, its readers compare every block with the hash in the segment's directory. A disk
-//! that is full or fails costs fetching again, no more. It does not own fetching, nor the check.
+//! The file begins empty with every start and is never synced: nothing in it is believed, its readers compare every
+//! block with the hash in the segment's directory. A disk that is full or fails costs fetching again, no more.
 
 use std::{
     collections::BTreeMap,
@@ -227,7 +226,7 @@ impl ColdCache {
 impl ColdBlocks for ColdCache {
     fn get(&self, block: ColdBlock) -> Option<Bytes> {
         let held = self.held(block);
-        // Held by whoever asks: it was counted when it was missed.
+        // A pinned block was counted as a miss when it was fetched: do not count it again.
         if let Some(held) = held {
             return Some(held.bytes.clone());
         }

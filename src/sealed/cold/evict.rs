@@ -5,9 +5,6 @@
 //!                                                │                                        │
 //!   a crash before: the file counts, .tmp goes   └─ here: the file counts, the stub goes  └─ the stub counts
 //! ```
-//!
-//! Takes a segment and its packed copy as it was read from the archive, gives back how much room that made. It does not
-//! own whether the archive can be relied on, nor which segment goes when.
 
 use crate::{
     archive::writer::Writer,

@@ -1,18 +1,18 @@
 //! Fetches cold blocks: what a read has not found on this node's disk.
 //!
 //! ```text
-//!  read ─► cold: needs blocks ─► thaw ─► not held, not on its way ─► runs of neighbours ─► room, slot, memory
+//!  read ─► cold: needs blocks ─► fetch ► not held, not on its way ─► runs of neighbours ─► room, slot, memory
 //!                                  └── on its way: wait                                         │
 //!  read, again ◄── held ◄── cold.cache ◄── decoded, checked against the directory ◄── one range of the object
 //! ```
 //!
 //! Takes the blocks that an error names, gives them held in memory, where the read finds them that is made again. A
-//! block that is not what was sealed is fetched once more, and then is an error that names the object, and the segment as
-//! damaged: another member may have it. Nothing wrong gets past this. A request that stands still is made once more
+//! block that is not what was sealed is fetched once more, and then is an error that names the object, and the segment
+//! as damaged: another member may have it. Nothing wrong gets past this. A request that stands still is made once more
 //! beside it, because a store that has lost track of one answers the next. Downloads go on when the reader who wanted
-//! them has gone. Bounded are their number, the memory of
-//! all that is on its way or held, and how long a reader waits; while the archive is away (`breaker`), readers are told so
-//! at once, also where another request than theirs found it out. It does not own the copies (`archive::cold`), nor when a read is made again.
+//! them has gone. Bounded are their number, the memory of all that is on its way or held, and how long a reader waits;
+//! while the archive is away (`breaker`), readers are told so at once, also where another request than theirs found it
+//! out.
 
 use std::{
     collections::BTreeMap,
@@ -222,7 +222,7 @@ impl RemoteBlocks {
                     drop(state);
                     tell.send_replace(Some(result));
                 };
-                let download = state.watch.named("thaw", download);
+                let download = state.watch.named("cold-fetch", download);
                 state.tasks.spawn_on(download, &self.0.runtime);
             }
         }

@@ -9,7 +9,7 @@
 //! goes on with those. Anything further behind was written after entries that are not there any more. And what a later
 //! epoch has written beyond its checkpoint, it has written behind entries of its own.
 //!
-//! Takes the end of a manifest, gives nothing, a doubt, or damage. It does not look into what it finds: names tell.
+//! This module does not look into what it finds: names tell.
 
 use crate::{
     archive::{Epoch, Manifest, layout, name::Name},

@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Whoever signed an old one may have left since: the segment at its end still names him, because a node archives no
-//! checkpoint before its segments name its key. Takes names, gives notes. It does not own the roots, which come from the
-//! segments' walk. Memory is bounded: of very many the newest are looked at, and the others counted.
+//! checkpoint before its segments name its key. Memory is bounded: of very many the newest are looked at, and the
+//! others counted.
 
 use std::collections::VecDeque;
 

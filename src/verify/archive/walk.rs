@@ -1,8 +1,6 @@
 //! The walk through an archive's objects: each is fetched once, verified, and handed to who keeps it.
 //!
-//! Takes entries that fit together, gives what their segments say where they are all whole, or the first thing that is
-//! wrong. Threads take segments in order and finish them in any; the chain is followed behind them without a gap. It does
-//! not own what roots are held against.
+//! Threads take segments in order and finish them in any; the chain is followed behind them without a gap.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -35,7 +33,8 @@ type Verified = (SegmentSummary, Vec<(u64, Hash)>, Links);
 /// [`Code::Corrupt`] with the first object that is damaged; others as the store's and those of `keeper`.
 pub(super) fn all(
     archived: &Archived,
-    (runtime, threads): (&Handle, usize),
+    runtime: &Handle,
+    threads: usize,
     sizes: Vec<u64>,
     progress: &Progress,
     keeper: &impl Keeper,
