@@ -13,26 +13,11 @@
 #![expect(clippy::print_stdout, reason = "figures are all that it is for")]
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
-#[path = "../tests/common/client.rs"]
-#[allow(dead_code, reason = "tests share it")]
-mod client;
-#[path = "../tests/cluster/process.rs"]
-#[allow(dead_code, reason = "tests share it")]
-mod process;
-#[cfg(feature = "s3")]
-#[path = "../tests/archive_store/server.rs"]
-#[allow(dead_code, reason = "tests share it")]
-mod server;
-#[path = "../tests/cluster/wait.rs"]
-#[allow(dead_code, reason = "tests share it")]
-mod wait;
-
 use std::{path::Path, process::Command, time::Instant};
 
 use hdrhistogram::Histogram;
 use scribe_ledger::{types::Op, wire::push_frame};
-
-use crate::{
+use support::{
     process::{Node, Spec},
     wait::{wait_for, wait_until},
 };
@@ -131,7 +116,7 @@ fn cold_reads(spec: Spec, records: u64) {
         metric(&node, "scribe_archive_downloads_total"),
         Histogram::<u64>::new(3).expect("three digits are allowed"),
     );
-    let mut client = process::connect(spec.http, wait::PATIENCE).expect("it listens");
+    let mut client = support::process::connect(spec.http, support::wait::PATIENCE).expect("it listens");
     for n in 0..COLD_READS {
         let n = n.wrapping_mul(0x2545_f491_4f6c_dd1d) % records;
         let begun = Instant::now();
@@ -170,7 +155,7 @@ fn copy(from: &Path, to: &Path) {
 #[cfg(feature = "s3")]
 fn archive_into_s3(spec: Spec, records: u64) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let server = runtime.block_on(server::Server::start());
+    let server = runtime.block_on(support::s3::Server::start());
     let settings = server.settings();
     let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, &**value)).collect();
     archive(&spec.with(&settings), "archive, S3 over loopback", records);

@@ -1,7 +1,5 @@
 //! Keys and what they are good for: every call against every grant, held against a table; and the real program.
 
-mod common;
-
 use std::{
     fmt::Write,
     fs,
@@ -10,11 +8,6 @@ use std::{
     process::{Command, Output},
 };
 
-use common::{
-    Server, Setup,
-    client::{Answer, Client},
-    fake, node,
-};
 use proptest::prelude::*;
 use scribe_ledger::{
     access::Table,
@@ -23,6 +16,11 @@ use scribe_ledger::{
     env::real::real_env,
 };
 use serde_json::Value;
+use support::{
+    Server, Setup,
+    client::{Answer, Client},
+    fake, node,
+};
 
 /// Whoever asks, by grants; the first two show no key and a wrong one.
 const ASKING: [&str; 13] = [
@@ -446,7 +444,7 @@ fn a_key_that_was_generated_is_known_by_its_hash_until_it_is_taken_away() {
         // A shell that has one for clients may start a node.
         ("SCRIBE_API_KEY", key.to_owned()),
     ];
-    let mut node = node::start(&Setup { environment, ..Setup::default() });
+    let node = node::start(&Setup { environment, ..Setup::default() });
     assert_eq!(scribe(&node, &["put", "k", "v"], None).status.code(), Some(5));
     assert_eq!(scribe(&node, &["put", "k", "v"], Some("wrong")).status.code(), Some(5));
     assert_eq!(scribe(&node, &["put", "k", "v"], Some(&key[..60])).status.code(), Some(2), "it is cut");
@@ -458,12 +456,12 @@ fn a_key_that_was_generated_is_known_by_its_hash_until_it_is_taken_away() {
     let with_key = |node: &node::Node| node.client().call("GET", "/k", &[("X-API-Key", key)], b"").status;
     fs::write(&known, "nonsense").unwrap();
     node.hang_up();
-    node.wait_says("stay as they were");
+    node.wait_next_line("stay as they were");
     assert_eq!(with_key(&node), 200, "what cannot be read changes nothing");
     let (mut watch, mut seen) = watch(&node, key, "event: put");
     fs::write(&known, "other:admin:another-key-that-is-long").unwrap();
     node.hang_up();
-    node.wait_says("read anew");
+    node.wait_next_line("read anew");
     assert_eq!(with_key(&node), 401);
     node.client().call("PUT", "/k", &[("X-API-Key", "another-key-that-is-long")], b"unseen").is(201);
     watch.stream.read_to_string(&mut seen).unwrap();
@@ -471,5 +469,5 @@ fn a_key_that_was_generated_is_known_by_its_hash_until_it_is_taken_away() {
         seen.contains("event: error") && seen.contains("not known") && !seen.contains("unseen"),
         "{seen}"
     );
-    assert!(node.stop());
+    node.stop();
 }

@@ -1,9 +1,6 @@
 //! The built program against a real node: what the journal says is what must be there, whoever was killed.
 
 mod tool;
-#[path = "../../tests/released/unpacked.rs"]
-#[allow(dead_code)]
-mod unpacked;
 
 use std::{
     env, fs,
@@ -140,10 +137,10 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
 #[tokio::test]
 async fn a_journal_of_a_release_is_read_back() {
     let dir = tempfile::tempdir().unwrap();
-    fs::rename(unpacked::unpack("stopped", dir.path()), dir.path().join("data")).unwrap();
+    fs::rename(support::unpacked::unpack("stopped", dir.path()), dir.path().join("data")).unwrap();
     let node = Node::start(dir.path(), 0).await;
     let journal = dir.path().join("journal").to_str().unwrap().to_owned();
-    fs::copy(unpacked::file("acked.journal"), &journal).unwrap();
+    fs::copy(support::unpacked::file("acked.journal"), &journal).unwrap();
     let verified = json(&loadgen(&["verify", "--journal", &journal, "--url", &node.url, "--json"]).await);
     assert_eq!((&verified["lost"], &verified["wrong"]), (&0.into(), &0.into()), "{verified}");
     assert_eq!(verified["acknowledged"], 300, "{verified}");

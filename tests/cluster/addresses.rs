@@ -1,6 +1,6 @@
 //! Addresses that were chosen, and those that others are told.
 
-use super::{process::Spec, wait::wait_until};
+use support::{process::Spec, wait::wait_until};
 
 #[test]
 fn a_port_that_somebody_has_chosen_is_that_one_or_none() {

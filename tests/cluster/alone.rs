@@ -3,9 +3,8 @@
 use std::{thread, time::Duration};
 
 use serde_json::{Value, json};
+use support::{process::call, trio::Trio, wait::wait_until};
 use tokio::time::Instant;
-
-use super::{process::call, trio::Trio, wait::wait_until};
 
 /// How soon a write without a quorum has an answer: once it is noticed, and after `consensus.leader_patience`.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15);

@@ -1,6 +1,6 @@
 //! A node was away while much was written and sealed: the log that it lacks is gone, so it gets segments.
 
-use super::{process::Node, trio::Trio, wait::wait_until};
+use support::{process::Node, trio::Trio, wait::wait_until};
 
 const SMALL: [(&str, &str); 5] = [
     ("STORAGE_SEGMENT_SIZE", "64KiB"),

@@ -10,12 +10,11 @@ use std::{
 };
 
 use serde_json::json;
-use tokio::time::Instant;
-
-use super::{
+use support::{
     process::{Node, Spec, call},
     trio::{wait_members, wait_same_trees, wait_voters},
 };
+use tokio::time::Instant;
 
 /// Clusters that are formed, one after the other, unless `FORMATIONS` says how many.
 const FORMATIONS: usize = 3;

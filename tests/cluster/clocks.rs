@@ -7,8 +7,7 @@ use std::{
 };
 
 use serde_json::Value;
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::{Trio, specs},
     wait::wait_until,

@@ -7,8 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::{Trio, wait_voters},
     wait::wait_until,

@@ -3,8 +3,7 @@
 use std::{fs, process::Command};
 
 use scribe_ledger::proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note};
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::Trio,
     wait::{wait_for, wait_until},

@@ -1,8 +1,7 @@
 //! Members that ask clients for keys go on to talk with each other.
 
 use serde_json::json;
-
-use super::{process::Spec, wait::wait_until};
+use support::{process::Spec, wait::wait_until};
 
 const KEY: &str = "the-key-of-whoever-runs-it";
 

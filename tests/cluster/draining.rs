@@ -7,7 +7,7 @@ use std::{
     thread,
 };
 
-use super::{
+use support::{
     client::{Answer, Client},
     process::{Node, ask, connect},
     trio::Trio,

@@ -1,6 +1,6 @@
 //! The leader is killed while clients write.
 
-use super::{
+use support::{
     trio::{Trio, common_leader},
     wait::wait_until,
     writers::{Writers, check_has, value},

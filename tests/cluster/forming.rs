@@ -1,8 +1,7 @@
 //! Three nodes that know each other's addresses become one cluster, and any of them serves any call.
 
 use serde_json::json;
-
-use super::{
+use support::{
     trio::{Trio, wait_members},
     wait::wait_until,
 };
@@ -110,7 +109,7 @@ fn three_nodes_form_one_cluster_that_each_of_them_serves() {
 fn a_cluster_that_was_stopped_goes_on_with_the_same_ledger() {
     let mut trio = Trio::start(&[]);
     let seq = trio.nodes[1].put("key", "value");
-    trio.nodes.iter().for_each(super::process::Node::terminate);
+    trio.nodes.iter().for_each(support::process::Node::terminate);
     for node in &mut trio.nodes {
         assert_eq!(node.wait_ended(), Some(0));
     }

@@ -3,8 +3,7 @@
 use std::fs;
 
 use serde_json::Value;
-
-use super::{process::Node, trio::Trio, wait::wait_until};
+use support::{process::Node, trio::Trio, wait::wait_until};
 
 fn member(of: &Node, id: u64) -> Value {
     let document = of.look("/cluster/status").unwrap_or_default();

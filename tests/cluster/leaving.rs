@@ -1,8 +1,7 @@
 //! Members are removed, the leader among them, and do not come back by themselves.
 
 use serde_json::json;
-
-use super::{
+use support::{
     process::Spec,
     trio::{Trio, common_leader, wait_members, wait_same_trees},
     writers::{Writers, check_has},

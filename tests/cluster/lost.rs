@@ -8,8 +8,7 @@ use std::{
 };
 
 use serde_json::Value;
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::{Trio, wait_members, wait_same_trees},
     wait::wait_until,

@@ -3,16 +3,6 @@
 
 #![expect(clippy::print_stdout, reason = "how long it took is for whoever looks")]
 
-#[path = "../common/client.rs"]
-#[allow(dead_code)]
-mod client;
-#[allow(dead_code, reason = "tests/cluster_faults shares it")]
-mod process;
-mod trio;
-mod wait;
-#[allow(dead_code, reason = "tests/cluster_faults shares it")]
-mod writers;
-
 mod addresses;
 mod alone;
 mod behind;
@@ -21,8 +11,10 @@ mod clocks;
 mod command_line;
 mod cosigned;
 mod credentials;
+mod discovery;
 mod draining;
 mod failover;
+mod faults;
 mod forming;
 mod health;
 mod leaving;
@@ -36,4 +28,5 @@ mod sealing;
 mod strangers;
 mod taken_back;
 mod told;
+mod transport;
 mod witnesses;

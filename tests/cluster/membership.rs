@@ -1,14 +1,13 @@
 //! A cluster grows from one node, shrinks, and changes its leader, by its HTTP interface.
 
 use serde_json::{Value, json};
-
-use super::{
+use support::{
     process::{Node, Spec, free_port},
     trio::{Trio, common_leader, wait_members, wait_same_trees},
     wait::wait_until,
 };
 
-fn add(to: &Node, id: impl Into<Value>, address: impl ToString) -> super::client::Answer {
+fn add(to: &Node, id: impl Into<Value>, address: impl ToString) -> support::client::Answer {
     to.post("/api/v1/cluster/nodes", &json!({ "node_id": id.into(), "address": address.to_string() }))
 }
 

@@ -1,8 +1,7 @@
 //! Members that come back at other addresses: they are found, and everybody is told where they are, without a call.
 
 use serde_json::json;
-
-use super::{
+use support::{
     process::{Node, Spec, free_port},
     trio::{Trio, common_leader, wait_members},
     wait::wait_until,

@@ -1,6 +1,6 @@
 //! A member whose data is lost, or not to be trusted, comes back under a new id.
 
-use super::{
+use support::{
     process::Spec,
     trio::{Trio, common_leader, wait_members, wait_same_trees, wait_voters},
     writers::{Writers, check_has},

@@ -1,6 +1,6 @@
 //! Every node is restarted in turn while clients write to all of them.
 
-use super::{
+use support::{
     trio::Trio,
     writers::{Writers, check_has},
 };

@@ -7,8 +7,7 @@ use std::{
 };
 
 use serde_json::Value;
-
-use super::{process::Node, trio::Trio, wait::wait_until};
+use support::{process::Node, trio::Trio, wait::wait_until};
 
 const SETTINGS: [(&str, &str); 3] =
     [("STORAGE_SEGMENT_SIZE", "64KiB"), ("STORAGE_MAX_CACHE_SIZE", "1MiB"), ("WAL_KEEP_BYTES", "0")];

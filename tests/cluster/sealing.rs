@@ -3,8 +3,7 @@
 use std::{path::Path, process::Command};
 
 use serde_json::Value;
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::Trio,
     wait::wait_for,

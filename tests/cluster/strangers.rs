@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use super::{
+use support::{
     process::{Node, Spec},
     trio::Trio,
     wait::wait_until,

@@ -1,8 +1,7 @@
 //! What members say of each other: to the log a line for each thing that happens, to clients in words for them.
 
 use serde_json::json;
-
-use super::{
+use support::{
     process::{Node, Spec},
     trio::{Trio, common_leader, wait_members, wait_voters},
     wait::wait_until,

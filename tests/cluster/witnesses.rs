@@ -16,13 +16,12 @@ use scribe_ledger::proof::{
     receipt::Receipt,
 };
 use serde_json::Value;
-use tokio::time::Instant;
-
-use super::{
+use support::{
     process::{Node, Spec, free_port},
     trio::specs,
     wait::wait_until,
 };
+use tokio::time::Instant;
 
 fn scribe(arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_scribe"));

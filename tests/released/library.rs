@@ -28,8 +28,7 @@ use scribe_ledger::{
     types::{Op, Seq, TimestampMs},
     verify::{ConsistencyAnswer, InclusionAnswer, Plan, Progress, RecordAnswer, Report, Visit, keys},
 };
-
-use crate::process::Spec;
+use support::process::Spec;
 
 #[test]
 fn the_embedded_ledger() -> Result<()> {
@@ -168,7 +167,7 @@ fn proofs_without_a_server() -> std::result::Result<(), ProofError> {
 #[test]
 fn a_directory_is_verified_by_the_library() -> Result<()> {
     let home = tempfile::tempdir().unwrap();
-    let dir = crate::unpacked::unpack("stopped", home.path());
+    let dir = support::unpacked::unpack("stopped", home.path());
     let plan = Plan::open(Arc::new(scribe_ledger::env::real::RealIo), &dir)?;
     let progress = Progress::default();
     let report: Report = plan.verify(&[], 2, &progress)?;

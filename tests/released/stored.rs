@@ -3,8 +3,7 @@
 use std::{path::Path, process::Command};
 
 use scribe_ledger::{Ledger, types::Op};
-
-use crate::{
+use support::{
     process::{Node, Spec},
     unpacked::{checkpoint, unpack},
     wait::{wait_for, wait_until},

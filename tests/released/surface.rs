@@ -4,8 +4,7 @@
 use std::{collections::BTreeSet, process::Command};
 
 use serde_json::Value;
-
-use crate::{
+use support::{
     process::{Node, Spec},
     unpacked::file,
 };

@@ -2,9 +2,11 @@
 //! and on servers that are honest or lie.
 
 mod built;
+mod client_vectors;
 mod directory;
 mod fake_log;
 mod monitor;
+mod proof_oracles;
 mod reindex;
 mod server;
 mod tile_log;

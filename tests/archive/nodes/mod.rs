@@ -1,0 +1,34 @@
+//! The archive stage in running nodes: what is sealed comes to be in the archive, whole, in order and once, whatever
+//! happens to nodes, leaders and the store; and a node does its work whatever the store does.
+
+mod asked;
+mod bucket;
+mod circle;
+#[cfg(feature = "s3")]
+mod cold;
+mod cold_deaths;
+mod cold_epochs;
+mod cold_full;
+mod cold_settings;
+mod crash;
+#[cfg(feature = "s3")]
+mod deaths;
+mod disks;
+#[cfg(feature = "s3")]
+mod drill;
+mod entered;
+mod forked;
+mod group;
+#[cfg(feature = "s3")]
+mod hands;
+mod leaving;
+mod real;
+mod rot;
+#[cfg(feature = "s3")]
+mod s3;
+#[cfg(feature = "s3")]
+mod silent;
+#[cfg(feature = "s3")]
+mod storms;
+mod tiered;
+mod trouble;

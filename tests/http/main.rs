@@ -1,0 +1,5 @@
+//! The HTTP API of one server.
+
+mod contract;
+mod handlers;
+mod proofs;

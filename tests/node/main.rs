@@ -1,0 +1,7 @@
+//! One node as its users run it: as a process, embedded in a program, and in the examples.
+
+mod adopt;
+mod embedded;
+mod examples;
+mod kill;
+mod process;

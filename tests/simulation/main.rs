@@ -1,0 +1,9 @@
+//! Real nodes on simulated disks, clocks and networks. A failure prints its seed, and `SIM_SEED=…` plays it again.
+
+mod attest;
+mod catch_up;
+mod full_disk;
+mod history_checker;
+mod replication;
+mod single_node;
+mod storms;

@@ -1,0 +1,11 @@
+//! What a node keeps on its disk: the log, segments and the index, under crashes and damage.
+
+mod flips;
+mod index;
+mod raft_log;
+mod sealing;
+mod segment;
+mod segment_crash;
+mod wal_crash;
+mod wal_panic;
+mod wal_real;

@@ -1,0 +1,32 @@
+//! What the tests and benchmarks of this workspace share. `docs/internals/testing.md` says where a new test goes.
+
+#![cfg(feature = "harness")]
+
+// Real processes.
+pub mod node;
+pub mod process;
+pub mod programs;
+pub mod trio;
+pub mod unpacked;
+pub mod wait;
+
+// Clients, and the judge of what they were answered.
+pub mod client;
+pub mod history;
+pub mod sse;
+pub mod writers;
+
+// Servers in the test's own process.
+pub mod fake;
+#[cfg(feature = "s3")]
+pub mod s3;
+mod server;
+pub mod sim_member;
+
+// Disks in trouble.
+pub mod careless;
+pub mod damage;
+pub mod filling;
+pub mod way;
+
+pub use server::{Server, Setup};

@@ -1,0 +1,37 @@
+//! The built programs, away from the configuration of the person who runs the tests.
+
+use std::{
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+/// Where cargo has put a program of the workspace: in a directory above the running test.
+pub fn path(name: &str) -> PathBuf {
+    let test = std::env::current_exe().unwrap();
+    let found = test.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
+    found.unwrap_or_else(|| panic!("{name} is missing: run `cargo build --workspace` first"))
+}
+
+/// The command line tool.
+pub fn scribe() -> Command {
+    let mut command = Command::new(path("scribe"));
+    for name in ["SCRIBE_SERVER", "SCRIBE_API_KEY", "XDG_CONFIG_HOME", "HOME"] {
+        command.env_remove(name);
+    }
+    command
+}
+
+/// Asserts the exit code, and returns stdout followed by stderr.
+#[track_caller]
+pub fn exits_with(output: &Output, code: i32) -> String {
+    let text = String::from_utf8([&output.stdout[..], &output.stderr[..]].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+/// Sends a signal, such as `"TERM"`, to a process that the test has started.
+#[track_caller]
+pub fn signal(pid: u32, name: &str) {
+    let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status().unwrap();
+    assert!(status.success(), "kill -s {name} {pid}");
+}

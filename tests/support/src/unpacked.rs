@@ -1,0 +1,26 @@
+//! The data of a release, unpacked into a directory of the test's own.
+
+use std::path::{Path, PathBuf};
+
+use scribe_ledger::proof::{checkpoint::Checkpoint, note::Note};
+
+/// A file of a release.
+pub fn file(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("released").join("0e96a9c").join(name)
+}
+
+/// Unpacks `NAME.tar.zst` into `home`, where it makes the directory `NAME`.
+pub fn unpack(name: &str, home: &Path) -> PathBuf {
+    let packed = std::fs::read(file(&format!("{name}.tar.zst"))).unwrap();
+    let mut reader = zstd::Decoder::new(&*packed).unwrap();
+    // The packer looked further back than readers do unless they are told.
+    reader.window_log_max(27).unwrap();
+    tar::Archive::new(reader).unpack(home).unwrap();
+    home.join(name)
+}
+
+/// The checkpoint that covers all that the release had answered.
+pub fn checkpoint(name: &str) -> Checkpoint {
+    let note = Note::parse(&std::fs::read(file(&format!("{name}.checkpoint"))).unwrap()).unwrap();
+    note.text().parse().unwrap()
+}

@@ -1,0 +1,47 @@
+//! Waiting for something to become true, with a deadline.
+
+use std::{thread, time::Duration};
+
+use tokio::time::Instant;
+
+/// Far more than anything here takes on an idle machine: others may be using this one.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The pause between two looks.
+const STEP: Duration = Duration::from_millis(20);
+
+/// What `look` finds, as soon as it finds anything.
+#[track_caller]
+pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = look() {
+            return found;
+        }
+        assert!(Instant::now() < give_up, "not within {PATIENCE:?}: {what}");
+        thread::park_timeout(STEP);
+    }
+}
+
+/// Until `holds`.
+#[track_caller]
+pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
+    wait_for(what, || holds().then_some(()));
+}
+
+/// [`wait_until`] for async tests. In a simulation the time is simulated.
+pub async fn wait_until_async(what: &str, holds: impl FnMut() -> bool) {
+    assert!(holds_within(PATIENCE, STEP / 4, holds).await, "not within {PATIENCE:?}: {what}");
+}
+
+/// Whether `holds` becomes true in time, looked at every `step`.
+pub async fn holds_within(patience: Duration, step: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let give_up = Instant::now() + patience;
+    while !holds() {
+        if Instant::now() >= give_up {
+            return false;
+        }
+        tokio::time::sleep(step).await;
+    }
+    true
+}
