@@ -11,6 +11,9 @@ use scribe_ledger::config::{
 
 use crate::{API_KEYS, Start, start};
 
+const WITNESS: &str =
+    "witness.example/a+3cc0854b+BIqI4910CfGV/VLbLTy6XXLKZwm/HZQSG/N0iAG0D29c http://127.0.0.1:1";
+
 /// A value other than the default, as a variable and as TOML, for every key that holds one.
 fn other_value(key: &Key) -> (String, String) {
     let plain = |text: &str| (text.to_owned(), text.to_owned());
@@ -38,6 +41,7 @@ fn other_value(key: &Key) -> (String, String) {
         }),
         ("storage.s3.endpoint", _) => quoted("https://s3.example.com"),
         ("security.auth.api_keys_path", _) => quoted("tests/golden/api-keys"),
+        ("ledger.witnesses", _) => (WITNESS.into(), format!("[{WITNESS:?}]")),
         (_, Kind::Text) => quoted("something"),
         (_, Kind::Addresses) => {
             ("127.0.0.1:1,localhost:2".into(), "[\"127.0.0.1:1\", \"localhost:2\"]".into())

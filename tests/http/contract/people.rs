@@ -1,7 +1,6 @@
 //! Requests as people and their programs make them: files as editors save them, headers and forms that would store
 //! something else than was meant.
 
-
 use base64::{Engine, prelude::BASE64_STANDARD};
 use scribe_ledger::wire::{FRAMES, NDJSON};
 use serde_json::json;
