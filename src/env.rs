@@ -162,6 +162,11 @@ pub trait File: Debug + Send + Sync {
 pub trait Clock: Debug + Send + Sync {
     /// Milliseconds since the Unix epoch.
     fn now_ms(&self) -> TimestampMs;
+
+    /// Nanoseconds since the Unix epoch, as finely as the clock knows them.
+    fn now_ns(&self) -> u64 {
+        self.now_ms().saturating_mul(1_000_000)
+    }
     /// How long the machine has slept since it was started. Monotonic time stands still meanwhile, this clock does not.
     fn asleep(&self) -> Duration {
         Duration::ZERO

@@ -35,6 +35,7 @@ pub mod server;
 pub mod sim;
 pub mod simple;
 pub mod state;
+pub mod trace;
 pub mod transfer;
 pub mod tree;
 pub mod types;

@@ -25,6 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["archive"],
     &["wal", "segment", "index"],
     &["metrics", "logging", "data_dir"],
+    &["trace"],
     &["env", "config", "crypto"],
     &["proof", "access"],
     &["runtime"],

@@ -32,6 +32,7 @@ use crate::{
     error::Code,
     metrics::{Metrics, Operation},
     runtime::steps::{Steps, noting},
+    trace::Answered,
 };
 
 mod access;
@@ -172,11 +173,13 @@ impl<B: Backend> Server<B> {
         let asked = Asked { route, method: method_name(request.method()), key_bytes };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let mut left = None;
+        let tracer = self.app.metrics.tracer().filter(|_| !is_probe);
+        let traced = tracer.and_then(|tracer| tracer.sample(request.headers()));
         // Handlers share nothing that a panic can leave half done: drafts are their own, permits give
         // themselves back.
         let answer =
             AssertUnwindSafe(self.dispatch(from, is_probe, is_key, request, &mut left)).catch_unwind();
-        let (answered, steps) = match self.slow.is_on() {
+        let (answered, steps) = match self.slow.is_on() || traced.is_some() {
             true => noting(answer).await,
             false => (answer.await, Steps::new()),
         };
@@ -193,6 +196,10 @@ impl<B: Backend> Server<B> {
         }
         if self.slow.is_on() {
             self.slow.note(asked, status, took, &steps);
+        }
+        // Callers that were turned away must not fill the queue of traces.
+        if let Some((tracer, context)) = tracer.zip(traced).filter(|_| !matches!(status, 401 | 429)) {
+            tracer.record(context, Answered { method: asked.method, route, status, began }, &steps);
         }
         // Caches may keep what says nothing of them, a 404 too, and would give it when it has long changed.
         if is_read && !response.headers().contains_key(CACHE_CONTROL) {

@@ -49,14 +49,16 @@ impl SlowLog {
 
     /// Tells of a request that took long.
     pub fn note(&self, asked: Asked, status: u16, took: Duration, steps: &Steps) {
-        let client = steps.iter().find(|(name, _)| *name == CLIENT).map_or(Duration::ZERO, |(_, time)| *time);
+        let steps = &steps.taken;
+        let client = steps.iter().find(|step| step.name == CLIENT).map_or(Duration::ZERO, |step| step.took);
         if took.saturating_sub(client) < self.threshold {
             return;
         }
         let Some(unsaid) = self.second.lock().line() else { return };
         let Asked { route, method, key_bytes } = asked;
-        let known = steps.iter().map(|(_, time)| *time).sum();
-        let steps = steps.iter().copied().chain([("rest", took.saturating_sub(known))]);
+        let known = steps.iter().map(|step| step.took).sum();
+        let steps =
+            steps.iter().map(|step| (step.name, step.took)).chain([("rest", took.saturating_sub(known))]);
         let waited: Vec<String> = steps.map(|(name, time)| format!("{name} {time:.1?}")).collect();
         let (waited, unsaid) = (waited.join(", "), (unsaid > 0).then_some(unsaid));
         tracing::warn!(method, route, key_bytes, status, ?took, waited, unsaid, "a slow request");

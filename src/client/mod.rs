@@ -482,7 +482,18 @@ impl Client {
     /// # Errors
     /// Only where nothing is answered, or more than `bytes_max`.
     pub async fn post(&self, path: &str, body: Bytes, bytes_max: usize) -> Result<(u16, Bytes), ClientError> {
-        let (parts, body) = self.ask(Method::POST, path, body, bytes_max).await?;
+        self.post_with(path, HeaderMap::new(), body, bytes_max).await
+    }
+
+    /// [`Client::post`] with headers.
+    pub(crate) async fn post_with(
+        &self,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<(u16, Bytes), ClientError> {
+        let (parts, body) = self.ask(Method::POST, path, headers, body, bytes_max).await?;
         Ok((parts.status.as_u16(), body))
     }
 
@@ -491,7 +502,7 @@ impl Client {
     /// # Errors
     /// As [`ClientError`] says; [`BAD_ANSWER`] for more than `bytes_max`, and for what is no gzip.
     pub async fn fetch(&self, path: &str, bytes_max: usize) -> Result<Bytes, ClientError> {
-        let (parts, body) = self.ask(Method::GET, path, Bytes::new(), bytes_max).await?;
+        let (parts, body) = self.ask(Method::GET, path, HeaderMap::new(), Bytes::new(), bytes_max).await?;
         if !parts.status.is_success() {
             let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
             return Err(ClientError::from_answer(parts.status.as_u16(), retry_after, &body));
@@ -514,10 +525,11 @@ impl Client {
         &self,
         method: Method,
         path: &str,
+        headers: HeaderMap,
         body: Bytes,
         bytes_max: usize,
     ) -> Result<(response::Parts, Bytes), ClientError> {
-        let request = self.request(method, path, HeaderMap::new(), body)?;
+        let request = self.request(method, path, headers, body)?;
         let exchange = async {
             let answer = self.http.request(request).await.map_err(|error| self.no_answer(&error, false))?;
             let (parts, body) = answer.into_parts();

@@ -22,6 +22,7 @@ use crate::{
     runtime::without_blocking_others,
     sealed::Sealed,
     segment::file_name,
+    trace::Timeline,
     types::{NodeId, SegmentId},
 };
 
@@ -34,9 +35,10 @@ pub fn serve(
     sealed: &Arc<Sealed>,
     vitals: &Arc<VitalsSource>,
     cosigner: Weak<Cosigner>,
+    timeline: Timeline,
 ) {
     let (sealed, vitals) = (Arc::downgrade(sealed), Arc::downgrade(vitals));
-    let here = Here { sealed, vitals, cosigner, one_at_a_time: Arc::default() };
+    let here = Here { sealed, vitals, cosigner, timeline, one_at_a_time: Arc::default() };
     let handler: PeerHandler = Arc::new(move |from, question| {
         let here = here.clone();
         Box::pin(async move { here.answer(from, &question).await.map_err(io::Error::other) })
@@ -50,6 +52,7 @@ struct Here {
     sealed: Weak<Sealed>,
     vitals: Weak<VitalsSource>,
     cosigner: Weak<Cosigner>,
+    timeline: Timeline,
     one_at_a_time: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -57,6 +60,9 @@ impl Here {
     async fn answer(&self, from: NodeId, question: &[u8]) -> Result<Bytes> {
         match Question::decode(question)? {
             Question::Vitals => self.vitals.upgrade().ok_or_else(stopping)?().encode(),
+            Question::Timings(records) => serde_json::to_vec(&self.timeline.timings(&records))
+                .map(Bytes::from)
+                .map_err(|error| Error::new(Code::Internal, error.to_string())),
             Question::List(first) => self.read(|sealed| Ok(encode_list(&list(sealed, first)))).await,
             Question::Fingerprints(first) => {
                 self.read(|sealed| Ok(encode_fingerprints(&fingerprints(sealed, first)))).await

@@ -7,6 +7,7 @@
 //! vitals  4                                             how are you? answered in JSON, see `vitals`
 //! sign    5 | size u64 | root 32 B                      will you sign for these records?
 //! enrol   6 | incarnation u64 | verifier key            this is what I sign with: put it into the log, if you lead
+//! timings 7 | one each: seq u64                         when did you work on these records? answered in JSON, see `timings`
 //!
 //! listed  1 | one each: file bytes u64 | digest 32 B    numbers follow each other from the first
 //! bytes   2 | the bytes
@@ -29,6 +30,7 @@ use crate::{
         attestation::{ATTESTED_AT_ONCE_MAX, Fingerprint},
         signers::VERIFIER_KEY_BYTES_MAX,
     },
+    trace::QUEUED_MAX,
     types::{SegmentId, Seq},
 };
 
@@ -44,6 +46,7 @@ const FINGERPRINTS: u8 = 3;
 const VITALS: u8 = 4;
 const SIGN: u8 = 5;
 const ENROL: u8 = 6;
+const TIMINGS: u8 = 7;
 
 const SIGNED: u8 = 1;
 const BEHIND: u8 = 2;
@@ -76,6 +79,8 @@ pub enum Question {
     Fingerprints(SegmentId),
     /// How is the member?
     Vitals,
+    /// When did the member work on these records? At most [`QUEUED_MAX`].
+    Timings(Vec<Seq>),
     /// Will you sign the checkpoint of the first `size` records?
     Sign {
         /// How many.
@@ -136,6 +141,10 @@ impl Question {
                 out.extend_from_slice(&from.0.to_le_bytes());
             }
             Self::Vitals => out.push(VITALS),
+            Self::Timings(records) => {
+                out.push(TIMINGS);
+                out.extend(records.iter().flat_map(|seq| seq.0.to_le_bytes()));
+            }
             Self::Part { id, offset, bytes } => {
                 out.push(PART);
                 out.extend_from_slice(&id.0.to_le_bytes());
@@ -177,6 +186,11 @@ impl Question {
                 rest.is_empty().then_some(Self::Fingerprints(SegmentId(from)))
             }
             (&VITALS, []) => Some(Self::Vitals),
+            (&TIMINGS, rest) => {
+                let (words, rest) = rest.as_chunks();
+                let records = words.iter().map(|word| Seq(u64::from_le_bytes(*word)));
+                (rest.is_empty() && words.len() <= QUEUED_MAX).then(|| Self::Timings(records.collect()))
+            }
             (&SIGN, rest) => {
                 let (size, root) = word(rest)?;
                 Some(Self::Sign { size: Seq(size), root: Hash(root.try_into().ok()?) })
@@ -362,7 +376,7 @@ mod tests {
                 Question::List(id),
                 Question::Part { id, offset, bytes },
                 Question::Fingerprints(id),
-                Question::Vitals,
+                Question::Vitals,Question::Timings(vec![size, Seq(0)]),
                 Question::Sign { size, root },
                 Question::Enrol { incarnation: offset, key },
             ] {

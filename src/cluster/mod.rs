@@ -25,5 +25,6 @@ pub mod enrol;
 pub mod level;
 pub mod message;
 pub mod peer;
+pub mod timings;
 pub mod transport;
 pub mod vitals;

@@ -141,6 +141,8 @@ pub fn check(settings: &Settings) -> Result<()> {
     check_trust(settings)?;
     check_reach(settings)?;
     check_founding(settings)?;
+    config.tracing.url()?;
+    config.tracing.header_map()?;
     config.ledger.witnesses()?;
     check_auth(settings)
 }

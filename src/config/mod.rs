@@ -24,12 +24,13 @@ pub mod paths;
 pub mod profile;
 pub mod render;
 pub mod schema;
+mod traces;
 pub mod value;
 mod witnesses;
 
 pub use self::{
     args::NodeArgs, environment::process_environment, layers::Settings, load::run_config_command,
-    witnesses::WitnessAddress,
+    traces::TracingConfig, witnesses::WitnessAddress,
 };
 
 use std::{
@@ -57,6 +58,7 @@ pub struct Config {
     pub security: SecurityConfig,
     pub limits: LimitsConfig,
     pub logging: LoggingConfig,
+    pub tracing: TracingConfig,
 }
 
 /// `[node]`
@@ -504,6 +506,7 @@ impl Default for Config {
             security: SecurityConfig::default(),
             limits: LimitsConfig::default(),
             logging: LoggingConfig::default(),
+            tracing: TracingConfig::default(),
         }
     }
 }

@@ -349,6 +349,7 @@ pub const SECTIONS: &[(&str, &str)] = &[
     ),
     ("limits", "What one client, one request and one node may use."),
     ("logging", "Log lines go to standard error."),
+    ("tracing", "OpenTelemetry traces of sampled requests."),
 ];
 
 /// Every setting, by section.
@@ -740,6 +741,9 @@ pub static KEYS: &[Key] = &[
         time(Duration::ZERO, HOUR),
         "A request that takes the server longer is logged, with what it waited for; 0 = none is."
     ),
+    key!(tracing.endpoint, Kind::Text, "URL of a collector that takes OTLP over HTTP, such as http://127.0.0.1:4318; empty = no traces."),
+    key!(tracing.sample_one_in, int(0, 1_000_000_000), "One in so many requests is traced, unless its traceparent header decides; 0 = none."),
+    key!(tracing.headers, Kind::Texts, "Headers for the collector, each NAME=VALUE.").secret(),
 ];
 
 #[cfg(test)]

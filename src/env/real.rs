@@ -47,6 +47,10 @@ impl Clock for SystemClock {
             .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 
+    fn now_ns(&self) -> u64 {
+        std::time::UNIX_EPOCH.elapsed().map_or(0, |since| u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+    }
+
     #[cfg(target_os = "linux")]
     fn asleep(&self) -> Duration {
         use rustix::time::{ClockId, clock_gettime};

@@ -19,7 +19,7 @@ use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::runtime::budget;
+use crate::{runtime::budget, trace::Tracer};
 
 mod answers;
 mod hour;
@@ -161,6 +161,7 @@ pub struct Metrics {
     in_flight: AtomicI64,
     /// Lines of the log that could not be written.
     lost_log_lines: Arc<AtomicU64>,
+    tracer: Option<Arc<Tracer>>,
     /// Connections.
     pub connections: Connections,
 }
@@ -206,6 +207,7 @@ impl Metrics {
             hour: Mutex::default(),
             in_flight: AtomicI64::new(0),
             lost_log_lines: Arc::default(),
+            tracer: None,
             connections: Connections::default(),
         }
     }
@@ -214,6 +216,18 @@ impl Metrics {
     #[must_use]
     pub fn with_lost_log_lines(self, lost_log_lines: Arc<AtomicU64>) -> Self {
         Self { lost_log_lines, ..self }
+    }
+
+    /// The same, with the tracer of requests where traces are on.
+    #[must_use]
+    pub fn with_tracer(self, tracer: Option<Arc<Tracer>>) -> Self {
+        Self { tracer, ..self }
+    }
+
+    /// The tracer of requests, where traces are on.
+    #[must_use]
+    pub fn tracer(&self) -> Option<&Tracer> {
+        self.tracer.as_deref()
     }
 
     /// Counts one request and the time it took, however it ended.

@@ -151,6 +151,18 @@ impl Metrics {
                 self.lost_log_lines.load(Relaxed) as f64,
             ),
             (
+                "scribe_traces_exported_total",
+                "counter",
+                "Traces that the collector has accepted.",
+                self.tracer().map_or(0, |tracer| tracer.exported.load(Relaxed)) as f64,
+            ),
+            (
+                "scribe_traces_dropped_total",
+                "counter",
+                "Traces that found the queue full, or that the collector did not accept.",
+                self.tracer().map_or(0, |tracer| tracer.dropped.load(Relaxed)) as f64,
+            ),
+            (
                 "scribe_network_connections_open",
                 "gauge",
                 "Open client connections.",

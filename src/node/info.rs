@@ -3,6 +3,7 @@
 //! This module changes nothing, and keeps nothing running but its parts' memory.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -21,6 +22,7 @@ use crate::{
     },
     cluster::{
         answer::VitalsSource,
+        timings,
         vitals::{PeerVitals, Trouble, Vitals},
     },
     env::{Clock, Network, Traffic},
@@ -37,9 +39,10 @@ use crate::{
         },
     },
     state::{Sizes, State, settings::Settings},
+    trace::Timings,
     transfer::{fetch::Progress as FetchProgress, repair::Repairs},
     tree::{HighWaterMark, Tree},
-    types::Seq,
+    types::{NodeId, Seq},
     wal::{Disk, Wal, WalHealth, WalMetrics},
     witness::{Standing, Witnesses},
 };
@@ -95,6 +98,11 @@ fn health(consensus: &Consensus, wal: &Wal) -> Result<()> {
 }
 
 impl NodeInfo {
+    /// When each member worked on these records, for traces.
+    pub async fn timings(&self, records: &[Seq]) -> BTreeMap<NodeId, BTreeMap<Seq, Timings>> {
+        timings::of_all_members(&self.consensus, &*self.network, &self.gauges.timeline, records).await
+    }
+
     /// Where it stands in its group.
     #[must_use]
     pub fn positions(&self) -> Positions {

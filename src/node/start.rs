@@ -59,6 +59,7 @@ use crate::{
         State,
         settings::{FEATURE_LEVEL, Settings},
     },
+    trace::Timeline,
     transfer::{
         catch_up::CatchUp,
         fetch::{FetchOptions, Fetcher},
@@ -236,7 +237,10 @@ impl Start<'_> {
             Bootstrap::Embedded => None,
             _ => Some(signing_key::open(env, data_dir, &origin_of(&config.ledger, &self.identity))?),
         };
-        let gauges = Gauges::default();
+        let mut gauges = Gauges::default();
+        if config.tracing.is_on() {
+            gauges.timeline = Timeline::new(env.clock.clone());
+        }
         let deps = BackgroundDeps {
             state: state.clone(),
             tree: tree.clone(),
@@ -254,13 +258,14 @@ impl Start<'_> {
     async fn join_consensus(&self, storage: &Storage) -> Result<Consensus> {
         let Self { env, config, options, .. } = *self;
         let Storage { background, wal, state, gauges, .. } = storage;
-        let apply = Arc::new(Apply::new(
+        let apply = Apply::new(
             state.clone(),
             gauges.apply.clone(),
             background.notifier.clone(),
             options.feature_level,
             config.storage.unsealed_bytes_max,
-        ));
+        );
+        let apply = Arc::new(apply.with_timeline(gauges.timeline.clone()));
         let founders = match self.bootstrap {
             // A node that has joined a cluster never bootstraps one, whatever it is told now.
             Bootstrap::Join { .. } => BTreeMap::new(),
@@ -311,7 +316,8 @@ impl Start<'_> {
 
         let serving = Arc::<OnceLock<NodeInfo>>::default();
         let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());
-        answer::serve(&**network, sealed, &vitals, cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade));
+        let weak_cosigner = cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade);
+        answer::serve(&**network, sealed, &vitals, weak_cosigner, storage.gauges.timeline.clone());
         let catch_up = CatchUp::start(fetcher, consensus.too_far_ahead(), tasks);
         // Asking the others shows them this member's address: a leader may still look for it at an older one.
         let (peers, cosigned) = (PeerVitals::default(), self.witnesses.cosigned.clone());

@@ -25,6 +25,7 @@ use crate::{
         settings::Settings,
         signers::Enrolment,
     },
+    trace::Timeline,
     types::LogId,
 };
 
@@ -36,6 +37,7 @@ pub struct Apply {
     prove: Notifier,
     feature_level: u32,
     unsealed_bytes_max: u64,
+    timeline: Timeline,
 }
 
 impl Apply {
@@ -49,13 +51,16 @@ impl Apply {
         feature_level: u32,
         unsealed_bytes_max: u64,
     ) -> Self {
-        Self { state, gauge, prove, feature_level, unsealed_bytes_max }
+        Self { state, gauge, prove, feature_level, unsealed_bytes_max, timeline: Timeline::default() }
     }
-}
 
-impl Replica for Apply {
-    fn apply(&self, entry: Bytes) -> Result<Outcome> {
-        let _stay = self.gauge.enter(1, entry.len() as u64);
+    /// The same, noting its work for traces.
+    #[must_use]
+    pub fn with_timeline(self, timeline: Timeline) -> Self {
+        Self { timeline, ..self }
+    }
+
+    fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
         match entry.first() {
             Some(&KIND_BATCH) => {
                 without_blocking_others(entry.len(), || self.state.apply(&BatchView::open(entry)?))
@@ -96,9 +101,25 @@ impl Replica for Apply {
             )),
         }
     }
+}
+
+impl Replica for Apply {
+    fn apply(&self, entry: Bytes) -> Result<Outcome> {
+        let _stay = self.gauge.enter(1, entry.len() as u64);
+        let Some(timer) = self.timeline.start() else { return self.apply_by_kind(entry) };
+        let first = self.state.applied();
+        let outcome = self.apply_by_kind(entry);
+        timer.applied(first..self.state.applied());
+        outcome
+    }
+
+    fn timeline(&self) -> Timeline {
+        self.timeline.clone()
+    }
 
     fn end_entry(&self, id: LogId, bytes: u64, membership: &dyn Fn() -> Result<Vec<u8>>) -> Result<()> {
         self.state.end_entry(id, bytes, membership)?;
+        self.timeline.end_entry(id.index.0);
         self.prove.notify();
         Ok(())
     }

@@ -109,6 +109,7 @@ impl Background {
             to_seal,
             prove_gauge,
         );
+        let prove = prove.with_timeline(gauges.timeline.clone());
         let prove = worker::spawn(prove, notifier.clone(), driver, start_repair, tasks);
         // A restart may have left some of it to do, and a checkpoint is wanted of what there is.
         notifier.notify();

@@ -166,13 +166,16 @@ impl Permit {
         let lost = |_| Err(Error::new(Code::OutcomeUnknown, "the node stopped before it could answer"));
         let answer = answer.await.unwrap_or_else(lost);
         if let Some(since) = since {
-            match &answer {
-                Ok(Written { proposed, .. }) => {
-                    steps::add("batch", proposed.saturating_duration_since(since));
-                    steps::add("replicate", proposed.elapsed());
+            match answer {
+                Ok(Written { first_seq, count, replayed, proposed }) => {
+                    steps::add("batch", since, proposed);
+                    steps::add("replicate", proposed, Instant::now());
+                    if !replayed {
+                        steps::wrote(first_seq..Seq(first_seq.0 + count));
+                    }
                 }
                 // The request may have been in no entry.
-                Err(_) => steps::add("pipeline", since.elapsed()),
+                Err(_) => steps::add("pipeline", since, Instant::now()),
             }
         }
         answer

@@ -66,6 +66,7 @@ use crate::{
     raft::{Boundaries, Consensus},
     runtime::{Task, Tasks},
     state::State,
+    trace::Timeline,
     wal::Wal,
 };
 
@@ -82,6 +83,8 @@ pub struct Gauges {
     index: Arc<Gauge>,
     /// For [`archive::Archive`].
     pub archive: Arc<Gauge>,
+    /// When the stages worked on which records; off unless traces are on.
+    pub timeline: Timeline,
 }
 
 impl Default for Gauges {
@@ -95,6 +98,7 @@ impl Default for Gauges {
             seal: Gauge::new("seal"),
             index: Gauge::new("index"),
             archive: Gauge::new("archive"),
+            timeline: Timeline::default(),
         }
     }
 }
@@ -113,7 +117,7 @@ impl Gauges {
     }
 
     fn all(&self) -> [&Arc<Gauge>; 8] {
-        let Self { ingest, batch, replicate, apply, prove, seal, index, archive } = self;
+        let Self { ingest, batch, replicate, apply, prove, seal, index, archive, timeline: _ } = self;
         [ingest, batch, replicate, apply, prove, seal, index, archive]
     }
 }

@@ -22,6 +22,7 @@ use crate::{
     runtime::Priority,
     segment::COMMITMENT_BYTES_MIN,
     state::State,
+    trace::Timeline,
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Signed, Tree},
     types::Seq,
 };
@@ -52,6 +53,7 @@ pub struct Prove {
     high_water: (Seq, Instant),
     seal: Notifier,
     gauge: Arc<Gauge>,
+    timeline: Timeline,
 }
 
 /// The high-water mark of a data directory.
@@ -92,8 +94,15 @@ impl Prove {
             high_water,
             seal,
             gauge,
+            timeline: Timeline::default(),
         };
         (prove, shown)
+    }
+
+    /// The same, noting its work for traces.
+    #[must_use]
+    pub fn with_timeline(self, timeline: Timeline) -> Self {
+        Self { timeline, ..self }
     }
 
     /// A segment may have ended with a record that was proven before.
@@ -174,7 +183,8 @@ impl Worker for Prove {
     const PRIORITY: Option<Priority> = Some(Priority::Less);
 
     fn work(&mut self) -> Result<Next> {
-        let span = self.state.span(self.tree.size(), SPAN_RECORDS);
+        let first = self.tree.size();
+        let span = self.state.span(first, SPAN_RECORDS);
         if span.is_empty() {
             self.compare()?;
             self.sign()?;
@@ -182,6 +192,7 @@ impl Worker for Prove {
             return Ok(self.set_mark());
         }
         let _stay = self.gauge.enter(span.len() as u64, 0);
+        let timer = self.timeline.start();
         let mut commitments = Vec::new();
         let leaves: Vec<Hash> = span
             .iter()
@@ -194,6 +205,9 @@ impl Worker for Prove {
             })
             .collect();
         self.tree.extend(&leaves, commitments);
+        if let Some(timer) = timer {
+            timer.proven(first..self.tree.size());
+        }
         self.wake_seal();
         if self.last_signed.elapsed() >= SIGN_EVERY {
             self.compare()?;

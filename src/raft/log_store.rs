@@ -23,6 +23,7 @@ use tokio::sync::oneshot;
 use super::{Entry, LogId, Sabotage, TypeConfig, Vote, codec};
 use crate::{
     error::Error,
+    trace::Timeline,
     types::NodeId,
     wal::{self, Wal, WalState},
 };
@@ -39,12 +40,19 @@ pub struct LogStore {
     /// membership that says otherwise is appended, which is before it can take effect anywhere.
     sole_voter: Arc<AtomicBool>,
     sabotage: Sabotage,
+    timeline: Timeline,
 }
 
 impl LogStore {
     /// The log of member `me` in `wal`.
     pub fn new(wal: Wal, me: NodeId, sabotage: Sabotage) -> Self {
-        Self { wal, me, sole_voter: Arc::default(), sabotage }
+        Self { wal, me, sole_voter: Arc::default(), sabotage, timeline: Timeline::default() }
+    }
+
+    /// The same, noting its work for traces.
+    #[must_use]
+    pub fn with_timeline(self, timeline: Timeline) -> Self {
+        Self { timeline, ..self }
     }
 
     /// See the field.
@@ -175,7 +183,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let mut encoded = Vec::new();
         let mut alone = true;
+        let mut end = 0;
         for entry in entries {
+            end = entry.log_id.index + 1;
             alone &= matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.alone);
             if let EntryPayload::Membership(membership) = &entry.payload {
                 self.note_voters(membership.voter_ids());
@@ -187,7 +197,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         }
-        let done = Box::new(move |result| callback.io_completed(result));
+        let (timer, indexes) = (self.timeline.start(), end.saturating_sub(encoded.len() as u64)..end);
+        let done = Box::new(move |result| {
+            if let Some(timer) = timer {
+                timer.logged(indexes);
+            }
+            callback.io_completed(result);
+        });
         // With others to send it to, the sync here has to go on beside theirs.
         let here = alone && self.sole_voter.load(Ordering::Acquire);
         if here { self.wal.append_here(encoded, done) } else { self.wal.append(encoded, done) }

@@ -171,7 +171,7 @@ impl Consensus {
     ) -> Result<Self> {
         let clocks = Arc::new(Clocks::new(env.clock.clone(), config.limits.clock_skew_max_ms));
         let (me, keep, config) = (config.node.id, Keep::from(&config.wal), &config.consensus);
-        let log = LogStore::new(wal.clone(), me, sabotage);
+        let log = LogStore::new(wal.clone(), me, sabotage).with_timeline(replica.timeline());
         let offer = Offer::new(boundaries.clone(), wal.clone());
         let mut state_machine = StateMachine::from_boundary(replica.clone(), boundaries.clone(), offer)?;
         replay(&wal, &log, &mut state_machine, sabotage)?;

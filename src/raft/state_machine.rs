@@ -15,7 +15,7 @@ use openraft::{
 use tokio::sync::watch;
 
 use super::{Entry, LogId, Member, Proposal, TypeConfig, catch_up::Offer, codec};
-use crate::{error::Result, state::outcome::Outcome, types::NodeId, wal};
+use crate::{error::Result, state::outcome::Outcome, trace::Timeline, types::NodeId, wal};
 
 /// What applies committed entries, in order, each exactly once a process.
 pub trait Replica: Send + Sync + 'static {
@@ -36,6 +36,11 @@ pub trait Replica: Send + Sync + 'static {
     /// Whether it holds as much in memory as it may until some of that is on disk elsewhere. A member that is full
     /// takes no entries of its leader; what it has taken it still applies.
     fn is_full(&self) -> bool;
+
+    /// Where the log notes its syncs, beside what the replica notes of the same entries.
+    fn timeline(&self) -> Timeline {
+        Timeline::default()
+    }
 }
 
 pub type Membership = StoredMembership<openraft::alias::CommittedLeaderIdOf<TypeConfig>, NodeId, Member>;

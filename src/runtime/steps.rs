@@ -6,14 +6,41 @@
 use std::{
     cell::RefCell,
     future::{Future, poll_fn},
+    ops::Range,
     pin::pin,
     time::Duration,
 };
 
 use tokio::time::Instant;
 
-/// Steps by name, in the order in which they were first taken, and the time that each took in all.
-pub type Steps = Vec<(&'static str, Duration)>;
+use crate::types::Seq;
+
+/// What was noted of one request.
+#[derive(Debug, Default)]
+pub struct Steps {
+    /// In the order in which they were first taken.
+    pub taken: Vec<Step>,
+    /// The records that the request appended.
+    pub written: Option<Range<Seq>>,
+}
+
+impl Steps {
+    /// Nothing noted.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+}
+
+/// All waits of a request for one thing.
+#[derive(Clone, Copy, Debug)]
+pub struct Step {
+    pub name: &'static str,
+    /// When the first wait began.
+    pub began: Instant,
+    /// The sum of the waits.
+    pub took: Duration,
+}
 
 tokio::task_local!(static STEPS: RefCell<Steps>);
 
@@ -38,20 +65,26 @@ pub async fn waiting<T>(step: &'static str, work: impl Future<Output = T>) -> T 
     });
     let done = done.await;
     if let Some(since) = since {
-        add(step, since.elapsed());
+        add(step, since, Instant::now());
     }
     done
 }
 
 /// Adds to a step, if anybody notes.
-pub fn add(step: &'static str, took: Duration) {
+pub fn add(name: &'static str, began: Instant, ended: Instant) {
+    let took = ended.saturating_duration_since(began);
     let _ = STEPS.try_with(|steps| {
         let mut steps = steps.borrow_mut();
-        match steps.iter_mut().find(|(other, _)| *other == step) {
-            Some((_, sum)) => *sum += took,
-            None => steps.push((step, took)),
+        match steps.taken.iter_mut().find(|step| step.name == name) {
+            Some(step) => step.took += took,
+            None => steps.taken.push(Step { name, began, took }),
         }
     });
+}
+
+/// Notes the records that the request has appended.
+pub fn wrote(records: Range<Seq>) {
+    let _ = STEPS.try_with(|steps| steps.borrow_mut().written = Some(records));
 }
 
 /// Whether anybody notes.
@@ -75,7 +108,9 @@ mod tests {
             waiting("read", sleep(ms(3))).await;
             waiting("at once", async { 7 }).await
         };
-        assert_eq!(noting(work).await, (7, vec![("read", ms(5)), ("write", ms(5))]));
+        let (done, steps) = noting(work).await;
+        let taken: Vec<_> = steps.taken.iter().map(|step| (step.name, step.took)).collect();
+        assert_eq!((done, taken), (7, vec![("read", ms(5)), ("write", ms(5))]));
         waiting("read", sleep(ms(1))).await;
         assert!(!are_noted());
     }

@@ -5,6 +5,7 @@ mod reload;
 mod service_manager;
 mod signals;
 mod supervisor;
+mod traces;
 
 use std::sync::Arc;
 
@@ -55,9 +56,11 @@ async fn serve(env: &Env, args: &NodeArgs, config: &Config, log: &LogWriter) -> 
         tracing::warn!("{warning}");
     }
     env.tasks.let_run("reload", reload::renew_keys(hangup, args.clone(), guard.clone()));
-    let metrics = Arc::new(Metrics::new().with_lost_log_lines(log.lost()));
+    let exporter = traces::Exporter::new(env, config)?;
+    let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
+    let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
     let http = HttpPort::bind(config, &env.tasks, metrics, guard).await?;
-    Supervisor { env, config, http, shutdown }.run().await
+    Supervisor { env, config, http, shutdown, exporter }.run().await
 }
 
 /// Every connection is a descriptor, and some are kept from clients.

@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{http::HttpPort, service_manager, signals::Shutdown};
+use super::{http::HttpPort, service_manager, signals::Shutdown, traces::Exporter};
 use crate::{
     api::{Listeners, Live, Starting},
     config::Config,
@@ -31,6 +31,7 @@ pub(super) struct Supervisor<'a> {
     pub config: &'a Config,
     pub http: HttpPort<'a>,
     pub shutdown: Shutdown,
+    pub exporter: Option<Exporter>,
 }
 
 /// What comes after a node has served.
@@ -119,6 +120,7 @@ impl Supervisor<'_> {
         };
         let server = self.http.serve(listener, live, Arc::new(info.clone()));
         self.announce_ready(&info, membership);
+        let exporting = self.exporter.clone().map(|exporter| exporter.start(info.clone(), &self.env.tasks));
         let metrics = self.http.metrics.clone();
         let hour =
             self.env.tasks.spawn("metrics-hour", async move { metrics.keep_hour(|| info.applied().0).await });
@@ -146,6 +148,9 @@ impl Supervisor<'_> {
         membership.detach().await;
         if !server.close().await {
             tracing::warn!("some requests were cut off after limits.shutdown_timeout");
+        }
+        if let Some(exporting) = exporting {
+            exporting.finish().await;
         }
         next
     }

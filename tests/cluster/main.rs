@@ -29,4 +29,5 @@ mod strangers;
 mod taken_back;
 mod told;
 mod transport;
+mod traces;
 mod witnesses;

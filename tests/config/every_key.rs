@@ -42,6 +42,8 @@ fn other_value(key: &Key) -> (String, String) {
         ("storage.s3.endpoint", _) => quoted("https://s3.example.com"),
         ("security.auth.api_keys_path", _) => quoted("tests/golden/api-keys"),
         ("ledger.witnesses", _) => (WITNESS.into(), format!("[{WITNESS:?}]")),
+        ("tracing.endpoint", _) => quoted("http://127.0.0.1:4318"),
+        ("tracing.headers", _) => ("a=1,b=2".into(), "[\"a=1\", \"b=2\"]".into()),
         (_, Kind::Text) => quoted("something"),
         (_, Kind::Addresses) => {
             ("127.0.0.1:1,localhost:2".into(), "[\"127.0.0.1:1\", \"localhost:2\"]".into())

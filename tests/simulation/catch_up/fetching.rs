@@ -80,7 +80,7 @@ pub fn fetch(
         let cables = SimNetwork::new(seed, 0);
         let leaders = open(from).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
-        answer::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new());
+        answer::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new(), Default::default());
         let spoiling = Spoiling {
             inner: Arc::new(cables.link(2)),
             rng: SimRng::new(seed),

@@ -54,7 +54,7 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
         let cables = SimNetwork::new(1, 0);
         let leaders = open(leader).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
-        answer::serve(&cables.link(1), &leaders, &vitals, Weak::new());
+        answer::serve(&cables.link(1), &leaders, &vitals, Weak::new(), Default::default());
         let network = Spoiling {
             inner: Arc::new(cables.link(2)),
             rng: SimRng::new(1),
