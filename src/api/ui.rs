@@ -61,6 +61,7 @@ const FILES: &[File] = files![
     "dashboard/warnings.js",
     "src/errors.js",
     "src/memory.js",
+    "src/proof/cosignature.js",
     "src/proof/hash.js",
     "src/proof/leaf.js",
     "src/proof/note.js",
