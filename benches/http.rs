@@ -66,8 +66,8 @@ fn serve() -> (SocketAddr, tempfile::TempDir, tokio::runtime::Runtime) {
             backend,
             node: view,
             metrics: Arc::new(Metrics::new()),
-            rate_limit: config.rate_limit(),
-            limits: config.limits,
+            reloads: None,
+            limits: config.limits.into(),
             guard: Guard::default(),
             slow_request: config.logging.slow_request,
         };

@@ -10,6 +10,7 @@ pub mod access;
 pub mod api;
 pub mod archive;
 pub mod archiver;
+pub mod audit;
 pub mod cli;
 pub mod client;
 pub mod cluster;

@@ -20,9 +20,13 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
-use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
+use tracing_subscriber::{
+    EnvFilter, Registry, fmt::MakeWriter, layer::SubscriberExt, reload, util::SubscriberInitExt,
+};
 
+pub use crate::audit::{AuditEvent, audit_log};
 use crate::{
+    audit,
     config::{LogFormat, LoggingConfig},
     error::{Code, Error, Result},
 };
@@ -162,19 +166,16 @@ impl<'a> MakeWriter<'a> for LogWriter {
 ///
 /// # Errors
 /// [`Code::InvalidConfig`] for a filter that cannot be read.
-pub fn init(config: &LoggingConfig, writer: &LogWriter) -> Result<()> {
-    // openraft calls errors what is ordinary, a member that is away or another leader, and says so at every heartbeat. We
-    // say it once, and what ends consensus as well: the rest is for whoever asks with `openraft=info`.
-    let filter = EnvFilter::try_new(format!("openraft=off,{},{READY}=info", config.level))
-        .map_err(|e| Error::new(Code::InvalidConfig, format!("logging.level = {:?}: {e}", config.level)))?;
-    let logging = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+pub fn init(config: &LoggingConfig, writer: &LogWriter) -> Result<LogFilter> {
+    let (filter, handle) = reload::Layer::new(LogFilter::parse(config)?);
+    let filtered = tracing_subscriber::registry().with(filter);
+    let lines = tracing_subscriber::fmt::layer()
         .with_ansi(io::stderr().is_terminal())
         .log_internal_errors(false)
         .with_writer(writer.clone());
     match config.format {
-        LogFormat::Text => logging.init(),
-        LogFormat::Json => logging.json().flatten_event(true).init(),
+        LogFormat::Text => filtered.with(lines).init(),
+        LogFormat::Json => filtered.with(lines.json().flatten_event(true)).init(),
     }
     // The standard hook writes to standard error itself, and waits for its reader.
     let writer = writer.clone();
@@ -188,9 +189,31 @@ pub fn init(config: &LoggingConfig, writer: &LogWriter) -> Result<()> {
         tracing::error!("thread {:?} {panic}{backtrace}", thread.name().unwrap_or("?"));
         writer.flush_within(PANIC_PATIENCE);
     }));
-    Ok(())
+    Ok(LogFilter(handle))
 }
 
+/// Changes which lines are logged while the process runs.
+#[derive(Debug)]
+pub struct LogFilter(reload::Handle<EnvFilter, Registry>);
+
+impl LogFilter {
+    /// The filter of a configuration. No level silences audit lines.
+    ///
+    /// # Errors
+    /// [`Code::InvalidConfig`] for a filter that cannot be read.
+    pub fn parse(config: &LoggingConfig) -> Result<EnvFilter> {
+        // openraft calls errors what is ordinary, a member that is away or another leader, and says so at every heartbeat. We
+        // say it once, and what ends consensus as well: the rest is for whoever asks with `openraft=info`.
+        EnvFilter::try_new(format!("openraft=off,{},{READY}=info,{}=info", config.level, audit::TARGET))
+            .map_err(|e| Error::new(Code::InvalidConfig, format!("logging.level = {:?}: {e}", config.level)))
+    }
+
+    /// Puts a filter in force.
+    pub fn set(&self, filter: EnvFilter) {
+        // This fails only without the subscriber, which lasts as long as the process.
+        let _ = self.0.reload(filter);
+    }
+}
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;

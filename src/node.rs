@@ -7,6 +7,7 @@ mod backup;
 mod claim;
 mod consistency;
 mod info;
+mod key_store;
 mod last_backup;
 mod next_epoch;
 mod options;
@@ -23,6 +24,7 @@ pub use self::{
     backup::{BackedUp, Backup, FromObject, backup, records_known},
     claim::{ExistingLedger, abandon, claim, claim_to_join, inspect},
     info::{ArchiveLag, NodeInfo},
+    key_store::{KeySpec, KeyStore, NewKey},
     next_epoch::Restored,
     recover::{InArchive, Recovered, Recovery, Survey},
     reindex::{Reindexed, reindex},

@@ -19,6 +19,22 @@ pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 128;
 /// Keys that begin with these bytes belong to the ledger itself; clients may not write them.
 pub const RESERVED_KEY_PREFIX: &[u8] = b"\0scribe\0";
 
+/// What the keys of records about API keys begin with.
+pub const ACCESS_KEY_PREFIX: &[u8] = b"\0scribe\0access/";
+
+/// What the keys of audit records begin with.
+pub const AUDIT_KEY_PREFIX: &[u8] = b"\0scribe\0audit/";
+
+/// The first key behind all hidden ones. No other key lies between them.
+pub(crate) const HIDDEN_KEYS_END: &[u8] = b"\0scribe\0audit0";
+
+/// Whether scans, watches and the count of keys leave this key out, unless their prefix is such a key itself.
+#[must_use]
+#[inline]
+pub fn is_hidden_key(key: &[u8]) -> bool {
+    key.first() == Some(&0) && (key.starts_with(ACCESS_KEY_PREFIX) || key.starts_with(AUDIT_KEY_PREFIX))
+}
+
 /// Whether a key's first path segment, decoded, is a name that the HTTP server itself uses. Such keys are
 /// reached under `/api/v1/kv/`.
 #[must_use]

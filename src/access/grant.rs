@@ -201,7 +201,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 const ENCODED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'@');
 
-/// What somebody may do: at least one grant.
+/// What somebody may do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Grants(Vec<Grant>);
 
@@ -212,6 +212,11 @@ impl Grants {
     /// A sentence that says what is accepted.
     pub fn parse(text: &str) -> Result<Self, String> {
         text.split('+').map(Grant::parse).collect::<Result<_, _>>().map(Self)
+    }
+
+    /// The grants among the roles of a token; roles that mean nothing here are passed over.
+    pub(super) fn among<'a>(roles: impl Iterator<Item = &'a str>) -> Self {
+        Self(roles.filter_map(|role| Self::parse(role).ok()).flat_map(|grants| grants.0).collect())
     }
 
     /// To see who belongs to the cluster, and how the node fares.
@@ -241,6 +246,9 @@ impl Grants {
 
 impl fmt::Display for Grants {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str("no grant");
+        }
         for (at, grant) in self.0.iter().enumerate() {
             let name =
                 RIGHTS.into_iter().find(|(_, right)| *right == grant.right).map_or("", |(name, _)| name);

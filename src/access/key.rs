@@ -8,7 +8,11 @@
 //! not known. Nothing slower than SHA-256 guards them: 256 random bits cannot be tried out. Keys that people invent look
 //! otherwise, and are taken from a configuration only.
 
+use std::fmt;
+
 use sha2::{Digest, Sha256};
+
+use crate::types::ACCESS_KEY_PREFIX;
 
 const MARK: &str = "scribe_";
 const ID_CHARS: usize = 8;
@@ -31,23 +35,82 @@ pub fn hash(key: &[u8]) -> KeyHash {
     Sha256::digest(key).into()
 }
 
+/// [`hash`] in hex.
+#[must_use]
+pub fn hash_hex(key: &str) -> String {
+    hash(key.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(super) fn parse_hash(hex: &str) -> Option<KeyHash> {
+    let mut hash = KeyHash::default();
+    if hex.len() != 2 * hash.len() || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return None;
+    }
+    for (byte, at) in hash.iter_mut().zip((0..).step_by(2)) {
+        *byte = u8::from_str_radix(&hex[at..at + 2], 16).ok()?;
+    }
+    Some(hash)
+}
+
+/// The public part of a generated key, by which it is listed and revoked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct KeyId(pub(super) [u8; ID_CHARS]);
+
+impl KeyId {
+    /// The id of the key that a leader makes when there is no admin. It is fixed, so that two leaders make one key.
+    pub const FIRST_ADMIN: Self = Self(*b"00000000");
+
+    /// A new id, from a source of random bytes.
+    pub fn generate(mut random: impl FnMut() -> u8) -> Self {
+        Self(std::array::from_fn(|_| random_char(&mut random)))
+    }
+
+    /// Reads an id.
+    #[must_use]
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        text.try_into().ok().filter(|_| text.iter().all(u8::is_ascii_alphanumeric)).map(Self)
+    }
+
+    /// The id within a generated key.
+    #[must_use]
+    pub fn of(key: &[u8]) -> Option<Self> {
+        Self::parse(key.strip_prefix(MARK.as_bytes())?.get(..ID_CHARS)?)
+    }
+
+    /// The ledger key of its record.
+    #[must_use]
+    pub fn ledger_key(self) -> Vec<u8> {
+        [ACCESS_KEY_PREFIX, &self.0].concat()
+    }
+}
+
+impl fmt::Display for KeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&String::from_utf8_lossy(&self.0))
+    }
+}
+
 /// A new key, from a source of random bytes.
 pub fn generate(mut random: impl FnMut() -> u8) -> String {
-    // Bytes above the last whole multiple of 62 would make some characters more frequent.
-    let mut char = || loop {
+    generate_with_id(KeyId::generate(&mut random), random)
+}
+
+/// As [`generate`], with this id.
+pub fn generate_with_id(id: KeyId, mut random: impl FnMut() -> u8) -> String {
+    let mut key = format!("{MARK}{id}_");
+    key.extend((0..SECRET_CHARS).map(|_| char::from(random_char(&mut random))));
+    let sum = sum(&key);
+    key + &sum
+}
+
+fn random_char(random: &mut impl FnMut() -> u8) -> u8 {
+    loop {
+        // Bytes above the last whole multiple of 62 would make some characters more frequent.
         let byte = usize::from(random());
         if byte < ALPHABET.len() * 4 {
-            return char::from(ALPHABET[byte % ALPHABET.len()]);
+            return ALPHABET[byte % ALPHABET.len()];
         }
-    };
-    let mut key = String::with_capacity(CHARS);
-    key.push_str(MARK);
-    key.extend((0..ID_CHARS).map(|_| char()));
-    key.push('_');
-    key.extend((0..SECRET_CHARS).map(|_| char()));
-    let sum = sum(&key);
-    key.push_str(&sum);
-    key
+    }
 }
 
 /// Looks at a key without knowing any.

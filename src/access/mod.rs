@@ -6,15 +6,24 @@
 //! a call's need, and each key that it touches ─► scope ┴─► yes, 401 or 403
 //! ```
 //!
-//! Pure functions: where keys are kept, and how a request shows one, is others' business.
+//! Keys that are records of the ledger (`ledger_keys`) and bearer tokens (`token`) give identities, too. No I/O: reading
+//! credentials from a request is `api/guard.rs`'s, storing keys `node/key_store.rs`'s.
 
 mod grant;
+mod identity;
 pub mod key;
+mod ledger_keys;
 mod scope;
 mod table;
+mod token;
+mod usage;
 
 pub use self::{
     grant::{Act, Grants, Need},
+    identity::{Identity, Source},
+    ledger_keys::{KeyRecord, LedgerKey, LedgerKeys, REVOKE_ALL_KEY},
     scope::{Public, Scope},
-    table::{Identity, Table},
+    table::Table,
+    token::{TokenRules, TokenVerifier},
+    usage::{Counts, PendingWrite, ReadKind, Records, Usage},
 };

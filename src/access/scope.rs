@@ -6,10 +6,13 @@
 use std::sync::Arc;
 
 use super::{
+    Identity, PendingWrite, ReadKind,
     grant::{Act, Need},
-    table::Identity,
 };
-use crate::error::{Code, Error, Result};
+use crate::{
+    error::{Code, Error, Result},
+    types::{Op, is_hidden_key},
+};
 
 /// What is shown to everybody although keys are asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,6 +37,8 @@ pub enum Scope {
         /// Why the credentials are wrong, if any were shown.
         wrong: Option<&'static str>,
     },
+    /// Somebody whose credentials cannot be checked now, and why. Clients throw keys away at a 401, so this is a 503.
+    Unverified(&'static str),
 }
 
 const NO_CREDENTIALS: &str =
@@ -48,6 +53,7 @@ impl Scope {
         match self {
             _ if need == Need::Nothing => Ok(()),
             Self::Open => Ok(()),
+            Self::Unverified(why) => Err(Error::new(Code::Unavailable, *why)),
             Self::Of(identity) if identity.grants.fulfil(need) => Ok(()),
             Self::Of(identity) => Err(forbidden(identity, "do this", need)),
             Self::Stranger { wrong: Some(why), .. } => Err(Error::new(Code::Unauthorized, *why)),
@@ -66,6 +72,7 @@ impl Scope {
     pub fn allow(&self, act: Act, key: &[u8]) -> Result<()> {
         match self {
             Self::Open => Ok(()),
+            Self::Unverified(why) => Err(Error::new(Code::Unavailable, *why)),
             Self::Of(identity) if identity.grants.allow(act, key) => Ok(()),
             Self::Of(identity) => {
                 let (what, need) = match act {
@@ -92,6 +99,7 @@ impl Scope {
     /// As [`Scope::admit`].
     pub fn allow_below(&self, prefix: &[u8]) -> Result<()> {
         match self {
+            _ if is_hidden_key(prefix) => self.admit(Need::Administer),
             Self::Of(identity) if identity.grants.fulfil(Need::Read) && !self.allows(Act::Read, prefix) => {
                 let Identity { name, grants, .. } = &**identity;
                 let detail = format!(
@@ -109,8 +117,34 @@ impl Scope {
         match self {
             Self::Open => true,
             Self::Of(identity) => identity.grants.allow(act, key),
-            Self::Stranger { .. } => false,
+            Self::Stranger { .. } | Self::Unverified(_) => false,
         }
+    }
+
+    /// The name of an authenticated client.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        if let Self::Of(identity) = self { Some(&identity.name) } else { None }
+    }
+
+    /// Counts a read for the audit log.
+    pub fn count_read(&self, kind: ReadKind) {
+        if let Self::Of(identity) = self {
+            identity.usage.count_read(kind);
+        }
+    }
+
+    /// Begins to count a write for the audit log.
+    pub fn begin_write(&self, ops: impl Iterator<Item = Op>) -> PendingWrite<'_> {
+        let mut write = PendingWrite { usage: None, puts: 0, deletes: 0 };
+        if let Self::Of(identity) = self {
+            write.usage = Some(&identity.usage);
+            for op in ops {
+                write.puts += u64::from(op == Op::Put);
+                write.deletes += u64::from(op == Op::Delete);
+            }
+        }
+        write
     }
 
     /// A client's idempotency key as the ledger knows it. Whoever may write below a prefix only has keys of their own, or
@@ -133,11 +167,11 @@ fn forbidden(Identity { name, grants, .. }: &Identity, what: &str, need: Need) -
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::Grants;
+    use crate::access::{Grants, Source};
 
     fn of(grants: &str) -> Scope {
         let grants = Grants::parse(grants).unwrap();
-        Scope::Of(Arc::new(Identity { name: "ops".into(), grants, hash: [0; 32] }))
+        Scope::Of(Arc::new(Identity::new("ops", grants, Source::Member)))
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! All keys that are known, by their hashes, and who has them.
+//! The keys of a configuration, by their hashes, and who has them.
 //!
 //! Takes items as a configuration or a file names them, gives the identity behind a key that somebody shows. What is shown
 //! is hashed before it is looked for: how long that takes tells nothing about keys.
@@ -13,27 +13,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
     grant::Grants,
+    identity::{Identity, Source, check_name},
     key::{self, KeyHash},
 };
-
-/// Who somebody is that has shown a key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Identity {
-    /// The name that answers and logs give it. Several keys may have one.
-    pub name: String,
-    /// What it may do.
-    pub grants: Grants,
-    /// What its key is known by.
-    pub hash: KeyHash,
-}
-
-impl Identity {
-    /// Another member of the cluster, which has proven to know the secret.
-    #[must_use]
-    pub fn member() -> Self {
-        Self { name: "another member".into(), grants: Grants::monitor(), hash: KeyHash::default() }
-    }
-}
 
 /// See the head of this file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -46,9 +28,6 @@ pub struct Table {
 /// What a hash begins with where a key might stand.
 const HASHED: &str = "sha256:";
 
-/// Longest name: it stands in log lines.
-const NAME_BYTES_MAX: usize = 64;
-
 impl Table {
     /// Adds `NAME:GRANTS:KEY`.
     ///
@@ -59,12 +38,7 @@ impl Table {
         let (Some(name), Some(grants), Some(key)) = (parts.next(), parts.next(), parts.next()) else {
             return Err("it has fewer than three parts: accepted is NAME:GRANTS:KEY".into());
         };
-        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@/".contains(&byte);
-        if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.bytes().all(is_name) {
-            return Err(format!(
-                "its name is not 1 to {NAME_BYTES_MAX} letters, digits and -_.@/: accepted is NAME:GRANTS:KEY"
-            ));
-        }
+        check_name(name).map_err(|why| format!("{why}: accepted is NAME:GRANTS:KEY"))?;
         let of_it = |why: String| format!("{name}: {why}");
         let grants = Grants::parse(grants).map_err(of_it)?;
         self.insert(name, grants, key).map_err(of_it)
@@ -108,7 +82,7 @@ impl Table {
         if !key.starts_with(HASHED) && key::is_weak(key) {
             self.weak.push(name.into());
         }
-        let identity = Arc::new(Identity { name: name.into(), grants, hash });
+        let identity = Arc::new(Identity::new(name, grants, Source::Config(hash)));
         match self.identities.insert(hash, identity) {
             Some(other) => {
                 Err(format!("{} has the same key: accepted is one that nobody else has", other.name))
@@ -151,21 +125,10 @@ impl Table {
 /// What a key is known by, whether it stands there itself or that.
 fn hash_of(key: &str) -> Result<KeyHash, String> {
     match key.strip_prefix(HASHED) {
-        Some(hex) => parse_hash(hex)
+        Some(hex) => key::parse_hash(hex)
             .ok_or_else(|| "accepted behind sha256: are the 64 digits of printf %s KEY | sha256sum".into()),
         None => key::check(key).map(|()| key::hash(key.as_bytes())).map_err(Into::into),
     }
-}
-
-fn parse_hash(hex: &str) -> Option<KeyHash> {
-    let mut hash = KeyHash::default();
-    if hex.len() != 2 * hash.len() || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return None;
-    }
-    for (byte, at) in hash.iter_mut().zip((0..).step_by(2)) {
-        *byte = u8::from_str_radix(&hex[at..at + 2], 16).ok()?;
-    }
-    Some(hash)
 }
 
 #[cfg(test)]

@@ -99,6 +99,26 @@ impl Object {
         value.as_u64().ok_or_else(|| wrong(name, value, "it is a whole number from 0"))
     }
 
+    /// A number of seconds from `min` to a hundred years, if it is there.
+    ///
+    /// # Errors
+    /// 400 when it is something else.
+    pub fn seconds(&self, name: &str, min: u64) -> Result<Option<u64>, Problem> {
+        const MAX: u64 = 100 * 365 * 86_400;
+        let Some(value) = self.field(name) else { return Ok(None) };
+        let secs = value.as_u64().filter(|secs| (min..=MAX).contains(secs));
+        secs.map(Some).ok_or_else(|| wrong(name, value, &format!("it is a whole number from {min} to {MAX}")))
+    }
+
+    /// A string.
+    ///
+    /// # Errors
+    /// 400 when it is missing or none.
+    pub fn text(&self, name: &str) -> Result<&str, Problem> {
+        let value = self.needed(name)?;
+        value.as_str().ok_or_else(|| wrong(name, value, "it is a string"))
+    }
+
     /// Where a node is reached, `HOST:PORT`.
     ///
     /// # Errors

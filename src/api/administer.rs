@@ -24,6 +24,8 @@ use super::{
     query::no_query,
 };
 use crate::{
+    access::Scope,
+    audit::{AuditEvent, Event},
     config::kind::NODE_ID_FORM,
     error::{Code, Error, Result},
     membership::control::ChangeRequest,
@@ -43,7 +45,12 @@ const HTTP_PATIENCE: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn add_node<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, body: Body) -> Reply {
+pub async fn add_node<B: Backend>(
+    State(app): State<Arc<App<B>>>,
+    scope: Scope,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let parse = |body: &[u8]| {
         let fields = Object::read(body, &["node_id", "address", "learner"])?;
@@ -64,14 +71,19 @@ pub async fn add_node<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, 
         );
         return Err(Problem::new(Code::Conflict, why));
     }
-    add(&app, id, &address, stays_learner).await
+    add(&app, &scope, id, &address, stays_learner).await
 }
 
 /// `POST /add-learner`: as [`add_node`], but the member does not vote until `/change-membership` says so.
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn add_learner<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, body: Body) -> Reply {
+pub async fn add_learner<B: Backend>(
+    State(app): State<Arc<App<B>>>,
+    scope: Scope,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let parse = |body: &[u8]| {
         let fields = Object::read(body, &["node_id", "rpc_addr", "api_addr"])?;
@@ -80,16 +92,23 @@ pub async fn add_learner<B: Backend>(State(app): State<Arc<App<B>>>, parts: Part
         Ok((fields.id("node_id")?, fields.address("rpc_addr")?.to_owned()))
     };
     let (id, rpc_addr) = read(&app, &parts, body, parse).await?;
-    add(&app, id, &rpc_addr, true).await
+    add(&app, &scope, id, &rpc_addr, true).await
 }
 
-async fn add<B: Backend>(app: &App<B>, id: NodeId, address: &str, stays_learner: bool) -> Reply {
+async fn add<B: Backend>(
+    app: &App<B>,
+    scope: &Scope,
+    id: NodeId,
+    address: &str,
+    stays_learner: bool,
+) -> Reply {
     let admin = app.backend.admin()?;
-    let changed = match admin.add(id, address, stays_learner).await {
+    let event = || change(scope, if stays_learner { "add_learner" } else { "add" }).on(id);
+    let changed = match app.guard.audited(event(), admin.add(id, address, stays_learner)).await {
         // Nobody speaks the members' protocol there: it may be the node's HTTP server.
         Err(error) if error.code() == Code::Unavailable => {
             match ask_http(id, address, app.guard.members().of(address)).await {
-                Ok(raft_addr) => admin.add(id, &raft_addr, stays_learner).await?,
+                Ok(raft_addr) => app.guard.audited(event(), admin.add(id, &raft_addr, stays_learner)).await?,
                 Err(_) => {
                     // A member that has moved may have yet to start where it is now.
                     let taken = if admin.is_where_it_was(id).await { admin.address(id) } else { None };
@@ -130,13 +149,14 @@ fn nobody_there(taken: Option<String>, id: NodeId, address: &str, error: &Error)
 /// The problem to answer with.
 pub async fn remove_node<B: Backend>(
     State(app): State<Arc<App<B>>>,
+    scope: Scope,
     Path(id): Path<String>,
     parts: Parts,
 ) -> Reply {
     no_query(&parts)?;
     let id = parse_id(&id)
         .ok_or_else(|| Problem::new(Code::Malformed, format!("{id:?} is no node id: {NODE_ID_FORM}")))?;
-    let changed = app.backend.admin()?.remove(id).await?;
+    let changed = app.guard.audited(change(&scope, "remove").on(id), app.backend.admin()?.remove(id)).await?;
     // It has left, which this member may have yet to hear when it has handed leadership over to remove itself.
     let mut members = app.node.members();
     members.retain(|member| member.node_id != id);
@@ -147,12 +167,19 @@ pub async fn remove_node<B: Backend>(
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn transfer_leader<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, body: Body) -> Reply {
+pub async fn transfer_leader<B: Backend>(
+    State(app): State<Arc<App<B>>>,
+    scope: Scope,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let id = read(&app, &parts, body, |body| Object::read(body, &["to"])?.id("to")).await?;
     let admin = app.backend.admin()?;
     let changed = !admin.leads(id);
-    admin.fulfil(ChangeRequest::Lead(id)).await?;
+    app.guard
+        .audited(change(&scope, "transfer_leader").on(id), admin.fulfil(ChangeRequest::Lead(id)))
+        .await?;
     members(&app, id, changed)
 }
 
@@ -162,6 +189,7 @@ pub async fn transfer_leader<B: Backend>(State(app): State<Arc<App<B>>>, parts: 
 /// The problem to answer with.
 pub async fn change_membership<B: Backend>(
     State(app): State<Arc<App<B>>>,
+    scope: Scope,
     parts: Parts,
     body: Body,
 ) -> Reply {
@@ -170,7 +198,8 @@ pub async fn change_membership<B: Backend>(
     let first = voters.first().copied().unwrap_or_default();
     let admin = app.backend.admin()?;
     let changed = !admin.are_the_voters(&voters);
-    admin.fulfil(ChangeRequest::Voters(voters)).await?;
+    let event = change(&scope, "set_voters").on(format!("{voters:?}"));
+    app.guard.audited(event, admin.fulfil(ChangeRequest::Voters(voters))).await?;
     members(&app, first, changed)
 }
 
@@ -184,6 +213,10 @@ pub async fn init<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, body
     read(&app, &parts, body, json_or_nothing).await?;
     app.backend.admin()?;
     members(&app, app.node.status().node_id, false)
+}
+
+fn change(scope: &Scope, action: &str) -> Event {
+    Event::new(AuditEvent::MemberChange, action).by(scope.name())
 }
 
 /// Who belongs to the cluster now; `changed` says whether the call had anything to do.
@@ -206,7 +239,7 @@ pub(super) async fn read<B: Backend, T>(
     body: Body,
     parse: impl FnOnce(&[u8]) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
-    let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+    let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
     let read = async {
         identity_only(&parts.headers)?;
         let bytes = body.collect(BYTES_MAX, |_| Ok(())).await?;

@@ -6,7 +6,7 @@
 use std::future::{Future, ready};
 
 use crate::{
-    access::{Act, Scope},
+    access::{Act, ReadKind, Scope},
     error::Result,
     membership::admin::Admin,
     pipeline::{
@@ -134,12 +134,12 @@ impl Backend for Live {
 
     fn newest(&self, scope: &Scope, key: &[u8]) -> Result<Option<Record>> {
         scope.allow(Act::Read, key)?;
-        self.reader.newest(key)
+        self.reader.newest(key).inspect(|_| scope.count_read(ReadKind::Get))
     }
 
     fn as_of(&self, scope: &Scope, key: &[u8], at: Seq) -> Result<Option<Record>> {
         scope.allow(Act::Read, key)?;
-        self.reader.as_of(key, at)
+        self.reader.as_of(key, at).inspect(|_| scope.count_read(ReadKind::Get))
     }
 
     fn history(
@@ -151,18 +151,19 @@ impl Backend for Live {
         bytes_max: usize,
     ) -> Result<Vec<Record>> {
         scope.allow(Act::Read, key)?;
-        self.reader.history(key, before, limit, bytes_max)
+        self.reader.history(key, before, limit, bytes_max).inspect(|_| scope.count_read(ReadKind::History))
     }
 
     fn record(&self, scope: &Scope, seq: Seq) -> Result<Option<Record>> {
         let record = self.reader.record(seq)?;
         record.iter().try_for_each(|record| scope.allow(Act::Read, &record.key))?;
+        scope.count_read(ReadKind::Record);
         Ok(record)
     }
 
     fn scan(&self, scope: &Scope, scan: &Scan) -> Result<Page> {
         scope.allow_below(&scan.prefix)?;
-        self.reader.scan(scan)
+        self.reader.scan(scan).inspect(|_| scope.count_read(ReadKind::Scan))
     }
 
     fn written_beyond(&self, position: Seq) -> impl Future<Output = ()> + Send {
@@ -179,7 +180,11 @@ impl Backend for Live {
 
     fn stretch(&self, scope: &Scope, from: Seq, prefix: &[u8]) -> Result<Stretch> {
         scope.allow_below(prefix)?;
-        self.reader.stretch(from, prefix)
+        let stretch = self.reader.stretch(from, prefix)?;
+        if !stretch.records.is_empty() {
+            scope.count_read(ReadKind::Watch);
+        }
+        Ok(stretch)
     }
 
     fn repairs(&self) -> Option<&Repairs> {

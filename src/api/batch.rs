@@ -157,7 +157,7 @@ pub async fn post<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, requ
 
 async fn run<B: Backend>(app: &App<B>, scope: &Scope, request: Request<Body>) -> Reply {
     let (parts, body) = request.into_parts();
-    let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+    let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
     let read = async {
         Query::parse(parts.uri.query(), &[])?;
         let options = WriteOptions::from_headers(&parts.headers)?;
@@ -166,7 +166,7 @@ async fn run<B: Backend>(app: &App<B>, scope: &Scope, request: Request<Body>) ->
         }
         let mut permit = app.backend.permit(0)?;
         let draft =
-            decode(&mut body, &parts.headers, app.limits.max_batch_request_bytes, &mut permit).await?;
+            decode(&mut body, &parts.headers, app.limits.max_batch_request_bytes(), &mut permit).await?;
         Ok((options, permit, draft))
     };
     let (options, permit, draft) = match read.await {

@@ -39,6 +39,8 @@ pub struct MemberView {
     pub clock_ahead_ms: Option<i64>,
     /// What is free on the disk of its log; `None` when that is not known here.
     pub disk_free_bytes: Option<u64>,
+    /// Whether it asks clients for credentials; `None` when that is not known here.
+    pub authentication: Option<bool>,
 }
 
 /// `GET /cluster/status` and its other names.

@@ -74,7 +74,13 @@ pub(super) enum Stop {
 /// What the connections share.
 pub(super) struct Shared<B> {
     pub server: Server<B>,
-    pub read_timeout: Duration,
+}
+
+impl<B> Shared<B> {
+    fn read_timeout(&self) -> Duration {
+        // The watchdog divides it.
+        self.server.app.limits.read_timeout().max(Duration::from_millis(10))
+    }
 }
 
 /// Runs a connection to its end.
@@ -84,7 +90,7 @@ pub(super) async fn run<B: Backend>(
     peer: SocketAddr,
     mut stop: watch::Receiver<Stop>,
 ) {
-    let read_timeout = shared.read_timeout;
+    let read_timeout = shared.read_timeout();
     let mut stream = stream;
     let http2 = loop {
         let last_request = async {
@@ -201,7 +207,7 @@ async fn run_http1<B: Backend>(
     mut stop: watch::Receiver<Stop>,
 ) {
     let signs = Arc::new(Signs::default());
-    let tick = shared.read_timeout / TICKS;
+    let tick = shared.read_timeout() / TICKS;
     let context = (Arc::clone(&shared), Arc::clone(&signs));
     let context = Arc::new(context);
     let service = service_fn(move |request| {
@@ -223,7 +229,7 @@ async fn run_http1<B: Backend>(
     let watched = |stream, unread| TokioIo::new(Watched { stream, unread, signs: Arc::clone(&signs) });
     let mut conn = builder.serve_connection(watched(stream, Bytes::new()), service.clone());
     let mut ticks = interval_at(Instant::now() + tick, tick);
-    let mut watchdog = Watchdog::new(shared.read_timeout);
+    let mut watchdog = Watchdog::new(shared.read_timeout());
     let mut draining = false;
     let mut looks = looks_while_draining();
     let slow_head = loop {
@@ -300,12 +306,12 @@ async fn run_http2<B: Backend>(
         .max_header_list_size(HEAD_BYTES_MAX as u32)
         .max_send_buf_size(HTTP2_SEND_BYTES_MAX)
         .adaptive_window(true)
-        .keep_alive_interval(shared.read_timeout)
-        .keep_alive_timeout(shared.read_timeout);
+        .keep_alive_interval(shared.read_timeout())
+        .keep_alive_timeout(shared.read_timeout());
     let mut conn = pin!(builder.serve_connection(io, service));
-    let tick = shared.read_timeout / TICKS;
+    let tick = shared.read_timeout() / TICKS;
     let mut ticks = interval_at(Instant::now() + tick, tick);
-    let mut watchdog = Watchdog::new(shared.read_timeout);
+    let mut watchdog = Watchdog::new(shared.read_timeout());
     let mut draining = false;
     let mut looks = looks_while_draining();
     loop {
@@ -346,7 +352,7 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 pub(super) async fn say_and_close(mut stream: TcpStream, problem: &Problem) {
     let document = problem.document();
     let status = problem.status();
-    let retry = if status == hyper::StatusCode::SERVICE_UNAVAILABLE { "Retry-After: 1\r\n" } else { "" };
+    let retry = if matches!(status.as_u16(), 429 | 503) { "Retry-After: 1\r\n" } else { "" };
     let text = format!(
         "HTTP/1.1 {} {}\r\nContent-Type: application/problem+json\r\n{retry}Content-Length: {}\r\nConnection: close\r\n\r\n{document}",
         status.as_str(),

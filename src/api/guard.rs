@@ -1,50 +1,54 @@
 //! Asks clients who they are, and lets calls pass or not.
 //!
 //! ```text
-//! request ─► admit: no write of another site's page; its key ─► Scope ─┬─► raw keys, which name their need by method
-//!                                                                      └─► router ─► Guarded: the need of the route
+//! request ─► identify ─► Caller ─► admit: origin, limits ─► Scope ─┬─► raw keys: the need of the method ─┬─► finish: headers,
+//!            keys, tokens                                          └─► router: the need of the route ────┘   audit of refusals
 //! ```
 //!
 //! A need is held against the scope before the body is asked for; keys, once they are known, against the same scope where
-//! the pipeline and the reader take it ([`Backend`]). With authentication off all of this is one look at an option. It does
-//! not own what a grant means ([`access`](crate::access)), nor which route needs what (`route`).
+//! the pipeline and the reader take it ([`Backend`]). It does not own what a grant means ([`access`](crate::access)), nor which
+//! route needs what (`route`).
+
+mod authenticate;
+mod caller;
+mod credentials;
+mod policy;
 
 use std::{convert::Infallible, future::Future, net::IpAddr, pin::Pin, sync::Arc};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use axum::{
     extract::{FromRequestParts, Request},
     handler::Handler,
     response::{IntoResponse, Response},
 };
-use base64::{Engine, prelude::BASE64_STANDARD};
 use futures_util::future::Either;
 use hyper::{
-    HeaderMap, Method, Uri,
-    header::{AUTHORIZATION, HeaderName, HeaderValue, WWW_AUTHENTICATE},
+    HeaderMap,
+    header::{HeaderName, HeaderValue, WWW_AUTHENTICATE},
     http::{Extensions, request::Parts},
 };
 
+pub(super) use self::caller::Caller;
+pub use self::policy::Policy;
 use super::{
     App,
     backend::Backend,
     body::RequestBody,
-    forwarded::client_of,
-    member_pass::{MEMBER_PATH, MemberPass, SCRIBE_MEMBER},
-    origin,
+    limit::{ConnectionPermit, Connections},
+    member_pass::MemberPass,
     problem::Problem,
 };
 use crate::{
-    access::{Act, Identity, Need, Public, Scope, Table, key},
-    config::{Config, networks::Network},
-    env::Clock,
+    access::{Act, Need, Public, Scope},
+    audit::{Audit, AuditEvent, Event},
+    config::Config,
+    env::{Clock, real::real_env},
     error::{Code, Error, Result},
+    node::KeyStore,
     state::batch::{Condition, Draft},
     types::Op,
 };
-
-/// A key, for clients that have `Authorization` taken.
-const X_API_KEY: HeaderName = HeaderName::from_static("x-api-key");
 
 /// What a page's script or its visitor has asked for.
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
@@ -52,151 +56,150 @@ const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 /// How scripts say that they are none of its visitor's wishes. Browsers tell the mode to localhost and by HTTPS only.
 const X_REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 
-/// What a server knows of who may call it. Cheap to clone; [`Default`] asks nobody.
-#[derive(Clone, Debug, Default)]
-pub struct Guard {
-    auth: Option<Arc<Auth>>,
-    members: MemberPass,
-    proxies: Arc<[Network]>,
-    warning: Option<Arc<str>>,
-}
+/// What a process knows of who may call it. Cheap to clone; [`Default`] asks nobody.
+#[derive(Clone, Debug)]
+pub struct Guard(Arc<Shared>);
 
 #[derive(Debug)]
-struct Auth {
-    keys: ArcSwap<Table>,
-    public: Public,
+struct Shared {
+    policy: ArcSwap<Policy>,
+    /// None while the node starts.
+    key_store: ArcSwapOption<KeyStore>,
+    connections: Arc<Connections>,
+    audit: Arc<Audit>,
+    clock: Arc<dyn Clock>,
+}
+
+impl Default for Guard {
+    fn default() -> Self {
+        Self::with_policy(Policy::default(), &Config::default(), real_env().clock)
+    }
 }
 
 impl Guard {
     /// What the configuration says.
     ///
     /// # Errors
-    /// `InvalidConfig`: a key is none, or the file of keys cannot be read.
+    /// As [`Guard::prepare`].
     pub fn new(config: &Config, clock: Arc<dyn Clock>) -> Result<Self> {
-        let auth = &config.security.auth;
-        let is_public = |what: &str| auth.public.iter().any(|public| public == what);
-        let asks = || -> Result<Arc<Auth>> {
-            let public = Public { proofs: is_public("proofs"), metrics: is_public("metrics") };
-            Ok(Arc::new(Auth { keys: ArcSwap::from_pointee(auth.keys()?), public }))
-        };
-        Ok(Self {
-            auth: auth.enabled.then(asks).transpose()?,
-            members: MemberPass::new(config.cluster.secret.expose(), clock),
-            proxies: config.network.trusted_proxies.iter().filter_map(|text| Network::parse(text)).collect(),
-            warning: config.open_to_strangers().map(Into::into),
-        })
+        Ok(Self::with_policy(Policy::new(config, clock.clone(), &Policy::default())?, config, clock))
     }
 
-    /// Takes these keys from the next request on, and no others.
-    pub fn replace_keys(&self, keys: Table) {
-        if let Some(auth) = &self.auth {
-            auth.keys.store(Arc::new(keys));
+    fn with_policy(policy: Policy, config: &Config, clock: Arc<dyn Clock>) -> Self {
+        Self(Arc::new(Shared {
+            policy: ArcSwap::from_pointee(policy),
+            key_store: ArcSwapOption::empty(),
+            connections: Arc::default(),
+            audit: Arc::new(Audit::new(config, clock.clone())),
+            clock,
+        }))
+    }
+
+    /// The policy of another configuration. Reads files and changes nothing.
+    ///
+    /// # Errors
+    /// `InvalidConfig`: a key is none, or a file cannot be read.
+    pub fn prepare(&self, config: &Config) -> Result<Policy> {
+        Policy::new(config, self.0.clock.clone(), &self.policy())
+    }
+
+    /// Puts a policy in force, for the next request and for running watches.
+    pub fn commit(&self, policy: Policy) {
+        self.0.policy.store(Arc::new(policy));
+        self.tell_members();
+    }
+
+    /// The policy in force.
+    #[must_use]
+    pub fn policy(&self) -> Arc<Policy> {
+        self.0.policy.load_full()
+    }
+
+    /// Gives it the keys of a node that has started, or takes away those of one that stops.
+    pub fn set_key_store(&self, store: Option<Arc<KeyStore>>) {
+        self.0.key_store.store(store);
+        self.tell_members();
+    }
+
+    fn tell_members(&self) {
+        if let Some(store) = &*self.0.key_store.load() {
+            store.node().set_authentication(self.asks());
         }
     }
 
-    /// Who asks, by the keys of now: those of a long answer may have been taken away since it began.
-    pub(super) fn renew(&self, scope: &mut Scope) {
-        let (Some(auth), Scope::Of(identity)) = (&self.auth, &*scope) else { return };
-        let known = auth.keys.load().find_hash(&identity.hash).cloned();
-        *scope = known.map_or(Scope::Stranger { public: auth.public, wrong: Some(NOT_KNOWN) }, Scope::Of);
+    pub(super) fn key_store(&self) -> Result<Arc<KeyStore>> {
+        self.0.key_store.load_full().ok_or_else(|| Error::new(Code::Unavailable, "the node is starting"))
+    }
+
+    /// The audit log.
+    #[must_use]
+    pub fn audit(&self) -> &Arc<Audit> {
+        &self.0.audit
+    }
+
+    /// Records an administrator's change, also where it fails or the client hangs up while it is made.
+    pub(super) async fn audited<T>(
+        &self,
+        event: Event,
+        change: impl Future<Output = Result<T>>,
+    ) -> Result<T> {
+        let mut pending = RecordOnDrop { audit: self.audit(), event: event.clone().unconfirmed() };
+        let result = change.await;
+        match result.as_ref().map_err(Error::code) {
+            Ok(_) => pending.event = event,
+            Err(Code::OutcomeUnknown) => {}
+            Err(_) => pending.event = event.failed(),
+        }
+        result
     }
 
     /// Whether clients are asked who they are.
     #[must_use]
-    pub const fn asks(&self) -> bool {
-        self.auth.is_some()
+    pub fn asks(&self) -> bool {
+        self.0.policy.load().asks
     }
 
     /// What is to be said of a server that asks nobody and should.
     #[must_use]
-    pub fn warning(&self) -> Option<&str> {
-        self.warning.as_deref()
+    pub fn warning(&self) -> Option<String> {
+        self.0.policy.load().warning.clone()
     }
 
     /// How this node asks another one's HTTP server.
-    pub(super) const fn members(&self) -> &MemberPass {
-        &self.members
+    pub(super) fn members(&self) -> MemberPass {
+        self.0.policy.load().members.clone()
     }
 
-    /// The address that a request is counted for.
-    pub(super) fn address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-        client_of(peer, headers, &self.proxies)
-    }
-
-    /// Finds out who asks.
+    /// Counts a new connection, where those of its address are limited.
     ///
     /// # Errors
-    /// 403 for a write that the page of another site has made. Wrong credentials are no error yet: probes need none.
-    pub(super) fn identify(&self, method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<Scope, Problem> {
-        origin::check(method, uri, headers)?;
-        let Some(auth) = &self.auth else { return Ok(Scope::Open) };
-        let stranger = |wrong| Scope::Stranger { public: auth.public, wrong };
-        let shown = match credentials(headers) {
-            Ok(Some(shown)) => shown,
-            Ok(None) => {
-                let is_member = *method == Method::GET
-                    && uri.path() == MEMBER_PATH
-                    && headers.get(SCRIBE_MEMBER).is_some_and(|pass| self.members.fits(pass, headers));
-                return Ok(if is_member { Scope::Of(Arc::new(Identity::member())) } else { stranger(None) });
-            }
-            Err(why) => return Ok(stranger(Some(why))),
-        };
-        // Browsers add it by themselves, whoever has made the page.
-        if let Shown::ByBrowser(_) = shown {
-            origin::check_strictly(method, uri, headers)?;
+    /// `RateLimited`.
+    pub(super) fn connect(&self, peer: IpAddr) -> Result<Option<ConnectionPermit>> {
+        let policy = self.0.policy.load();
+        let max = policy.limiter.config.max_connections;
+        if max == 0 || policy.proxies.iter().any(|proxy| proxy.contains(peer)) {
+            return Ok(None);
         }
-        let key = shown.key();
-        match auth.keys.load().find(key) {
-            Some(identity) => Ok(Scope::Of(Arc::clone(identity))),
-            None => Ok(stranger(Some(why_unknown(key)))),
-        }
+        self.0.connections.open(peer, max).map(Some).ok_or_else(|| {
+            let event = Event::new(AuditEvent::RateLimitExceeded, "connect").failed();
+            self.audit().refusal(Event { address: Some(peer), ..event });
+            Error::new(
+                Code::RateLimited,
+                format!("one address may have {max} connections open: reuse or close one"),
+            )
+        })
     }
 }
 
-const NOT_KNOWN: &str = "this key is not known here";
-
-/// A key that nobody has, as far as one can tell why.
-fn why_unknown(key: &[u8]) -> &'static str {
-    match std::str::from_utf8(key).map(key::check) {
-        Ok(Err(why)) => why,
-        _ => NOT_KNOWN,
-    }
+struct RecordOnDrop<'a> {
+    audit: &'a Audit,
+    event: Event,
 }
 
-/// A key as a request shows it.
-enum Shown<'a> {
-    ByProgram(&'a [u8]),
-    ByBrowser(Vec<u8>),
-}
-
-impl Shown<'_> {
-    fn key(&self) -> &[u8] {
-        match self {
-            Self::ByProgram(key) => key,
-            Self::ByBrowser(key) => key,
-        }
+impl Drop for RecordOnDrop<'_> {
+    fn drop(&mut self) {
+        self.audit.record(self.event.clone());
     }
-}
-
-/// The key that a request shows, if it does. `X-API-Key` is for us alone; a proxy may have use for `Authorization`.
-fn credentials(headers: &HeaderMap) -> Result<Option<Shown<'_>>, &'static str> {
-    if let Some(key) = headers.get(X_API_KEY) {
-        return Ok(Some(Shown::ByProgram(key.as_bytes().trim_ascii())));
-    }
-    let Some(value) = headers.get(AUTHORIZATION) else { return Ok(None) };
-    let value = value.as_bytes().trim_ascii();
-    let (scheme, rest) = value.split_at(memchr::memchr(b' ', value).unwrap_or(value.len()));
-    let rest = rest.trim_ascii();
-    if scheme.eq_ignore_ascii_case(b"bearer") {
-        return Ok(Some(Shown::ByProgram(rest)));
-    }
-    if !scheme.eq_ignore_ascii_case(b"basic") {
-        return Err("Authorization begins with Bearer or Basic here");
-    }
-    let wrong = "the credentials of Authorization: Basic are not NAME:KEY in base64";
-    let mut pair = BASE64_STANDARD.decode(rest).map_err(|_| wrong)?;
-    let colon = memchr::memchr(b':', &pair).ok_or(wrong)?;
-    Ok(Some(Shown::ByBrowser(pair.split_off(colon + 1))))
 }
 
 /// The answer to a request that was not let through. 401 says how to ask again, to a page's own calls without the way that
@@ -263,7 +266,7 @@ where
     type Future = Either<H::Future, Pin<Box<dyn Future<Output = Response> + Send>>>;
 
     fn call(self, request: Request, app: Arc<App<B>>) -> Self::Future {
-        match scope_of(&app, request.extensions()).admit(self.need) {
+        match scope_of(request.extensions()).admit(self.need) {
             Ok(()) => Either::Left(self.handler.call(request, app)),
             Err(error) => Either::Right(Box::pin(async move {
                 let problem = refusal(error, request.headers());
@@ -276,21 +279,18 @@ where
 /// Answers a request that was not let through.
 pub(super) async fn refuse<B: Backend>(app: &App<B>, request: Request, problem: Problem) -> Response {
     let (parts, body) = request.into_parts();
-    RequestBody::new(body, &parts.headers, app.limits.read_timeout).refuse(problem).await.into_response()
+    RequestBody::new(body, &parts.headers, app.limits.read_timeout()).refuse(problem).await.into_response()
 }
 
 /// Who has made a request that came through the router. Where that was not noted, it is a stranger.
-fn scope_of<B>(app: &App<B>, extensions: &Extensions) -> Scope {
-    if !app.guard.asks() {
-        return Scope::Open;
-    }
+fn scope_of(extensions: &Extensions) -> Scope {
     extensions.get().cloned().unwrap_or(Scope::Stranger { public: Public::default(), wrong: None })
 }
 
 impl<B: Backend> FromRequestParts<Arc<App<B>>> for Scope {
     type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, app: &Arc<App<B>>) -> Result<Self, Infallible> {
-        Ok(scope_of(app, &parts.extensions))
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<App<B>>) -> Result<Self, Infallible> {
+        Ok(scope_of(&parts.extensions))
     }
 }

@@ -42,7 +42,7 @@ pub(super) async fn read_json<B: Backend, T>(
     body: Body,
     parse: impl FnOnce(&[u8], Reserve<'_>) -> Result<T, Problem>,
 ) -> Result<(B::Permit, T), Problem> {
-    let mut body = RequestBody::new(body, headers, app.limits.read_timeout);
+    let mut body = RequestBody::new(body, headers, app.limits.read_timeout());
     let read = async {
         identity_only(headers)?;
         let mut permit = app.backend.permit(0)?;

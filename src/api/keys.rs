@@ -57,7 +57,7 @@ where
     let (parts, body) = request.into_parts();
     let key = parts.uri.path().strip_prefix('/').unwrap_or_default();
     if let Err(error) = scope.admit(need(&parts.method)) {
-        let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+        let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
         // Boxed: requests that are let through do not carry it.
         return Err(Box::pin(body.refuse(refusal(error, &parts.headers))).await);
     }
@@ -67,7 +67,7 @@ where
             app.timed(Operation::Get, get).await
         }
         Method::PUT => {
-            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
             app.timed(Operation::Put, put(app, scope, &parts.uri, &parts.headers, key, body)).await
         }
         Method::DELETE => {
@@ -79,7 +79,7 @@ where
             app.timed(Operation::Delete, delete).await
         }
         _ => {
-            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
             Err(body.refuse(Problem::method_not_allowed(METHODS)).await)
         }
     }

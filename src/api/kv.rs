@@ -91,7 +91,7 @@ pub async fn put<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, reque
     let put = async {
         let key = key_in_path(key_part(parts.uri.path(), ""));
         if let Err(error) = key.as_ref().map_or(Ok(()), |key| scope.allow(Act::Create, key)) {
-            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout);
+            let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
             return Err(body.refuse(error.into()).await);
         }
         let options = WriteOptions::from_headers(&parts.headers);

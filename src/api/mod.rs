@@ -25,10 +25,10 @@ use hyper::{
     service::Service,
 };
 use hyper_util::service::TowerToHyperService;
-use tokio::time::Instant;
+use tokio::{sync::mpsc, time::Instant};
 
 use crate::{
-    config::{LimitsConfig, RateLimitConfig},
+    access::Scope,
     error::Code,
     metrics::{Metrics, Operation},
     runtime::steps::{Steps, noting},
@@ -38,6 +38,7 @@ use crate::{
 mod access;
 mod admin_body;
 mod administer;
+mod audit;
 pub mod backend;
 mod backups;
 mod batch;
@@ -46,6 +47,7 @@ mod body;
 mod cluster;
 mod compat;
 mod conn;
+mod cors;
 pub mod decode;
 mod document;
 mod fields;
@@ -59,6 +61,7 @@ mod keys;
 mod kv;
 mod limit;
 mod listeners;
+mod live_limits;
 mod member_pass;
 mod origin;
 mod pace;
@@ -67,6 +70,7 @@ mod proofs;
 mod query;
 mod receipt;
 mod records;
+mod reload;
 mod response_body;
 mod route;
 mod scan;
@@ -87,14 +91,16 @@ mod write;
 
 pub use backend::{Backend, Live, WritePermit};
 pub use cluster::MemberView;
-pub use guard::Guard;
+pub use guard::{Guard, Policy};
 pub use listeners::{Listeners, listen};
+pub use live_limits::Limits;
+pub use reload::ReloadRequest;
 pub use serve::serve;
 pub use starting::Starting;
 pub use status::{LogPositions, NodeView, RecordPositions, StageStatus, Status, TreeStatus};
 
 use body::RequestBody;
-use limit::{Left, Limiter};
+use guard::Caller;
 use problem::{Problem, Slug};
 use slow::{Asked, SlowLog};
 
@@ -113,9 +119,9 @@ pub struct App<B = Live> {
     /// Request counters.
     pub metrics: Arc<Metrics>,
     /// Bounds on clients.
-    pub limits: LimitsConfig,
-    /// How often one client may.
-    pub rate_limit: RateLimitConfig,
+    pub limits: Limits,
+    /// Where reloads are asked for; none in a server without a configuration.
+    pub reloads: Option<mpsc::Sender<ReloadRequest>>,
     /// Who may call.
     pub guard: Guard,
     /// How long an answer may take before it is logged; zero: any time.
@@ -143,17 +149,15 @@ pub(crate) struct Server<B> {
     app: Arc<App<B>>,
     router: TowerToHyperService<Router>,
     names: route::Names,
-    limiter: Limiter,
     slow: SlowLog,
 }
 
 impl<B: Backend> Server<B> {
     pub(crate) fn new(app: App<B>) -> Self {
         let app = Arc::new(app);
-        let limiter = Limiter::new(&app.rate_limit);
         let router = TowerToHyperService::new(route::router(Arc::clone(&app)));
         let slow = SlowLog::new(app.slow_request);
-        Self { router, names: route::Names::new::<B>(), app, limiter, slow }
+        Self { router, names: route::Names::new::<B>(), app, slow }
     }
 
     /// Answers one request that has come from this address. Never fails: a panic in a handler is a 500.
@@ -172,13 +176,12 @@ impl<B: Backend> Server<B> {
         let (route, key_bytes) = self.names.of(request.uri().path(), is_key);
         let asked = Asked { route, method: method_name(request.method()), key_bytes };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
-        let mut left = None;
+        let mut caller = self.app.guard.identify(from, &request);
         let tracer = self.app.metrics.tracer().filter(|_| !is_probe);
         let traced = tracer.and_then(|tracer| tracer.sample(request.headers()));
         // Handlers share nothing that a panic can leave half done: drafts are their own, permits give
         // themselves back.
-        let answer =
-            AssertUnwindSafe(self.dispatch(from, is_probe, is_key, request, &mut left)).catch_unwind();
+        let answer = AssertUnwindSafe(self.dispatch(&mut caller, is_probe, is_key, request)).catch_unwind();
         let (answered, steps) = match self.slow.is_on() || traced.is_some() {
             true => noting(answer).await,
             false => (answer.await, Steps::new()),
@@ -205,7 +208,7 @@ impl<B: Backend> Server<B> {
         if is_read && !response.headers().contains_key(CACHE_CONTROL) {
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         }
-        self.limiter.tell(left, response.headers_mut());
+        self.app.guard.finish(&caller, asked, &mut response);
         self.app.metrics.answered(route, asked.method, status);
         if !is_probe && (response.status().is_client_error() || response.status().is_server_error()) {
             self.app.metrics.error(response.extensions().get::<Slug>().map_or("other", |slug| slug.0));
@@ -215,42 +218,37 @@ impl<B: Backend> Server<B> {
 
     async fn dispatch<Bd>(
         &self,
-        from: IpAddr,
+        caller: &mut Caller,
         is_probe: bool,
         is_key: bool,
-        mut request: Request<Bd>,
-        left: &mut Option<Left>,
+        request: Request<Bd>,
     ) -> Response<Body>
     where
         Bd: hyper::body::Body<Data = bytes::Bytes> + Send + Unpin + 'static,
         Bd::Error: Into<axum::BoxError>,
     {
-        let scope = self.app.guard.identify(request.method(), request.uri(), request.headers());
-        let scope = scope.and_then(|scope| {
-            if !is_probe && !ui::is_file(request.method(), request.uri().path()) {
-                let address = || self.app.guard.address(from, request.headers());
-                *left = self.limiter.check(&scope, address)?;
+        if let Some(preflight) = caller.sharing.preflight(request.method(), request.headers()) {
+            return preflight;
+        }
+        // The rare steps are boxed: requests that are let through do not carry them.
+        if !is_probe && !ui::is_file(request.method(), request.uri().path()) {
+            if matches!(caller.scope, Scope::Unverified(_)) {
+                Box::pin(self.app.guard.verify(&mut caller.scope, request.headers())).await;
             }
-            Ok(scope)
-        });
-        let scope = match scope {
-            Ok(scope) => scope,
-            Err(problem) => {
+            if let Err(problem) = self.app.guard.admit(caller, &request) {
                 let (parts, body) = request.into_parts();
-                let body = RequestBody::new(body, &parts.headers, self.app.limits.read_timeout);
-                // Boxed: requests that are let through do not carry it.
+                let body = RequestBody::new(body, &parts.headers, self.app.limits.read_timeout());
                 return Box::pin(body.refuse(problem)).await.into_response();
             }
-        };
+        }
+        let mut request = request.map(|body| caller.metered(body));
         if !is_key {
-            if self.app.guard.asks() {
-                request.extensions_mut().insert(scope);
-            }
+            request.extensions_mut().insert(caller.scope.clone());
             // Boxed by axum anyway; nothing of it weighs on the raw path's future.
             let response = self.router.call(request.map(route::boxed)).await;
             return response.map_or_else(|never| match never {}, route::finish);
         }
-        keys::call(&self.app, &scope, request).await.unwrap_or_else(IntoResponse::into_response)
+        keys::call(&self.app, &caller.scope, request).await.unwrap_or_else(IntoResponse::into_response)
     }
 }
 

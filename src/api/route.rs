@@ -20,7 +20,7 @@ use hyper::{
 };
 
 use super::{
-    App, access, administer,
+    App, access, administer, audit,
     backend::Backend,
     backups, batch, cluster, compat,
     guard::{Guarded, refusal, refuse},
@@ -28,7 +28,7 @@ use super::{
     problem::Problem,
     proofs,
     query::percent_decode,
-    records, scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
+    records, reload, scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
 };
 use crate::{
     access::{Need, Scope},
@@ -91,6 +91,11 @@ pub(super) fn table<B: Backend>() -> Vec<Row<B>> {
         row("/api/v1/proofs/consistency").get(Proofs, proofs::consistency::<B>),
         row("/api/v1/keys").get(Proofs, proofs::keys::<B>),
         row("/api/v1/access/me").get(Identity, access::me::<B>),
+        row("/api/v1/access/keys").get(Administer, access::list::<B>).post(Administer, access::create::<B>),
+        row("/api/v1/access/keys/{id}").delete(Administer, access::revoke::<B>),
+        row("/api/v1/access/keys/{id}/rotate").post(Administer, access::rotate::<B>),
+        row("/api/v1/audit").get(Administer, audit::get::<B>),
+        row("/api/v1/config/reload").post(Administer, reload::post::<B>),
         row("/api/v1/checkpoints/cosigned").get(Proofs, proofs::cosigned::<B>),
         row("/checkpoint").get(Proofs, proofs::checkpoint::<B>),
         row("/tile/{*path}").get(Proofs, tiles::get::<B>),
@@ -287,8 +292,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::{Guard, Server, Starting},
-        config::{LimitsConfig, RateLimitConfig},
+        api::{Guard, Limits, Server, Starting},
         metrics::Metrics,
         node::StartNote,
     };
@@ -301,8 +305,8 @@ mod tests {
             backend: starting.clone(),
             node: Arc::new(starting),
             metrics: Arc::new(Metrics::new()),
-            limits: LimitsConfig::default(),
-            rate_limit: RateLimitConfig::default(),
+            limits: Limits::default(),
+            reloads: None,
             guard: Guard::default(),
             slow_request: Duration::ZERO,
         });

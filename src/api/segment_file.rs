@@ -33,6 +33,7 @@ use super::{
     query::{no_query, parse_digits},
 };
 use crate::{
+    access::{Need, ReadKind, Scope},
     env::File,
     error::{Code, Error},
     metrics::Operation,
@@ -53,7 +54,7 @@ const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000
 /// # Errors
 /// 404 for a segment that is not sealed here; 416 for a range outside of it; 503 where its records are in the archive,
 /// and that does not give them.
-pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Reply {
+pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, mut scope: Scope, parts: Parts) -> Reply {
     no_query(&parts)?;
     let id = id_in_path(&parts, "/file")?;
     let proofs = app.backend.proofs()?.clone();
@@ -84,7 +85,13 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Re
             Body::from_stream(try_unfold(Rest { file, at, end }, piece))
         }
     };
-    let mut response = Response::new(body);
+    scope.count_read(ReadKind::Segment);
+    // A download can outlast its key.
+    let pieces = body.into_data_stream().map(move |piece| {
+        app.guard.renew(&mut scope);
+        scope.admit(Need::Everything).map_err(axum::Error::new).and(piece)
+    });
+    let mut response = Response::new(Body::from_stream(pieces));
     *response.status_mut() = status;
     let described = || -> Result<_, InvalidHeaderValue> {
         let tag = HeaderValue::try_from(format!("\"{digest}\""))?;

@@ -92,11 +92,8 @@ pub async fn serve<B: Backend>(
     let listeners = listeners.into();
     let limits = app.limits.clone();
     let metrics = Arc::clone(&app.metrics);
-    let shared = Arc::new(Shared {
-        server: Server::new(app),
-        // The watchdog divides it.
-        read_timeout: limits.read_timeout.max(Duration::from_millis(10)),
-    });
+    let guard = app.guard.clone();
+    let shared = Arc::new(Shared { server: Server::new(app) });
     let (stopper, stopping) = watch::channel(Stop::Run);
     let refusals = Arc::new(tokio::sync::Semaphore::new(REFUSALS_MAX));
     let descriptors_max = descriptors_max();
@@ -106,7 +103,7 @@ pub async fn serve<B: Backend>(
         // Answers are small and are waited for.
         let _ = stream.set_nodelay(true);
         let descriptors = descriptors_left(&stream, descriptors_max);
-        let is_full = metrics.connections.open.load(Relaxed) >= limits.max_connections;
+        let is_full = metrics.connections.open.load(Relaxed) >= limits.max_connections();
         if is_full || descriptors != Descriptors::Enough {
             metrics.connections.refused.fetch_add(1, Relaxed);
             let why = match is_full {
@@ -122,15 +119,22 @@ pub async fn serve<B: Backend>(
             };
             // To say why takes a while, and a descriptor for as long.
             if descriptors != Descriptors::Short {
-                turn_away(stream, why, &refusals);
+                turn_away(stream, Problem::new(Code::Overloaded, why), &refusals);
             }
             return;
         }
+        let permit = match guard.connect(peer.ip()) {
+            Ok(permit) => permit,
+            Err(error) => {
+                metrics.connections.refused.fetch_add(1, Relaxed);
+                return turn_away(stream, error.into(), &refusals);
+            }
+        };
         let counted = Counted::new(&metrics);
         let (shared, stopping) = (Arc::clone(&shared), stopping.clone());
         tokio::spawn(async move {
             conn::run(shared, stream, peer, stopping).await;
-            drop(counted);
+            drop((counted, permit));
         });
     };
     let mut stop = pin!(stop);
@@ -156,7 +160,7 @@ pub async fn serve<B: Backend>(
     drop(stopping);
     let _ = stopper.send(Stop::Drain);
     // Each connection holds a receiver; none is left when all are done.
-    let finished = timeout(limits.shutdown_timeout, stopper.closed()).await.is_ok();
+    let finished = timeout(limits.shutdown_timeout(), stopper.closed()).await.is_ok();
     if !finished {
         tracing::warn!(
             connections = metrics.connections.open.load(Relaxed),
@@ -178,10 +182,9 @@ async fn after_failed_accept(error: &io::Error) {
     }
 }
 
-fn turn_away(stream: TcpStream, why: &'static str, refusals: &Arc<tokio::sync::Semaphore>) {
+fn turn_away(stream: TcpStream, problem: Problem, refusals: &Arc<tokio::sync::Semaphore>) {
     let Ok(permit) = Arc::clone(refusals).try_acquire_owned() else { return };
     tokio::spawn(async move {
-        let problem = Problem::new(Code::Overloaded, why);
         conn::say_and_close(stream, &problem).await;
         drop(permit);
     });

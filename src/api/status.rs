@@ -255,8 +255,7 @@ pub struct SecurityStatus {
 /// The problem to answer with.
 pub async fn status<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Reply {
     no_query(&parts)?;
-    let security =
-        SecurityStatus { authentication: app.guard.asks(), warning: app.guard.warning().map(str::to_owned) };
+    let security = SecurityStatus { authentication: app.guard.asks(), warning: app.guard.warning() };
     json::ok(&Status { security, ..app.node.status() })
 }
 

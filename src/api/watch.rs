@@ -128,7 +128,7 @@ async fn piece<B: Backend>(watch: Option<Watch<B>>) -> Option<(Result<Bytes, Inf
         watch.events = None;
         // Keys are taken away while nothing is written, too.
         if let Err(error) = watch.admit() {
-            return Some((Ok(watch.end(&error.into())), None));
+            return watch.end(&error.into()).map(|last| (Ok(last), None));
         }
         if Instant::now() >= watch.comment_at {
             watch.comment_at = Instant::now() + COMMENT_EVERY;
@@ -144,7 +144,7 @@ async fn piece<B: Backend>(watch: Option<Watch<B>>) -> Option<(Result<Bytes, Inf
             // Much may be passed over: others have their turn.
             Ok(Stretch { records, .. }) if records.is_empty() => tokio::task::yield_now().await,
             Ok(Stretch { records, .. }) => watch.events = Some(Pieces::new(Events::of(records))),
-            Err(problem) => return Some((Ok(watch.end(&problem)), None)),
+            Err(problem) => return watch.end(&problem).map(|last| (Ok(last), None)),
         }
     }
 }
@@ -156,10 +156,13 @@ impl<B: Backend> Watch<B> {
         self.scope.allow_below(&self.prefix)
     }
 
-    /// The last event: why there are no others.
-    fn end(&self, why: &Problem) -> Bytes {
+    /// The last event: why there are no others. None where the client only has to call again, as after a restart.
+    fn end(&self, why: &Problem) -> Option<Bytes> {
+        if matches!(self.scope, Scope::Unverified(_)) {
+            return None;
+        }
         tracing::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
-        format!("event: error\ndata: {}\n\n", why.document()).into()
+        Some(format!("event: error\ndata: {}\n\n", why.document()).into())
     }
 
     /// Reads the next stretch.

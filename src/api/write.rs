@@ -56,15 +56,25 @@ pub async fn submit<B: Backend>(
     if let Some(key) = options.idempotency_key {
         draft.set_idempotency_key(scope.idempotency_key(key));
     }
-    let written = match timeout(app.limits.write_timeout, permit.submit(draft)).await {
-        Ok(outcome) => outcome?,
+    let audited = scope.begin_write(draft.keys().map(|(op, _)| op));
+    let written = match timeout(app.limits.write_timeout(), permit.submit(draft)).await {
+        Ok(outcome) => {
+            match &outcome {
+                Ok(Written { first_seq, count, replayed: false, .. }) => {
+                    audited.stored(first_seq.0..first_seq.0 + count)
+                }
+                Err(error) if error.code() == Code::OutcomeUnknown => drop(audited),
+                _ => audited.cancel(),
+            }
+            outcome?
+        }
         Err(_) => {
             return Err(Problem::new(
                 Code::OutcomeUnknown,
                 format!(
                     "the write did not finish within {:?} and may still happen; repeating it with the same \
                  Idempotency-Key is safe",
-                    app.limits.write_timeout
+                    app.limits.write_timeout()
                 ),
             ));
         }

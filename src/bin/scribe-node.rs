@@ -56,12 +56,12 @@ fn main() -> ExitCode {
     };
     let env = env();
     let ended = configure(&args).and_then(|settings| {
-        let Some(Settings { config, notes, .. }) = settings else { return Ok(()) };
-        logging::init(&config.logging, &log)?;
-        for note in notes {
+        let Some(settings) = settings else { return Ok(()) };
+        let log_filter = logging::init(&settings.config.logging, &log)?;
+        for note in &settings.notes {
             tracing::warn!("configuration: {note}");
         }
-        server::run(&env, &args, &config, &log)
+        server::run(&env, &args, &settings, &log, log_filter)
     });
     let code = match ended {
         Ok(()) => ExitCode::SUCCESS,

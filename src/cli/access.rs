@@ -1,24 +1,31 @@
-//! `scribe access`: makes a key for a configuration, and asks a server whom it takes one for.
+//! `scribe access`: makes, lists, rotates and revokes API keys, and asks a server whom it takes one for.
 
 use std::{
-    fs::OpenOptions,
-    io::{self, Write},
+    fs::{self, File, OpenOptions},
+    io::Write,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 
+use chrono::DateTime;
 use clap::{Args, Subcommand};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     Asking, Failure,
-    print::{Format, Printer},
+    print::{Format, Printer, text_of},
     runtime,
 };
 use crate::{
-    access::{Table, key},
+    access::{
+        Table,
+        key::{self, KeyId},
+    },
+    config::value::parse_duration,
     env::real::real_env,
 };
+
+const KEYS_PATH: &str = "/api/v1/access/keys";
 
 #[derive(Debug, Args)]
 pub(super) struct AccessArgs {
@@ -28,6 +35,40 @@ pub(super) struct AccessArgs {
 
 #[derive(Debug, Subcommand)]
 enum AccessCommand {
+    /// Make a key that all members know, as a record of the ledger. The key is shown once.
+    Create {
+        /// Whom the key is for, as answers and logs call them.
+        name: String,
+        /// What it is good for: read-only, read-write, delete, append, admin, monitor, proofs; several with + between them,
+        /// each with @PREFIX for the keys that begin with it.
+        grants: String,
+        /// Let it expire after this time, such as 12h or 90d.
+        #[arg(long, value_name = "SPAN", value_parser = span_secs)]
+        expires_in: Option<u64>,
+        /// Write the key to this new file, which only you can read, instead of printing it.
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
+    },
+    /// Show the keys of the ledger that are not revoked.
+    List,
+    /// Make a key with the name, grants and lifetime of another, and let that one expire.
+    Rotate {
+        /// The old key's id, or its name if no other key that works has it.
+        #[arg(value_name = "ID|NAME")]
+        which: String,
+        /// How long the old key goes on working.
+        #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = span_secs)]
+        overlap: u64,
+        /// Write the key to this new file, which only you can read, instead of printing it.
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
+    },
+    /// Revoke a key on all members; exits 1 if some have not confirmed it.
+    Revoke {
+        /// The key's id, or its name if no other key that works has it.
+        #[arg(value_name = "ID|NAME")]
+        which: String,
+    },
     /// Make a key, and the line by which a node's configuration knows it. No server is asked.
     Generate {
         /// Whom the key is for, as answers and logs call them.
@@ -49,6 +90,16 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     match &args.command {
+        AccessCommand::Create { name, grants, expires_in, key_file } => {
+            let body = json!({ "name": name, "grants": grants, "expires_in_secs": expires_in });
+            issue(asking, KEYS_PATH, &body, key_file.as_deref(), printer)
+        }
+        AccessCommand::List => list(asking, printer),
+        AccessCommand::Rotate { which, overlap, key_file } => {
+            let path = format!("{KEYS_PATH}/{}/rotate", resolve(asking, which)?);
+            issue(asking, &path, &json!({ "overlap_secs": overlap }), key_file.as_deref(), printer)
+        }
+        AccessCommand::Revoke { which } => revoke(asking, resolve(asking, which)?, printer),
         AccessCommand::Generate { name, grants, key_file } => {
             generate(name, grants, key_file.as_deref(), printer)
         }
@@ -67,12 +118,11 @@ fn generate<W: Write>(
 ) -> Result<(), Failure> {
     let rng = real_env().rng;
     let key = key::generate(|| rng.next_u64().to_le_bytes()[0]);
-    let hash: String = key::hash(key.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = key::hash_hex(&key);
     let item = format!("{name}:{grants}:sha256:{hash}");
     Table::default().add(&item).map_err(Failure::Usage)?;
     if let Some(path) = key_file {
-        write_secret(path, &key)
-            .map_err(|error| Failure::Usage(format!("writing {}: {error}", path.display())))?;
+        KeyFile::create(path)?.fill(&key)?;
     }
     match (printer.format(), key_file.is_some()) {
         (Format::Table, true) => printer.text(&format!("{item}\n"))?,
@@ -86,8 +136,139 @@ fn generate<W: Write>(
     Ok(())
 }
 
-/// Writes a file that nobody else can read, and that was not there.
-fn write_secret(path: &Path, secret: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
-    writeln!(file, "{secret}")
+/// Asks the server for a new key.
+fn issue<W: Write>(
+    asking: &Asking,
+    path: &str,
+    body: &Value,
+    key_file: Option<&Path>,
+    printer: &mut Printer<W>,
+) -> Result<(), Failure> {
+    // The file first: a key that cannot be saved is not to be made.
+    let file = key_file.map(KeyFile::create).transpose()?;
+    let mut answer = runtime()?.block_on(asking.client()?.post_json(path, body))?;
+    if let Some(file) = file {
+        let key = answer.as_object_mut().and_then(|fields| fields.shift_remove("key"));
+        file.fill(&text_of(&key.ok_or_else(|| Failure::Failed("the server's answer holds no key".into()))?))?;
+    }
+    if printer.format() == Format::Json {
+        return Ok(printer.document(&answer)?);
+    }
+    printer.text(&table(std::slice::from_ref(&answer)))?;
+    if let Some(key) = answer.get("key") {
+        printer.text(&format!("\n{}\n  the key, which is not shown again\n", text_of(key)))?;
+    }
+    Ok(())
+}
+
+fn fetch_keys(asking: &Asking) -> Result<Vec<Value>, Failure> {
+    let answer = runtime()?.block_on(asking.client()?.get_json(KEYS_PATH))?;
+    answer["keys"]
+        .as_array()
+        .cloned()
+        .ok_or_else(|| Failure::Failed("the server's answer lists no keys".into()))
+}
+
+fn list<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
+    let keys = fetch_keys(asking)?;
+    match printer.format() {
+        Format::Json => Ok(printer.document(&json!({ "keys": keys }))?),
+        Format::Table => Ok(printer.text(&table(&keys))?),
+    }
+}
+
+fn table(keys: &[Value]) -> String {
+    let mut table = format!("{:<8}  {:<16}  {:<20}  {:<12}  GRANTS\n", "ID", "NAME", "EXPIRES", "BY");
+    for key in keys {
+        let [id, name, by, grants] = ["id", "name", "by", "grants"].map(|field| text_of(&key[field]));
+        let expires = if has_expired(key) { "expired".to_owned() } else { time_of(&key["expires_ms"]) };
+        table += &format!("{id:<8}  {name:<16}  {expires:<20}  {by:<12}  {grants}\n");
+    }
+    table
+}
+
+fn has_expired(key: &Value) -> bool {
+    key["expires_ms"].as_u64().is_some_and(|expires_ms| expires_ms <= real_env().clock.now_ms())
+}
+
+/// The id of the key that an id or a name stands for. A revoked key is not listed, and goes by its id.
+fn resolve(asking: &Asking, which: &str) -> Result<KeyId, Failure> {
+    let keys = fetch_keys(asking)?;
+    let named = keys.iter().filter(|key| key["name"] == which && !has_expired(key));
+    let named: Vec<_> = named.map(|key| text_of(&key["id"])).collect();
+    let id = match &named[..] {
+        _ if keys.iter().any(|key| key["id"] == which) => which,
+        [] => which,
+        [id] => id,
+        ids => {
+            return Err(Failure::Usage(format!("{which} has several keys: name one of {}", ids.join(", "))));
+        }
+    };
+    KeyId::parse(id.as_bytes()).ok_or_else(|| {
+        Failure::Failed(
+            "no working key of the ledger has this id or name: scribe access list shows them".into(),
+        )
+    })
+}
+
+fn revoke<W: Write>(asking: &Asking, id: KeyId, printer: &mut Printer<W>) -> Result<(), Failure> {
+    let answer = runtime()?.block_on(asking.client()?.delete_json(&format!("{KEYS_PATH}/{id}")))?;
+    match printer.format() {
+        Format::Json => printer.document(&answer)?,
+        Format::Table => printer.text(&format!("key {id} is revoked\n"))?,
+    }
+    match answer["warning"].as_str() {
+        Some(warning) => {
+            Err(Failure::Failed(format!("{warning}; scribe access revoke {id} asks them again")))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Whole seconds of a span such as `90s`, `1h` or `30d`.
+pub(super) fn span_secs(text: &str) -> Result<u64, String> {
+    let secs = match text.strip_suffix('d') {
+        Some(days) => days.parse::<u64>().ok().and_then(|days| days.checked_mul(86_400)),
+        None => parse_duration(text).filter(|span| span.subsec_nanos() == 0).map(|span| span.as_secs()),
+    };
+    secs.ok_or_else(|| "expected a whole number with s, m, h or d, such as 90d".to_owned())
+}
+
+/// Milliseconds since 1970 as a time in UTC.
+pub(super) fn time_of(ms: &Value) -> String {
+    let time = ms.as_i64().and_then(DateTime::from_timestamp_millis);
+    time.map_or_else(|| "-".to_owned(), |time| time.format("%FT%TZ").to_string())
+}
+
+/// A new file that only its owner can read. It is removed again unless it gets a key.
+struct KeyFile<'a> {
+    path: &'a Path,
+    file: File,
+    is_filled: bool,
+}
+
+impl<'a> KeyFile<'a> {
+    fn create(path: &'a Path) -> Result<Self, Failure> {
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+        Ok(Self { path, file: file.map_err(|error| unwritable(path, &error))?, is_filled: false })
+    }
+
+    fn fill(mut self, key: &str) -> Result<(), Failure> {
+        let written = writeln!(self.file, "{key}").and_then(|()| self.file.sync_all());
+        self.is_filled = written.is_ok();
+        written.map_err(|error| unwritable(self.path, &error))
+    }
+}
+
+impl Drop for KeyFile<'_> {
+    fn drop(&mut self) {
+        if !self.is_filled {
+            // The failure that led here is the one to report.
+            let _ = fs::remove_file(self.path);
+        }
+    }
+}
+
+fn unwritable(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::Usage(format!("writing {}: {error}", path.display()))
 }

@@ -4,6 +4,7 @@
 //! which is `client`'s, nor of proofs, which is `verify`'s.
 
 mod access;
+mod audit;
 mod backup;
 mod bar;
 mod doctor;
@@ -21,6 +22,7 @@ mod print;
 mod records;
 mod recover;
 mod reindex;
+mod reload;
 mod restore;
 mod verify;
 mod witness;
@@ -133,6 +135,10 @@ enum Command {
     Member(member::MemberArgs),
     /// Keys of clients, and what they are good for.
     Access(access::AccessArgs),
+    /// Show who did what, from the audit records of the ledger.
+    Audit(audit::AuditArgs),
+    /// Have every node of --server read its configuration again, and show what that changed.
+    Reload,
     /// Try the disk, the clock, ports, peers and the archive with a node's configuration, before production does.
     Doctor(doctor::DoctorArgs),
     /// Print a script by which a shell completes commands and options.
@@ -204,6 +210,8 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Export(args) => export::run(&args, &asking, &mut printer)?,
         Command::Member(args) => member::run(&args, &asking, &mut printer)?,
         Command::Access(args) => access::run(&args, &asking, &mut printer)?,
+        Command::Audit(args) => runtime()?.block_on(audit::run(&asking.client()?, &mut printer, args))?,
+        Command::Reload => reload::run(&asking, &mut printer)?,
         Command::Verify(args) => verify::run(&args, &asking, &mut printer)?,
         Command::Backup(args) => backup::run(&args, &asking, &mut printer)?,
         Command::Restore(args) => restore::run(&args, cli.timeout, &mut printer)?,

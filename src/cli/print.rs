@@ -262,7 +262,7 @@ impl<W: Write> Printer<W> {
 }
 
 /// A field of a server's document in a cell.
-fn text_of(value: &Json) -> String {
+pub(super) fn text_of(value: &Json) -> String {
     match value {
         Json::Null => "-".to_owned(),
         Json::String(text) if text.is_empty() => "-".to_owned(),

@@ -57,6 +57,9 @@ pub(super) struct RestoreArgs {
     /// /api/v1/status tells it.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<LedgerId>,
+    /// Revoke the API keys that are records of the ledger, as for a test copy. Without it they go on working.
+    #[arg(long)]
+    revoke_access: bool,
     #[command(flatten)]
     config: place::ConfigArgs,
 }
@@ -184,7 +187,8 @@ fn begin(env: &Env, args: &RestoreArgs, origin: Origin) -> Result<Restore, Failu
         let what = format!("{} is within {}, which is only read", args.data_dir.display(), args.from);
         return Err(Failure::Usage(format!("{what}: restore into a directory of its own")));
     }
-    Restore::begin(env, &args.data_dir, args.node_id, origin).map_err(|error| match error.code() {
+    let restore = Restore::begin(env, &args.data_dir, args.node_id, origin);
+    restore.map(|restore| restore.revoking_access(args.revoke_access)).map_err(|error| match error.code() {
         // To run it again would change nothing.
         Code::Io => Failure::Failed(error.to_string()),
         _ => failed(error),

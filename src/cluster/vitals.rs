@@ -76,6 +76,10 @@ pub struct Vitals {
     pub disk_free_bytes: Option<u64>,
     /// While it leads: the newest checkpoints that witnesses have cosigned.
     pub cosigned: Vec<String>,
+    /// Whether it asks clients for credentials; nothing while it starts, and from a version that does not tell.
+    pub authentication: Option<bool>,
+    /// One past the last record that it has applied; 0 while it starts.
+    pub records: u64,
 }
 
 impl Vitals {
@@ -126,6 +130,12 @@ impl PeerVitals {
     pub fn newest(&self, id: NodeId) -> Option<Vitals> {
         let others = self.0.lock();
         others.get(&id).filter(|heard| heard.at.elapsed() < SILENCE_MAX)?.vitals.clone()
+    }
+
+    /// Whether a member asked clients for credentials when it last spoke, however long ago.
+    #[must_use]
+    pub fn authenticates(&self, id: NodeId) -> Option<bool> {
+        self.0.lock().get(&id)?.vitals.as_ref()?.authentication
     }
 
     /// How many entries a member lacked when it was last heard of, unless that was long ago: of those that this member
@@ -191,7 +201,8 @@ pub async fn keep_asking(
     }
 }
 
-async fn ask(network: &dyn Network, id: NodeId, member: &Member) -> Option<Vitals> {
+/// Asks one member now; nothing if it does not answer within a second.
+pub async fn ask(network: &dyn Network, id: NodeId, member: &Member) -> Option<Vitals> {
     let member = Peer { network, id, address: &member.raft_addr };
     Vitals::decode(&member.ask(&Question::Vitals, PAUSE).await.ok()?)
 }
@@ -216,6 +227,7 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
+                authentication: Some(true), records: applied,
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));
             let _ = Vitals::decode(&bytes);

@@ -3,7 +3,11 @@
 use std::fs;
 
 use super::{AuthConfig, Config, layers::invalid, value::is_loopback};
-use crate::{access::Table, error::Result, wire::text::as_utf8};
+use crate::{
+    access::{Table, TokenRules, TokenVerifier},
+    error::Result,
+    wire::text::as_utf8,
+};
 
 impl AuthConfig {
     /// All keys; reads the file that `api_keys_path` names.
@@ -21,12 +25,42 @@ impl AuthConfig {
             return Ok(keys);
         }
         let named = |why: String| invalid(format!("security.auth.api_keys_path = {path:?}: {why}"));
-        let bytes = fs::read(path).map_err(|error| named(format!("the file cannot be read: {error}")))?;
-        let text = as_utf8(&bytes);
-        let text = std::str::from_utf8(&text).map_err(|_| named("this is not UTF-8 text".into()))?;
-        keys.add_file(text).map_err(named)?;
+        read_text(path).and_then(|text| keys.add_file(&text)).map_err(named)?;
         Ok(keys)
     }
+
+    /// The verifier of bearer tokens, if `jwks_path` names a file; reads that file.
+    ///
+    /// # Errors
+    /// `InvalidConfig`: issuer or audience is missing, the file cannot be read or has no usable key.
+    pub fn tokens(&self) -> Result<Option<TokenVerifier>> {
+        let Self { jwks_path, issuer, audience, roles_claim, .. } = self.clone();
+        if jwks_path.is_empty() {
+            return Ok(None);
+        }
+        let named = |why: &str| invalid(format!("security.auth.jwks_path = {jwks_path:?}: {why}"));
+        if jwks_path.contains("://") {
+            return Err(named(
+                "the node fetches no URL: accepted is a file that a timer or a sidecar keeps up to date",
+            ));
+        }
+        if issuer.is_empty() || audience.is_empty() {
+            return Err(named(
+                "tokens that are meant for other services would pass: accepted is to set security.auth.issuer and \
+                 security.auth.audience too",
+            ));
+        }
+        let rules = TokenRules { issuer, audience, roles_claim };
+        read_text(&jwks_path)
+            .and_then(|text| TokenVerifier::new(&text, rules))
+            .map(Some)
+            .map_err(|why| named(&why))
+    }
+}
+
+fn read_text(path: &str) -> Result<String, String> {
+    let bytes = fs::read(path).map_err(|error| format!("the file cannot be read: {error}"))?;
+    String::from_utf8(as_utf8(&bytes).into_owned()).map_err(|_| "this is not UTF-8 text".into())
 }
 
 impl Config {

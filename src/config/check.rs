@@ -59,6 +59,7 @@ fn note_keys(settings: &mut Settings) {
     for (name, is_set) in [
         ("security.auth.api_keys", !auth.api_keys.expose().is_empty()),
         ("security.auth.api_keys_path", !auth.api_keys_path.is_empty()),
+        ("security.auth.jwks_path", !auth.jwks_path.is_empty()),
         ("security.auth.public", !auth.public.is_empty()),
     ] {
         if is_set {
@@ -74,7 +75,7 @@ fn note_keys(settings: &mut Settings) {
 fn note_limit(settings: &mut Settings) {
     let (limit, usual) = (settings.config.security.rate_limit, RateLimitConfig::default());
     for (name, is_set) in [
-        ("security.rate_limit.window_secs", limit.window_secs != usual.window_secs),
+        ("security.rate_limit.window_secs", limit.window_secs != usual.window_secs && limit.max_bytes == 0),
         ("security.rate_limit.burst_size", limit.burst_size != usual.burst_size),
     ] {
         if is_set && limit.max_requests == 0 {
@@ -144,7 +145,38 @@ pub fn check(settings: &Settings) -> Result<()> {
     config.tracing.url()?;
     config.tracing.header_map()?;
     config.ledger.witnesses()?;
+    check_audit_and_clients(settings)?;
     check_auth(settings)
+}
+
+fn check_audit_and_clients(settings: &Settings) -> Result<()> {
+    let Config { security, limits, .. } = &settings.config;
+    let misfit = |one, other, accepted| {
+        Err(invalid(format!(
+            "{} does not fit {}: accepted is {accepted}",
+            said(settings, one),
+            said(settings, other)
+        )))
+    };
+    if security.audit.ledger && !security.audit.enabled {
+        return misfit("security.audit.ledger", "security.audit.enabled", "to switch both on");
+    }
+    if security.rate_limit.max_bytes > 0 && limits.max_requests_per_client_per_sec > 0 {
+        let accepted = "security.rate_limit.max_requests instead, so that both limits have one window";
+        return misfit("security.rate_limit.max_bytes", "limits.max_requests_per_client_per_sec", accepted);
+    }
+    let is_origin = |origin: &String| {
+        let host = ["http://", "https://"].iter().find_map(|scheme| origin.strip_prefix(scheme));
+        host.is_some_and(|host| parse_host(host.trim_end_matches('/')).is_some())
+    };
+    if !security.cors_origins.iter().all(is_origin) {
+        return Err(invalid(format!(
+            "{} lists what is no origin: accepted are scheme, host and port without a path or *, as in \
+             \"https://app.example:8443\"",
+            said(settings, "security.cors_origins")
+        )));
+    }
+    Ok(())
 }
 
 /// One limit for each client; keys that fit, and that nobody on the way can read.
@@ -159,16 +191,10 @@ fn check_auth(settings: &Settings) -> Result<()> {
             said(settings, per_sec)
         )));
     }
-    let keys = security.auth.keys()?;
+    security.auth.keys()?;
+    security.auth.tokens()?;
     if !security.auth.enabled {
         return Ok(());
-    }
-    if keys.is_empty() {
-        return Err(invalid(format!(
-            "{} needs keys: set security.auth.api_keys (SCRIBE_SECURITY_AUTH_API_KEYS) or security.auth.api_keys_path; \
-             scribe access generate makes one; accepted without them is false",
-            said(settings, "security.auth.enabled")
-        )));
     }
     let is_behind_proxy = !network.trusted_proxies.is_empty();
     if !is_loopback(&network.listen_addr) && security.tls.plain != "allow" && !is_behind_proxy {

@@ -83,7 +83,6 @@ const FOREIGN: &[(&str, &str)] = &[
     ("network.compression", BY_HTTP),
     ("network.max_message_size", "use limits.max_batch_request_bytes"),
     ("cluster.priority", "members have no priorities: any voter may lead, and transfer-leader hands over"),
-    ("security.audit.enabled", "there is no log of who did what yet"),
     // storage engines
     ("storage.fsync", ALWAYS_SYNCED),
     ("storage.flush_every_ms", ALWAYS_SYNCED),

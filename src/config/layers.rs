@@ -386,6 +386,8 @@ pub struct Settings {
     origins: Vec<Origin>,
     /// The name that each was given by; empty for a default.
     spellings: Vec<String>,
+    /// Keys whose value in the file has given way to another.
+    pub(super) overridden: Vec<&'static str>,
 }
 
 impl Settings {
@@ -397,9 +399,17 @@ impl Settings {
             notes: layers.iter().flat_map(|layer| layer.notes.clone()).collect(),
             origins: vec![Origin::Default; KEYS.len()],
             spellings: vec![String::new(); KEYS.len()],
+            overridden: Vec::new(),
         };
         for layer in layers {
             settings.lay(layer);
+        }
+        for setting in layers.iter().flat_map(|layer| &layer.settings) {
+            let is_in_force =
+                find(setting.key).is_some_and(|(key, _)| key.value_in(&settings.config) == setting.value);
+            if matches!(setting.origin, Origin::File { .. }) && !is_in_force {
+                settings.overridden.push(setting.key);
+            }
         }
         settings
     }
@@ -414,6 +424,15 @@ impl Settings {
     #[must_use]
     pub fn spelling(&self, name: &str) -> &str {
         KEYS.iter().position(|key| key.name == name).map_or("", |at| &self.spellings[at])
+    }
+
+    /// Takes the value of `KEYS[at]` from other settings.
+    pub(super) fn copy_from(&mut self, other: &Self, at: usize) {
+        if let Held::Config { set, get } = KEYS[at].held {
+            set(&mut self.config, &get(&other.config));
+        }
+        self.origins[at] = other.origins[at].clone();
+        self.spellings[at].clone_from(&other.spellings[at]);
     }
 
     fn lay(&mut self, layer: &Layer) {

@@ -22,6 +22,7 @@ pub mod manuals;
 pub mod networks;
 pub mod paths;
 pub mod profile;
+mod reload;
 pub mod render;
 pub mod schema;
 mod traces;
@@ -30,7 +31,7 @@ mod witnesses;
 
 pub use self::{
     args::NodeArgs, environment::process_environment, layers::Settings, load::run_config_command,
-    traces::TracingConfig, witnesses::WitnessAddress,
+    reload::Reloaded, traces::TracingConfig, witnesses::WitnessAddress,
 };
 
 use std::{
@@ -287,6 +288,18 @@ pub struct SecurityConfig {
     pub tls: TlsConfig,
     pub auth: AuthConfig,
     pub rate_limit: RateLimitConfig,
+    pub audit: AuditConfig,
+    /// Origins whose web pages may call. Default none.
+    pub cors_origins: Vec<String>,
+}
+
+/// `[security.audit]`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AuditConfig {
+    /// Whether audit events are logged. Default true.
+    pub enabled: bool,
+    /// Whether they become records of the ledger too. Default false.
+    pub ledger: bool,
 }
 
 /// `[security.rate_limit]`
@@ -298,6 +311,10 @@ pub struct RateLimitConfig {
     pub window_secs: u64,
     /// How many of them may come at once; 0 = all. Default 0.
     pub burst_size: u32,
+    /// Bytes of one client's bodies in a window, both ways; 0 = no limit. Default 0.
+    pub max_bytes: u64,
+    /// Open connections of one address; 0 = no limit. Default 0.
+    pub max_connections: u32,
 }
 
 /// `[security.tls]`
@@ -308,7 +325,7 @@ pub struct TlsConfig {
 }
 
 /// `[security.auth]`
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct AuthConfig {
     /// Whether clients are asked who they are. Default false.
     pub enabled: bool,
@@ -318,6 +335,14 @@ pub struct AuthConfig {
     pub api_keys: Secrets,
     /// File with more of them; empty = none. Default empty.
     pub api_keys_path: String,
+    /// File with an identity provider's JSON Web Key Set; empty = no tokens are accepted. Default empty.
+    pub jwks_path: String,
+    /// What a token's `iss` has to be. Default empty.
+    pub issuer: String,
+    /// What a token's `aud` has to be or to list. Default empty.
+    pub audience: String,
+    /// The claim that lists a token's grants. Default `roles`.
+    pub roles_claim: String,
 }
 
 /// Texts that nobody may read in a log.
@@ -433,7 +458,9 @@ impl Config {
     pub const fn rate_limit(&self) -> RateLimitConfig {
         match self.limits.max_requests_per_client_per_sec {
             0 => self.security.rate_limit,
-            max_requests => RateLimitConfig { max_requests, window_secs: 1, burst_size: 0 },
+            max_requests => {
+                RateLimitConfig { max_requests, window_secs: 1, burst_size: 0, ..self.security.rate_limit }
+            }
         }
     }
 }
@@ -648,7 +675,28 @@ impl Default for TlsConfig {
 
 impl Default for RateLimitConfig {
     fn default() -> Self {
-        Self { max_requests: 0, window_secs: 60, burst_size: 0 }
+        Self { max_requests: 0, window_secs: 60, burst_size: 0, max_bytes: 0, max_connections: 0 }
+    }
+}
+
+impl Default for AuthConfig {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            public: Vec::new(),
+            api_keys: Secrets::default(),
+            api_keys_path: String::new(),
+            jwks_path: String::new(),
+            issuer: String::new(),
+            audience: String::new(),
+            roles_claim: "roles".into(),
+        }
+    }
+}
+
+impl Default for AuditConfig {
+    fn default() -> Self {
+        Self { enabled: true, ledger: false }
     }
 }
 

@@ -39,7 +39,13 @@ pub fn defaults(commented: bool) -> String {
             ""
         };
         let value = key.kind.write(&key.value_in(&config));
-        let _ = writeln!(text, "\n{doc_mark}{}{not_built}\n{mark}{} = {value}", key.doc, key.leaf());
+        let _ = writeln!(
+            text,
+            "\n{doc_mark}{}{not_built} {}\n{mark}{} = {value}",
+            key.doc,
+            key.effect.sentence(),
+            key.leaf()
+        );
     });
     text
 }

@@ -10,8 +10,8 @@ use crate::{
     data_dir::{
         Lock, create,
         files::{
-            CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, LAST_ADDRESS_FILE, LAST_BACKUP_FILE,
-            SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
+            ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, LAST_ADDRESS_FILE,
+            LAST_BACKUP_FILE, SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
         },
         identity, lock,
     },
@@ -107,6 +107,7 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
         remove_files(io, &data_dir.join(dir)).map_err(failed)?;
     }
     for name in [
+        ADMIN_KEY_FILE,
         LAST_ADDRESS_FILE,
         LAST_BACKUP_FILE,
         HIGH_WATER_FILE,

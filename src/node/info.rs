@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -78,6 +78,7 @@ pub struct NodeInfo {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) last_backup: Arc<LastBackup>,
     pub(super) started: Instant,
+    pub(super) authentication: Arc<AtomicBool>,
 }
 
 /// Whether a node can do its work, reads at least.
@@ -115,10 +116,10 @@ impl NodeInfo {
         self.state.applied()
     }
 
-    /// Whether its ledger has no records, and nobody else belongs to it.
+    /// Whether no client has written to its ledger, and nobody else belongs to it.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.applied() == Seq(0) && self.positions().members.len() <= 1
+        self.state.is_unused() && self.positions().members.len() <= 1
     }
 
     /// The replicated settings in force; `None` before the first entry.
@@ -355,6 +356,20 @@ impl NodeInfo {
         self.consensus.is_led()
     }
 
+    /// Whether a member, this one or another, asks clients for credentials; `None` when that is not known here.
+    #[must_use]
+    pub fn authenticates(&self, id: NodeId) -> Option<bool> {
+        match id == self.identity.node_id {
+            true => Some(self.authentication.load(Relaxed)),
+            false => self.others.authenticates(id),
+        }
+    }
+
+    /// Sets what this member tells the others about asking clients for credentials.
+    pub fn set_authentication(&self, is_on: bool) {
+        self.authentication.store(is_on, Relaxed);
+    }
+
     /// What the other members say of themselves.
     #[must_use]
     pub fn others(&self) -> &PeerVitals {
@@ -430,6 +445,19 @@ pub(super) fn vitals(
         let leads = serving.get().filter(|node| node.consensus.is_leader());
         let cosigned = leads.map(|node| node.witnesses.cosigned.all()).unwrap_or_default();
         let cosigned = cosigned.iter().map(|each| each.signed.note.clone()).collect();
-        Vitals { trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned }
+        let authentication = serving.get().map(|node| node.authentication.load(Relaxed));
+        let records = serving.get().map_or(0, |node| node.applied().0);
+        Vitals {
+            trouble,
+            applied,
+            catching_up,
+            clock_ms,
+            no_writes,
+            no_archive,
+            disk_free_bytes,
+            cosigned,
+            authentication,
+            records,
+        }
     })
 }

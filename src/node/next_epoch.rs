@@ -19,6 +19,7 @@ use tokio::sync::oneshot;
 
 use super::{claim::remove_files, options::origin_of};
 use crate::{
+    access::REVOKE_ALL_KEY,
     config::LedgerConfig,
     data_dir::{
         files::{SEGMENTS_DIR, WAL_DIR},
@@ -93,6 +94,8 @@ pub(super) struct NextEpoch<'a> {
     pub(super) identity: Identity,
     /// What its first record says.
     pub(super) link: Link,
+    /// Whether a second record revokes the API keys of the ledger before.
+    pub(super) revokes_access: bool,
 }
 
 impl NextEpoch<'_> {
@@ -124,12 +127,12 @@ impl NextEpoch<'_> {
         Ok(Restored { identity: self.identity, link: self.link, key })
     }
 
-    /// Writes the segment of the link: its record alone, and the state that a node begins from.
+    /// Writes the segment of the link: its record, and the state that a node begins from.
     fn write_link(&mut self, at: LogId) -> Result<()> {
         let corrupt = |what: &str| {
             Error::new(Code::Corrupt, format!("the last segment cannot be gone on from: {what}"))
         };
-        let Self { env, data_dir, last, boundary, link, .. } = self;
+        let Self { env, data_dir, last, boundary, link, revokes_access, .. } = self;
         let settings = boundary.settings.ok_or_else(|| corrupt("it has no settings"))?;
         let summary = last.summary();
         let mut frontier =
@@ -143,16 +146,13 @@ impl NextEpoch<'_> {
         }
         let timestamp_ms = env.clock.now_ms().max(boundary.last_time_ms);
         boundary.last_time_ms = timestamp_ms;
-        let (key, value) = (Link::key(link.epoch), link.encode()?);
+        let mut records = vec![(Link::key(link.epoch), link.encode()?)];
+        if *revokes_access {
+            records.push((REVOKE_ALL_KEY.to_vec(), b"{}".to_vec()));
+        }
         let first_seq = Seq(link.size);
-        let leaf = Leaf::of(Op::Put, first_seq, timestamp_ms, &key, &value).hash();
         let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
         let mut tree = Growth::from_frontier(&frontier);
-        tree.append(leaf, |level, root| match level {
-            1 => subtrees.push(root.0),
-            2 => high_subtrees.push(root.0),
-            _ => {}
-        });
         let id = SegmentId(summary.id().0 + 1);
         let head = SegmentHead {
             id,
@@ -162,15 +162,18 @@ impl NextEpoch<'_> {
         };
         let path = data_dir.join(SEGMENTS_DIR).join(file_name(id));
         let mut writer = SegmentWriter::create(env.io.clone(), &path, head)?;
-        let record = RecordRef {
-            seq: first_seq,
-            op: Op::Put,
-            timestamp_ms,
-            key: &key,
-            value: &value,
-            value_commitment: None,
-        };
-        writer.push(&record, &leaf.0)?;
+        for (seq, (key, value)) in (first_seq.0..).map(Seq).zip(&records) {
+            let leaf = Leaf::of(Op::Put, seq, timestamp_ms, key, value).hash();
+            tree.append(leaf, |level, root| match level {
+                1 => subtrees.push(root.0),
+                2 => high_subtrees.push(root.0),
+                _ => {}
+            });
+            writer.push(
+                &RecordRef { seq, op: Op::Put, timestamp_ms, key, value, value_commitment: None },
+                &leaf.0,
+            )?;
+        }
         writer.finish(FinishInfo {
             first_log: at,
             last_log: at,

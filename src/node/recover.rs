@@ -449,6 +449,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
             root: Hash(summary.root_after),
         };
         let next = NextEpoch {
+            revokes_access: false,
             env: &self.env,
             data_dir: self.data_dir(),
             last: &newest,

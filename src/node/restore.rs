@@ -49,6 +49,7 @@ pub struct Restore {
     plan: Plan,
     origin: Origin,
     cache: Arc<BlockCache>,
+    revokes_access: bool,
     _lock: Box<dyn Send + Sync>,
 }
 
@@ -127,9 +128,15 @@ impl Restore {
         // From here on the directory is this restore's.
         let cache = BlockCache::scratch();
         let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
-        let restore = Self { env, data_dir, plan, origin, cache, _lock: lock };
+        let restore = Self { env, data_dir, plan, origin, cache, revokes_access: false, _lock: lock };
         remove_behind(&*restore.env.io, &restore.segments(), restore.origin.last)?;
         Ok(restore)
+    }
+
+    /// Sets whether the API keys among the restored records are revoked.
+    #[must_use]
+    pub fn revoking_access(self, revokes_access: bool) -> Self {
+        Self { revokes_access, ..self }
     }
 
     /// Where its segments are put.
@@ -161,8 +168,15 @@ impl Restore {
             size: report.records.0,
             root: report.root,
         };
-        let next =
-            NextEpoch { env: &self.env, data_dir: &self.data_dir, last: &last, boundary, identity, link };
+        let next = NextEpoch {
+            env: &self.env,
+            data_dir: &self.data_dir,
+            last: &last,
+            boundary,
+            identity,
+            link,
+            revokes_access: self.revokes_access,
+        };
         let restored = next.begin(wal, ledger).await?;
         SmallFile::new(&*self.env.io, &self.data_dir, RESTORING_FILE).remove()?;
         Ok(restored)

@@ -429,6 +429,7 @@ impl Start<'_> {
             clock: env.clock.clone(),
             last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
             started: self.began,
+            authentication: Arc::new(config.security.auth.enabled.into()),
         };
         joined.serving.get_or_init(|| info.clone());
         let mut node = Node {

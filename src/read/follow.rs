@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::Reader;
 use crate::{
     error::Result,
-    types::{Record, Seq},
+    types::{Record, Seq, is_hidden_key},
 };
 
 /// Most records that one stretch looks at.
@@ -80,7 +80,7 @@ impl Gathering<'_> {
     fn pass(&mut self, key: &[u8], value_bytes: usize, record: impl FnOnce() -> Record) {
         self.stretch.next = self.stretch.next.plus(1);
         self.bytes += key.len() + value_bytes;
-        if key.starts_with(self.prefix) {
+        if key.starts_with(self.prefix) && (!is_hidden_key(key) || is_hidden_key(self.prefix)) {
             self.stretch.records.push(detached(record()));
         }
     }

@@ -2,10 +2,13 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
-use tokio::{sync::oneshot, task::JoinHandle};
+use tokio::{
+    sync::{mpsc, oneshot},
+    task::JoinHandle,
+};
 
 use crate::{
-    api::{self, App, Backend, Guard, Listeners, NodeView},
+    api::{self, App, Backend, Guard, Limits, Listeners, NodeView, ReloadRequest},
     config::Config,
     error::{Error, Result},
     metrics::Metrics,
@@ -20,7 +23,9 @@ pub(super) struct HttpPort<'a> {
     listener: Option<Listeners>,
     pub bound: SocketAddr,
     pub metrics: Arc<Metrics>,
-    guard: Guard,
+    pub guard: Guard,
+    limits: Limits,
+    reloads: mpsc::Sender<ReloadRequest>,
 }
 
 impl<'a> HttpPort<'a> {
@@ -29,13 +34,15 @@ impl<'a> HttpPort<'a> {
         tasks: &'a Tasks,
         metrics: Arc<Metrics>,
         guard: Guard,
+        limits: Limits,
+        reloads: mpsc::Sender<ReloadRequest>,
     ) -> Result<Self> {
         let bind = config.network.http_bind();
         let failed =
             |e| Error::io(format!("binding HTTP to {bind} (network.listen_addr, network.client_port)"), &e);
         let listener = Listeners::bind(&bind).await.map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
-        Ok(Self { config, tasks, listener: Some(listener), bound, metrics, guard })
+        Ok(Self { config, tasks, listener: Some(listener), bound, metrics, guard, limits, reloads })
     }
 
     /// Another handle of the socket, for one server.
@@ -53,8 +60,8 @@ impl<'a> HttpPort<'a> {
             backend,
             node,
             metrics: self.metrics.clone(),
-            limits: self.config.limits.clone(),
-            rate_limit: self.config.rate_limit(),
+            limits: self.limits.clone(),
+            reloads: Some(self.reloads.clone()),
             guard: self.guard.clone(),
             slow_request: self.config.logging.slow_request,
         };

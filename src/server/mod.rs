@@ -1,5 +1,7 @@
 //! The server process: its runtime, its signals, the clients' port, and the supervisor that runs a node behind them.
 
+mod access;
+mod audit;
 mod http;
 mod reload;
 mod service_manager;
@@ -9,16 +11,16 @@ mod traces;
 
 use std::sync::Arc;
 
-use self::{http::HttpPort, signals::Signals, supervisor::Supervisor};
+use self::{http::HttpPort, reload::Reloader, signals::Signals, supervisor::Supervisor};
 use crate::{
-    api::Guard,
-    config::{Config, NodeArgs},
+    api::{Guard, Limits},
+    config::{Config, NodeArgs, Settings},
     env::{
         Env,
         real::{descriptors_max, reserved_descriptors},
     },
     error::{Error, Result},
-    logging::LogWriter,
+    logging::{LogFilter, LogWriter},
     metrics::Metrics,
 };
 
@@ -26,13 +28,20 @@ use crate::{
 ///
 /// # Errors
 /// Why the node did not start, or had to stop.
-pub fn run(env: &Env, args: &NodeArgs, config: &Config, log: &LogWriter) -> Result<()> {
+pub fn run(
+    env: &Env,
+    args: &NodeArgs,
+    settings: &Settings,
+    log: &LogWriter,
+    log_filter: LogFilter,
+) -> Result<()> {
+    let config = &settings.config;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(worker_threads(config))
         .enable_all()
         .build()
         .map_err(|e| Error::io("starting the async runtime", &e))?;
-    let result = runtime.block_on(serve(env, args, config, log));
+    let result = runtime.block_on(serve(env, args, settings, log, log_filter));
     // Nothing that was answered is still under way; what else runs may be dropped.
     runtime.shutdown_background();
     result
@@ -48,18 +57,34 @@ fn worker_threads(config: &Config) -> usize {
     }
 }
 
-async fn serve(env: &Env, args: &NodeArgs, config: &Config, log: &LogWriter) -> Result<()> {
+async fn serve(
+    env: &Env,
+    args: &NodeArgs,
+    settings: &Settings,
+    log: &LogWriter,
+    log_filter: LogFilter,
+) -> Result<()> {
+    let config = &settings.config;
     log_connection_limit(config.limits.max_connections as u64);
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
     let guard = Guard::new(config, env.clock.clone())?;
     if let Some(warning) = guard.warning() {
         tracing::warn!("{warning}");
     }
-    env.tasks.let_run("reload", reload::renew_keys(hangup, args.clone(), guard.clone()));
+    let limits = Limits::from(config.limits.clone());
+    let reloader = Reloader {
+        args: args.clone(),
+        settings: settings.clone(),
+        guard: guard.clone(),
+        limits: limits.clone(),
+        log_filter,
+    };
+    let (reloads, requests) = tokio::sync::mpsc::channel(1);
+    env.tasks.let_run("reload", reloader.run(hangup, requests));
     let exporter = traces::Exporter::new(env, config)?;
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
     let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
-    let http = HttpPort::bind(config, &env.tasks, metrics, guard).await?;
+    let http = HttpPort::bind(config, &env.tasks, metrics, guard, limits, reloads).await?;
     Supervisor { env, config, http, shutdown, exporter }.run().await
 }
 

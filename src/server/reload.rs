@@ -1,42 +1,165 @@
-//! What a SIGHUP reads again.
+//! Reloads the configuration of a running process: all of it or nothing.
+//!
+//! ```text
+//! SIGHUP, POST /api/v1/config/reload ─► read and check as a start does ─┐
+//! every 5 s: the files of keys and the JWKS ────────────────────────────┴─► prepare (may fail) ─► commit (cannot)
+//! ```
+//!
+//! The configuration file itself is not watched: it may be half edited.
 
-use tokio::signal::unix::Signal;
+use std::time::Duration;
+
+use tokio::{signal::unix::Signal, sync::mpsc, task::block_in_place, time::sleep};
 
 use crate::{
-    access::Table,
-    api::Guard,
-    config::{NodeArgs, Settings, process_environment},
-    error::{Code, Error, Result},
+    api::{Guard, Limits, Policy, ReloadRequest},
+    audit::{AuditEvent, Event},
+    config::{AuditConfig, Config, NodeArgs, Reloaded, Settings, process_environment, schema::KEYS},
+    error::{Error, Result},
+    logging::LogFilter,
 };
 
-/// Reads the keys of clients anew whenever a hangup comes. They are taken all together; where anything in the configuration
-/// is wrong, those before stay.
-pub(super) async fn renew_keys(mut hangup: Signal, args: NodeArgs, guard: Guard) {
-    while hangup.recv().await.is_some() {
-        if !guard.asks() {
-            tracing::info!(
-                "a hangup has come: settings are read at a start, and log lines go to standard error"
-            );
-            continue;
+/// A watched file counts once two polls have read the same, so that one caught while it is written locks nobody out.
+const POLL_EVERY: Duration = Duration::from_secs(5);
+
+/// The settings in force, and the parts of the process that follow them.
+pub(super) struct Reloader {
+    pub args: NodeArgs,
+    pub settings: Settings,
+    pub guard: Guard,
+    pub limits: Limits,
+    pub log_filter: LogFilter,
+}
+
+/// What the last poll of the watched files found.
+enum Polled {
+    Unchanged,
+    Changed(Box<Policy>),
+    Unreadable(String),
+}
+
+impl Reloader {
+    /// Serves reloads, one at a time, for as long as the process runs.
+    pub async fn run(mut self, mut hangup: Signal, mut requests: mpsc::Receiver<ReloadRequest>) {
+        let mut polled = Polled::Unchanged;
+        loop {
+            let auth = &self.settings.config.security.auth;
+            let watches_files = !auth.api_keys_path.is_empty() || !auth.jwks_path.is_empty();
+            tokio::select! {
+                biased;
+                // The outcome is in the log.
+                Some(()) = hangup.recv() => drop(self.reload(None)),
+                // The client may have left.
+                Some(request) = requests.recv() => drop(request.reply.send(self.reload(request.by.as_deref()))),
+                () = sleep(POLL_EVERY), if watches_files => polled = block_in_place(|| self.poll_files(&polled)),
+                else => return,
+            }
         }
-        match read_keys(&args) {
-            Ok(keys) => {
-                let count = keys.len();
-                guard.replace_keys(keys);
+    }
+
+    fn reload(&mut self, by: Option<&str>) -> Result<Reloaded> {
+        let outcome = block_in_place(|| self.try_reload(by));
+        match &outcome {
+            Ok(Reloaded { changed, after_restart, overridden, fixed_by_ledger }) => {
                 tracing::info!(
-                    keys = count,
-                    "the keys of clients are read anew; other settings are read at a start"
+                    ?changed,
+                    ?after_restart,
+                    ?overridden,
+                    ?fixed_by_ledger,
+                    "the configuration is read anew"
                 );
             }
-            Err(error) => tracing::error!(why = error.message(), "the keys of clients stay as they were"),
+            Err(error) => self.report_failure(by, error),
         }
+        outcome
+    }
+
+    fn try_reload(&mut self, by: Option<&str>) -> Result<Reloaded> {
+        let fresh = Settings::load(&self.args, process_environment()?.into_iter())?;
+        let mut next = self.settings.clone();
+        let mut report = next.reload_from(&fresh)?;
+        let policy = self.guard.prepare(&next.config)?;
+        let log_filter = LogFilter::parse(&next.config.logging)?;
+        // From here on nothing fails.
+        add_changed_files(&mut report.changed, &self.guard.policy(), &policy);
+        self.audit_changes(by, &report.changed, &next.config);
+        self.guard.commit(policy);
+        self.limits.set(next.config.limits.clone());
+        self.log_filter.set(log_filter);
+        self.settings = next;
+        for note in fresh.notes.into_iter().chain(self.guard.warning()) {
+            tracing::warn!("configuration: {note}");
+        }
+        Ok(report)
+    }
+
+    fn poll_files(&self, last: &Polled) -> Polled {
+        let policy = match self.guard.prepare(&self.settings.config) {
+            Ok(policy) => policy,
+            Err(error) => {
+                if !matches!(last, Polled::Unreadable(why) if why == error.message()) {
+                    self.report_failure(None, &error);
+                }
+                return Polled::Unreadable(error.message().to_owned());
+            }
+        };
+        let mut changed = Vec::new();
+        add_changed_files(&mut changed, &self.guard.policy(), &policy);
+        if changed.is_empty() {
+            return Polled::Unchanged;
+        }
+        if !matches!(last, Polled::Changed(seen) if seen.has_keys_of(&policy) && seen.has_tokens_of(&policy))
+        {
+            return Polled::Changed(Box::new(policy));
+        }
+        self.audit_changes(None, &changed, &self.settings.config);
+        self.guard.commit(policy);
+        tracing::info!(?changed, "files of credentials have changed and are read anew");
+        Polled::Unchanged
+    }
+
+    /// Records the changes wherever the old or the new configuration wants events: switching the audit off is audited.
+    fn audit_changes(&self, by: Option<&str>, changed: &[&str], next: &Config) {
+        let (audit, before) = (self.guard.audit(), &self.settings.config);
+        let (was, will_be) = (before.security.audit, next.security.audit);
+        if was != will_be {
+            audit.flush();
+        }
+        audit.configure(AuditConfig {
+            enabled: was.enabled || will_be.enabled,
+            ledger: was.ledger || will_be.ledger,
+        });
+        for key in KEYS.iter().filter(|key| changed.contains(&key.name)) {
+            let [old, new] = [before, next].map(|config| key.kind.write(&key.value_in(config)));
+            let message = match key.secret {
+                true => "a secret has changed".to_owned(),
+                false if old == new => format!("the file {new} has changed"),
+                false => format!("from {old} to {new}"),
+            };
+            audit.record(Event::new(AuditEvent::ConfigChange, "reload").by(by).on(key.name).saying(message));
+        }
+        audit.configure(will_be);
+    }
+
+    fn report_failure(&self, by: Option<&str>, error: &Error) {
+        tracing::error!(why = error.message(), "the settings and keys stay as they were");
+        // Without the reason: it may quote a mistyped line, and the ledger would keep that for ever.
+        self.guard.audit().record(Event::new(AuditEvent::ConfigChange, "reload").by(by).failed());
     }
 }
 
-fn read_keys(args: &NodeArgs) -> Result<Table> {
-    let keys = Settings::load(args, process_environment()?.into_iter())?.config.security.auth.keys()?;
-    match keys.is_empty() {
-        true => Err(Error::new(Code::InvalidConfig, "the configuration names none any more")),
-        false => Ok(keys),
+/// Adds the settings whose files have other contents, unless a changed setting explains the difference.
+fn add_changed_files(changed: &mut Vec<&'static str>, old: &Policy, new: &Policy) {
+    let keys = ["security.auth.api_keys_path", "security.auth.api_keys"];
+    let tokens = [
+        "security.auth.jwks_path",
+        "security.auth.issuer",
+        "security.auth.audience",
+        "security.auth.roles_claim",
+    ];
+    for (is_same, settings) in [(old.has_keys_of(new), &keys[..]), (old.has_tokens_of(new), &tokens[..])] {
+        if !is_same && !settings.iter().any(|name| changed.contains(name)) {
+            changed.push(settings[0]);
+        }
     }
 }

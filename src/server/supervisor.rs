@@ -7,7 +7,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use super::{http::HttpPort, service_manager, signals::Shutdown, traces::Exporter};
+use super::{access::Attached, http::HttpPort, service_manager, signals::Shutdown, traces::Exporter};
 use crate::{
     api::{Listeners, Live, Starting},
     config::Config,
@@ -15,7 +15,7 @@ use crate::{
     error::{Code, Error, Result},
     logging,
     membership::Membership,
-    node::{Ended, Node, NodeInfo, StartNote, StartOptions},
+    node::{Ended, KeyStore, Node, NodeInfo, StartNote, StartOptions},
     wal::{Driver, WalOptions},
 };
 
@@ -118,8 +118,11 @@ impl Supervisor<'_> {
             admin,
             repairs: node.repairs(),
         };
+        let keys = Arc::new(KeyStore::new(info.clone(), self.env.rng.clone()));
+        self.http.guard.set_key_store(Some(keys.clone()));
         let server = self.http.serve(listener, live, Arc::new(info.clone()));
         self.announce_ready(&info, membership);
+        let access = Attached::start(self.env, self.config, &self.http.guard, node, keys);
         let exporting = self.exporter.clone().map(|exporter| exporter.start(info.clone(), &self.env.tasks));
         let metrics = self.http.metrics.clone();
         let hour =
@@ -149,6 +152,7 @@ impl Supervisor<'_> {
         if !server.close().await {
             tracing::warn!("some requests were cut off after limits.shutdown_timeout");
         }
+        access.detach().await;
         if let Some(exporting) = exporting {
             exporting.finish().await;
         }

@@ -151,8 +151,25 @@ impl Draft {
         self.push(Op::Delete, key, &[])
     }
 
+    /// Appends a put of one of the ledger's own keys, which clients cannot write.
+    pub(crate) fn put_reserved(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+        check_key(key)?;
+        self.push_checked(Op::Put, key, value)
+    }
+
+    /// Appends a delete of one of the ledger's own keys.
+    pub(crate) fn delete_reserved(&mut self, key: &[u8]) -> Result<()> {
+        check_key(key)?;
+        self.push_checked(Op::Delete, key, &[])
+    }
+
     fn push(&mut self, op: Op, key: &[u8], value: &[u8]) -> Result<()> {
         check_client_key(key)?;
+        self.push_checked(op, key, value)
+    }
+
+    #[inline]
+    fn push_checked(&mut self, op: Op, key: &[u8], value: &[u8]) -> Result<()> {
         let offset = self.blob.len();
         if offset + key.len() + value.len() > REQUEST_BYTES_MAX {
             return Err(request_too_large());

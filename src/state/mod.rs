@@ -23,6 +23,7 @@ pub mod batch;
 pub mod boundary;
 pub mod entry;
 pub mod forwarded;
+mod hidden;
 mod idempotency;
 mod keys;
 mod memtable;
@@ -58,6 +59,7 @@ use self::{
     batch::{BatchView, Condition, OpCondition},
     boundary::Boundary,
     forwarded::{Forwarded, Mark},
+    hidden::Hidden,
     idempotency::{Lookup, Table},
     memtable::{Appending, Memtable},
     outcome::{Answer, Outcome, Skipped, Why},
@@ -71,7 +73,7 @@ pub use self::{records::Span, segment::ClosedSegment};
 use crate::{
     error::Result,
     sealed::Sealed,
-    types::{LogId, Op, SegmentId, Seq, TimestampMs},
+    types::{LogId, Op, SegmentId, Seq, TimestampMs, is_hidden_key},
 };
 
 /// The state of one replica. Applying is for one caller at a time; reading is for anyone.
@@ -83,6 +85,7 @@ pub struct State {
     /// One past the newest record that readers may see.
     applied: AtomicU64,
     arrivals: Arrivals,
+    hidden: Hidden,
     last_time_ms: AtomicU64,
     /// About the memory of all memtables.
     unsealed_bytes: AtomicU64,
@@ -151,6 +154,7 @@ impl State {
             writer: Mutex::new(writer),
             applied: AtomicU64::new(first_seq.0),
             arrivals: Arrivals::default(),
+            hidden: Hidden::default(),
             unsealed_bytes: AtomicU64::new(0),
             options,
         })
@@ -300,6 +304,7 @@ impl State {
             into,
             view: &view,
             sealed: &self.sealed,
+            hidden: &self.hidden,
             batch,
             skipped: Vec::new(),
             record_bytes: 0,
@@ -596,6 +601,7 @@ struct Run<'a> {
     into: Appending<'a>,
     view: &'a View,
     sealed: &'a Sealed,
+    hidden: &'a Hidden,
     batch: &'a BatchView,
     batch_number: u32,
     first_seq: u64,
@@ -633,6 +639,9 @@ impl Run<'_> {
                     self.skipped.push(Skipped { first_op: number, op_count: 1, why });
                     continue;
                 }
+            }
+            if is_hidden_key(op.key) {
+                self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
             }
             self.into.push(self.batch_number, number, op.key);
             self.record_bytes += (op.key.len() + op.value.len()) as u64;

@@ -13,7 +13,7 @@ use crate::{
     error::Result,
     index::{KeyRange, Newest},
     sealed::{self, Missing, Pinned, Sealed},
-    types::{Op, Seq},
+    types::{HIDDEN_KEYS_END, Op, Seq, is_hidden_key},
 };
 
 /// Keys that one page looks at, deleted ones included: a page ends after some milliseconds, also where
@@ -27,6 +27,7 @@ impl View {
         range = scan.start.iter().fold(range, |range, start| range.from(start));
         range = scan.after.iter().fold(range, |range, after| range.after(after));
         range = scan.end.iter().fold(range, |range, end| range.before(end));
+        let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();
         let mut keys = KeysInOrder::of(self, &pinned, &range)?;
         let mut page = Page { position, ..Page::default() };
@@ -34,6 +35,11 @@ impl View {
         let mut last = Bytes::new();
         let mut missing = Missing::default();
         while let Some((key, newest_sealed)) = keys.next()? {
+            if is_hidden_key(&key) && !is_hidden_key(&scan.prefix) {
+                // One seek, however many audit records there are.
+                keys = KeysInOrder::of(self, &pinned, &behind_hidden)?;
+                continue;
+            }
             if missing.is_full() {
                 break;
             }
@@ -64,12 +70,17 @@ impl View {
         position: Seq,
     ) -> Result<(u64, Option<Bytes>)> {
         let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
+        let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();
         let mut keys = KeysInOrder::of(self, &pinned, &range)?;
         let (mut live, mut last) = (0, Bytes::new());
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
             last = key.clone();
+            if is_hidden_key(&key) {
+                keys = KeysInOrder::of(self, &pinned, &behind_hidden)?;
+                continue;
+            }
             let is_live = match (self.version_in_memory(&key, position), newest_sealed) {
                 (Some(version), _) => version.op == Op::Put,
                 (None, Some(newest)) if newest.seq < position => !newest.is_tombstone,

@@ -28,6 +28,6 @@ mod sealing;
 mod strangers;
 mod taken_back;
 mod told;
-mod transport;
 mod traces;
+mod transport;
 mod witnesses;

@@ -44,6 +44,8 @@ fn other_value(key: &Key) -> (String, String) {
         ("ledger.witnesses", _) => (WITNESS.into(), format!("[{WITNESS:?}]")),
         ("tracing.endpoint", _) => quoted("http://127.0.0.1:4318"),
         ("tracing.headers", _) => ("a=1,b=2".into(), "[\"a=1\", \"b=2\"]".into()),
+        ("security.auth.jwks_path", _) => quoted("tests/golden/jwks.json"),
+        ("security.cors_origins", _) => ("https://a.example".into(), "[\"https://a.example\"]".into()),
         (_, Kind::Text) => quoted("something"),
         (_, Kind::Addresses) => {
             ("127.0.0.1:1,localhost:2".into(), "[\"127.0.0.1:1\", \"localhost:2\"]".into())
@@ -62,7 +64,9 @@ fn start_beside(key: &Key) -> Start {
         "storage.s3.access_key_id" => start().env("SCRIBE_STORAGE_S3_SECRET_ACCESS_KEY", "secret"),
         "storage.s3.secret_access_key" => start().env("SCRIBE_STORAGE_S3_ACCESS_KEY_ID", "id"),
         "node.rejoin" => start().args(&["--node-id", "7"]),
-        "security.auth.enabled" => start().env("SCRIBE_SECURITY_AUTH_API_KEYS", &API_KEYS.join(",")),
+        "security.auth.jwks_path" => {
+            start().env("SCRIBE_SECURITY_AUTH_ISSUER", "idp").env("SCRIBE_SECURITY_AUTH_AUDIENCE", "ledger")
+        }
         _ => start(),
     }
 }

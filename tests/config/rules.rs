@@ -161,7 +161,8 @@ fn without_a_secret_nothing_leaves_the_machine() {
 fn keys_are_checked_before_anybody_needs_one() {
     let on = "[security.auth]\nenabled = true\napi_keys = [\"ops:admin:correct-horse-battery\"]\n";
     assert_eq!(start().file(on).config().security.auth.keys().unwrap().len(), 1);
-    start().file("[security.auth]\nenabled = true").refused(&["line 2", "scribe access generate"]);
+    start().file("security.auth.jwks_path = \"https://idp.example/keys\"").refused(&["fetches no URL"]);
+    start().file("logging.enable_audit = false\nsecurity.audit.ledger = true").refused(&["line 1", "line 2"]);
     let beyond = format!("{on}[network]\nlisten_addr = \"0.0.0.0\"\n");
     start().file(&beyond).refused(&["security.auth.enabled", "0.0.0.0", "clear text", "security.tls.plain"]);
     let allowed = start().file(beyond + "[security.tls]\nplain = \"allow\"").config();

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use scribe_ledger::{
     access::{Act, Scope},
     api::{App, Backend, MemberView, NodeView, Status, WritePermit, listen, serve},
-    config::{LimitsConfig, RateLimitConfig},
+    config::{Config, LimitsConfig},
     error::{Code, Error, Result},
     membership::admin::Admin,
     metrics::{Metrics, MetricsSnapshot},
@@ -311,13 +311,17 @@ pub fn start(setup: &Setup) -> FakeServer {
         ledger.overloaded = setup.overloaded;
         ledger.scan_visits_max = setup.scan_visits_max.unwrap_or(usize::MAX);
     }
-    let max_requests = setup.max_requests_per_client_per_sec.unwrap_or(0);
+    if let Some(max_requests) = setup.max_requests_per_client_per_sec {
+        let mut config = Config::default();
+        config.limits.max_requests_per_client_per_sec = max_requests;
+        setup.guard.commit(setup.guard.prepare(&config).unwrap());
+    }
     let app = App {
         backend,
         node: Arc::new(One { disk_full: setup.disk_full, unhealthy: setup.unhealthy }),
         metrics: Arc::new(Metrics::new()),
-        limits,
-        rate_limit: RateLimitConfig { max_requests, window_secs: 1, burst_size: 0 },
+        limits: limits.into(),
+        reloads: None,
         guard: setup.guard.clone(),
         slow_request: Duration::ZERO,
     };

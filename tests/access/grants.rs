@@ -10,7 +10,6 @@ use std::{
 
 use proptest::prelude::*;
 use scribe_ledger::{
-    access::Table,
     api::{Guard, OPENAPI},
     config::Config,
     env::real::real_env,
@@ -414,7 +413,7 @@ fn a_watch_ends_with_its_key_although_nothing_is_written() {
     let guard = guard(&config(&["read-only"]));
     let server = fake::start(&Setup { guard: guard.clone(), ..Setup::default() });
     let (mut watch, mut seen) = watch(&server, &key_of("read-only"), ": next 0");
-    guard.replace_keys(Table::default());
+    guard.commit(guard.prepare(&config(&["monitor"])).unwrap());
     watch.stream.read_to_string(&mut seen).unwrap();
     assert!(seen.contains("event: error") && seen.contains("not known"), "{seen}");
 }

@@ -1,0 +1,330 @@
+//! Bearer tokens of an identity provider: JSON Web Tokens (RFC 7519), verified by a JSON Web Key Set (RFC 7517).
+//!
+//! The key decides the algorithm, never the token (RFC 8725, 3.1): RS256, ES256 or EdDSA. No claim is read before the
+//! signature holds. Verified tokens are cached by their hash, since a signature costs as much as several requests.
+
+use std::sync::Arc;
+
+use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use quick_cache::sync::Cache;
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
+use serde_json::Value;
+
+use super::{
+    Grants, Identity, Source,
+    key::{self, KeyHash},
+};
+use crate::types::TimestampMs;
+
+/// How far the provider's clock and ours may differ.
+const LEEWAY_MS: u64 = 30_000;
+const CACHED_TOKENS_MAX: usize = 10_000;
+/// OpenID Connect's bound.
+const SUBJECT_BYTES_MAX: usize = 255;
+
+const MALFORMED: &str = "this token is not a JSON Web Token";
+
+/// What the claims of a token are held against.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TokenRules {
+    /// What `iss` has to be.
+    pub issuer: String,
+    /// What `aud` has to be or to list.
+    pub audience: String,
+    /// The claim that lists grants; dots lead into objects.
+    pub roles_claim: String,
+}
+
+#[derive(Debug)]
+enum PublicKey {
+    Rsa { n: Vec<u8>, e: Vec<u8> },
+    P256(Vec<u8>),
+    Ed25519(Vec<u8>),
+}
+
+impl PublicKey {
+    /// None for a key of another kind or purpose: providers publish those in the same set.
+    fn of(jwk: &Value) -> Option<Self> {
+        let bytes = |name: &str| decode(jwk[name].as_str()?.trim_end_matches('='));
+        let coordinate = |name: &str| bytes(name).filter(|bytes| bytes.len() == 32);
+        let number =
+            |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>());
+        let key = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
+            ("RSA", _) => {
+                Self::Rsa { n: number("n").filter(|n| (256..=1_024).contains(&n.len()))?, e: number("e")? }
+            }
+            ("EC", Some("P-256")) => Self::P256([vec![4], coordinate("x")?, coordinate("y")?].concat()),
+            ("OKP", Some("Ed25519")) => Self::Ed25519(coordinate("x")?),
+            _ => return None,
+        };
+        let allows = |name: &str, wanted: &str| jwk.get(name).is_none_or(|value| value == wanted);
+        (allows("use", "sig") && allows("alg", key.algorithm())).then_some(key)
+    }
+
+    const fn algorithm(&self) -> &'static str {
+        match self {
+            Self::Rsa { .. } => "RS256",
+            Self::P256(_) => "ES256",
+            Self::Ed25519(_) => "EdDSA",
+        }
+    }
+
+    fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
+        let verified = match self {
+            Self::Rsa { n, e } => {
+                RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
+            }
+            Self::P256(key) => {
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key).verify(message, signature)
+            }
+            Self::Ed25519(key) => UnparsedPublicKey::new(&ED25519, key).verify(message, signature),
+        };
+        verified.is_ok()
+    }
+}
+
+#[derive(Debug)]
+struct Signer {
+    kid: Option<Value>,
+    key: PublicKey,
+    /// Of the key and the rules: while it is among a verifier's, the tokens that it accepted still hold.
+    fingerprint: KeyHash,
+}
+
+/// Turns tokens into identities.
+#[derive(Debug)]
+pub struct TokenVerifier {
+    rules: TokenRules,
+    signers: Vec<Signer>,
+    verified: Cache<KeyHash, Arc<Identity>>,
+}
+
+impl TokenVerifier {
+    /// Reads a JSON Web Key Set.
+    ///
+    /// # Errors
+    /// A sentence that says what is accepted.
+    pub fn new(jwks: &str, rules: TokenRules) -> Result<Self, String> {
+        let set: Value = serde_json::from_str(jwks)
+            .map_err(|error| format!("line {}: this is not JSON as in {{\"keys\":[…]}}", error.line()))?;
+        let signer = |jwk: &Value| {
+            let (kid, key) = (jwk.get("kid").cloned(), PublicKey::of(jwk)?);
+            Some(Signer { fingerprint: key::hash(format!("{kid:?}{key:?}{rules:?}").as_bytes()), kid, key })
+        };
+        let signers: Vec<_> = set["keys"].as_array().into_iter().flatten().filter_map(signer).collect();
+        if signers.is_empty() {
+            return Err("there is no usable key under \"keys\": accepted are public signing keys for RS256 (2,048 to \
+                        8,192 bits), ES256 and EdDSA (Ed25519)"
+                .into());
+        }
+        Ok(Self { rules, signers, verified: Cache::new(CACHED_TOKENS_MAX) })
+    }
+
+    /// Whether credentials have the three parts of a token.
+    #[must_use]
+    pub fn is_token(credentials: &[u8]) -> bool {
+        memchr::memchr_iter(b'.', credentials).count() == 2
+    }
+
+    /// Whether tokens that gave a [`Source::Token`] with this fingerprint would be accepted now.
+    #[must_use]
+    pub fn trusts(&self, fingerprint: &KeyHash) -> bool {
+        self.signers.iter().any(|signer| signer.fingerprint == *fingerprint)
+    }
+
+    /// Who has this token; `hash` is its [`key::hash`].
+    ///
+    /// # Errors
+    /// Why the token is refused.
+    pub fn verify(
+        &self,
+        token: &[u8],
+        hash: &KeyHash,
+        now_ms: TimestampMs,
+    ) -> Result<Arc<Identity>, &'static str> {
+        let identity = match self.verified.get(hash) {
+            Some(identity) => identity,
+            None => {
+                let identity = Arc::new(self.verify_uncached(token, now_ms)?);
+                self.verified.insert(*hash, Arc::clone(&identity));
+                identity
+            }
+        };
+        if identity.has_expired(|| now_ms) { Err("this token has expired") } else { Ok(identity) }
+    }
+
+    fn verify_uncached(&self, token: &[u8], now_ms: TimestampMs) -> Result<Identity, &'static str> {
+        let token = std::str::from_utf8(token).map_err(|_| MALFORMED)?;
+        let (signed, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
+        let (header, claims) = signed.split_once('.').ok_or(MALFORMED)?;
+        let (header, signature) = (decode_json(header)?, decode(signature).ok_or(MALFORMED)?);
+        if header.get("crit").is_some() {
+            return Err("this token has critical extensions, and none is supported");
+        }
+        let has_signed = |signer: &&Signer| {
+            header["alg"] == signer.key.algorithm()
+                && header.get("kid").zip(signer.kid.as_ref()).is_none_or(|(named, own)| named == own)
+                && signer.key.has_signed(signed.as_bytes(), &signature)
+        };
+        let signer = self.signers.iter().find(has_signed);
+        let signer = signer.ok_or("no key of security.auth.jwks_path has signed this token")?;
+        self.rules.identity(&decode_json(claims)?, Source::Token(signer.fingerprint), now_ms)
+    }
+}
+
+/// Verifiers are equal if they accept the same tokens.
+impl PartialEq for TokenVerifier {
+    fn eq(&self, other: &Self) -> bool {
+        let fingerprint = |signer: &Signer| signer.fingerprint;
+        self.signers.iter().map(fingerprint).eq(other.signers.iter().map(fingerprint))
+    }
+}
+
+impl TokenRules {
+    fn identity(
+        &self,
+        claims: &Value,
+        source: Source,
+        now_ms: TimestampMs,
+    ) -> Result<Identity, &'static str> {
+        if claims["iss"] != self.issuer.as_str() {
+            return Err("the issuer of this token (iss) is not security.auth.issuer");
+        }
+        if !texts(&claims["aud"]).any(|audience| audience == self.audience) {
+            return Err("the audience of this token (aud) is not security.auth.audience");
+        }
+        // The cast saturates.
+        let time_ms = |secs: &Value| secs.as_f64().map(|secs| (secs * 1e3) as TimestampMs);
+        let expires_ms = time_ms(&claims["exp"]).ok_or("this token does not say when it expires (exp)")?;
+        if claims
+            .get("nbf")
+            .is_some_and(|nbf| time_ms(nbf).is_none_or(|from| from.saturating_sub(LEEWAY_MS) > now_ms))
+        {
+            return Err("this token is not valid yet (nbf)");
+        }
+        let subject = claims["sub"]
+            .as_str()
+            .filter(|sub| (1..=SUBJECT_BYTES_MAX).contains(&sub.len()) && !sub.contains(char::is_control))
+            .ok_or("the subject of this token (sub) is not 1 to 255 bytes of printable text")?;
+        // Some providers name claims by URLs, which have dots of their own.
+        let nested = || self.roles_claim.split('.').fold(claims, |within, name| &within[name]);
+        let grants = match claims.get(&self.roles_claim).unwrap_or_else(nested) {
+            Value::String(scopes) => Grants::among(scopes.split(' ')),
+            roles => Grants::among(texts(roles)),
+        };
+        // No key's name has a colon, so no subject can pass for one.
+        let identity = Identity::new(format!("jwt:{subject}"), grants, source);
+        Ok(Identity { expires_ms: Some(expires_ms.saturating_add(LEEWAY_MS)), ..identity })
+    }
+}
+
+/// A string, or the strings of an array.
+fn texts(value: &Value) -> impl Iterator<Item = &str> {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice).iter().filter_map(Value::as_str)
+}
+
+fn decode(text: &str) -> Option<Vec<u8>> {
+    BASE64_URL_SAFE_NO_PAD.decode(text).ok()
+}
+
+fn decode_json(text: &str) -> Result<Value, &'static str> {
+    decode(text).and_then(|json| serde_json::from_slice(&json).ok()).ok_or(MALFORMED)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use ring::signature::{Ed25519KeyPair, KeyPair};
+    use serde_json::json;
+
+    use super::*;
+
+    const NOW_SECS: u64 = 1_700_000_000;
+
+    fn encode(bytes: impl AsRef<[u8]>) -> String {
+        BASE64_URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    fn pair() -> Ed25519KeyPair {
+        Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap()
+    }
+
+    fn rules() -> TokenRules {
+        TokenRules { issuer: "idp".into(), audience: "ledger".into(), roles_claim: "realm.roles".into() }
+    }
+
+    fn verifier() -> TokenVerifier {
+        let key = json!({"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": encode(pair().public_key())});
+        TokenVerifier::new(&json!({"keys": [{"kty": "oct", "k": "AA"}, key]}).to_string(), rules()).unwrap()
+    }
+
+    fn token(header: &Value, changes: &Value) -> String {
+        let mut claims = json!({"iss": "idp", "aud": "ledger", "sub": "ann", "exp": NOW_SECS, "realm": {"roles": ["monitor"]}});
+        claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        let signed = format!("{}.{}", encode(header.to_string()), encode(claims.to_string()));
+        format!("{signed}.{}", encode(pair().sign(signed.as_bytes())))
+    }
+
+    /// The grants, or the refusal.
+    fn verdict(verifier: &TokenVerifier, token: &str, now_secs: u64) -> String {
+        let verified = verifier.verify(token.as_bytes(), &key::hash(token.as_bytes()), now_secs * 1_000);
+        verified.map_or_else(str::to_owned, |identity| identity.grants.to_string())
+    }
+
+    #[test]
+    fn each_claim_is_checked() {
+        for (changes, says) in [
+            (json!({"aud": ["other", "ledger"], "nbf": NOW_SECS + 30}), "monitor"),
+            (json!({"realm.roles": "openid read_only delete@a/"}), "read-only+delete@a/"),
+            (json!({"realm": {"roles": ["printer admin", 7]}}), "no grant"),
+            (json!({"iss": null}), "(iss)"),
+            (json!({"aud": "ledger2"}), "(aud)"),
+            (json!({"exp": "never"}), "(exp)"),
+            (json!({"exp": -1}), "expired"),
+            (json!({"nbf": NOW_SECS + 31}), "(nbf)"),
+            (json!({"sub": "a\nb"}), "(sub)"),
+        ] {
+            let verdict = verdict(&verifier(), &token(&json!({"alg": "EdDSA"}), &changes), NOW_SECS);
+            assert!(verdict.contains(says), "{changes}: {verdict}");
+        }
+    }
+
+    #[test]
+    fn a_token_cannot_choose_its_algorithm() {
+        for (header, says) in [
+            (json!({"alg": "EdDSA", "kid": "one"}), "monitor"),
+            (json!({"alg": "EdDSA", "kid": "two"}), "no key"),
+            (json!({"alg": "none"}), "no key"),
+            (json!({"alg": "HS256"}), "no key"),
+            (json!({"alg": "EdDSA", "crit": ["b64"]}), "critical"),
+        ] {
+            assert!(verdict(&verifier(), &token(&header, &json!({})), NOW_SECS).contains(says), "{header}");
+        }
+    }
+
+    #[test]
+    fn a_cached_token_expires() {
+        let (verifier, token) = (verifier(), token(&json!({"alg": "EdDSA"}), &json!({})));
+        assert_eq!(verdict(&verifier, &token, NOW_SECS + 29), "monitor");
+        assert_eq!(verdict(&verifier, &token, NOW_SECS + 30), "this token has expired");
+    }
+
+    #[test]
+    fn a_set_without_a_usable_key_is_refused() {
+        let short = json!({"keys": [{"kty": "RSA", "n": encode([0xff; 128]), "e": "AQAB"}]}).to_string();
+        for jwks in ["", "[]", "{\"keys\":[7]}", &short] {
+            assert!(TokenVerifier::new(jwks, rules()).is_err(), "{jwks}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_token_with_any_byte_changed_is_refused(at: prop::sample::Index, flip in 1u8..) {
+            let mut token = token(&json!({"alg": "EdDSA"}), &json!({})).into_bytes();
+            *at.get_mut(&mut token) ^= flip;
+            prop_assert!(verifier().verify(&token, &key::hash(&token), 0).is_err());
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! `GET /api/v1/audit`: the audit events that are records of the ledger, of all members, a page at a time.
+//!
+//! ```text
+//! cursor = POSITION.TIME-NODE     records below POSITION, by key: the time to begin at is found without a search
+//!        | POSITION               records from POSITION on, as written: a member's late record is not missed
+//! ```
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use bytes::Bytes;
+use hyper::http::request::Parts;
+use serde_json::{Value, json as json_value};
+
+use super::{
+    App, Reply,
+    backend::Backend,
+    blocking::blocking,
+    json,
+    problem::Problem,
+    query::{Query, parse_digits},
+    watch,
+};
+use crate::{
+    access::Scope,
+    audit::{AuditEvent, record_key},
+    error::Code,
+    read::{Record, Scan},
+    types::{AUDIT_KEY_PREFIX, Seq},
+};
+
+const PAGE_RECORDS_MAX: usize = 1_000;
+const PAGE_BYTES_MAX: usize = 256 << 10;
+/// Most stretches of clients' records that one page passes over.
+const STRETCHES_MAX: usize = 256;
+
+struct Page {
+    records: Vec<Record>,
+    next_cursor: String,
+    has_more: bool,
+}
+
+/// `GET /api/v1/audit`
+///
+/// # Errors
+/// The problem to answer with.
+pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts: Parts) -> Reply {
+    let query = Query::parse(parts.uri.query(), &["since_ms", "who", "event", "cursor", "consistency"])?;
+    let since_ms = query.number("since_ms")?.unwrap_or(0);
+    if query.bytes("event").is_some_and(|kind| !AuditEvent::NAMES.iter().any(|name| name.as_bytes() == kind))
+    {
+        return Err(Problem::new(
+            Code::Malformed,
+            format!("event is one of {}", AuditEvent::NAMES.join(", ")),
+        ));
+    }
+    app.backend.barrier(query.consistency()?).await?;
+    let mut scan = Scan {
+        prefix: Bytes::from_static(AUDIT_KEY_PREFIX),
+        start: Some(record_key(since_ms, 0).into()),
+        limit: PAGE_RECORDS_MAX,
+        bytes_max: PAGE_BYTES_MAX,
+        ..Scan::default()
+    };
+    if let Some(cursor) = query.bytes("cursor").filter(|cursor| !cursor.is_empty()) {
+        let mut halves = cursor.splitn(2, |byte| *byte == b'.');
+        let position =
+            halves.next().and_then(parse_digits).map(Seq).filter(|at| *at <= app.backend.next_seq());
+        let foreign = || Problem::new(Code::Malformed, "the cursor is not one that this ledger has given");
+        scan.position = Some(position.ok_or_else(foreign)?);
+        scan.after = halves.next().map(|name| [AUDIT_KEY_PREFIX, name].concat().into());
+    }
+    let page = match scan.position.filter(|_| scan.after.is_none()) {
+        Some(position) => as_written(&app, &scope, position).await?,
+        None => by_key(&app, scope, scan).await?,
+    };
+    let fits = |field: &Value, parameter| {
+        query.bytes(parameter).is_none_or(|wanted| field.as_str().map(str::as_bytes) == Some(wanted))
+    };
+    let mut events = Vec::new();
+    for record in &page.records {
+        let stored: Vec<Value> = serde_json::from_slice(&record.value).map_err(|error| {
+            Problem::new(Code::Corrupt, format!("record {} is no list of audit events: {error}", record.seq))
+        })?;
+        for mut event in stored {
+            if event["time_ms"].as_u64() >= Some(since_ms)
+                && fits(&event["user"], "who")
+                && fits(&event["event"], "event")
+            {
+                event["seq"] = record.seq.0.into();
+                events.push(event);
+            }
+        }
+    }
+    json::ok(&json_value!({
+        "events": events,
+        "next_cursor": page.next_cursor,
+        "more": page.has_more,
+        "recording": app.guard.audit().goes_to_ledger(),
+    }))
+}
+
+async fn by_key<B: Backend>(app: &Arc<App<B>>, scope: Scope, scan: Scan) -> Result<Page, Problem> {
+    let reading = Arc::clone(app);
+    let page = blocking(&app.backend, move || reading.backend.scan(&scope, &scan)).await?;
+    let next_cursor = match page.next.as_ref().and_then(|key| key.strip_prefix(AUDIT_KEY_PREFIX)) {
+        Some(name) => format!("{}.{}", page.position, String::from_utf8_lossy(name)),
+        None => page.position.to_string(),
+    };
+    Ok(Page { records: page.records, next_cursor, has_more: page.next.is_some() })
+}
+
+async fn as_written<B: Backend>(app: &Arc<App<B>>, scope: &Scope, mut next: Seq) -> Result<Page, Problem> {
+    let (end, prefix) = (app.backend.next_seq(), Bytes::from_static(AUDIT_KEY_PREFIX));
+    let mut records = Vec::new();
+    for _ in 0..STRETCHES_MAX {
+        if next >= end || !records.is_empty() {
+            break;
+        }
+        let stretch = watch::stretch(app, scope, next, &prefix).await?;
+        (records, next) = (stretch.records, stretch.next);
+        tokio::task::yield_now().await;
+    }
+    Ok(Page { records, next_cursor: next.to_string(), has_more: next < end })
+}

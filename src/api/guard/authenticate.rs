@@ -1,0 +1,105 @@
+//! From credentials to a scope: keys of the configuration first, then those of the ledger, then tokens.
+
+use std::sync::Arc;
+
+use hyper::HeaderMap;
+
+use super::{Guard, Policy, credentials::credentials};
+use crate::access::{
+    Identity, Scope, Source, TokenVerifier,
+    key::{self, KeyHash, KeyId},
+};
+
+const NOT_KNOWN: &str = "this key is not known here: it may have been revoked";
+const NOT_LOADED: &str = "this node cannot check the key now, because it is starting, hears no leader or cannot read the \
+                          ledger's keys: keep the key and try again, here or at another node";
+
+impl Policy {
+    pub(super) const fn stranger(&self, wrong: Option<&'static str>) -> Scope {
+        Scope::Stranger { public: self.public, wrong }
+    }
+}
+
+impl Guard {
+    /// Who has this key or token. A well-formed key that is not known yet is [`Scope::Unverified`].
+    pub(super) fn authenticate(&self, policy: &Policy, shown: &[u8]) -> Scope {
+        let hash = key::hash(shown);
+        if let Some(identity) = policy.keys.find_hash(&hash) {
+            return Scope::Of(Arc::clone(identity));
+        }
+        let id = KeyId::of(shown);
+        if let Some(identity) = id.and_then(|id| self.find_in_ledger(id, &hash)) {
+            return self.unless_expired(policy, identity);
+        }
+        if let Some(tokens) = policy.tokens.as_ref().filter(|_| TokenVerifier::is_token(shown)) {
+            let verified = tokens.verify(shown, &hash, self.0.clock.now_ms());
+            return verified.map_or_else(|why| policy.stranger(Some(why)), Scope::Of);
+        }
+        match std::str::from_utf8(shown).map(key::check) {
+            Ok(Ok(())) if id.is_some() => Scope::Unverified(NOT_LOADED),
+            Ok(Err(why)) => policy.stranger(Some(why)),
+            _ => policy.stranger(Some(NOT_KNOWN)),
+        }
+    }
+
+    /// Who has a key that may have been made through another member a moment ago: catches up with the leader first.
+    pub(in crate::api) async fn authenticate_afresh(&self, shown: &[u8]) -> Scope {
+        if async { self.key_store()?.refresh().await }.await.is_err() {
+            return Scope::Unverified(NOT_LOADED);
+        }
+        let policy = self.0.policy.load();
+        match self.authenticate(&policy, shown) {
+            Scope::Unverified(_) => policy.stranger(Some(NOT_KNOWN)),
+            scope => scope,
+        }
+    }
+
+    /// Settles a scope that is [`Scope::Unverified`], if the leader can be reached.
+    pub(in crate::api) async fn verify(&self, scope: &mut Scope, headers: &HeaderMap) {
+        if let Ok(Some(shown)) = credentials(headers) {
+            *scope = self.authenticate_afresh(shown.key()).await;
+        }
+    }
+
+    /// Checks a scope again during a long answer: its credentials may have expired or been revoked since it began.
+    pub(in crate::api) fn renew(&self, scope: &mut Scope) {
+        let policy = self.0.policy.load();
+        let identity = match &*scope {
+            _ if !policy.asks => return,
+            Scope::Of(identity) => identity,
+            Scope::Open => {
+                *scope = Scope::Unverified("this node asks for credentials from now on: call again");
+                return;
+            }
+            Scope::Stranger { .. } | Scope::Unverified(_) => return,
+        };
+        let current = match &identity.source {
+            Source::Config(hash) => policy.keys.find_hash(hash).cloned(),
+            Source::Ledger(id, hash) => self.find_in_ledger(*id, hash),
+            Source::Token(signer) => policy
+                .tokens
+                .as_ref()
+                .is_some_and(|tokens| tokens.trusts(signer))
+                .then(|| Arc::clone(identity)),
+            Source::Certificate | Source::Member => return,
+        };
+        *scope = match current {
+            Some(identity) => {
+                self.audit().collect_usage_of(&identity);
+                self.unless_expired(&policy, identity)
+            }
+            None => policy.stranger(Some(NOT_KNOWN)),
+        };
+    }
+
+    fn find_in_ledger(&self, id: KeyId, hash: &KeyHash) -> Option<Arc<Identity>> {
+        self.0.key_store.load().as_ref()?.table()?.find(id, hash)
+    }
+
+    fn unless_expired(&self, policy: &Policy, identity: Arc<Identity>) -> Scope {
+        match identity.has_expired(|| self.0.clock.now_ms()) {
+            true => policy.stranger(Some("these credentials have expired")),
+            false => Scope::Of(identity),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! `scribe audit`: prints the audit events that are records of the ledger, a line each.
+
+use std::{io::Write, time::Duration};
+
+use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::{
+    Failure,
+    access::{span_secs, time_of},
+    moment::Moment,
+    print::{Format, Printer, text_of},
+};
+use crate::{audit::AuditEvent, client::Client, env::real::real_env, types::TimestampMs};
+
+/// Nodes write their events once a second.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(super) struct AuditArgs {
+    /// Only events of the last 30m, 1h or 7d, or from a time such as 2026-03-01T12:00Z on.
+    #[arg(long, value_name = "SPAN|TIME", value_parser = since)]
+    since: Option<TimestampMs>,
+    /// Only events of this user.
+    #[arg(long, value_name = "NAME")]
+    who: Option<String>,
+    /// Only events of this kind.
+    #[arg(long, value_name = "KIND", value_parser = AuditEvent::NAMES)]
+    event: Option<String>,
+    /// Go on printing events as they are written, also across a restart of the server.
+    #[arg(long)]
+    follow: bool,
+}
+
+fn since(text: &str) -> Result<TimestampMs, String> {
+    match (span_secs(text), text.parse()) {
+        (Ok(secs), _) => Ok(real_env().clock.now_ms().saturating_sub(secs.saturating_mul(1_000))),
+        (_, Ok(Moment::Time(time_ms))) => Ok(time_ms),
+        _ => {
+            Err("expected a span such as 1h or 7d, or a time with its zone, such as 2026-03-01T12:00Z"
+                .to_owned())
+        }
+    }
+}
+
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    printer: &mut Printer<W>,
+    args: AuditArgs,
+) -> Result<(), Failure> {
+    let mut path = format!("/api/v1/audit?since_ms={}", args.since.unwrap_or(0));
+    for (name, value) in [("who", &args.who), ("event", &args.event)] {
+        if let Some(value) = value {
+            path += &format!("&{name}={}", utf8_percent_encode(value, NON_ALPHANUMERIC));
+        }
+    }
+    let (mut cursor, mut has_printed) = (String::new(), false);
+    loop {
+        let page = match client.get_json(&format!("{path}&cursor={cursor}")).await {
+            Err(error)
+                if !cursor.is_empty()
+                    && (error.status() == Some(429) || args.follow && error.is_retryable()) =>
+            {
+                sleep(error.retry_after().unwrap_or(POLL_EVERY)).await;
+                continue;
+            }
+            page => page?,
+        };
+        for event in page["events"].as_array().into_iter().flatten() {
+            has_printed = true;
+            match printer.format() {
+                Format::Json => printer.document(event)?,
+                Format::Table => printer.text(&line(event))?,
+            }
+        }
+        printer.flush()?;
+        cursor = text_of(&page["next_cursor"]);
+        if page["more"] == true {
+            continue;
+        }
+        if !has_printed && page["recording"] == false {
+            let why = "the ledger has no such audit events, and this node writes none there: set security.audit.ledger = \
+                       true on every node and run scribe reload; until then they are the log lines of target audit";
+            return Err(Failure::Failed(why.to_owned()));
+        }
+        if !args.follow {
+            return Ok(());
+        }
+        sleep(POLL_EVERY).await;
+    }
+}
+
+fn line(event: &Value) -> String {
+    let [node, kind, user, outcome, action] =
+        ["node_id", "event", "user", "outcome", "action"].map(|name| text_of(&event[name]));
+    let mut line =
+        format!("{}  node {node}  {kind:<19}  {user:<12}  {outcome}  {action}", time_of(&event["time_ms"]));
+    for (name, before) in [
+        ("resource", " "),
+        ("address", " from "),
+        ("count", " ×"),
+        ("first_seq", ", records "),
+        ("last_seq", " to "),
+        ("message", ": "),
+    ] {
+        if let Some(value) = event.get(name) {
+            line += &format!("{before}{}", text_of(value));
+        }
+    }
+    line + "\n"
+}

@@ -1,0 +1,46 @@
+//! `scribe reload`: has nodes read their configuration again, and prints what that changed.
+
+use std::io::Write;
+
+use serde_json::{Value, json};
+
+use super::{
+    Asking, Failure,
+    print::{Format, Printer, text_of},
+    runtime,
+};
+
+const LISTS: [(&str, &str); 4] = [
+    ("changed", "changed"),
+    ("after_restart", "waits for a restart"),
+    ("overridden", "overridden by a flag or the environment"),
+    ("fixed_by_ledger", "fixed when the ledger was created"),
+];
+
+/// Reloads every node that `--server` names, and stops at the first that refuses.
+pub(super) fn run<W: Write>(asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
+    let runtime = runtime()?;
+    for url in asking.server.split(',') {
+        let client = asking.client_of_one(url)?;
+        let report = runtime.block_on(client.post_json("/api/v1/config/reload", &json!({})))?;
+        match printer.format() {
+            Format::Json => printer.document(&report)?,
+            Format::Table => printer.text(&format!(
+                "{} has read its configuration\n{}",
+                client.authority(),
+                lines(&report)
+            ))?,
+        }
+    }
+    Ok(())
+}
+
+fn lines(report: &Value) -> String {
+    let mut lines = String::new();
+    for (list, meaning) in LISTS {
+        for setting in report[list].as_array().into_iter().flatten() {
+            lines += &format!("  {}: {meaning}\n", text_of(setting));
+        }
+    }
+    if lines.is_empty() { "  nothing has changed\n".to_owned() } else { lines }
+}

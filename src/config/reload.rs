@@ -1,0 +1,72 @@
+//! What a configuration that was read again changes in a running node.
+
+use serde::Serialize;
+
+use super::{
+    Settings,
+    check::check,
+    schema::{Effect, KEYS},
+};
+use crate::error::Result;
+
+/// The answer to a reload: names of settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Reloaded {
+    /// In force from now on.
+    pub changed: Vec<&'static str>,
+    /// Different from what the node runs with, until it is restarted.
+    pub after_restart: Vec<&'static str>,
+    /// Set in the file, and to something else by a flag or the environment.
+    pub overridden: Vec<&'static str>,
+    /// Changed to no effect: the ledger keeps the value that it was created with.
+    pub fixed_by_ledger: Vec<&'static str>,
+}
+
+impl Settings {
+    /// Takes the live settings of `fresh` and keeps the others.
+    ///
+    /// # Errors
+    /// `InvalidConfig` where the new values do not fit those that stay until a restart; nothing is changed then.
+    pub fn reload_from(&mut self, fresh: &Self) -> Result<Reloaded> {
+        let mut next = self.clone();
+        let mut report = Reloaded { overridden: fresh.overridden.clone(), ..Reloaded::default() };
+        for (at, key) in KEYS.iter().enumerate() {
+            if key.value_in(&self.config) == key.value_in(&fresh.config) {
+                continue;
+            }
+            match key.effect {
+                Effect::Live => {
+                    next.copy_from(fresh, at);
+                    report.changed.push(key.name);
+                }
+                Effect::Restart => report.after_restart.push(key.name),
+                Effect::Ledger => report.fixed_by_ledger.push(key.name),
+            }
+        }
+        check(&next)?;
+        *self = next;
+        Ok(report)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::config::NodeArgs;
+
+    fn settings(name: &str, value: &str) -> Settings {
+        Settings::load(&NodeArgs::parse_from(["scribe-node"]), [(name.into(), value.into())].into_iter())
+            .unwrap()
+    }
+
+    /// The new file is valid by itself, since it goes back to loopback; the running listener does not.
+    #[test]
+    fn live_settings_are_checked_against_those_that_wait_for_a_restart() {
+        let mut running = settings("SCRIBE_NETWORK_LISTEN_ADDR", "0.0.0.0");
+        let error = running.reload_from(&settings("SCRIBE_SECURITY_AUTH_ENABLED", "true")).unwrap_err();
+        assert!(error.message().contains("clear text"), "{error}");
+        assert!(!running.config.security.auth.enabled);
+    }
+}

@@ -1,0 +1,55 @@
+//! Reloading the configuration of a running node.
+
+use serde_json::json;
+
+use crate::{ROOT, Watch, call, configured, me, scribe, scribe_json, write_config};
+
+#[test]
+fn a_reload_says_what_became_of_each_change() {
+    let home = tempfile::tempdir().unwrap();
+    let node = configured(home.path(), "").start_ready();
+    assert!(scribe(&node, "reload", 0).contains("nothing has changed"));
+    let batch = json!({"key": "k", "value": "v".repeat(2_000)}).to_string();
+    let post =
+        || node.call("POST", "/api/v1/batch", &[("Content-Type", "application/x-ndjson")], batch.as_bytes());
+    assert!(post().status < 300);
+    write_config(
+        home.path(),
+        "limits.max_batch_request_bytes = 1024\nlogging.level = \"debug\"\nnode.worker_threads = 3\n\
+         wal.file_bytes = \"2MiB\"\nstorage.segment_size = \"1MiB\"",
+    );
+    let mut expected = json!({
+        "changed": ["limits.max_batch_request_bytes", "logging.level"],
+        "after_restart": ["node.worker_threads"],
+        "overridden": ["wal.file_bytes"],
+        "fixed_by_ledger": ["storage.segment_size"],
+    });
+    assert_eq!(scribe_json(&node, "reload"), expected);
+    post().is(413);
+    node.wait_says("POST /api/v1/batch");
+    node.wait_says(r#"from "info" to "debug""#);
+    expected["changed"] = json!([]);
+    assert_eq!(scribe_json(&node, "reload"), expected);
+}
+
+#[test]
+fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
+    let home = tempfile::tempdir().unwrap();
+    let node = configured(home.path(), "").start_ready();
+    let closed = format!("[security.auth]\nenabled = true\napi_keys = [\"root:admin:{ROOT}\"]\n");
+    for fault in ["api_keys_path = \"/no/such/file\"", "enabeld = true", "[limits"] {
+        write_config(home.path(), &format!("{closed}{fault}"));
+        node.post("/api/v1/config/reload", &json!({})).is_problem(400, "invalid-config");
+        node.put("k", "v");
+    }
+    let watch = Watch::start(&node, "nobody");
+    write_config(home.path(), &closed);
+    node.hang_up();
+    node.wait_says("read anew");
+    node.get("/k").is(401);
+    assert_eq!(me(&node, ROOT).json()["name"], "root");
+    call(&node, ROOT, "PUT", "/k", "unseen").is(201);
+    // Without an error, so that a client with a key just calls again.
+    assert!(!watch.rest().contains("event:"));
+    assert!(node.said().contains("a secret has changed") && !node.said().contains(ROOT));
+}
