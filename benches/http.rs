@@ -63,6 +63,7 @@ fn serve() -> (SocketAddr, tempfile::TempDir, tokio::runtime::Runtime) {
         };
         let view = Arc::new(node.info());
         let app = App {
+            tls: Default::default(),
             backend,
             node: view,
             metrics: Arc::new(Metrics::new()),

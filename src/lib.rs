@@ -36,6 +36,7 @@ pub mod server;
 pub mod sim;
 pub mod simple;
 pub mod state;
+pub mod tls;
 pub mod trace;
 pub mod transfer;
 pub mod tree;

@@ -22,6 +22,8 @@ pub struct Cli {
     /// File with the key to show the servers; without it the key is that of SCRIBE_API_KEY, if there is one.
     #[arg(long, global = true, value_name = "FILE")]
     pub api_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub tls: scribe_ledger::client::TlsFiles,
     #[command(subcommand)]
     pub command: Command,
 }

@@ -6,8 +6,7 @@
 //! (`scrape`) nor `/proc` (`process`).
 
 use std::{
-    io::{Read, Write},
-    net::{SocketAddr, TcpStream, ToSocketAddrs},
+    net::{SocketAddr, ToSocketAddrs},
     thread,
     time::{Duration, Instant},
 };
@@ -16,7 +15,7 @@ use scribe_ledger::client::authority_of;
 use serde_json::Value as Json;
 
 use crate::{
-    credentials,
+    http::Target,
     measured::{ServerCost, StageTimes},
     process::{CPU_SECS_MIN, Process},
     scrape::Scrape,
@@ -24,7 +23,7 @@ use crate::{
 
 /// How long a server may take for its counters at most; they are asked for while nothing is measured.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
-const ANSWER_BYTES_MAX: usize = 8 << 20;
+const ANSWER_BYTES_MAX: u64 = 8 << 20;
 /// How the histogram of the log's syncs is called beside the stages.
 const WAL_SYNC: &str = "wal sync";
 const SYNCS: &str = "scribe_wal_syncs_total";
@@ -154,24 +153,7 @@ fn address_of(url: &str) -> Option<SocketAddr> {
 
 /// The body of an answer 200.
 pub fn get(url: &str, path: &str, answer_time: Duration) -> Option<String> {
-    let deadline = Instant::now() + answer_time;
-    let mut stream = TcpStream::connect_timeout(&address_of(url)?, answer_time).ok()?;
-    stream.set_write_timeout(Some(answer_time)).ok()?;
-    // To a client of version 1.0 the answer is neither cut into chunks nor kept open.
-    let (authority, key) = (authority_of(url).ok()?, credentials::head_line());
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {authority}\r\n{key}\r\n");
-    stream.write_all(request.as_bytes()).ok()?;
-    let mut answer = Vec::new();
-    let mut part = [0; 16 << 10];
-    loop {
-        let left = deadline.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;
-        stream.set_read_timeout(Some(left)).ok()?;
-        match stream.read(&mut part).ok()? {
-            0 => break,
-            read if answer.len() + read > ANSWER_BYTES_MAX => return None,
-            read => answer.extend_from_slice(&part[..read]),
-        }
-    }
+    let answer = Target::resolve(url).ok()?.get(path, answer_time, ANSWER_BYTES_MAX).ok()?;
     let answer = String::from_utf8_lossy(&answer);
     let (head, body) = answer.split_once("\r\n\r\n")?;
     let status = head.split_ascii_whitespace().nth(1)?;
@@ -180,6 +162,7 @@ pub fn get(url: &str, path: &str, answer_time: Duration) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read, Write};
     use std::net::TcpListener;
 
     use super::*;

@@ -302,6 +302,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeFewDescriptorsLeft", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: a certificate with two weeks and an hour left
+    interval: 1m
+    input_series:
+      - {series: 'scribe_tls_expiry_timestamp_seconds{job="scribe-ledger", instance="a", file="cert"}', values: '1213200x90'}
+      - {series: 'scribe_tls_expiry_timestamp_seconds{job="scribe-ledger", instance="a", file="crl"}', values: '86400x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeCertificateExpires", alertstate="firing"}', eval_time: 59m}
+      - expr: 'ALERTS{alertname="ScribeCertificateExpires", alertstate="firing"}'
+        eval_time: 80m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeCertificateExpires", alertstate="firing", file="cert", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
   - name: an upgrade that was not finished
     interval: 1m
     input_series:

@@ -197,6 +197,15 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of the files that it may open"
           runbook: "Clients are turned away next. Raise the process's limit (LimitNOFILE=, ulimit -n), or find the client that does not reuse its connections."
 
+      - alert: ScribeCertificateExpires
+        expr: scribe_tls_expiry_timestamp_seconds{job="scribe-ledger", file!="crl"} - time() < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate in security.tls.{{ $labels.file }}_path of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
+          runbook: "Replace the file; the node takes it up by itself. If you have, its log says why it keeps the previous one."
+
       - alert: ScribeVersionsDiffer
         expr: count by (job) (count by (job, version) (scribe_build_info{job="scribe-ledger"})) > 1
         for: 1d

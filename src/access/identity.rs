@@ -13,14 +13,12 @@ const NAME_BYTES_MAX: usize = 64;
 /// The credentials behind an identity, as far as they are needed to check it again during a long answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A key of the configuration.
+    /// A key of the configuration, or a certificate's name that it lists.
     Config(KeyHash),
     /// A key that is a record of the ledger.
     Ledger(KeyId, KeyHash),
     /// A JSON Web Token, by the fingerprint of the key and the settings that accepted it.
     Token(KeyHash),
-    /// A client certificate.
-    Certificate,
     /// The cluster's secret.
     Member,
 }

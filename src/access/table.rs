@@ -61,6 +61,18 @@ impl Table {
         Ok(())
     }
 
+    /// Adds `CN=NAME:GRANTS`, `DNS=NAME:GRANTS` or `URI=NAME:GRANTS`.
+    ///
+    /// # Errors
+    /// A sentence that says what is accepted.
+    pub fn add_certificate(&mut self, item: &str) -> Result<(), String> {
+        let identity = super::certificate_name::parse(item)?;
+        match self.identities.insert(super::certificate_name::hash(&identity.name), Arc::new(identity)) {
+            Some(_) => Err("the name is listed twice: join its grants by +".into()),
+            None => Ok(()),
+        }
+    }
+
     fn add_json(&mut self, text: &str) -> Result<(), String> {
         // The parser's own words may quote a key.
         let keys: serde_json::Map<String, serde_json::Value> =

@@ -29,6 +29,7 @@ use crate::{
     config::kind::NODE_ID_FORM,
     error::{Code, Error, Result},
     membership::control::ChangeRequest,
+    tls::{ClientTls, HTTP1, NodeTls, Stream, server_name},
     types::NodeId,
 };
 
@@ -107,7 +108,7 @@ async fn add<B: Backend>(
     let changed = match app.guard.audited(event(), admin.add(id, address, stays_learner)).await {
         // Nobody speaks the members' protocol there: it may be the node's HTTP server.
         Err(error) if error.code() == Code::Unavailable => {
-            match ask_http(id, address, app.guard.members().of(address)).await {
+            match ask_http(id, address, app.guard.members().of(address), &app.tls).await {
                 Ok(raft_addr) => app.guard.audited(event(), admin.add(id, &raft_addr, stays_learner)).await?,
                 Err(_) => {
                     // A member that has moved may have yet to start where it is now.
@@ -252,16 +253,22 @@ pub(super) async fn read<B: Backend, T>(
 }
 
 /// Where a node's members' port is, by its HTTP server; `pass` is for one that asks for keys.
-async fn ask_http(id: NodeId, address: &str, pass: Option<String>) -> Result<String> {
-    let failed = |error: std::io::Error| Error::io(format!("asking {address}"), &error);
+///
+/// The node may require a client certificate, refuse this node's, or speak no TLS, so all three ways are tried. Its
+/// certificate is not verified: whoever is at the address that it names still has to prove the cluster's secret.
+async fn ask_http(id: NodeId, address: &str, pass: Option<String>, tls: &NodeTls) -> Result<String> {
+    let pass = pass.map_or_else(String::new, |pass| format!("{SCRIBE_MEMBER}: {pass}\r\n"));
+    let request = format!("GET {MEMBER_PATH} HTTP/1.0\r\nHost: {address}\r\n{pass}\r\n");
+    let with_certificate = tls.server().map(|server| server.as_client());
     let ask = async {
-        let mut stream = tokio::net::TcpStream::connect(address).await.map_err(failed)?;
-        let pass = pass.map_or_else(String::new, |pass| format!("{SCRIBE_MEMBER}: {pass}\r\n"));
-        let request = format!("GET {MEMBER_PATH} HTTP/1.0\r\nHost: {address}\r\n{pass}\r\n");
-        stream.write_all(request.as_bytes()).await.map_err(failed)?;
-        let mut answer = Vec::new();
-        stream.take(BYTES_MAX as u64).read_to_end(&mut answer).await.map_err(failed)?;
-        Ok::<_, Error>(answer)
+        for client in with_certificate.into_iter().chain([ClientTls::unverified()]) {
+            if let Ok(answer) = exchange(address, Some(client), &request).await {
+                return Ok(answer);
+            }
+        }
+        exchange(address, None, &request)
+            .await
+            .map_err(|error| Error::io(format!("asking {address}"), &error))
     };
     let nobody = || {
         Error::new(
@@ -276,4 +283,20 @@ async fn ask_http(id: NodeId, address: &str, pass: Option<String>) -> Result<Str
     let member = members.iter().find(|member| member["node_id"].as_u64() == Some(id)).ok_or_else(nobody)?;
     let raft_addr = member["raft_addr"].as_str().filter(|address| !address.is_empty()).ok_or_else(nobody)?;
     Ok(raft_addr.to_owned())
+}
+
+async fn exchange(address: &str, tls: Option<ClientTls>, request: &str) -> std::io::Result<Vec<u8>> {
+    let socket = tokio::net::TcpStream::connect(address).await?;
+    let mut stream = match tls {
+        Some(tls) => {
+            let config = tls.config(&[HTTP1]).map_err(std::io::Error::other)?;
+            Stream::connect(socket, config, server_name(address)?).await?
+        }
+        None => Stream::Plain(socket),
+    };
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    let mut answer = Vec::new();
+    stream.take(BYTES_MAX as u64).read_to_end(&mut answer).await?;
+    Ok(answer)
 }

@@ -1,24 +1,23 @@
 //! One client connection, from its first byte to its end.
 //!
-//! Takes an accepted socket, runs hyper on it (HTTP/1.1, or HTTP/2 where the client begins with its
-//! preface), and ends it when the client is too slow, when it is idle for long, or when the node stops. It
+//! Takes an accepted socket, runs hyper on it (`opening` finds out whether with TLS, and which
+//! version of HTTP), and ends it when the client is too slow, when it is idle for long, or when the node stops. It
 //! does not answer requests: [`Server`] does.
 //!
 //! A stop cuts no request in two. From its beginning every answer of HTTP/1.1 says `Connection: close`; a connection
 //! on which nothing has come has [`LAST_REQUEST_WITHIN`] for a request that is on its way, and is closed then unless
 //! the first byte of one is there. HTTP/2 says GOAWAY, which names the last request that is answered.
-//!
-//! A connection that has not sent a byte costs a small task and no buffers.
 
 use std::{
     io,
-    net::SocketAddr,
+    net::IpAddr,
     pin::{Pin, pin},
     sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll, ready},
     time::Duration,
 };
 
+use axum::response::IntoResponse;
 use bytes::Bytes;
 use hyper::{
     Request, Version,
@@ -28,24 +27,25 @@ use hyper::{
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
-    net::TcpStream,
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     sync::watch,
-    time::{Instant, Interval, interval_at, sleep, timeout},
+    time::{Instant, Interval, interval_at, timeout},
 };
 
 use super::{
     Server,
     backend::Backend,
+    body::RequestBody,
+    channel::Channel,
+    listeners::Accepted,
+    opening::{Opened, open},
     problem::Problem,
     response_body::ResponseBody,
     watch::Endless,
-    watchdog::{Answering, IDLE_TIMEOUTS, Signs, TICKS, Verdict, Watchdog},
+    watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
 };
-use crate::error::Code;
+use crate::{error::Code, tls::Stream};
 
-/// What tells HTTP/2 from any HTTP/1 method: the beginning of RFC 9113's preface.
-const HTTP2_PREFACE: &[u8] = b"PRI ";
 /// Streams of one HTTP/2 connection at a time.
 const HTTP2_STREAMS_MAX: u32 = 256;
 /// Streams that a client has reset and that we have not seen yet; more end the connection (rapid reset).
@@ -86,36 +86,17 @@ impl<B> Shared<B> {
 /// Runs a connection to its end.
 pub(super) async fn run<B: Backend>(
     shared: Arc<Shared<B>>,
-    stream: TcpStream,
-    peer: SocketAddr,
+    accepted: Accepted,
     mut stop: watch::Receiver<Stop>,
 ) {
-    let read_timeout = shared.read_timeout();
-    let mut stream = stream;
-    let http2 = loop {
-        let last_request = async {
-            // Without a sender there is no server left to serve for.
-            let _ = stop.wait_for(|stop| *stop != Stop::Run).await;
-            sleep(LAST_REQUEST_WITHIN).await;
-        };
-        tokio::select! {
-            biased;
-            http2 = timeout(read_timeout * IDLE_TIMEOUTS, begins_with_http2(&stream, read_timeout)) => match http2 {
-                Ok(Ok(http2)) => break http2,
-                _ => return,
-            },
-            () = last_request => match look_for_unread(stream) {
-                Ok((waiting, true)) if *stop.borrow() != Stop::Cut => stream = waiting,
-                Ok((silent, _)) => return close(silent).await,
-                Err(_) => return,
-            },
-        }
+    let Some(opened) = open(accepted, &shared.server.app.tls, shared.read_timeout(), &mut stop).await else {
+        return;
     };
     // Boxed so that the connections that never come this far stay small.
-    if http2 {
-        Box::pin(run_http2(shared, stream, peer, stop)).await;
+    if opened.is_http2 {
+        Box::pin(run_http2(shared, opened, stop)).await;
     } else {
-        Box::pin(run_http1(shared, stream, peer, stop)).await;
+        Box::pin(run_http1(shared, opened, stop)).await;
     }
 }
 
@@ -131,68 +112,41 @@ async fn next_stop(stop: &mut watch::Receiver<Stop>, draining: bool) -> Stop {
 ///
 /// For as long clients may take the last events of a stream. Those that do not read would otherwise hold up the stop
 /// for as long as it may take.
-const LAST_REQUEST_WITHIN: Duration = Duration::from_millis(200);
+pub(super) const LAST_REQUEST_WITHIN: Duration = Duration::from_millis(200);
 
 /// How long a connection that was ended by a stop is kept for its client to see the end, and not a reset: what
 /// it sends meanwhile is read and not looked at.
-const SEES_THE_END_WITHIN: Duration = Duration::from_millis(200);
+pub(super) const SEES_THE_END_WITHIN: Duration = Duration::from_millis(200);
 
 fn looks_while_draining() -> Interval {
     interval_at(Instant::now() + LAST_REQUEST_WITHIN, LAST_REQUEST_WITHIN)
 }
 
-/// Whether the client has sent what nobody has read. Asks the system itself: the runtime may not have heard yet.
-fn look_for_unread(stream: TcpStream) -> io::Result<(TcpStream, bool)> {
-    let stream = stream.into_std()?;
-    let is_unread = match stream.peek(&mut [0]) {
-        Ok(len) => len > 0,
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => false,
-        Err(error) => return Err(error),
-    };
-    Ok((TcpStream::from_std(stream)?, is_unread))
-}
-
-/// Says the end to a client whose last request has been answered.
-async fn close(mut stream: TcpStream) {
-    let _ = timeout(SEES_THE_END_WITHIN, async {
-        stream.shutdown().await?;
-        let mut sink = [0; 1024];
-        while stream.read(&mut sink).await? > 0 {}
-        io::Result::Ok(())
-    })
-    .await;
-}
-
-/// Looks at the first bytes and leaves them where they are.
-async fn begins_with_http2(stream: &TcpStream, patience: Duration) -> io::Result<bool> {
-    let mut first = [0; HTTP2_PREFACE.len()];
-    let mut deadline = None;
-    loop {
-        let len = stream.peek(&mut first).await?;
-        if len == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-        if len == first.len() || !HTTP2_PREFACE.starts_with(&first[..len]) {
-            return Ok(first == *HTTP2_PREFACE);
-        }
-        // A part of the preface: `peek` gives it again at once, so wait a little for the rest.
-        if Instant::now() > *deadline.get_or_insert_with(|| Instant::now() + patience) {
-            return Err(io::ErrorKind::TimedOut.into());
-        }
-        sleep(Duration::from_millis(5)).await;
-    }
+/// Answers a request that its channel does not allow.
+async fn refuse<B>(
+    shared: &Shared<B>,
+    request: Request<Incoming>,
+    problem: Problem,
+) -> axum::response::Response {
+    shared.server.app.metrics.error(problem.slug());
+    let (parts, body) = request.into_parts();
+    RequestBody::new(body, &parts.headers, shared.read_timeout()).refuse(problem).await.into_response()
 }
 
 async fn answer<B: Backend>(
     shared: &Shared<B>,
     signs: &Arc<Signs>,
-    peer: SocketAddr,
-    request: Request<Incoming>,
+    peer: IpAddr,
+    channel: &Channel,
+    mut request: Request<Incoming>,
 ) -> hyper::Response<ResponseBody> {
     let answering = Answering::begin(signs);
     let is_http2 = request.version() == Version::HTTP_2;
     let chunk_bytes_max = if is_http2 { HTTP2_SEND_BYTES_MAX } else { usize::MAX };
-    let mut response = shared.server.answer(peer.ip(), request).await;
+    let mut response = match channel.admit(&shared.server.app.tls, peer, &mut request) {
+        Ok(()) => shared.server.answer(peer, request).await,
+        Err(problem) => Box::pin(refuse(shared, request, problem)).await,
+    };
     if (B::IS_STAND_IN || signs.is_stopping()) && !is_http2 {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -202,19 +156,18 @@ async fn answer<B: Backend>(
 
 async fn run_http1<B: Backend>(
     shared: Arc<Shared<B>>,
-    stream: TcpStream,
-    peer: SocketAddr,
+    Opened { stream, unread, peer, channel, .. }: Opened,
     mut stop: watch::Receiver<Stop>,
 ) {
     let signs = Arc::new(Signs::default());
     let tick = shared.read_timeout() / TICKS;
-    let context = (Arc::clone(&shared), Arc::clone(&signs));
+    let context = (Arc::clone(&shared), Arc::clone(&signs), channel);
     let context = Arc::new(context);
     let service = service_fn(move |request| {
         let context = Arc::clone(&context);
         async move {
-            let (shared, signs) = &*context;
-            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, request).await)
+            let (shared, signs, channel) = &*context;
+            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, channel, request).await)
         }
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
@@ -227,7 +180,7 @@ async fn run_http1<B: Backend>(
         .max_headers(HEADERS_MAX)
         .max_buf_size(BUFFER_BYTES_MAX);
     let watched = |stream, unread| TokioIo::new(Watched { stream, unread, signs: Arc::clone(&signs) });
-    let mut conn = builder.serve_connection(watched(stream, Bytes::new()), service.clone());
+    let mut conn = builder.serve_connection(watched(stream, unread), service.clone());
     let mut ticks = interval_at(Instant::now() + tick, tick);
     let mut watchdog = Watchdog::new(shared.read_timeout());
     let mut draining = false;
@@ -238,7 +191,7 @@ async fn run_http1<B: Backend>(
             // Errors here are the client's: it went away or sent no HTTP, which hyper has answered.
             ended = &mut conn => {
                 if draining && ended.is_ok() {
-                    close(conn.into_parts().io.into_inner().stream).await;
+                    conn.into_parts().io.into_inner().stream.close(SEES_THE_END_WITHIN).await;
                 }
                 return;
             }
@@ -257,20 +210,18 @@ async fn run_http1<B: Backend>(
                 }
                 if signs.is_idle() {
                     let parts = conn.into_parts();
-                    match look_for_unread(parts.io.into_inner().stream) {
-                        Ok((silent, false)) if parts.read_buf.is_empty() => return close(silent).await,
-                        Ok((stream, _)) => {
-                            conn = builder.serve_connection(watched(stream, parts.read_buf), service.clone());
-                        }
-                        Err(_) => return,
+                    let stream = parts.io.into_inner().stream;
+                    if parts.read_buf.is_empty() && !stream.has_unread() {
+                        return stream.close(SEES_THE_END_WITHIN).await;
                     }
+                    conn = builder.serve_connection(watched(stream, parts.read_buf), service.clone());
                 }
             }
             _ = ticks.tick() => match watchdog.tick(&signs) {
                 Verdict::KeepGoing => {}
                 Verdict::SlowHead => break true,
                 Verdict::SlowReader => break false,
-                Verdict::Idle => return,
+                Verdict::Idle => return conn.into_parts().io.into_inner().stream.close(Duration::ZERO).await,
             },
         }
     };
@@ -284,20 +235,19 @@ async fn run_http1<B: Backend>(
 
 async fn run_http2<B: Backend>(
     shared: Arc<Shared<B>>,
-    stream: TcpStream,
-    peer: SocketAddr,
+    Opened { stream, unread, peer, channel, .. }: Opened,
     mut stop: watch::Receiver<Stop>,
 ) {
     let signs = Arc::new(Signs::default());
-    let context = Arc::new((Arc::clone(&shared), Arc::clone(&signs)));
+    let context = Arc::new((Arc::clone(&shared), Arc::clone(&signs), channel));
     let service = service_fn(move |request| {
         let context = Arc::clone(&context);
         async move {
-            let (shared, signs) = &*context;
-            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, request).await)
+            let (shared, signs, channel) = &*context;
+            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, channel, request).await)
         }
     });
-    let io = TokioIo::new(Watched { stream, unread: Bytes::new(), signs: Arc::clone(&signs) });
+    let io = TokioIo::new(Watched { stream, unread, signs: Arc::clone(&signs) });
     let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
@@ -345,11 +295,10 @@ async fn run_http2<B: Backend>(
 }
 
 /// How long a client that is being turned away may take to hear it.
-const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
+pub(super) const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Writes a problem without hyper and closes. Reads what the client sends meanwhile: closing a socket with
-/// unread bytes resets it, and the client would not see the answer.
-pub(super) async fn say_and_close(mut stream: TcpStream, problem: &Problem) {
+/// Writes a problem without hyper and closes.
+pub(super) async fn say_and_close(mut stream: Stream, problem: &Problem) {
     let document = problem.document();
     let status = problem.status();
     let retry = if matches!(status.as_u16(), 429 | 503) { "Retry-After: 1\r\n" } else { "" };
@@ -361,17 +310,15 @@ pub(super) async fn say_and_close(mut stream: TcpStream, problem: &Problem) {
     );
     let _ = timeout(REFUSAL_TIME_MAX, async {
         stream.write_all(text.as_bytes()).await?;
-        stream.shutdown().await?;
-        let mut sink = [0; 1024];
-        while stream.read(&mut sink).await? > 0 {}
+        stream.close(REFUSAL_TIME_MAX).await;
         io::Result::Ok(())
     })
     .await;
 }
 
-/// A socket that leaves signs of what happens on it.
+/// A stream that leaves signs of what happens on it. It lies above TLS, so that only bytes of HTTP count as a head.
 struct Watched {
-    stream: TcpStream,
+    stream: Stream,
     /// What was read from it before and comes first.
     unread: Bytes,
     signs: Arc<Signs>,
@@ -428,7 +375,12 @@ impl AsyncWrite for Watched {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
+        let poll = Pin::new(&mut self.stream).poll_flush(cx);
+        // TLS accepts bytes before the socket does.
+        if matches!(self.stream, Stream::Tls(_)) {
+            self.signs.write_blocked.store(poll.is_pending(), Relaxed);
+        }
+        poll
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -8,13 +8,27 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 /// fills it and each one over waits a second for its next try.
 const BACKLOG: u32 = 4_096;
 
-/// At least one socket, all of the same port.
+/// At least one socket of the client port, then those of the monitoring port.
 #[derive(Debug)]
-pub struct Listeners(Vec<TcpListener>);
+pub struct Listeners(Vec<Listener>);
+
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    is_monitor: bool,
+}
+
+/// A new connection.
+pub(super) struct Accepted {
+    pub socket: TcpStream,
+    pub peer: SocketAddr,
+    /// Whether it came to `network.monitor_addr`.
+    pub is_monitor: bool,
+}
 
 impl From<TcpListener> for Listeners {
     fn from(listener: TcpListener) -> Self {
-        Self(vec![listener])
+        Self(vec![Listener { socket: listener, is_monitor: false }])
     }
 }
 
@@ -35,7 +49,7 @@ impl Listeners {
             match listen(address) {
                 Ok(listener) => {
                     port = listener.local_addr()?.port();
-                    listeners.push(listener);
+                    listeners.push(Listener { socket: listener, is_monitor: false });
                 }
                 // Somebody else would answer those who come by the other address.
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
@@ -49,12 +63,19 @@ impl Listeners {
         }
     }
 
+    /// Adds sockets that serve probes and metrics only.
+    pub fn add_monitor(&mut self, monitor: Self) {
+        self.0.extend(monitor.0.into_iter().map(|listener| Listener { is_monitor: true, ..listener }));
+    }
+
     /// The first address.
     ///
     /// # Errors
     /// What the system says.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        self.0.first().map_or_else(|| Err(io::ErrorKind::NotConnected.into()), TcpListener::local_addr)
+        self.0
+            .first()
+            .map_or_else(|| Err(io::ErrorKind::NotConnected.into()), |first| first.socket.local_addr())
     }
 
     /// Two handles of the same sockets: what waits to be accepted is lost with neither.
@@ -62,10 +83,10 @@ impl Listeners {
     /// # Errors
     /// When there are no descriptors left.
     pub fn shared(self) -> io::Result<(Self, Self)> {
-        let share = |listener: TcpListener| -> io::Result<(TcpListener, TcpListener)> {
-            let listener = listener.into_std()?;
-            let other = listener.try_clone()?;
-            Ok((TcpListener::from_std(listener)?, TcpListener::from_std(other)?))
+        let share = |Listener { socket, is_monitor }| -> io::Result<(Listener, Listener)> {
+            let socket = socket.into_std()?;
+            let handle = |socket| TcpListener::from_std(socket).map(|socket| Listener { socket, is_monitor });
+            Ok((handle(socket.try_clone()?)?, handle(socket)?))
         };
         let shared = self.0.into_iter().map(share).collect::<io::Result<Vec<_>>>()?;
         let (some, others) = shared.into_iter().unzip();
@@ -73,24 +94,27 @@ impl Listeners {
     }
 
     /// The next connection at any of them.
-    pub(super) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+    pub(super) async fn accept(&self) -> io::Result<Accepted> {
         poll_fn(|context| {
-            let accepted = self.0.iter().map(|listener| listener.poll_accept(context)).find(Poll::is_ready);
-            accepted.unwrap_or(Poll::Pending)
+            let poll = |&Listener { ref socket, is_monitor }| {
+                socket.poll_accept(context).map_ok(|(socket, peer)| Accepted { socket, peer, is_monitor })
+            };
+            self.0.iter().map(poll).find(Poll::is_ready).unwrap_or(Poll::Pending)
         })
         .await
     }
 
     /// The connections that wait to be accepted, at most as many as can; closes the sockets.
-    pub(super) fn waiting(self) -> Vec<(TcpStream, SocketAddr)> {
-        let ready = |(stream, peer): (std::net::TcpStream, SocketAddr)| {
-            stream.set_nonblocking(true).ok()?;
-            Some((TcpStream::from_std(stream).ok()?, peer))
-        };
-        let listeners = self.0.into_iter().filter_map(|listener| listener.into_std().ok());
-        let accepted = listeners
-            .flat_map(|listener| std::iter::from_fn(move || listener.accept().ok()).take(BACKLOG as usize));
-        accepted.filter_map(ready).collect()
+    pub(super) fn waiting(self) -> Vec<Accepted> {
+        let mut waiting = Vec::new();
+        for Listener { socket, is_monitor } in self.0 {
+            let Ok(listener) = socket.into_std() else { continue };
+            for (socket, peer) in std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG as usize) {
+                let socket = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
+                waiting.extend(socket.map(|socket| Accepted { socket, peer, is_monitor }));
+            }
+        }
+        waiting
     }
 }
 
@@ -124,7 +148,7 @@ mod tests {
                 assert!(address.is_ipv6(), "{address}");
                 continue;
             };
-            let (_, peer) = some.accept().await.unwrap();
+            let peer = some.accept().await.unwrap().peer;
             assert_eq!(peer, client.local_addr().unwrap());
         }
     }

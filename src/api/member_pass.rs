@@ -14,7 +14,7 @@ use hyper::{
     header::{HOST, HeaderName, HeaderValue},
 };
 
-use crate::env::Clock;
+use crate::{env::Clock, tls::ClusterSecrets};
 
 /// What is asked for.
 pub(super) const MEMBER_PATH: &str = "/api/v1/cluster/nodes";
@@ -32,25 +32,20 @@ const GOOD_FOR_MS: u64 = 3_600_000;
 pub(super) struct MemberPass(Option<Arc<Secret>>);
 
 struct Secret {
-    key: [u8; 32],
+    secrets: ClusterSecrets,
     clock: Arc<dyn Clock>,
 }
 
 impl MemberPass {
-    pub fn new(secret: &str, clock: Arc<dyn Clock>) -> Self {
-        let secret = Some(secret).filter(|secret| !secret.is_empty());
-        Self(
-            secret.map(|secret| {
-                Arc::new(Secret { key: blake3::derive_key(CONTEXT, secret.as_bytes()), clock })
-            }),
-        )
+    pub fn new(secrets: ClusterSecrets, clock: Arc<dyn Clock>) -> Self {
+        Self((!secrets.is_empty()).then(|| Arc::new(Secret { secrets, clock })))
     }
 
     /// The header's value for a request to this host.
     pub fn of(&self, host: &str) -> Option<String> {
         let secret = self.0.as_ref()?;
         let now_ms = secret.clock.now_ms();
-        Some(format!("{now_ms} {}", secret.mac(host.as_bytes(), now_ms).to_hex()))
+        Some(format!("{now_ms} {}", mac_of(&secret.secrets.own(), host.as_bytes(), now_ms).to_hex()))
     }
 
     /// Whether another member has written it, for this host and lately.
@@ -62,17 +57,16 @@ impl MemberPass {
         };
         // Hashes are compared in a time that tells nothing.
         parts().is_some_and(|(time, mac, host)| {
-            secret.clock.now_ms().abs_diff(time) <= GOOD_FOR_MS && secret.mac(host.as_bytes(), time) == mac
+            secret.clock.now_ms().abs_diff(time) <= GOOD_FOR_MS
+                && secret.secrets.accepted().iter().any(|secret| mac_of(secret, host.as_bytes(), time) == mac)
         })
     }
 }
 
-impl Secret {
-    fn mac(&self, host: &[u8], time_ms: u64) -> blake3::Hash {
-        let mut hasher = blake3::Hasher::new_keyed(&self.key);
-        hasher.update(&time_ms.to_be_bytes()).update(host);
-        hasher.finalize()
-    }
+fn mac_of(secret: &[u8], host: &[u8], time_ms: u64) -> blake3::Hash {
+    let mut hasher = blake3::Hasher::new_keyed(&blake3::derive_key(CONTEXT, secret));
+    hasher.update(&time_ms.to_be_bytes()).update(host);
+    hasher.finalize()
 }
 
 impl fmt::Debug for MemberPass {
@@ -99,18 +93,20 @@ mod tests {
     #[test]
     fn a_pass_is_good_for_one_host_one_secret_and_an_hour() {
         let clock = Arc::new(At(AtomicU64::new(1_700_000_000_000)));
-        let members = MemberPass::new("long and random", clock.clone());
+        let members = MemberPass::new(ClusterSecrets::new(["long and random"]), clock.clone());
         let pass = HeaderValue::try_from(members.of("10.0.0.2:8001").unwrap()).unwrap();
         let at = |host: &'static str| HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
         assert!(members.fits(&pass, &at("10.0.0.2:8001")));
         assert!(!members.fits(&pass, &at("10.0.0.3:8001")) && !members.fits(&pass, &HeaderMap::new()));
-        assert!(!MemberPass::new("other", clock.clone()).fits(&pass, &at("10.0.0.2:8001")));
+        assert!(
+            !MemberPass::new(ClusterSecrets::new(["other"]), clock.clone()).fits(&pass, &at("10.0.0.2:8001"))
+        );
         for none in ["", "1", "1700000000000 ", "x y"] {
             assert!(!members.fits(&HeaderValue::from_static(none), &at("10.0.0.2:8001")), "{none}");
         }
         clock.0.fetch_add(GOOD_FOR_MS + 1, Relaxed);
         assert!(!members.fits(&pass, &at("10.0.0.2:8001")));
-        let nobody = MemberPass::new("", clock);
+        let nobody = MemberPass::new(ClusterSecrets::default(), clock);
         assert!(nobody.of("h").is_none() && !nobody.fits(&pass, &at("10.0.0.2:8001")));
     }
 }

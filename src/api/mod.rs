@@ -32,6 +32,7 @@ use crate::{
     error::Code,
     metrics::{Metrics, Operation},
     runtime::steps::{Steps, noting},
+    tls::NodeTls,
     trace::Answered,
 };
 
@@ -44,6 +45,7 @@ mod backups;
 mod batch;
 mod blocking;
 mod body;
+mod channel;
 mod cluster;
 mod compat;
 mod conn;
@@ -63,6 +65,7 @@ mod limit;
 mod listeners;
 mod live_limits;
 mod member_pass;
+mod opening;
 mod origin;
 mod pace;
 pub mod problem;
@@ -118,6 +121,8 @@ pub struct App<B = Live> {
     pub node: Arc<dyn NodeView>,
     /// Request counters.
     pub metrics: Arc<Metrics>,
+    /// Certificates, and the cluster's secrets.
+    pub tls: NodeTls,
     /// Bounds on clients.
     pub limits: Limits,
     /// Where reloads are asked for; none in a server without a configuration.

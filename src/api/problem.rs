@@ -108,6 +108,13 @@ impl Problem {
         Self::new(Code::Forbidden, detail)
     }
 
+    /// 400: clear HTTP on a port that takes TLS only.
+    #[must_use]
+    pub fn tls_required() -> Self {
+        let detail = "this port takes TLS only: use https:// (or see security.tls.plain)";
+        Self::http("tls-required", "TLS is required", StatusCode::BAD_REQUEST, detail.to_owned()).closing()
+    }
+
     /// 503: another node, which the call is about, does not answer.
     #[must_use]
     pub fn unreachable(detail: impl Into<String>) -> Self {

@@ -302,6 +302,7 @@ mod tests {
     async fn every_path_has_the_methods_of_its_row_and_no_others() {
         let starting = Starting::new(1, "balanced", StartNote::default());
         let server = Server::new(App {
+            tls: Default::default(),
             backend: starting.clone(),
             node: Arc::new(starting),
             metrics: Arc::new(Metrics::new()),

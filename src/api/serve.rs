@@ -6,7 +6,6 @@
 use std::{
     future::Future,
     io,
-    net::SocketAddr,
     pin::pin,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
@@ -22,13 +21,15 @@ use super::{
     App, Server,
     backend::Backend,
     conn::{self, Shared, Stop},
-    listeners::Listeners,
+    listeners::{Accepted, Listeners},
+    opening::{Protocol, protocol_of},
     problem::Problem,
 };
 use crate::{
     env::real::{descriptors_max, reserved_descriptors},
     error::Code,
     metrics::Metrics,
+    tls::Stream,
 };
 
 /// Pause after an accept that failed for want of descriptors or memory: others have to close first.
@@ -91,6 +92,7 @@ pub async fn serve<B: Backend>(
 ) -> bool {
     let listeners = listeners.into();
     let limits = app.limits.clone();
+    let has_tls = app.tls.server().is_some();
     let metrics = Arc::clone(&app.metrics);
     let guard = app.guard.clone();
     let shared = Arc::new(Shared { server: Server::new(app) });
@@ -98,11 +100,11 @@ pub async fn serve<B: Backend>(
     let refusals = Arc::new(tokio::sync::Semaphore::new(REFUSALS_MAX));
     let descriptors_max = descriptors_max();
     let short_of_descriptors = std::sync::Once::new();
-    let take_in = |stream: TcpStream, peer: SocketAddr| {
+    let take_in = |accepted: Accepted| {
         metrics.connections.accepted.fetch_add(1, Relaxed);
         // Answers are small and are waited for.
-        let _ = stream.set_nodelay(true);
-        let descriptors = descriptors_left(&stream, descriptors_max);
+        let _ = accepted.socket.set_nodelay(true);
+        let descriptors = descriptors_left(&accepted.socket, descriptors_max);
         let is_full = metrics.connections.open.load(Relaxed) >= limits.max_connections();
         if is_full || descriptors != Descriptors::Enough {
             metrics.connections.refused.fetch_add(1, Relaxed);
@@ -119,27 +121,27 @@ pub async fn serve<B: Backend>(
             };
             // To say why takes a while, and a descriptor for as long.
             if descriptors != Descriptors::Short {
-                turn_away(stream, Problem::new(Code::Overloaded, why), &refusals);
+                turn_away(accepted.socket, has_tls, Problem::new(Code::Overloaded, why), &refusals);
             }
             return;
         }
-        let permit = match guard.connect(peer.ip()) {
+        let permit = match guard.connect(accepted.peer.ip()) {
             Ok(permit) => permit,
             Err(error) => {
                 metrics.connections.refused.fetch_add(1, Relaxed);
-                return turn_away(stream, error.into(), &refusals);
+                return turn_away(accepted.socket, has_tls, error.into(), &refusals);
             }
         };
         let counted = Counted::new(&metrics);
         let (shared, stopping) = (Arc::clone(&shared), stopping.clone());
         tokio::spawn(async move {
-            conn::run(shared, stream, peer, stopping).await;
+            conn::run(shared, accepted, stopping).await;
             drop((counted, permit));
         });
     };
     let mut stop = pin!(stop);
     loop {
-        let (stream, peer) = tokio::select! {
+        let accepted = tokio::select! {
             biased;
             () = &mut stop => break,
             accepted = listeners.accept() => match accepted {
@@ -150,12 +152,12 @@ pub async fn serve<B: Backend>(
                 }
             },
         };
-        take_in(stream, peer);
+        take_in(accepted);
     }
     // Who is connected, as far as the system is concerned, may be sending a request already. From here on new
     // connections are refused by the system, unless there is another handle of the socket.
-    for (stream, peer) in listeners.waiting() {
-        take_in(stream, peer);
+    for accepted in listeners.waiting() {
+        take_in(accepted);
     }
     drop(stopping);
     let _ = stopper.send(Stop::Drain);
@@ -182,10 +184,15 @@ async fn after_failed_accept(error: &io::Error) {
     }
 }
 
-fn turn_away(stream: TcpStream, problem: Problem, refusals: &Arc<tokio::sync::Semaphore>) {
+fn turn_away(stream: TcpStream, has_tls: bool, problem: Problem, refusals: &Arc<tokio::sync::Semaphore>) {
     let Ok(permit) = Arc::clone(refusals).try_acquire_owned() else { return };
     tokio::spawn(async move {
-        conn::say_and_close(stream, &problem).await;
+        // A TLS client is just closed: telling it would cost an overloaded node a handshake.
+        let protocol = || timeout(conn::REFUSAL_TIME_MAX, protocol_of(&stream, conn::REFUSAL_TIME_MAX));
+        if has_tls && !matches!(protocol().await, Ok(Ok(Protocol::Http1))) {
+            return;
+        }
+        conn::say_and_close(Stream::Plain(stream), &problem).await;
         drop(permit);
     });
 }

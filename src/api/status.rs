@@ -345,6 +345,7 @@ pub async fn prometheus<B: Backend>(State(app): State<Arc<App<B>>>) -> Reply {
 /// What the node says of itself, and what only its server knows.
 fn measured<B>(app: &App<B>) -> MetricsSnapshot {
     let mut node = app.node.metrics();
+    node.stats.extend(super::channel::tls_stats(&app.tls));
     node.stats.push(Stat {
         group: "security",
         name: "open_to_strangers",

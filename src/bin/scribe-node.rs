@@ -13,6 +13,7 @@ use scribe_ledger::{
     logging::{self, LogWriter},
     runtime::Tasks,
     server,
+    tls::NodeTls,
 };
 
 // Writes allocate in bursts on one thread and free on another; measured 14% more requests a second.
@@ -86,6 +87,9 @@ fn env() -> Env {
 /// The configuration to run with, or `None` when a flag only asked to be shown something.
 fn configure(args: &NodeArgs) -> Result<Option<Settings>> {
     let environment = process_environment()?;
+    if args.validate_config {
+        NodeTls::new(&Settings::load(args, environment.iter().cloned())?.config)?;
+    }
     if run_config_command(args, environment.iter().cloned(), &mut std::io::stdout().lock())? {
         return Ok(None);
     }

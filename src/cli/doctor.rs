@@ -7,6 +7,7 @@ mod archive;
 mod disk;
 mod machine;
 mod network;
+mod tls;
 
 use std::{fmt::Write as _, io::Write, path::PathBuf};
 
@@ -120,6 +121,7 @@ fn examine(config: &Config) -> Result<Vec<Finding>, Failure> {
     let runs = disk::is_in_use(&config.node.data_dir);
     let mut findings = disk::examine(config, runs);
     findings.extend(machine::examine(config, &*real_env().clock));
+    findings.extend(tls::examine(config));
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));
     findings.extend(runtime.block_on(archive::examine(config)));

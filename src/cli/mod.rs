@@ -7,6 +7,7 @@ mod access;
 mod audit;
 mod backup;
 mod bar;
+mod certs;
 mod doctor;
 mod export;
 mod failure;
@@ -41,7 +42,7 @@ use self::{
     print::{Format, Looks, Printer},
 };
 use crate::{
-    client::{Client, find_api_key},
+    client::{Client, TlsFiles, find_api_key, is_https},
     types::IDEMPOTENCY_KEY_BYTES_MAX,
 };
 
@@ -70,6 +71,8 @@ pub struct Cli {
     /// File with the key to show the server; without it the key is that of SCRIBE_API_KEY, if there is one.
     #[arg(long, global = true, value_name = "FILE")]
     api_key_file: Option<PathBuf>,
+    #[command(flatten)]
+    tls: TlsFiles,
     #[command(subcommand)]
     command: Command,
 }
@@ -80,6 +83,7 @@ struct Asking {
     server: String,
     timeout: Duration,
     api_key_file: Option<PathBuf>,
+    tls: TlsFiles,
 }
 
 impl Asking {
@@ -96,7 +100,10 @@ impl Asking {
     }
 
     fn client_of_one(&self, url: &str) -> Result<Client, Failure> {
-        let client = Client::new(url)?.with_timeout(self.timeout);
+        let mut client = Client::new(url)?.with_timeout(self.timeout);
+        if is_https(url) {
+            client = client.with_tls(&self.tls.load().map_err(certs::unusable)?)?;
+        }
         Ok(match find_api_key(self.api_key_file.as_deref())? {
             Some(key) => client.with_api_key(&key)?,
             None => client,
@@ -141,6 +148,8 @@ enum Command {
     Reload,
     /// Try the disk, the clock, ports, peers and the archive with a node's configuration, before production does.
     Doctor(doctor::DoctorArgs),
+    /// Make, revoke and show certificates for TLS.
+    Certs(certs::CertsArgs),
     /// Print a script by which a shell completes commands and options.
     Completions(manual::CompletionsArgs),
     /// Write the manual pages of scribe and scribe-node.
@@ -203,7 +212,8 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         return Err(Failure::Usage("--protocol grpc is not built yet; use --protocol http".to_owned()));
     }
     let mut printer = Printer::new(cli.format, io::stdout().lock()).with_looks(Looks::of_stdout());
-    let asking = Asking { server: cli.server, timeout: cli.timeout, api_key_file: cli.api_key_file };
+    let asking =
+        Asking { server: cli.server, timeout: cli.timeout, api_key_file: cli.api_key_file, tls: cli.tls };
     match cli.command {
         Command::Call(call) => runtime()?.block_on(ask(&asking.client()?, &mut printer, call))?,
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
@@ -215,6 +225,7 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         Command::Verify(args) => verify::run(&args, &asking, &mut printer)?,
         Command::Backup(args) => backup::run(&args, &asking, &mut printer)?,
         Command::Restore(args) => restore::run(&args, cli.timeout, &mut printer)?,
+        Command::Certs(args) => certs::run(&args, &asking, &mut printer)?,
         Command::Recover(args) => recover::run(&args, &mut printer)?,
         Command::Doctor(args) => doctor::run(&args, &mut printer)?,
         Command::Monitor(args) => monitor::run(&args, &asking, &mut printer)?,
@@ -321,11 +332,11 @@ mod tests {
         }
         for arguments in [
             &["--protocol", "grpc", "health"][..],
-            &["--server", "https://h", "health"],
+            &["--server", "ftp://h", "health"],
             &["get", ""],
             &["verify", "/nowhere/at/all"],
             &["verify", "dir", "--checkpoint", "f"],
-            &["verify", "--url", "https://h"],
+            &["verify", "--url", "ftp://h"],
             &["reindex", "--data-dir", "/nowhere/at/all"],
             &["--api-key-file", "/nowhere/at/all", "health"],
             &["access", "generate", "ops", "root"],

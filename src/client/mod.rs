@@ -34,6 +34,7 @@ use hyper::{
     header::{self, HeaderName, HeaderValue},
     http::response,
 };
+use hyper_rustls::HttpsConnector;
 use hyper_util::{
     client::legacy::{self, connect::HttpConnector},
     rt::TokioExecutor,
@@ -51,9 +52,11 @@ use self::{
     error::{BAD_ANSWER, BAD_CALL, BROKEN, TIMED_OUT, UNREACHABLE},
     failover::Failover,
 };
+pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
     read::Consistency,
     state::batch::Condition,
+    tls::{HTTP1, explain_to_client},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
 };
@@ -111,7 +114,8 @@ pub enum BatchBody {
 /// A connection pool to one server. Cheap to clone; clones share the pool.
 #[derive(Clone, Debug)]
 pub struct Client {
-    http: legacy::Client<HttpConnector, Full<Bytes>>,
+    http: Pool,
+    scheme: &'static str,
     authority: String,
     timeout: Duration,
     /// What each request says of who sends it; hidden where it would be shown.
@@ -120,6 +124,16 @@ pub struct Client {
     consistency: Option<Consistency>,
     /// All servers, where there are several.
     failover: Option<Failover>,
+}
+
+type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
+
+fn pool(tls: &ClientTls) -> Result<Pool, ClientError> {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    connector.enforce_http(false);
+    let config = tls.config(&[HTTP1]).map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
+    Ok(legacy::Client::builder(TokioExecutor::new()).build(HttpsConnector::from((connector, config))))
 }
 
 struct Answer {
@@ -148,21 +162,30 @@ impl Answer {
 }
 
 impl Client {
-    /// A client of the server at `url`, `http://HOST:PORT`. Connects on the first call.
+    /// A client of the server at `url`, `http://HOST:PORT` or `https://HOST:PORT`. Connects on the first call, and trusts
+    /// the system's CAs.
     ///
     /// # Errors
     /// [`BAD_CALL`] with what is accepted, when the URL is not such a one.
     pub fn new(url: &str) -> Result<Self, ClientError> {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
         Ok(Self {
-            http: legacy::Client::builder(TokioExecutor::new()).build(connector),
+            http: pool(&ClientTls::default())?,
+            scheme: if is_https(url) { "https" } else { "http" },
             authority: authority_of(url)?,
             timeout: TIMEOUT_DEFAULT,
             authorization: None,
             consistency: None,
             failover: None,
         })
+    }
+
+    /// The same client with other CAs, or a certificate of its own, for https; see [`TlsFiles`].
+    ///
+    /// # Errors
+    /// [`BAD_CALL`] if TLS cannot be set up.
+    pub fn with_tls(mut self, tls: &ClientTls) -> Result<Self, ClientError> {
+        self.http = pool(tls)?;
+        Ok(self)
     }
 
     /// The same client with a key that it shows the server.
@@ -603,7 +626,7 @@ impl Client {
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, ClientError> {
         let uri = Uri::builder()
-            .scheme("http")
+            .scheme(self.scheme)
             .authority(self.authority.as_str())
             .path_and_query(path)
             .build()
@@ -654,8 +677,14 @@ impl Client {
             cause = inner.to_string();
             source = inner.source();
         }
+        let url = format!("{}://{}", self.scheme, self.authority);
+        if let Some(why) = explain_to_client(error) {
+            return ClientError::local(UNREACHABLE, format!("cannot connect to {url}: {why}"));
+        }
         if error.is_connect() {
-            let url = format!("http://{}", self.authority);
+            if cause.contains("InvalidContentType") {
+                cause = "the server does not speak TLS; try http://".to_owned();
+            }
             let message = format!("cannot connect to {url} ({cause}): is scribe-node running at {url}?");
             return ClientError::local(UNREACHABLE, message);
         }
@@ -689,7 +718,13 @@ pub fn split_url(url: &str) -> (String, String) {
     (server.to_owned(), path.trim_end_matches('/').to_owned())
 }
 
-/// `HOST:PORT` of `http://HOST:PORT[/]`.
+/// Whether a URL asks for TLS.
+#[must_use]
+pub fn is_https(url: &str) -> bool {
+    url.trim().split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+}
+
+/// `HOST:PORT` of `http://HOST:PORT[/]` or `https://HOST:PORT[/]`.
 ///
 /// # Errors
 /// [`BAD_CALL`] with what is accepted.
@@ -697,16 +732,18 @@ pub fn authority_of(url: &str) -> Result<String, ClientError> {
     let bad = |why: &str| {
         ClientError::local(
             BAD_CALL,
-            format!("\"{url}\" is not a server URL: {why}; write it as http://HOST:PORT"),
+            format!(
+                "\"{url}\" is not a server URL: {why}; write it as http://HOST:PORT or https://HOST:PORT"
+            ),
         )
     };
     let uri: Uri = url.trim().parse().map_err(|_| bad("it cannot be parsed"))?;
-    match uri.scheme_str() {
-        Some("http") => {}
-        Some("https") => return Err(bad("TLS is not built yet")),
-        Some(_) => return Err(bad("its scheme is not http")),
+    let default_port = match uri.scheme_str() {
+        Some("http") => 80,
+        Some("https") => 443,
+        Some(_) => return Err(bad("its scheme is not http or https")),
         None => return Err(bad("it has no scheme")),
-    }
+    };
     if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
         return Err(bad("it has a path"));
     }
@@ -719,7 +756,7 @@ pub fn authority_of(url: &str) -> Result<String, ClientError> {
     }
     // `Uri` takes any digits as a port, and none.
     match authority.as_str().strip_prefix(authority.host()) {
-        Some("") => Ok(format!("{authority}:80")),
+        Some("") => Ok(format!("{authority}:{default_port}")),
         Some(rest) if rest[1..].parse::<u16>().is_ok_and(|port| port > 0) => Ok(authority.to_string()),
         _ => Err(bad("its port is not a number from 1 to 65535")),
     }

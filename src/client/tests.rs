@@ -174,11 +174,12 @@ fn server_urls_are_checked_before_anything_is_sent() {
         ("http://localhost:1/", "localhost:1"),
         ("http://[::1]:8001", "[::1]:8001"),
         ("http://example", "example:80"),
+        ("https://example", "example:443"),
     ] {
         assert_eq!(authority_of(url).unwrap(), authority);
     }
     for (url, says) in [
-        ("https://127.0.0.1:8001", "TLS"),
+        ("ftp://127.0.0.1:8001", "scheme"),
         ("127.0.0.1:8001", "http://HOST:PORT"),
         ("localhost", "no scheme"),
         ("http://h:1/path", "path"),

@@ -20,6 +20,10 @@ impl AuthConfig {
             let named = |why| invalid(format!("security.auth.api_keys, number {number}: {why}"));
             keys.add(item).map_err(named)?;
         }
+        for item in &self.certificates {
+            keys.add_certificate(item)
+                .map_err(|why| invalid(format!("security.auth.certificates, {item:?}: {why}")))?;
+        }
         let path = &self.api_keys_path;
         if path.is_empty() {
             return Ok(keys);

@@ -33,6 +33,7 @@ pub fn reconcile(settings: &mut Settings) {
         settings.config.consensus.election_timeout_ms = shortest;
     }
     reconcile_address(settings);
+    super::tls::note(settings);
     note_keys(settings);
     note_limit(settings);
     let cache = settings.config.storage.max_cache_size;
@@ -139,6 +140,7 @@ pub fn check(settings: &Settings) -> Result<()> {
     }
     check_free_space(settings)?;
     check_archive(settings)?;
+    super::tls::check(settings)?;
     check_trust(settings)?;
     check_reach(settings)?;
     check_founding(settings)?;
@@ -197,11 +199,15 @@ fn check_auth(settings: &Settings) -> Result<()> {
         return Ok(());
     }
     let is_behind_proxy = !network.trusted_proxies.is_empty();
-    if !is_loopback(&network.listen_addr) && security.tls.plain != "allow" && !is_behind_proxy {
+    if !is_loopback(&network.listen_addr)
+        && !security.tls.enabled
+        && security.tls.plain != "allow"
+        && !is_behind_proxy
+    {
         return Err(invalid(format!(
             "{} does not fit {}: clients would send their keys over the network in clear text; accepted is a loopback \
-             address, network.trusted_proxies where one in front speaks TLS, or security.tls.plain = \"allow\" where the \
-             network is trusted",
+             address, security.tls.enabled, network.trusted_proxies where one in front speaks TLS, or \
+             security.tls.plain = \"allow\" where the network is trusted",
             said(settings, "security.auth.enabled"),
             said(settings, "network.listen_addr"),
         )));
@@ -423,7 +429,7 @@ const fn rank(origin: &Origin) -> u8 {
 }
 
 /// A key with its value and where that came from.
-fn said(settings: &Settings, name: &str) -> String {
+pub(super) fn said(settings: &Settings, name: &str) -> String {
     let value = find(name).map(|(key, _)| key.kind.write(&key.value_in(&settings.config)));
     format!("{name} = {} ({})", value.unwrap_or_default(), settings.origin(name))
 }

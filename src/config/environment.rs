@@ -49,7 +49,8 @@ pub struct Environment {
 
 /// Where the command line and the load generator find a node, and the key that they show it: a shell that has these set
 /// may start a node all the same.
-const OF_CLIENTS: [&str; 2] = ["SCRIBE_SERVER", "SCRIBE_API_KEY"];
+const OF_CLIENTS: [&str; 5] =
+    ["SCRIBE_SERVER", "SCRIBE_API_KEY", "SCRIBE_CACERT", "SCRIBE_CERT", "SCRIBE_CERT_KEY"];
 
 /// Where AWS's own tools find the region, the first of them first.
 const REGION: [&str; 2] = ["AWS_REGION", "AWS_DEFAULT_REGION"];

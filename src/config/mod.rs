@@ -25,6 +25,7 @@ pub mod profile;
 mod reload;
 pub mod render;
 pub mod schema;
+mod tls;
 mod traces;
 pub mod value;
 mod witnesses;
@@ -101,6 +102,8 @@ pub struct NetworkConfig {
     pub advertise_http_addr: String,
     /// Networks whose `X-Forwarded-For` is believed. Default none.
     pub trusted_proxies: Vec<String>,
+    /// `HOST:PORT` that serves probes and metrics in clear text and without credentials; empty = none. Default empty.
+    pub monitor_addr: String,
 }
 
 /// `[pipeline]`
@@ -259,6 +262,10 @@ pub struct ConsensusConfig {
 pub struct ClusterConfig {
     /// What nodes prove to know to each other; empty = none, and then they talk on loopback only. Default empty.
     pub secret: Secret,
+    /// Secrets that are accepted too, while the secret is being changed. Default none.
+    pub old_secrets: Secrets,
+    /// `auto` talks in clear text with members of releases without TLS, `required` never does. Default auto.
+    pub encryption: String,
     /// Raft addresses of the other nodes, each `HOST:PORT`; this node's own may be among them. Default none.
     pub peers: Vec<String>,
     /// Nodes that have to find each other before they found a cluster together; 1 = one founds alone. Default 1.
@@ -320,7 +327,19 @@ pub struct RateLimitConfig {
 /// `[security.tls]`
 #[derive(Clone, Debug, PartialEq)]
 pub struct TlsConfig {
-    /// Whether keys may cross a network in clear text: `refuse` or `allow`. Default refuse.
+    /// Whether the client port speaks TLS. Default false.
+    pub enabled: bool,
+    /// The node's certificate chain, PEM, its own certificate first. Default empty.
+    pub cert_path: String,
+    /// The certificate's private key, PEM, not encrypted. Default empty.
+    pub key_path: String,
+    /// CAs of client certificates, PEM; empty = clients are not asked for one. Default empty.
+    pub ca_cert_path: String,
+    /// Whether a handshake without a client certificate fails. Default false.
+    pub require_client_cert: bool,
+    /// Lists of revoked client certificates, PEM; empty = none. Default empty.
+    pub crl_path: String,
+    /// Clear HTTP beside TLS, or with keys beyond loopback: `refuse`, `loopback` or `allow`. Default refuse.
     pub plain: String,
 }
 
@@ -331,6 +350,8 @@ pub struct AuthConfig {
     pub enabled: bool,
     /// What needs no credentials all the same: `proofs`, `metrics`. Default none.
     pub public: Vec<String>,
+    /// Names in client certificates and their grants, as in `CN=alice:read-write`. Default none.
+    pub certificates: Vec<String>,
     /// Keys and what they are good for, each `NAME:GRANTS:KEY`. Default none.
     pub api_keys: Secrets,
     /// File with more of them; empty = none. Default empty.
@@ -563,6 +584,7 @@ impl Default for NetworkConfig {
             advertise_http_addr: String::new(),
             advertise_raft_addr: String::new(),
             trusted_proxies: Vec::new(),
+            monitor_addr: String::new(),
         }
     }
 }
@@ -653,6 +675,8 @@ impl Default for ClusterConfig {
     fn default() -> Self {
         Self {
             secret: Secret::default(),
+            old_secrets: Secrets::default(),
+            encryption: "auto".into(),
             peers: Vec::new(),
             bootstrap_expect: 1,
             catch_up_bytes_per_sec: 64 << 20,
@@ -669,7 +693,15 @@ impl Default for DiscoveryConfig {
 
 impl Default for TlsConfig {
     fn default() -> Self {
-        Self { plain: "refuse".into() }
+        Self {
+            enabled: false,
+            cert_path: String::new(),
+            key_path: String::new(),
+            ca_cert_path: String::new(),
+            require_client_cert: false,
+            crl_path: String::new(),
+            plain: "refuse".into(),
+        }
     }
 }
 
@@ -682,6 +714,7 @@ impl Default for RateLimitConfig {
 impl Default for AuthConfig {
     fn default() -> Self {
         Self {
+            certificates: Vec::new(),
             enabled: false,
             public: Vec::new(),
             api_keys: Secrets::default(),

@@ -457,6 +457,12 @@ pub static KEYS: &[Key] = &[
     )
     .older(&[renamed("node.address")]),
     key!(
+        Restart,
+        network.monitor_addr,
+        Kind::Address,
+        "HOST:PORT that serves probes and metrics only, in clear text and without credentials; empty = none."
+    ),
+    key!(
         Live,
         network.trusted_proxies,
         Kind::Networks,
@@ -671,13 +677,21 @@ pub static KEYS: &[Key] = &[
         "How long a read or write is kept waiting, instead of refused, while a leader is being elected."
     ),
     key!(
-        Restart,
+        Live,
         cluster.secret,
         Kind::Text,
         "What nodes prove to know to each other, the same text on all of them; empty = none, and then they talk on \
          loopback only."
     )
     .secret(),
+    key!(Live, cluster.old_secrets, Kind::Texts, "Secrets that are accepted too, while the secret is being changed.").secret(),
+    key!(
+        Restart,
+        cluster.encryption,
+        Kind::OneOf { names: &["auto", "required"], planned: &[] },
+        "Members with a secret talk by TLS. auto allows clear text with members of a release without TLS until all are \
+         upgraded; required never does."
+    ),
     key!(
         Restart,
         cluster.peers,
@@ -723,22 +737,18 @@ pub static KEYS: &[Key] = &[
         time(Duration::from_millis(10), Duration::from_secs(60)),
         "Time between announcements; a node is forgotten after five without one."
     ),
-    not_built("security.tls.enabled", Kind::Bool, Today::Bool(false), "Whether clients connect by TLS."),
-    not_built("security.tls.cert_path", Kind::Text, Today::Text(""), "Certificate chain, PEM."),
-    not_built("security.tls.key_path", Kind::Text, Today::Text(""), "Private key, PEM."),
-    not_built("security.tls.ca_cert_path", Kind::Text, Today::Text(""), "Authority of client certificates."),
-    not_built(
-        "security.tls.require_client_cert",
-        Kind::Bool,
-        Today::Bool(false),
-        "Whether clients need a certificate.",
-    ),
+    key!(Restart, security.tls.enabled, Kind::Bool, "Whether the client port speaks TLS; `scribe certs init` makes the files."),
+    key!(Live, security.tls.cert_path, Kind::Text, "The node's certificate chain, PEM. Changed files are taken up by themselves."),
+    key!(Live, security.tls.key_path, Kind::Text, "The certificate's private key, PEM, not encrypted."),
+    key!(Live, security.tls.ca_cert_path, Kind::Text, "CAs of client certificates, PEM; empty = clients are not asked for one."),
+    key!(Live, security.tls.require_client_cert, Kind::Bool, "Whether a handshake without a client certificate fails."),
+    key!(Live, security.tls.crl_path, Kind::Text, "Lists of revoked client certificates, PEM; empty = none."),
     key!(
         Live,
         security.tls.plain,
-        Kind::OneOf { names: &["refuse", "allow"], planned: &[] },
-        "Whether clients may send their keys over a network in clear text: refuse, or allow where the network is \
-         trusted. Where network.trusted_proxies are in front, that is their business."
+        Kind::OneOf { names: &["refuse", "loopback", "allow"], planned: &[] },
+        "Clear HTTP beside TLS on the same port: refuse, loopback (from this machine only) or allow. Without TLS, allow \
+         lets clients send keys over a trusted network."
     ),
     key!(
         Live,
@@ -751,6 +761,12 @@ pub static KEYS: &[Key] = &[
         security.auth.public,
         Kind::SomeOf { names: &["proofs", "metrics"] },
         "What is shown without a key: proofs (short keys and values can be guessed from them), metrics."
+    ),
+    key!(
+        Live,
+        security.auth.certificates,
+        Kind::Texts,
+        "Grants of client certificates, each CN=NAME:GRANTS, DNS=NAME:GRANTS or URI=NAME:GRANTS; others have none."
     ),
     key!(
         Live,

@@ -31,11 +31,12 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, AnnouncementKey, Presence};
+use super::announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, AnnouncementKey, Presence, Unreadable};
 use crate::{
     config::{ClusterConfig, value::parse_host_port},
     env::{Clock, Env, Rng},
     error::{Code, Error, Result},
+    tls::ClusterSecrets,
     types::TimestampMs,
 };
 
@@ -72,7 +73,7 @@ pub struct DiscoverySettings {
     /// Time between announcements.
     pub interval: Duration,
     /// What the announcements are signed with; empty = none, and nothing leaves the machine.
-    pub secret: Vec<u8>,
+    pub secrets: ClusterSecrets,
 }
 
 impl DiscoverySettings {
@@ -84,12 +85,12 @@ impl DiscoverySettings {
             port: discovery.port,
             addresses: discovery.addresses.clone(),
             interval: discovery.interval,
-            secret: config.secret.expose().as_bytes().to_vec(),
+            secrets: ClusterSecrets::of(config),
         }
     }
 
     fn stays_here(&self) -> bool {
-        self.secret.is_empty()
+        self.secrets.is_empty()
     }
 
     /// Every host that is called, with the first of its ports.
@@ -140,7 +141,7 @@ impl Discovery {
         );
         let running = Running {
             socket,
-            key: AnnouncementKey::of(&settings.secret),
+            secrets: settings.secrets.clone(),
             interval: settings.interval,
             presence,
             called,
@@ -237,7 +238,7 @@ async fn look_up(hosts: Vec<(String, u16)>, stays_here: bool, call: watch::Sende
 /// The task that calls and listens.
 struct Running {
     socket: UdpSocket,
-    key: AnnouncementKey,
+    secrets: ClusterSecrets,
     interval: Duration,
     presence: watch::Receiver<Presence>,
     /// Every host's address, with the first of its ports.
@@ -292,7 +293,7 @@ impl Running {
         self.sequence += 1;
         let announcement =
             Announcement { presence, timestamp_ms: self.clock.now_ms(), sequence: self.sequence };
-        let Some(datagram) = announcement.encode(&self.key) else {
+        let Some(datagram) = announcement.encode(&AnnouncementKey::of(&self.secrets.own())) else {
             if self.said.is_new("unsound".into()) {
                 tracing::warn!(?announcement.presence, "discovery: this cannot be announced");
             }
@@ -312,7 +313,11 @@ impl Running {
     }
 
     fn receive(&mut self, datagram: &[u8], from: SocketAddr) {
-        let announcement = match Announcement::decode(datagram, &self.key) {
+        let secrets = self.secrets.accepted();
+        let mut decoded =
+            secrets.iter().map(|secret| Announcement::decode(datagram, &AnnouncementKey::of(secret)));
+        let decoded = decoded.find(|decoded| !matches!(decoded, Err(Unreadable::Secret)));
+        let announcement = match decoded.unwrap_or(Err(Unreadable::Secret)) {
             Ok(announcement) => announcement,
             Err(why) => return self.log_ignored(from, &Ignored::Unreadable(why)),
         };
@@ -382,7 +387,7 @@ mod tests {
             port: 9_100,
             addresses: addresses.iter().map(|address| (*address).to_owned()).collect(),
             interval: Duration::from_secs(1),
-            secret: secret.into(),
+            secrets: ClusterSecrets::new([secret]),
         };
         settings.hosts().into_iter().map(|(host, port)| format!("{host}:{port}")).collect()
     }

@@ -51,7 +51,8 @@ use crate::{
     node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect},
     raft::Member,
     runtime::behind_others,
-    state::settings::FEATURE_LEVEL,
+    state::settings::{FEATURE_LEVEL, LEVEL_MEMBER_TLS},
+    tls::ClusterSecrets,
     types::NodeId,
 };
 
@@ -81,7 +82,12 @@ impl Membership {
     ///
     /// # Errors
     /// [`Code::Io`] when the port cannot be bound; [`Code::Corrupt`] for a damaged identity.
-    pub async fn open(env: &Env, config: &Config, http_addr: String) -> Result<Self> {
+    pub async fn open(
+        env: &Env,
+        config: &Config,
+        http_addr: String,
+        secrets: &ClusterSecrets,
+    ) -> Result<Self> {
         let (here, data_dir) = (env.clone(), config.node.data_dir.clone());
         let incarnation = behind_others(move || incarnation(&here, &data_dir)).await??;
         let listener = bind(config).await?;
@@ -95,7 +101,6 @@ impl Membership {
             has_state: false,
         };
         let (cluster_id, cluster) = watch::channel(String::new());
-        let secret = config.cluster.secret.expose().as_bytes();
         let transport = Transport::start(
             listener,
             Setup {
@@ -106,7 +111,8 @@ impl Membership {
                 },
                 cluster_id: cluster,
                 reached_at: report.addresses.raft_addr.clone(),
-                secret: (!secret.is_empty()).then(|| secret.to_vec()),
+                secrets: secrets.clone(),
+                requires_tls: config.cluster.requires_tls(),
                 bounds: Bounds::default(),
                 rng: env.rng.clone(),
                 tasks: env.tasks.clone(),
@@ -116,7 +122,8 @@ impl Membership {
         let mut host = Self::on(env, config, report, cluster_id);
         host.transport = Some(transport);
         if config.cluster.discovery.enabled {
-            let settings = DiscoverySettings::of(&config.cluster);
+            let settings =
+                DiscoverySettings { secrets: secrets.clone(), ..DiscoverySettings::of(&config.cluster) };
             host.discovery = Some(Discovery::start(settings, host.presence.subscribe(), &host.env).await?);
         }
         Ok(host)
@@ -373,6 +380,14 @@ impl Membership {
             let info = info.clone();
             move || may_make_way && info.is_unused()
         };
+        if let Some(transport) = self.transport.clone() {
+            self.attached.spawn(
+                tasks.named(
+                    "require-tls",
+                    require_tls_by_level(transport, info.clone(), is_droppable.clone()),
+                ),
+            );
+        }
         self.control.attach(admin.clone(), Arc::new(is_droppable.clone()));
         match is_droppable() {
             false => self.belongs(&cluster_id, true),
@@ -500,6 +515,15 @@ fn log_standalone(Report { id, addresses, .. }: &Report) {
          that cluster's nodes: POST /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; or start nodes \
          that found one together with the same --peers and cluster.bootstrap_expect"
     );
+}
+
+/// Refuses clear text once the ledger has reached [`LEVEL_MEMBER_TLS`]. A ledger that may still make way does not count: a
+/// cluster of an older release may adopt its node.
+async fn require_tls_by_level(transport: Transport, info: NodeInfo, is_droppable: impl Fn() -> bool) {
+    while is_droppable() || info.settings().is_none_or(|settings| settings.feature_level < LEVEL_MEMBER_TLS) {
+        sleep(PAUSE).await;
+    }
+    transport.require_tls();
 }
 
 fn presence_of(report: &Report) -> Presence {

@@ -31,6 +31,7 @@ use crate::{
     node::{Identity, Survey},
     raft::Member,
     state::settings::FEATURE_LEVEL,
+    tls::ClusterSecrets,
     types::NodeId,
 };
 
@@ -79,7 +80,6 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
     let listener = TcpListener::bind(("127.0.0.1", 0)).await;
     let listener = listener.map_err(|e| Error::io("binding a port to ask the members from", &e))?;
     let (_cluster_id, cluster_id) = watch::channel(me.cluster_id.clone());
-    let secret = config.cluster.secret.expose().as_bytes();
     let life =
         TransportIdentity { node_id: me.node_id, incarnation: me.incarnation, feature_level: FEATURE_LEVEL };
     let transport = Transport::start(
@@ -89,7 +89,8 @@ pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Surve
             cluster_id,
             // No member should call this process back.
             reached_at: String::new(),
-            secret: (!secret.is_empty()).then(|| secret.to_vec()),
+            secrets: ClusterSecrets::of(&config.cluster),
+            requires_tls: config.cluster.requires_tls(),
             bounds: Bounds::default(),
             rng: env.rng.clone(),
             tasks: env.tasks.clone(),

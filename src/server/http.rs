@@ -13,6 +13,7 @@ use crate::{
     error::{Error, Result},
     metrics::Metrics,
     runtime::Tasks,
+    tls::NodeTls,
 };
 
 /// The bound port, and what all servers on it share.
@@ -22,6 +23,8 @@ pub(super) struct HttpPort<'a> {
     /// None once the port is released.
     listener: Option<Listeners>,
     pub bound: SocketAddr,
+    pub monitor_bound: Option<SocketAddr>,
+    pub tls: NodeTls,
     pub metrics: Arc<Metrics>,
     pub guard: Guard,
     limits: Limits,
@@ -32,6 +35,7 @@ impl<'a> HttpPort<'a> {
     pub async fn bind(
         config: &'a Config,
         tasks: &'a Tasks,
+        tls: NodeTls,
         metrics: Arc<Metrics>,
         guard: Guard,
         limits: Limits,
@@ -40,9 +44,27 @@ impl<'a> HttpPort<'a> {
         let bind = config.network.http_bind();
         let failed =
             |e| Error::io(format!("binding HTTP to {bind} (network.listen_addr, network.client_port)"), &e);
-        let listener = Listeners::bind(&bind).await.map_err(failed)?;
+        let mut listener = Listeners::bind(&bind).await.map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
-        Ok(Self { config, tasks, listener: Some(listener), bound, metrics, guard, limits, reloads })
+        let mut monitor_bound = None;
+        if let Some(address) = Some(&config.network.monitor_addr).filter(|address| !address.is_empty()) {
+            let failed = |e| Error::io(format!("binding {address} (network.monitor_addr)"), &e);
+            let monitor = Listeners::bind(address).await.map_err(failed)?;
+            monitor_bound = Some(monitor.local_addr().map_err(failed)?);
+            listener.add_monitor(monitor);
+        }
+        Ok(Self {
+            config,
+            tasks,
+            listener: Some(listener),
+            bound,
+            monitor_bound,
+            tls,
+            metrics,
+            guard,
+            limits,
+            reloads,
+        })
     }
 
     /// Another handle of the socket, for one server.
@@ -59,6 +81,7 @@ impl<'a> HttpPort<'a> {
         let app = App {
             backend,
             node,
+            tls: self.tls.clone(),
             metrics: self.metrics.clone(),
             limits: self.limits.clone(),
             reloads: Some(self.reloads.clone()),

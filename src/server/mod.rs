@@ -22,6 +22,7 @@ use crate::{
     error::{Error, Result},
     logging::{LogFilter, LogWriter},
     metrics::Metrics,
+    tls::NodeTls,
 };
 
 /// Serves until a signal stops the process or the node cannot go on.
@@ -67,6 +68,8 @@ async fn serve(
     let config = &settings.config;
     log_connection_limit(config.limits.max_connections as u64);
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
+    let tls = NodeTls::new(config)?;
+    env.tasks.let_run("tls-files", tls.clone().follow_files());
     let guard = Guard::new(config, env.clock.clone())?;
     if let Some(warning) = guard.warning() {
         tracing::warn!("{warning}");
@@ -76,6 +79,7 @@ async fn serve(
         args: args.clone(),
         settings: settings.clone(),
         guard: guard.clone(),
+        tls: tls.clone(),
         limits: limits.clone(),
         log_filter,
     };
@@ -84,7 +88,7 @@ async fn serve(
     let exporter = traces::Exporter::new(env, config)?;
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
     let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
-    let http = HttpPort::bind(config, &env.tasks, metrics, guard, limits, reloads).await?;
+    let http = HttpPort::bind(config, &env.tasks, tls, metrics, guard, limits, reloads).await?;
     Supervisor { env, config, http, shutdown, exporter }.run().await
 }
 

@@ -17,6 +17,7 @@ use crate::{
     config::{AuditConfig, Config, NodeArgs, Reloaded, Settings, process_environment, schema::KEYS},
     error::{Error, Result},
     logging::LogFilter,
+    tls::NodeTls,
 };
 
 /// A watched file counts once two polls have read the same, so that one caught while it is written locks nobody out.
@@ -27,6 +28,7 @@ pub(super) struct Reloader {
     pub args: NodeArgs,
     pub settings: Settings,
     pub guard: Guard,
+    pub tls: NodeTls,
     pub limits: Limits,
     pub log_filter: LogFilter,
 }
@@ -79,11 +81,18 @@ impl Reloader {
         let mut next = self.settings.clone();
         let mut report = next.reload_from(&fresh)?;
         let policy = self.guard.prepare(&next.config)?;
+        let tls = self.tls.prepare(&next.config)?;
         let log_filter = LogFilter::parse(&next.config.logging)?;
         // From here on nothing fails.
         add_changed_files(&mut report.changed, &self.guard.policy(), &policy);
+        for file in &tls.changed_files {
+            if !report.changed.contains(file) {
+                report.changed.push(file);
+            }
+        }
         self.audit_changes(by, &report.changed, &next.config);
         self.guard.commit(policy);
+        self.tls.commit(tls);
         self.limits.set(next.config.limits.clone());
         self.log_filter.set(log_filter);
         self.settings = next;
@@ -150,7 +159,7 @@ impl Reloader {
 
 /// Adds the settings whose files have other contents, unless a changed setting explains the difference.
 fn add_changed_files(changed: &mut Vec<&'static str>, old: &Policy, new: &Policy) {
-    let keys = ["security.auth.api_keys_path", "security.auth.api_keys"];
+    let keys = ["security.auth.api_keys_path", "security.auth.api_keys", "security.auth.certificates"];
     let tokens = [
         "security.auth.jwks_path",
         "security.auth.issuer",

@@ -87,10 +87,11 @@ impl Supervisor<'_> {
         let listener = self.http.share()?;
         let stand_in = self.http.serve(listener, starting.clone(), Arc::new(starting));
         let http_addr = config.network.http_advertised(self.http.bound);
+        let secrets = self.http.tls.secrets().clone();
         let start = async {
             let membership = match membership {
                 Some(membership) => membership,
-                none => none.insert(Membership::open(env, config, http_addr).await?),
+                none => none.insert(Membership::open(env, config, http_addr, &secrets).await?),
             };
             Ok(Some((start_node(config, membership, note).await?, membership)))
         };
@@ -175,6 +176,8 @@ impl Supervisor<'_> {
             cluster_id = info.identity.cluster_id,
             http_addr = %self.http.bound,
             raft_addr = membership.raft_addr(),
+            monitor_addr = self.http.monitor_bound.map(tracing::field::display),
+            tls = config.security.tls.enabled.then_some(true),
             data_dir = %data_dir.display(),
             profile = config.profile,
             records = info.applied().0,

@@ -16,7 +16,11 @@ use crate::{
 /// | 1 | |
 /// | 2 | [`KIND_SEALED`](entry::KIND_SEALED), [`KIND_SIGNER`](entry::KIND_SIGNER) and [`KIND_ARCHIVED`](entry::KIND_ARCHIVED), and in segments' boundaries how far they are attested and archived and who signs |
 /// | 3 | [`KIND_FORWARDED`](entry::KIND_FORWARDED), and in segments' boundaries what became of those lately |
-pub const FEATURE_LEVEL: u32 = 3;
+/// | 4 | members talk by TLS only: [`LEVEL_MEMBER_TLS`] |
+pub const FEATURE_LEVEL: u32 = 4;
+
+/// Nodes of this level that have a secret talk to each other by TLS. A ledger of this level refuses clear text from anybody.
+pub const LEVEL_MEMBER_TLS: u32 = 4;
 
 /// Replicated settings. Two nodes that differ in any of them would build different ledgers.
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]

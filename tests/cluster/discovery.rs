@@ -88,7 +88,12 @@ impl Node {
 }
 
 fn settings(port: u16, secret: &str, addresses: &[String]) -> DiscoverySettings {
-    DiscoverySettings { port, addresses: addresses.to_vec(), interval: INTERVAL, secret: secret.into() }
+    DiscoverySettings {
+        port,
+        addresses: addresses.to_vec(),
+        interval: INTERVAL,
+        secrets: scribe_ledger::tls::ClusterSecrets::new([secret]),
+    }
 }
 
 #[tokio::test]

@@ -46,6 +46,7 @@ fn other_value(key: &Key) -> (String, String) {
         ("tracing.headers", _) => ("a=1,b=2".into(), "[\"a=1\", \"b=2\"]".into()),
         ("security.auth.jwks_path", _) => quoted("tests/golden/jwks.json"),
         ("security.cors_origins", _) => ("https://a.example".into(), "[\"https://a.example\"]".into()),
+        ("security.auth.certificates", _) => ("CN=a:admin".into(), "[\"CN=a:admin\"]".into()),
         (_, Kind::Text) => quoted("something"),
         (_, Kind::Addresses) => {
             ("127.0.0.1:1,localhost:2".into(), "[\"127.0.0.1:1\", \"localhost:2\"]".into())
@@ -63,6 +64,10 @@ fn start_beside(key: &Key) -> Start {
         "storage.s3.endpoint" => start().env("SCRIBE_STORAGE_S3_BUCKET", "ledger"),
         "storage.s3.access_key_id" => start().env("SCRIBE_STORAGE_S3_SECRET_ACCESS_KEY", "secret"),
         "storage.s3.secret_access_key" => start().env("SCRIBE_STORAGE_S3_ACCESS_KEY_ID", "id"),
+        "cluster.old_secrets" | "cluster.encryption" => start().env("SCRIBE_CLUSTER_SECRET", "own"),
+        "security.tls.enabled" => {
+            start().env("SCRIBE_SECURITY_TLS_CERT_PATH", "cert").env("SCRIBE_SECURITY_TLS_KEY_PATH", "key")
+        }
         "node.rejoin" => start().args(&["--node-id", "7"]),
         "security.auth.jwks_path" => {
             start().env("SCRIBE_SECURITY_AUTH_ISSUER", "idp").env("SCRIBE_SECURITY_AUTH_AUDIENCE", "ledger")
@@ -121,7 +126,7 @@ fn what_is_not_built_is_accepted_as_it_is_today_and_refused_otherwise() {
         start().env(&environment_name(key.name), &variable).refused(&not_built);
         start().file(toml_line(key, &value)).refused(&not_built);
     }
-    assert!(seen >= 6, "{seen}");
+    assert!(seen >= 1, "{seen}");
     assert_eq!(start().env("SCRIBE_WAL_IO", "uring").config().wal.io, WalIo::Uring);
     start().args(&["--grpc-port", "9000"]).refused(&["network.grpc_port", "not built yet", "--grpc-port"]);
     start().args(&["--peers", "", "--grpc-port", "0", "--bootstrap"]).config();

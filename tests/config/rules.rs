@@ -170,7 +170,9 @@ fn keys_are_checked_before_anybody_needs_one() {
     start()
         .file("[network]\ntrusted_proxies = [\"proxy\"]")
         .refused(&["network.trusted_proxies", "10.0.0.0/8"]);
-    start().env("SCRIBE_SECURITY_TLS_PLAIN", "yes").refused(&["security.tls.plain", "refuse, allow"]);
+    start()
+        .env("SCRIBE_SECURITY_TLS_PLAIN", "yes")
+        .refused(&["security.tls.plain", "refuse, loopback, allow"]);
     start().file("[security.auth]\npublic = [\"proof\"]").refused(&["public", "proofs, metrics"]);
     start()
         .file("[security.auth]\napi_keys = [\"a:admin:b\", \"c\"]")

@@ -14,6 +14,10 @@ use std::{
 };
 
 use bytes::{Buf, BytesMut};
+use scribe_ledger::{
+    client::is_https,
+    tls::{HTTP1, Stream, explain_to_client, server_name},
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -80,10 +84,12 @@ pub struct Target {
     pub authority: String,
     /// Where it is.
     pub address: SocketAddr,
+    /// `http` or `https`.
+    pub scheme: &'static str,
 }
 
 impl Target {
-    /// Resolves `http://HOST:PORT`.
+    /// Resolves `http://HOST:PORT` or `https://HOST:PORT`.
     pub fn resolve(url: &str) -> Result<Self, String> {
         let authority = scribe_ledger::client::authority_of(url).map_err(|error| error.to_string())?;
         let address = authority
@@ -91,31 +97,60 @@ impl Target {
             .map_err(|error| format!("{authority} cannot be resolved: {error}"))?
             .next()
             .ok_or_else(|| format!("{authority} has no address"))?;
-        Ok(Self { authority, address })
+        Ok(Self { authority, address, scheme: if is_https(url) { "https" } else { "http" } })
     }
 
     /// Opens a connection on which nothing is waited for longer than `timeout`, this not either.
     pub async fn connect(&self, timeout: Duration) -> io::Result<Connection> {
-        let stream = tokio::time::timeout(timeout, self.open()).await;
+        let stream = tokio::time::timeout(timeout, self.open(HTTP1)).await;
         let stream = stream.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
         Ok(Connection { stream, unread: Unread::new(), timeout })
     }
 
-    /// Opens a socket.
-    pub async fn open(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect(self.address).await?;
-        stream.set_nodelay(true)?;
-        Ok(stream)
+    /// Opens a socket, for https with a TLS session that offers this application protocol.
+    pub async fn open(&self, protocol: &[u8]) -> io::Result<Stream> {
+        let socket = TcpStream::connect(self.address).await?;
+        socket.set_nodelay(true)?;
+        if self.scheme == "http" {
+            return Ok(Stream::Plain(socket));
+        }
+        let config = crate::credentials::tls().config(&[protocol]).map_err(io::Error::other)?;
+        Stream::connect(socket, config, server_name(&self.authority)?).await
+    }
+
+    /// The whole answer to one GET, with its head, up to `bytes_max`. Blocks, also inside a runtime.
+    pub fn get(&self, path: &str, time: Duration, bytes_max: u64) -> io::Result<Vec<u8>> {
+        // To a client of version 1.0 the answer is neither cut into chunks nor kept open.
+        let key = crate::credentials::head_line();
+        let request = format!("GET {path} HTTP/1.0\r\nHost: {}\r\n{key}\r\n", self.authority);
+        let exchange = async {
+            let (mut stream, mut answer) = (self.open(HTTP1).await?, Vec::new());
+            stream.write_all(request.as_bytes()).await?;
+            stream.flush().await?;
+            match stream.take(bytes_max).read_to_end(&mut answer).await? as u64 {
+                len if len < bytes_max => Ok(answer),
+                _ => Err(io::Error::other("the answer is too long")),
+            }
+        };
+        let run = || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            runtime.block_on(async { tokio::time::timeout(time, exchange).await })?
+        };
+        std::thread::scope(|scope| scope.spawn(run).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
     /// Its URL.
     pub fn url(&self) -> String {
-        format!("http://{}", self.authority)
+        format!("{}://{}", self.scheme, self.authority)
     }
 
     /// What to tell a person when [`Target::connect`] fails.
     pub fn unreachable(&self, error: &io::Error) -> String {
         let url = self.url();
+        if let Some(why) = explain_to_client(error) {
+            return format!("cannot connect to {url}: {why}");
+        }
         format!("cannot connect to {url} ({error}): is scribe-node running at {url}?")
     }
 }
@@ -175,7 +210,7 @@ impl Unread {
 /// One kept-alive connection. After an error, or an answer with [`Head::close`], it is of no more use.
 #[derive(Debug)]
 pub struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     unread: Unread,
     timeout: Duration,
 }
@@ -195,7 +230,11 @@ impl Connection {
 
     /// Sends one request, or several: each gets an answer, in their order.
     pub async fn send(&mut self, requests: &[u8]) -> Result<(), Broken> {
-        let sent = tokio::time::timeout(self.timeout, self.stream.write_all(requests)).await;
+        let send = async {
+            self.stream.write_all(requests).await?;
+            self.stream.flush().await
+        };
+        let sent = tokio::time::timeout(self.timeout, send).await;
         Ok(sent.map_err(|_| Broken::Late(self.timeout))??)
     }
 

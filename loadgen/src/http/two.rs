@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use h2::client::{Connection, SendRequest};
 use http::{HeaderMap, Request, response::Parts};
-use tokio::net::TcpStream;
+use scribe_ledger::tls::Stream;
 
 /// What the server may send before we take it: values come as fast as the socket gives them.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -42,7 +42,7 @@ impl Failure {
 }
 
 /// Begins to speak HTTP/2. The connection has to be polled for as long as it is used.
-pub async fn handshake(stream: TcpStream) -> io::Result<(SendRequest<Bytes>, Connection<TcpStream, Bytes>)> {
+pub async fn handshake(stream: Stream) -> io::Result<(SendRequest<Bytes>, Connection<Stream, Bytes>)> {
     let mut builder = h2::client::Builder::new();
     builder
         .enable_push(false)

@@ -97,7 +97,7 @@ fn resolve(url: &str) -> Result<(Option<Peer>, Target), String> {
     };
     let database = uri.path().trim_start_matches('/');
     let (peer, port) = match uri.scheme_str().unwrap_or_default() {
-        "http" => return Ok((None, Target::resolve(url)?)),
+        "http" | "https" => return Ok((None, Target::resolve(url)?)),
         "redis" => (Peer::Redis, 6379),
         "nats" => (Peer::Nats, 4222),
         "etcd" => (Peer::Etcd, 2379),

@@ -13,10 +13,8 @@ mod redis;
 use std::{io, time::Duration};
 
 use bytes::BytesMut;
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use scribe_ledger::tls::{HTTP1, Stream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     http::{Broken, READ_BYTES, Target},
@@ -86,7 +84,7 @@ impl Peer {
     ///
     /// # Errors
     /// When the connection breaks, or the system does not want us; the message has its words.
-    pub async fn greet(&self, stream: &mut TcpStream) -> io::Result<Box<dyn Speech>> {
+    pub async fn greet(&self, stream: &mut Stream) -> io::Result<Box<dyn Speech>> {
         Ok(match self {
             Self::Redis => Box::new(redis::Redis),
             Self::Postgres { user, database } => {
@@ -106,7 +104,7 @@ impl Peer {
             if *self == Self::Etcd {
                 return etcd::count(target, records).await;
             }
-            let mut stream = target.open().await?;
+            let mut stream = target.open(HTTP1).await?;
             let mut speech = self.greet(&mut stream).await?;
             let mut question = Vec::new();
             speech.ask(records, Ask::Count, &mut question);
@@ -122,7 +120,7 @@ impl Peer {
 }
 
 /// Sends a request and waits for its answer; an error in it is one of this call.
-async fn converse(stream: &mut TcpStream, mut out: Vec<u8>, speech: &mut dyn Speech) -> io::Result<Said> {
+async fn converse(stream: &mut Stream, mut out: Vec<u8>, speech: &mut dyn Speech) -> io::Result<Said> {
     let mut unread = BytesMut::with_capacity(READ_BYTES);
     loop {
         stream.write_all(&out).await?;

@@ -12,8 +12,8 @@ use std::{
 
 use bytes::{Buf, BytesMut};
 use memchr::{memchr, memmem};
+use scribe_ledger::tls::Stream;
 use serde_json::{Value as Json, json};
-use tokio::net::TcpStream;
 
 use super::{ANSWER_BYTES_MAX, Ask, LINE_BYTES_MAX, PLACE, Reply, Said, Speech, converse, in_short};
 use crate::{http::Broken, workload::Records};
@@ -71,7 +71,7 @@ impl Nats {
     }
 
     /// Subscribes to answers, and makes the stream.
-    pub async fn greet(stream: &mut TcpStream) -> io::Result<Self> {
+    pub async fn greet(stream: &mut Stream) -> io::Result<Self> {
         let mut this = Self::new();
         let mut out = Vec::new();
         let options = json!({

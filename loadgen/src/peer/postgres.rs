@@ -6,7 +6,7 @@
 use std::io;
 
 use bytes::{Buf, BytesMut};
-use tokio::net::TcpStream;
+use scribe_ledger::tls::Stream;
 
 use super::{ANSWER_BYTES_MAX, Ask, PLACE, Reply, Said, Speech, converse, in_short};
 use crate::{http::Broken, workload::Records};
@@ -96,7 +96,7 @@ fn field(error: &[u8], letter: u8) -> Option<&[u8]> {
 
 impl Postgres {
     /// Logs in, and makes the table and the statements.
-    pub async fn greet(stream: &mut TcpStream, user: &str, database: &str) -> io::Result<Self> {
+    pub async fn greet(stream: &mut Stream, user: &str, database: &str) -> io::Result<Self> {
         let mut this = Self::default();
         let mut out = Vec::new();
         sized(&mut out, true, |out| {

@@ -15,10 +15,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWrite},
-    net::TcpStream,
-};
+use scribe_ledger::tls::{HTTP1, Stream};
+use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use super::{
     desk::{Asked, BACKOFF, Desk, Flight},
@@ -95,7 +93,7 @@ impl Way {
 
 /// A connection.
 pub struct Wire {
-    stream: TcpStream,
+    stream: Stream,
     authority: String,
     /// How another system is spoken to; ours understands HTTP.
     peer: Option<Box<dyn Speech>>,
@@ -104,7 +102,7 @@ pub struct Wire {
 /// Connects, within a bounded time.
 async fn open(target: &Target, peer: Option<&Peer>, time: Duration) -> io::Result<Wire> {
     let connecting = async {
-        let mut stream = target.open().await?;
+        let mut stream = target.open(HTTP1).await?;
         let peer = match peer {
             Some(peer) => Some(peer.greet(&mut stream).await?),
             None => None,
@@ -323,6 +321,12 @@ impl Lane {
                 // has said is read first.
                 Poll::Ready(Err(error)) => self.write_error = Some(error),
             }
+        }
+        // TLS keeps what the socket has not taken.
+        if self.write_error.is_none()
+            && let Poll::Ready(Err(error)) = Pin::new(&mut wire.stream).poll_flush(cx)
+        {
+            self.write_error = Some(error);
         }
         loop {
             let read = pin!(wire.stream.read_buf(self.unread.room())).poll(cx);

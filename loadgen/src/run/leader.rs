@@ -60,7 +60,7 @@ impl Leader {
             let Some(address) = answer.get("http_addr").and_then(|address| address.as_str()) else {
                 continue;
             };
-            let Ok(leader) = Target::resolve(&format!("http://{address}")) else { continue };
+            let Ok(leader) = Target::resolve(&format!("{}://{address}", target.scheme)) else { continue };
             let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
             if now.address != leader.address {
                 *now = leader;

@@ -301,8 +301,13 @@ pub fn run(plan: Plan, observer: &mut dyn Observer) -> Result<Outcome, String> {
 fn reach(plan: &Plan) -> Result<(), String> {
     let mut first = None;
     for target in &plan.targets {
-        match TcpStream::connect_timeout(&target.address, plan.connect_time()) {
-            Ok(_) => return Ok(()),
+        // A client learns that its certificate is refused only when it reads.
+        let reached = match target.scheme {
+            "https" => target.get("/livez", plan.connect_time(), 1 << 20).map(drop),
+            _ => TcpStream::connect_timeout(&target.address, plan.connect_time()).map(drop),
+        };
+        match reached {
+            Ok(()) => return Ok(()),
             Err(error) => _ = first.get_or_insert_with(|| target.unreachable(&error)),
         }
     }

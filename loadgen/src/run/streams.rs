@@ -33,6 +33,7 @@ use crate::{
 struct Live {
     sender: SendRequest<Bytes>,
     authority: Rc<str>,
+    scheme: &'static str,
     number: u64,
 }
 
@@ -62,7 +63,7 @@ impl Link {
         }
         if state.live.is_none() {
             let target = state.way.target(&self.desk);
-            let connect = async { two::handshake(target.open().await?).await };
+            let connect = async { two::handshake(target.open(scribe_ledger::tls::HTTP2).await?).await };
             let (sender, connection) =
                 match tokio::time::timeout(self.desk.shared.plan.connect_time(), connect).await {
                     Ok(Ok(pair)) => pair,
@@ -78,7 +79,12 @@ impl Link {
             // Its streams learn how it ends.
             tokio::task::spawn_local(async move { drop(connection.await) });
             state.number += 1;
-            state.live = Some(Live { sender, authority: target.authority.into(), number: state.number });
+            state.live = Some(Live {
+                sender,
+                scheme: target.scheme,
+                authority: target.authority.into(),
+                number: state.number,
+            });
         }
         state.live.clone()
     }
@@ -204,7 +210,7 @@ async fn exchange(
     let plan = &desk.shared.plan;
     let ask = plan.peer.is_some().then(|| Ask::from(&turn.work));
     let (request, body, bytes) = match ask {
-        None => build(desk, &turn.work, &live.authority),
+        None => build(desk, &turn.work, live.scheme, &live.authority),
         Some(ask) => etcd::request(&plan.records, ask, &live.authority).map(|(request, body)| {
             let bytes = body.len() as u64;
             (request, body, bytes)
@@ -223,7 +229,12 @@ async fn exchange(
 }
 
 /// The request, its body, and how many bytes they are before heads are compressed.
-fn build(desk: &Desk, work: &Work, authority: &str) -> Result<(Request<()>, Bytes, u64), http::Error> {
+fn build(
+    desk: &Desk,
+    work: &Work,
+    scheme: &str,
+    authority: &str,
+) -> Result<(Request<()>, Bytes, u64), http::Error> {
     let plan = &desk.shared.plan;
     let mut path = vec![b'/'];
     let mut body = Vec::new();
@@ -259,7 +270,7 @@ fn build(desk: &Desk, work: &Work, authority: &str) -> Result<(Request<()>, Byte
     if let Some(key) = credentials::header() {
         request = request.header("authorization", key);
     }
-    let uri = Uri::builder().scheme("http").authority(authority).path_and_query(&path[..]).build()?;
+    let uri = Uri::builder().scheme(scheme).authority(authority).path_and_query(&path[..]).build()?;
     let request = request.uri(uri).version(http::Version::HTTP_2).body(())?;
     let bytes = path.len() + authority.len() + body.len() + headers_bytes(request.headers());
     Ok((request, body.into(), bytes as u64))

@@ -81,7 +81,7 @@ impl Guard {
                 .as_ref()
                 .is_some_and(|tokens| tokens.trusts(signer))
                 .then(|| Arc::clone(identity)),
-            Source::Certificate | Source::Member => return,
+            Source::Member => return,
         };
         *scope = match current {
             Some(identity) => {

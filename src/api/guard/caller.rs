@@ -13,8 +13,9 @@ use super::{
     credentials::{Shown, credentials},
 };
 use crate::{
-    access::{Identity, Scope},
+    access::{Identity, Public, Scope},
     api::{
+        channel::Vouched,
         cors::Sharing,
         forwarded::client_of,
         limit::{Allowance, Meter, Metered},
@@ -51,7 +52,8 @@ impl Guard {
     /// Finds out who asks. Wrong credentials are no error yet: probes need none.
     pub(in crate::api) fn identify<B>(&self, peer: IpAddr, request: &Request<B>) -> Caller {
         let (policy, headers) = (self.0.policy.load(), request.headers());
-        let mut is_ambient = false;
+        let vouched = request.extensions().get::<Vouched>();
+        let mut is_ambient = matches!(vouched, Some(Vouched::Certificate(_)));
         let scope = match policy.asks.then(|| credentials(headers)) {
             None => Scope::Open,
             Some(Ok(Some(shown))) => {
@@ -59,7 +61,7 @@ impl Guard {
                 self.authenticate(&policy, shown.key())
             }
             Some(Ok(None)) if is_member(&policy, request) => Scope::Of(Arc::new(Identity::member())),
-            Some(Ok(None)) => policy.stranger(None),
+            Some(Ok(None)) => by_channel(&policy, vouched),
             Some(Err(why)) => policy.stranger(Some(why)),
         };
         let address = client_of(peer, headers, &policy.proxies);
@@ -128,6 +130,20 @@ impl Guard {
             event = event.saying(wrong.unwrap_or("no credentials"));
         }
         self.audit().refusal(Event { address: Some(caller.address), ..event });
+    }
+}
+
+/// Who has sent a request without credentials, by its client certificate or by the port that it came to.
+fn by_channel(policy: &Policy, vouched: Option<&Vouched>) -> Scope {
+    match vouched {
+        None => policy.stranger(None),
+        Some(Vouched::Monitor) => {
+            Scope::Stranger { public: Public { proofs: false, metrics: true }, wrong: None }
+        }
+        Some(Vouched::Certificate(names)) => {
+            let listed = names.iter().find_map(|name| policy.keys.find_hash(name));
+            listed.cloned().map_or_else(|| policy.stranger(None), Scope::Of)
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{
     config::{Config, networks::Network},
     env::Clock,
     error::Result,
+    tls::ClusterSecrets,
 };
 
 /// Who may call, from where, and how much.
@@ -38,7 +39,7 @@ impl Policy {
             keys,
             tokens,
             public: Public { proofs: is_public("proofs"), metrics: is_public("metrics") },
-            members: MemberPass::new(config.cluster.secret.expose(), clock),
+            members: MemberPass::new(ClusterSecrets::of(&config.cluster), clock),
             proxies: config.network.trusted_proxies.iter().filter_map(|text| Network::parse(text)).collect(),
             cors: Cors::new(&config.security.cors_origins),
             limiter: match before.limiter.config == limit {

@@ -22,12 +22,17 @@ use super::{
     Shared,
     bounds::{payload_bytes_max, running_max},
     frame::{Frame, FrameReader, HEADER_BYTES, Kind, malformed},
-    handshake::{Failure, PeerHello, answer, may_talk, refuse},
+    handshake::{Caller, Failure, answer, may_talk, refuse},
     outbox::{Outbox, write_frames},
     refusal::Refusal,
     silence::{Silence, ping_every},
 };
-use crate::{env::Lane, types::NodeId};
+use crate::{
+    env::Lane,
+    state::settings::LEVEL_MEMBER_TLS,
+    tls::{HANDSHAKE_RECORD, Stream, members},
+    types::NodeId,
+};
 
 /// Pause after an accept that failed for want of descriptors or memory: others have to close first.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -57,14 +62,14 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
 }
 
 /// Lets a stranger prove who it is, and answers it from then on in a task of its own.
-async fn hear(shared: Arc<Shared>, mut stream: TcpStream, remote: SocketAddr) {
-    let heard = match timeout(shared.bounds.handshake_max, introduce(&shared, &mut stream, remote)).await {
+async fn hear(shared: Arc<Shared>, socket: TcpStream, remote: SocketAddr) {
+    let heard = match timeout(shared.bounds.handshake_max, introduce(&shared, socket, remote)).await {
         Ok(heard) => heard,
         Err(_) => Err(Failure::Broken(io::ErrorKind::TimedOut.into())),
     };
     match heard {
-        Ok((peer, lane, line)) => {
-            let task = answer_peer(Arc::clone(&shared), stream, peer, lane, line);
+        Ok((stream, caller)) => {
+            let task = answer_peer(Arc::clone(&shared), stream, caller);
             let _ = shared.tasks.spawn("members-answer", task);
         }
         Err(Failure::Here(them, why)) => shared.peers.refused(them, remote.ip(), None, &why),
@@ -83,22 +88,32 @@ fn there(refusal: &Refusal) -> Refusal {
 
 async fn introduce(
     shared: &Shared,
-    stream: &mut TcpStream,
+    socket: TcpStream,
     remote: SocketAddr,
-) -> Result<(PeerHello, Lane, u32), Failure> {
-    stream.set_nodelay(true)?;
-    if let Err(why) = may_talk(&shared.secret, remote.ip()) {
-        return Err(refuse(stream, None, why).await);
+) -> Result<(Stream, Caller), Failure> {
+    socket.set_nodelay(true)?;
+    let here = socket.local_addr()?;
+    let mut first = [0];
+    socket.peek(&mut first).await?;
+    // A node without a secret answers TLS, too, so that it can say why it refuses.
+    let mut stream = match first == [HANDSHAKE_RECORD] && shared.identity.feature_level >= LEVEL_MEMBER_TLS {
+        true => members::accept(socket).await?,
+        false => Stream::Plain(socket),
+    };
+    if let Err(why) = may_talk(&shared.secrets, remote.ip()) {
+        return Err(refuse(&mut stream, None, why).await);
     }
-    let here = stream.local_addr()?;
     let admission = shared.admission_of_dialers();
-    answer(stream, &shared.local(&admission, remote), here).await
+    let local = shared.local(&admission, remote, members::channel_binding(&stream)?);
+    let caller = answer(&mut stream, &local, here).await?;
+    Ok((stream, caller))
 }
 
 /// A connection of a proven peer, to its end.
-async fn answer_peer(shared: Arc<Shared>, mut stream: TcpStream, peer: PeerHello, lane: Lane, line: u32) {
-    let mut seat = shared.inbound.enter(&peer, line).await;
+async fn answer_peer(shared: Arc<Shared>, mut stream: Stream, Caller { peer, lane, line, secret }: Caller) {
+    // Counted before the line's previous connection ends: a leader without any connection is taken for dead.
     let counted = shared.peers.connected(&peer, None);
+    let mut seat = shared.inbound.enter(&peer, line).await;
     shared.whereabouts.note(peer.node_id, &peer.reached_at, peer.address);
     let outbox = Outbox::new(shared.bounds.queued_bytes_max);
     let mut requests = Requests {
@@ -109,13 +124,16 @@ async fn answer_peer(shared: Arc<Shared>, mut stream: TcpStream, peer: PeerHello
         running: FuturesUnordered::new(),
         running_bytes: 0,
     };
-    let (from, to) = stream.split();
+    let (from, to) = tokio::io::split(&mut stream);
     let reader = FrameReader::new(from, payload_bytes_max(lane));
     let pings = ping_every(shared.bounds.silence_max);
     // In no fixed order: either half may be busy for long without leaving the other out.
     let lost = tokio::select! {
         lost = requests.handle(reader) => lost,
         lost = write_frames(&outbox, to, pings, &shared.peers.counters) => lost,
+        () = shared.secrets.until(|secrets| !secrets.accepted().contains(&secret)) => {
+            Err(io::Error::other("the secret that it has proven is not accepted any more"))
+        }
         () = seat.told_to_leave() => {
             Err(io::Error::other("another connection takes its place, or its node has left the cluster"))
         }

@@ -15,6 +15,10 @@
 //! that was refused knows that nothing it had to say was seen; and one that was refused in place of that go knows that a
 //! member has refused it.
 //!
+//! The conversation runs inside TLS unless one end is of a release without it or there is no secret. Hellos name feature
+//! levels and proofs cover the hellos, so two nodes that both speak TLS cannot be talked into clear text. The dialer proves
+//! its own secret; the answerer accepts any of its secrets and answers with the same one.
+//!
 //! Each go carries where its sender is reached: a member that has moved is found again by those whom it can still find.
 //! Earlier versions send nothing there, and read nothing.
 //!
@@ -37,6 +41,8 @@ use super::{
 };
 use crate::{
     env::{Lane, Rng},
+    state::settings::LEVEL_MEMBER_TLS,
+    tls::ClusterSecrets,
     types::NodeId,
 };
 
@@ -67,7 +73,12 @@ pub(super) struct Local<'a> {
     pub identity: Identity,
     pub life: u64,
     pub cluster_id: String,
-    pub secret: &'a Secret,
+    /// The accepted secrets, this node's own first; never empty.
+    pub secrets: Vec<Vec<u8>>,
+    /// The TLS session's channel binding; none in clear text.
+    pub binding: Option<[u8; 32]>,
+    /// Whether older releases are refused, too, in clear text.
+    pub requires_tls: bool,
     pub rng: &'a dyn Rng,
     pub admission: &'a Admission,
     /// Where others reach this node, `HOST:PORT`.
@@ -84,6 +95,16 @@ pub(super) struct Wish<'a> {
     pub line: u32,
     /// The address that was dialed, for messages.
     pub address: &'a str,
+}
+
+/// A proven dialer and what it wants.
+#[cfg_attr(test, derive(Debug))]
+pub(super) struct Caller {
+    pub peer: PeerHello,
+    pub lane: Lane,
+    pub line: u32,
+    /// The secret that it has proven.
+    pub secret: Vec<u8>,
 }
 
 /// Why there is no connection.
@@ -109,8 +130,8 @@ impl From<io::Error> for Failure {
 ///
 /// # Errors
 /// The reason not to.
-pub(super) fn may_talk(secret: &Secret, address: IpAddr) -> Result<(), Refusal> {
-    if secret.is_some() || address.to_canonical().is_loopback() {
+pub(super) fn may_talk(secrets: &ClusterSecrets, address: IpAddr) -> Result<(), Refusal> {
+    if !secrets.is_empty() || address.to_canonical().is_loopback() {
         return Ok(());
     }
     let why = format!(
@@ -126,20 +147,24 @@ where
 {
     let mine = local.hello(wish.peer, wish.lane, wish.line);
     let my_message = local.encode(&mine)?;
-    stream.write_all(&my_message).await?;
+    send(stream, &my_message).await?;
     let body = receive(stream, Kind::Hello, None).await?;
     let theirs = decode(&body)?;
     let them = Some(theirs.node_id);
     local.check(stream, them, object(&mine, &theirs, wish.address)).await?;
+    local.check(stream, them, local.allows_channel(&theirs)).await?;
+    let secret = local.key(local.own_secret());
     let their_message = message(Kind::Hello, &body);
-    let proof = local.secret.prove(Side::Dialer, &my_message, &their_message);
-    stream.write_all(&message(Kind::Proof, &proof)).await?;
+    let proof = secret.prove(Side::Dialer, &my_message, &their_message);
+    send(stream, &message(Kind::Proof, &proof)).await?;
     let proof = receive(stream, Kind::Proof, them).await?;
-    let fits = local.secret.is_proof(&proof, Side::Answerer, &my_message, &their_message);
-    local.check(stream, them, proven(fits, theirs.node_id)).await?;
+    let fits = secret.is_proof(&proof, Side::Answerer, &my_message, &their_message);
+    if !fits {
+        return Err(refuse(stream, them, unproven(theirs.node_id)).await);
+    }
     let peer = local.peer(&theirs);
     local.check(stream, them, (local.admission)(&peer)).await?;
-    stream.write_all(&local.go()).await?;
+    send(stream, &local.go()).await?;
     match receive(stream, Kind::Go, them).await {
         Ok(reached_at) => Ok(PeerHello { reached_at: text(&reached_at), ..peer }),
         Err(Failure::There(_, why)) => Err(Failure::NotAdmitted(peer.node_id, why)),
@@ -148,11 +173,7 @@ where
 }
 
 /// Hears whoever has connected, and says which lane and line it wants. `here` is this end of the socket.
-pub(super) async fn answer<S>(
-    stream: &mut S,
-    local: &Local<'_>,
-    here: SocketAddr,
-) -> Result<(PeerHello, Lane, u32), Failure>
+pub(super) async fn answer<S>(stream: &mut S, local: &Local<'_>, here: SocketAddr) -> Result<Caller, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
@@ -161,28 +182,64 @@ where
     let them = Some(theirs.node_id);
     let mine = local.hello(theirs.node_id, theirs.lane, theirs.line);
     local.check(stream, them, object(&theirs, &mine, &here.to_string())).await?;
+    local.check(stream, them, local.allows_channel(&theirs)).await?;
     let (my_message, their_message) = (local.encode(&mine)?, message(Kind::Hello, &body));
-    stream.write_all(&my_message).await?;
+    send(stream, &my_message).await?;
     let proof = receive(stream, Kind::Proof, them).await?;
-    let fits = local.secret.is_proof(&proof, Side::Dialer, &their_message, &my_message);
-    local.check(stream, them, proven(fits, theirs.node_id)).await?;
-    let proof = local.secret.prove(Side::Answerer, &their_message, &my_message);
-    stream.write_all(&message(Kind::Proof, &proof)).await?;
+    let fits =
+        |secret: &&Vec<u8>| local.key(secret).is_proof(&proof, Side::Dialer, &their_message, &my_message);
+    let Some(secret) = local.secrets.iter().find(fits).cloned() else {
+        return Err(refuse(stream, them, unproven(theirs.node_id)).await);
+    };
+    let proof = local.key(&secret).prove(Side::Answerer, &their_message, &my_message);
+    send(stream, &message(Kind::Proof, &proof)).await?;
     let reached_at = receive(stream, Kind::Go, them).await?;
     let peer = PeerHello { reached_at: text(&reached_at), ..local.peer(&theirs) };
     local.check(stream, them, (local.admission)(&peer)).await?;
-    stream.write_all(&local.go()).await?;
-    Ok((peer, theirs.lane, theirs.line))
+    send(stream, &local.go()).await?;
+    Ok(Caller { peer, lane: theirs.lane, line: theirs.line, secret })
 }
 
 impl Local<'_> {
+    /// Empty without a secret.
+    pub fn own_secret(&self) -> &[u8] {
+        &self.secrets[0]
+    }
+
+    fn has_secret(&self) -> bool {
+        !self.own_secret().is_empty()
+    }
+
+    fn key(&self, secret: &[u8]) -> Secret {
+        Secret::new(Some(secret)).bound_to(self.binding)
+    }
+
+    /// Refuses clear text where TLS is possible or required.
+    fn allows_channel(&self, theirs: &Hello) -> Result<(), Refusal> {
+        let (me, them) = (self.identity.node_id, theirs.node_id);
+        let why = if self.binding.is_some() || !self.has_secret() {
+            return Ok(());
+        } else if self.identity.feature_level.min(theirs.feature_level) >= LEVEL_MEMBER_TLS {
+            format!(
+                "nodes {me} and {them} both speak TLS and refuse clear text: something between them breaks TLS"
+            )
+        } else if self.requires_tls {
+            format!(
+                "node {me} talks to members by TLS only, and node {them} is of a release without it: upgrade that node"
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(Objection::Version, why))
+    }
+
     fn hello(&self, wanted: NodeId, lane: Lane, line: u32) -> Hello {
         let mut nonce = [0; 32];
         for word in nonce.chunks_exact_mut(8) {
             word.copy_from_slice(&self.rng.next_u64().to_le_bytes());
         }
         let Identity { node_id, incarnation, feature_level } = self.identity;
-        let (has_secret, cluster_id, life) = (self.secret.is_some(), self.cluster_id.clone(), self.life);
+        let (has_secret, cluster_id, life) = (self.has_secret(), self.cluster_id.clone(), self.life);
         Hello { nonce, node_id, wanted, incarnation, life, feature_level, lane, line, has_secret, cluster_id }
     }
 
@@ -228,13 +285,11 @@ impl Local<'_> {
     }
 }
 
-fn proven(fits: bool, node_id: NodeId) -> Result<(), Refusal> {
-    if fits {
-        Ok(())
-    } else {
-        let why = format!("node {node_id} has another cluster secret, or is none of its members");
-        Err(Refusal::new(Objection::Secret, why))
-    }
+fn unproven(node_id: NodeId) -> Refusal {
+    Refusal::new(
+        Objection::Secret,
+        format!("node {node_id} has another cluster secret, or is none of its members"),
+    )
 }
 
 fn decode(body: &[u8]) -> Result<Hello, Failure> {
@@ -250,7 +305,7 @@ pub(super) async fn refuse<S>(stream: &mut S, them: Option<NodeId>, why: Refusal
 where
     S: AsyncWrite + Unpin,
 {
-    let _ = stream.write_all(&message(Kind::Refusal, &why.encode())).await;
+    let _ = send(stream, &message(Kind::Refusal, &why.encode())).await;
     let _ = stream.shutdown().await;
     Failure::Here(them, why)
 }
@@ -278,6 +333,11 @@ where
     } else {
         Err(no_member("it speaks out of turn").into())
     }
+}
+
+async fn send<S: AsyncWrite + Unpin>(stream: &mut S, message: &[u8]) -> io::Result<()> {
+    stream.write_all(message).await?;
+    stream.flush().await
 }
 
 async fn read_exact<S>(stream: &mut S, to: &mut [u8]) -> io::Result<()>

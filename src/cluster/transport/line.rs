@@ -10,6 +10,9 @@
 //!
 //! Calls queue while it is open. In the pause they fail at once and say why the last attempt did; the first after it
 //! makes the next attempt, so a peer that nobody calls costs nothing. It does not own whom to connect to.
+//!
+//! When this node's secret changes, the line connects anew, because the peer ends the connection once it drops the old
+//! secret. New calls queue for the next connection while the open ones are answered, so none fails and order is kept.
 
 use std::{
     convert::Infallible,
@@ -26,23 +29,40 @@ use parking_lot::Mutex;
 use tokio::{
     net::{TcpStream, lookup_host},
     sync::oneshot,
-    time::{Duration, Instant, timeout},
+    time::{Duration, Instant, sleep, timeout},
 };
 
 use super::{
     Shared,
     bounds::{backoff, payload_bytes_max},
     frame::{FrameReader, HEADER_BYTES},
-    handshake::{Failure, PeerHello, Wish, dial, may_talk},
+    handshake::{Failure, Wish, dial, may_talk},
     link::Link,
     outbox::write_frames,
+    peers::Connected,
     refusal::{Objection, Refusal, Unreached},
     silence::{Silence, ping_every},
 };
-use crate::{env::Lane, types::NodeId};
+use crate::{
+    env::Lane,
+    tls::{Stream, members},
+    types::NodeId,
+};
 
 /// A line that has been down for this long beyond its pause is forgotten when another is made.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+
+/// How long new calls are held back for open ones when the secret changes, and how often those are looked at.
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+const DRAIN_POLL: Duration = Duration::from_millis(1);
+
+/// A stream with a proven peer at its other end.
+struct Session {
+    stream: Stream,
+    /// The secret that this node has proven.
+    secret: Vec<u8>,
+    _counted: Connected,
+}
 
 /// The way to a peer at an address, on a lane.
 #[derive(Debug)]
@@ -121,22 +141,36 @@ impl Line {
         sent.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.name())))
     }
 
-    /// One connection, from the attempt to its end.
-    async fn run(self: Arc<Self>, shared: Arc<Shared>, link: Arc<Link>, failures: u32) {
-        let (failures, was_reached, why) = match self.connect(&shared).await {
-            Err(Unreached { why, objection }) => {
-                let why = format!("{} is not connected: {why}", self.name());
-                (failures.saturating_add(1), false, Unreached { why, objection })
-            }
-            Ok((stream, peer)) => {
-                // Whoever was told that it is away is told that it is not.
-                if self.lane == Lane::Urgent && failures > 0 {
-                    let again = if self.was_connected.load(Relaxed) { " again" } else { "" };
-                    tracing::info!("{} is connected{again}", self.name());
+    /// One connection, and those that replace it for a new secret, from the attempt to the end.
+    async fn run(self: Arc<Self>, shared: Arc<Shared>, mut link: Arc<Link>, failures: u32) {
+        let mut connected = self.connect(&shared).await;
+        // Whoever was told that it is away is told that it is not.
+        if connected.is_ok() && self.lane == Lane::Urgent && failures > 0 {
+            let again = if self.was_connected.load(Relaxed) { " again" } else { "" };
+            tracing::info!("{} is connected{again}", self.name());
+        }
+        let (failures, was_reached, why) = loop {
+            let mut session = match connected {
+                Ok(session) => session,
+                Err(Unreached { why, objection }) => {
+                    let why = format!("{} is not connected: {why}", self.name());
+                    break (failures.saturating_add(1), false, Unreached { why, objection });
                 }
-                let lost = self.converse(&shared, &link, stream, &peer).await;
-                (1, true, format!("{} was lost: {lost}", self.name()).into())
-            }
+            };
+            let mut next = None;
+            let lost = tokio::select! {
+                lost = self.converse(&shared, &link, &mut session.stream) => lost,
+                () = async {
+                    shared.secrets.until(|secrets| secrets.own() != session.secret).await;
+                    next = Some(self.queue_anew(&shared));
+                    drain(&link).await;
+                } => io::Error::other("the cluster's secret has changed"),
+            };
+            let why = Unreached::from(format!("{} was lost: {lost}", self.name()));
+            let Some(next) = next else { break (1, true, why) };
+            std::mem::replace(&mut link, next).close(&why);
+            // The old session stays open meanwhile: a leader without any connection is taken for dead.
+            connected = self.connect(&shared).await;
         };
         match (self.lane, failures) {
             // Once for all lanes, and once for all tries.
@@ -148,20 +182,45 @@ impl Line {
         link.close(&why);
     }
 
-    /// A socket with the proven peer at its other end, or why there is none.
-    async fn connect(&self, shared: &Shared) -> Result<(TcpStream, PeerHello), Unreached> {
+    /// Sends calls from now on to a link that has no connection yet.
+    fn queue_anew(&self, shared: &Shared) -> Arc<Link> {
+        let link = Arc::new(Link::new(shared.bounds.queued_bytes_max));
+        *self.phase.lock() = Phase::Open(Arc::clone(&link));
+        link
+    }
+
+    /// A stream to the peer's address: by TLS, or in clear text if the peer hangs up on that, as older releases do. The
+    /// handshake decides whether clear text is acceptable, and tells the peer if not.
+    async fn open(&self, shared: &Shared) -> Result<(Stream, SocketAddr), Unreached> {
         let bounds = &shared.bounds;
-        let (mut stream, remote) = match timeout(bounds.connect_max, self.reach(shared)).await {
-            Ok(reached) => reached?,
-            Err(_) => return Err(format!("no answer within {:?}", bounds.connect_max).into()),
+        let reach = || async {
+            let reached = timeout(bounds.connect_max, self.reach(shared)).await;
+            reached.unwrap_or_else(|_| Err(format!("no answer within {:?}", bounds.connect_max).into()))
         };
+        if shared.speaks_tls() {
+            let (socket, remote) = reach().await?;
+            match timeout(bounds.handshake_max, members::connect(socket)).await {
+                Ok(Ok(stream)) => return Ok((stream, remote)),
+                Ok(Err(error)) => tracing::debug!(%error, "{} does not answer TLS", self.name()),
+                Err(_) => return Err(format!("no handshake within {:?}", bounds.handshake_max).into()),
+            }
+        }
+        reach().await.map(|(socket, remote)| (Stream::Plain(socket), remote))
+    }
+
+    /// A session with the peer, or why there is none.
+    async fn connect(&self, shared: &Shared) -> Result<Session, Unreached> {
+        let bounds = &shared.bounds;
+        let (mut stream, remote) = self.open(shared).await?;
+        let binding = members::channel_binding(&stream).map_err(|error| error.to_string())?;
         let wish = Wish { peer: self.peer, lane: self.lane, line: self.number, address: &self.address };
         let admission = shared.admission();
-        let local = shared.local(&admission, remote);
+        let local = shared.local(&admission, remote, binding);
         let failure = match timeout(bounds.handshake_max, dial(&mut stream, &local, wish)).await {
             Ok(Ok(peer)) => {
                 shared.note_found(self.peer, &peer);
-                return Ok((stream, peer));
+                let _counted = shared.peers.connected(&peer, Some(&self.address));
+                return Ok(Session { stream, secret: local.own_secret().to_vec(), _counted });
             }
             Ok(Err(failure)) => failure,
             Err(_) => return Err(format!("no handshake within {:?}", bounds.handshake_max).into()),
@@ -190,7 +249,7 @@ impl Line {
         let resolved = lookup_host(&*self.address).await.map_err(said)?;
         let mut why = Unreached::from("the address means nothing".to_owned());
         for remote in resolved {
-            if let Err(reason) = may_talk(&shared.secret, remote.ip()) {
+            if let Err(reason) = may_talk(&shared.secrets, remote.ip()) {
                 shared.peers.refused(None, remote.ip(), Some((self.peer, &self.address)), &reason);
                 why = Unreached { why: reason.why, objection: Some(reason.objection) };
                 continue;
@@ -208,18 +267,11 @@ impl Line {
     }
 
     /// Sends what is queued and takes replies until the connection is lost; says how.
-    async fn converse(
-        &self,
-        shared: &Shared,
-        link: &Link,
-        mut stream: TcpStream,
-        peer: &PeerHello,
-    ) -> io::Error {
-        let _counted = shared.peers.connected(peer, Some(&self.address));
+    async fn converse(&self, shared: &Shared, link: &Link, stream: &mut Stream) -> io::Error {
         if self.was_connected.swap(true, Relaxed) {
             shared.peers.counters.reconnected();
         }
-        let (from, to) = stream.split();
+        let (from, to) = tokio::io::split(stream);
         let reader = FrameReader::new(from, payload_bytes_max(self.lane));
         let pings = ping_every(shared.bounds.silence_max);
         // In no fixed order: either half may be busy for long without leaving the other out.
@@ -237,6 +289,14 @@ impl Line {
             crate::env::ANYBODY => format!("the node at {}", self.address),
             peer => format!("node {peer} at {}", self.address),
         }
+    }
+}
+
+/// Waits until a link's calls are answered, for at most [`DRAIN_MAX`].
+async fn drain(link: &Link) {
+    let give_up = Instant::now() + DRAIN_MAX;
+    while !link.is_idle() && Instant::now() < give_up {
+        sleep(DRAIN_POLL).await;
     }
 }
 

@@ -60,6 +60,11 @@ impl Link {
         Ok(answer)
     }
 
+    /// Whether every call has its reply.
+    pub fn is_idle(&self) -> bool {
+        self.calls.lock().waiting.is_empty()
+    }
+
     /// Gives a frame from the peer to whom it is for.
     ///
     /// # Errors

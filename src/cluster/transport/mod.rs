@@ -19,8 +19,8 @@
 //! itself. Within a connection order is kept from `call` to the handler's first poll.
 //!
 //! It does not own what requests mean, who is a member (it asks [`Admission`]), or trying again: a call is sent
-//! once, and fails as [`Network::call`] says. There is no TLS: without a secret only this machine is talked to, with
-//! one members are proven and what they say can be read on the way.
+//! once, and fails as [`Network::call`] says. Without a secret only this machine is talked to, in clear text. With one,
+//! members prove it inside TLS ([`tls::members`](crate::tls::members)).
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ use std::{
     net::SocketAddr,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     task::{Context, Poll},
 };
@@ -46,6 +46,8 @@ use tokio::{
 use crate::{
     env::{ANYBODY, Lane, Network, PeerHandler, Rng, Traffic},
     runtime,
+    state::settings::LEVEL_MEMBER_TLS,
+    tls::ClusterSecrets,
     types::NodeId,
 };
 
@@ -72,8 +74,8 @@ pub use self::{
     refusal::{Objection, Refusal, objection},
 };
 use self::{
-    bounds::payload_bytes_max, handshake::Local, inbound::Inbound, line::Line, peers::Peers, secret::Secret,
-    tasks::Tasks, whereabouts::Whereabouts,
+    bounds::payload_bytes_max, handshake::Local, inbound::Inbound, line::Line, peers::Peers, tasks::Tasks,
+    whereabouts::Whereabouts,
 };
 
 /// Why calls fail after [`Transport::stop`].
@@ -98,8 +100,10 @@ pub struct Setup {
     pub cluster_id: watch::Receiver<String>,
     /// Where others reach this node, `HOST:PORT`; it is told to whom it connects. Empty = nobody is told.
     pub reached_at: String,
-    /// What all members know and nobody else. Without one, or with an empty one, only this machine is talked to.
-    pub secret: Option<Vec<u8>>,
+    /// What all members know and nobody else. Without one, only this machine is talked to.
+    pub secrets: ClusterSecrets,
+    /// Whether nodes of releases without TLS are refused from the start.
+    pub requires_tls: bool,
     /// What its connections are allowed.
     pub bounds: Bounds,
     /// For nonces and pauses.
@@ -119,7 +123,8 @@ struct Shared {
     life: u64,
     cluster_id: watch::Receiver<String>,
     reached_at: String,
-    secret: Secret,
+    secrets: ClusterSecrets,
+    requires_tls: AtomicBool,
     bounds: Bounds,
     rng: Arc<dyn Rng>,
     /// By lane.
@@ -141,13 +146,14 @@ impl Transport {
     /// Answers at `listener` from now on. Call it inside a runtime.
     #[must_use]
     pub fn start(listener: TcpListener, setup: Setup) -> Self {
-        let Setup { identity, cluster_id, reached_at, secret, bounds, rng, tasks } = setup;
+        let Setup { identity, cluster_id, reached_at, secrets, requires_tls, bounds, rng, tasks } = setup;
         let shared = Arc::new(Shared {
             identity,
             life: rng.next_u64(),
             cluster_id,
             reached_at,
-            secret: Secret::new(secret.as_deref()),
+            secrets,
+            requires_tls: requires_tls.into(),
             bounds,
             rng,
             handlers: RwLock::default(),
@@ -169,6 +175,15 @@ impl Transport {
     pub fn set_admission(&self, admission: Admission) {
         *self.0.admission.write() = admission;
         self.ask_admission_again();
+    }
+
+    /// From now on nodes of releases without TLS are refused, and lose the connections that they have made. Does nothing
+    /// without a secret.
+    pub fn require_tls(&self) {
+        if self.0.speaks_tls() && !self.0.requires_tls.swap(true, Relaxed) {
+            self.0.inbound.keep(|peer| peer.feature_level >= LEVEL_MEMBER_TLS);
+            tracing::info!("members talk by TLS only");
+        }
     }
 
     /// Ends what connections peers have made that the hook refuses by now.
@@ -317,6 +332,10 @@ impl Shared {
         }
     }
 
+    fn speaks_tls(&self) -> bool {
+        self.identity.feature_level >= LEVEL_MEMBER_TLS && !self.secrets.is_empty()
+    }
+
     fn admission(&self) -> Admission {
         Arc::clone(&self.admission.read())
     }
@@ -331,12 +350,19 @@ impl Shared {
     }
 
     /// This node at one end of a connection with `remote`.
-    fn local<'a>(&'a self, admission: &'a Admission, remote: SocketAddr) -> Local<'a> {
+    fn local<'a>(
+        &'a self,
+        admission: &'a Admission,
+        remote: SocketAddr,
+        binding: Option<[u8; 32]>,
+    ) -> Local<'a> {
         Local {
             identity: self.identity,
             life: self.life,
             cluster_id: self.cluster_id.borrow().clone(),
-            secret: &self.secret,
+            secrets: self.secrets.accepted(),
+            binding,
+            requires_tls: self.requires_tls.load(Relaxed),
             rng: &*self.rng,
             admission,
             reached_at: &self.reached_at,
@@ -357,7 +383,7 @@ impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport")
             .field("identity", &self.0.identity)
-            .field("secret", &self.0.secret)
+            .field("secrets", &self.0.secrets)
             .finish_non_exhaustive()
     }
 }

@@ -154,6 +154,7 @@ pub(super) async fn write_frames<W: AsyncWrite + Unpin>(
         batch.close();
         counters.sent(batch.frames, batch.bytes);
         to.write_all_buf(&mut batch).await?;
+        to.flush().await?;
         outbox.written(batch.cost);
         batch.reset();
     }

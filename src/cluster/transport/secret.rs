@@ -4,8 +4,8 @@
 //! cluster ids, the lane. The hash begins with the side it speaks for, so that neither side's proof is of any use for the
 //! other, and a nonce of one's own is in it, so that no proof fits twice.
 //!
-//! A stranger who listens can try guesses against what was heard: a secret has to be long. What follows the handshake is
-//! neither encrypted nor signed.
+//! Inside TLS the key is bound to the session, so that a proof is of no use in another one. Whoever is dialed in a member's
+//! place can try guesses against the proof that it gets: a secret has to be long.
 
 use std::fmt;
 
@@ -34,8 +34,13 @@ impl Secret {
         Self(secret.map(|secret| blake3::derive_key(CONTEXT, secret)))
     }
 
+    /// The key for the TLS session with this channel binding; in clear text, which has none, the same key.
+    pub fn bound_to(self, binding: Option<[u8; 32]>) -> Self {
+        Self(self.0.map(|key| binding.map_or(key, |binding| blake3::keyed_hash(&key, &binding).into())))
+    }
+
     /// Whether there is one.
-    pub fn is_some(&self) -> bool {
+    fn is_some(&self) -> bool {
         self.0.is_some()
     }
 

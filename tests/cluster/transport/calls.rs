@@ -43,7 +43,7 @@ async fn every_lane_has_its_own_way_there_and_back() {
         assert_eq!(two.call(&one, lane, "back").await.unwrap(), format!("{lane:?} 2 back"));
     }
     let status = one.peer(2).unwrap();
-    assert_eq!((status.address, status.seen, status.connections), (two.address.clone(), Some((3, 102)), 15));
+    assert_eq!((status.address, status.seen, status.connections), (two.address.clone(), Some((4, 102)), 15));
     assert_eq!(one.traffic().connects, 15);
     assert!(one.traffic().frames_sent >= 15 && one.traffic().bytes_received > 200);
 }
@@ -182,7 +182,7 @@ async fn a_peer_that_comes_back_is_called_again() {
     });
     assert_eq!(reply.await, "Append 1 you again");
     assert_eq!(one.traffic().reconnects, 1);
-    assert_eq!(one.peer(2).unwrap().seen, Some((3, 7)));
+    assert_eq!(one.peer(2).unwrap().seen, Some((4, 7)));
 }
 
 #[tokio::test]

@@ -19,7 +19,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{Plan, node, plan, proxy::Proxy, until, within};
+use super::{Plan, node, old_node, plan, proxy::Proxy, until, within};
 
 /// Everything that comes until the other end closes or resets.
 async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
@@ -30,7 +30,7 @@ async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
 
 #[tokio::test]
 async fn a_handshake_that_was_overheard_opens_nothing() {
-    let (one, two) = (node(1).await, node(2).await);
+    let (one, two) = (old_node(1).await, node(2).await);
     let seen = Arc::<AtomicUsize>::default();
     let handler: PeerHandler = {
         let seen = Arc::clone(&seen);
@@ -79,7 +79,7 @@ async fn garbage_gets_no_answer() {
 
 #[tokio::test]
 async fn garbage_in_a_proven_connection_ends_it_and_nothing_else() {
-    let (one, two) = (node(1).await, node(2).await);
+    let (one, two) = (old_node(1).await, node(2).await);
     // A length of 4 GiB; a kind that is none; a reply to nobody.
     for garbage in [[0xff; 13], [0; 13], [0, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 2]] {
         let proxy = Proxy::to(&two.address).await;

@@ -1,6 +1,7 @@
 //! Members that call each other over real sockets: what comes through, who is refused, and what strangers can do.
 
 mod calls;
+mod encryption;
 mod hostile;
 mod moving;
 mod proxy;
@@ -14,6 +15,8 @@ use scribe_ledger::{
     cluster::transport::{Bounds, Identity, PeerStatus, Setup, Transport},
     env::{Lane, Network, PeerHandler, Traffic, real::OsRng},
     runtime::Tasks,
+    state::settings::LEVEL_MEMBER_TLS,
+    tls::ClusterSecrets,
     types::NodeId,
 };
 use tokio::{net::TcpListener, sync::watch};
@@ -25,6 +28,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 struct Node {
     id: NodeId,
     transport: Transport,
+    secrets: ClusterSecrets,
     address: String,
     cluster_id: watch::Sender<String>,
 }
@@ -33,6 +37,7 @@ struct Node {
 struct Plan {
     node_id: NodeId,
     incarnation: u64,
+    feature_level: u32,
     cluster_id: &'static str,
     /// Whether it tells others where it is reached.
     tells: bool,
@@ -44,6 +49,7 @@ fn plan(node_id: NodeId) -> Plan {
     Plan {
         node_id,
         incarnation: 100 + node_id,
+        feature_level: LEVEL_MEMBER_TLS,
         cluster_id: "c1",
         tells: false,
         secret: Some(b"a secret of the tests"),
@@ -60,21 +66,39 @@ impl Plan {
         let listener = TcpListener::bind(address).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (sender, cluster_id) = watch::channel(self.cluster_id.to_owned());
-        let identity = Identity { node_id: self.node_id, incarnation: self.incarnation, feature_level: 3 };
-        let secret = self.secret.map(<[u8]>::to_vec);
+        let identity = Identity {
+            node_id: self.node_id,
+            incarnation: self.incarnation,
+            feature_level: self.feature_level,
+        };
+        let secrets = ClusterSecrets::new(self.secret);
         let reached_at = if self.tells { address.clone() } else { String::new() };
         let (rng, tasks) = (Arc::new(OsRng), Tasks::default());
-        let setup = Setup { identity, cluster_id, reached_at, secret, bounds: self.bounds, rng, tasks };
+        let setup = Setup {
+            identity,
+            cluster_id,
+            reached_at,
+            secrets: secrets.clone(),
+            requires_tls: false,
+            bounds: self.bounds,
+            rng,
+            tasks,
+        };
         let transport = Transport::start(listener, setup);
         for lane in Lane::ALL {
             transport.serve(lane, echo(lane));
         }
-        Node { id: self.node_id, transport, address, cluster_id: sender }
+        Node { id: self.node_id, transport, secrets, address, cluster_id: sender }
     }
 }
 
 async fn node(node_id: NodeId) -> Node {
     plan(node_id).start().await
+}
+
+/// A node of a release without TLS, which talks in clear text.
+async fn old_node(node_id: NodeId) -> Node {
+    Plan { feature_level: LEVEL_MEMBER_TLS - 1, ..plan(node_id) }.start().await
 }
 
 impl Node {

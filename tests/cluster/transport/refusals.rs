@@ -112,5 +112,5 @@ async fn an_id_that_is_used_again_whoever_dials() {
     until("it was told", || again.traffic().refused == 2).await;
     // The first one is not disturbed.
     assert_eq!(two.call(&one, Lane::Control, "me").await.unwrap(), "Control 2 me");
-    assert_eq!(one.peer(2).unwrap().seen, Some((3, 102)));
+    assert_eq!(one.peer(2).unwrap().seen, Some((4, 102)));
 }

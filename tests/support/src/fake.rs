@@ -317,6 +317,7 @@ pub fn start(setup: &Setup) -> FakeServer {
         setup.guard.commit(setup.guard.prepare(&config).unwrap());
     }
     let app = App {
+        tls: Default::default(),
         backend,
         node: Arc::new(One { disk_full: setup.disk_full, unhealthy: setup.unhealthy }),
         metrics: Arc::new(Metrics::new()),

@@ -27,7 +27,7 @@ from .records import (
     with_query,
 )
 from .streaming import AsyncTransport
-from .transport import Answer, Request, Server, Stream, Transport
+from .transport import Answer, Request, Server, Stream, Transport, tls_context
 from .verifying import Verifier
 
 #: What a write demands of its key: the seq of its newest version, or whether it has a value.
@@ -55,7 +55,10 @@ class AsyncClient:
     :param timeout: seconds that a call may take with all its retries. The ledger recognises a repeated write for
         ``limits.idempotency_window_secs`` (300): stay well below.
     :param api_key: sent as ``Authorization: Bearer …``.
-    :param ssl_context: for ``https``, where the system's certificates are not those to trust.
+    :param cacert: PEM file with the CAs that ``https`` servers are checked against; by default the system's.
+    :param cert: PEM file with a client certificate.
+    :param cert_key: PEM file with its private key, unless that is in ``cert``.
+    :param ssl_context: instead of these three, for other TLS settings.
     """
 
     def __init__(
@@ -69,6 +72,9 @@ class AsyncClient:
         state: Union[str, PathLike[str], None] = None,
         timeout: float = 30.0,
         api_key: Optional[str] = None,
+        cacert: Union[str, PathLike[str], None] = None,
+        cert: Union[str, PathLike[str], None] = None,
+        cert_key: Union[str, PathLike[str], None] = None,
         ssl_context: Optional[ssl.SSLContext] = None,
         transport: Optional[Transport] = None,
     ) -> None:
@@ -81,6 +87,10 @@ class AsyncClient:
             raise ValueError("keys, witnesses and state are for verify=True")
         if quorum is not None and not witnesses:
             raise ValueError("a quorum is one of witnesses: name them")
+        if cacert or cert or cert_key:
+            if ssl_context:
+                raise ValueError("give ssl_context or cacert, cert and cert_key, not both")
+            ssl_context = tls_context(cacert, cert, cert_key)
 
         self._servers = [Server.parse(url, ssl_context) for url in urls]
         self._server = 0
@@ -306,6 +316,10 @@ class AsyncClient:
                     wait = max(wait, failure.retry_after or 0.0)
             except NoAnswer as error:
                 failure = error
+                # Nothing was sent, and waiting does not make the only server's certificate trusted.
+                is_untrusted = isinstance(error.__cause__, ssl.SSLCertVerificationError)
+                if is_untrusted and len(self._servers) == 1 and not may_be_written:
+                    raise
             is_refused = isinstance(failure, ServerError) and not failure.is_passing
             # What is wrong with the write itself is so for all attempts, because they have one name.
             if isinstance(failure, ServerError) and is_refused and failure.status < 500:

@@ -28,6 +28,9 @@ class Client:
         state: Union[str, PathLike[str], None] = None,
         timeout: float = 30.0,
         api_key: Optional[str] = None,
+        cacert: Union[str, PathLike[str], None] = None,
+        cert: Union[str, PathLike[str], None] = None,
+        cert_key: Union[str, PathLike[str], None] = None,
         ssl_context: Optional[ssl.SSLContext] = None,
     ) -> None:
         self._ledger = AsyncClient(
@@ -39,6 +42,9 @@ class Client:
             state=state,
             timeout=timeout,
             api_key=api_key,
+            cacert=cacert,
+            cert=cert,
+            cert_key=cert_key,
             ssl_context=ssl_context,
             transport=BlockingTransport(),
         )

@@ -7,13 +7,36 @@ from __future__ import annotations
 
 import ssl
 from dataclasses import dataclass, field
-from typing import Callable, Dict, Mapping, Optional, Protocol, Tuple, TypeVar
+from os import PathLike
+from typing import Callable, Dict, Mapping, Optional, Protocol, Tuple, TypeVar, Union
 from urllib.parse import urlsplit
 
 T = TypeVar("T")
 
 #: Longest answer that is taken into memory: the largest page of a scan in base64, with room.
 ANSWER_BYTES_MAX = 256 << 20
+
+
+def tls_context(
+    cacert: Union[str, PathLike[str], None],
+    cert: Union[str, PathLike[str], None],
+    cert_key: Union[str, PathLike[str], None],
+) -> ssl.SSLContext:
+    """A context from PEM files. Raises ValueError with the file that cannot be used."""
+    if cert_key and not cert:
+        raise ValueError("cert_key needs cert")
+    try:
+        context = ssl.create_default_context(cafile=cacert)
+    except OSError as error:
+        raise ValueError(f"cacert {cacert} is no readable PEM file with certificates: {error}") from error
+    if cert:
+        try:
+            # Without a password OpenSSL would ask for one on the terminal.
+            context.load_cert_chain(cert, cert_key, password="")
+        except OSError as error:
+            files = f"cert {cert} and cert_key {cert_key or cert}"
+            raise ValueError(f"{files} are no PEM certificate with its unencrypted key: {error}") from error
+    return context
 
 
 @dataclass(frozen=True)

@@ -9,13 +9,13 @@ use crate::sim::SimRng;
 struct End {
     node_id: NodeId,
     cluster_id: &'static str,
-    secret: Secret,
+    secret: &'static [u8],
     rng: SimRng,
     admission: Admission,
 }
 
 fn end(node_id: NodeId) -> End {
-    let (secret, rng) = (Secret::new(Some(b"secret")), SimRng::new(node_id));
+    let (secret, rng) = (b"secret", SimRng::new(node_id));
     End { node_id, cluster_id: "c", secret, rng, admission: Arc::new(|_| Ok(())) }
 }
 
@@ -25,7 +25,9 @@ impl End {
             identity: Identity { node_id: self.node_id, incarnation: 10, feature_level: 3 },
             life: 7,
             cluster_id: self.cluster_id.into(),
-            secret: &self.secret,
+            secrets: vec![self.secret.to_vec()],
+            binding: None,
+            requires_tls: false,
             rng: &self.rng,
             admission: &self.admission,
             reached_at: "here:9001",
@@ -42,7 +44,7 @@ const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCAL
 const WISH: Wish<'_> = Wish { peer: 2, lane: Lane::Fetch, line: 4, address: "two:9001" };
 
 type Dialed = Result<PeerHello, Failure>;
-type Answered = Result<(PeerHello, Lane, u32), Failure>;
+type Answered = Result<Caller, Failure>;
 
 async fn meet(dialer: &End, answerer: &End) -> (Dialed, Answered) {
     let (mut near, mut far) = tokio::io::duplex(256);
@@ -78,12 +80,13 @@ async fn members_get_to_know_each_other() {
         address: ADDRESS,
     };
     assert_eq!(dialed.unwrap(), expected(2));
-    assert_eq!(answered.unwrap(), (expected(1), Lane::Fetch, 4));
+    let Caller { peer, lane, line, .. } = answered.unwrap();
+    assert_eq!((peer, lane, line), (expected(1), Lane::Fetch, 4));
 }
 
 #[tokio::test]
 async fn a_node_with_another_secret_is_refused_and_proves_nothing() {
-    let stranger = End { secret: Secret::new(Some(b"guess")), ..end(1) };
+    let stranger = End { secret: b"guess", ..end(1) };
     let why = refused(&stranger, &end(2), false).await;
     assert_eq!(why, "node 1 has another cluster secret, or is none of its members");
 }
@@ -109,9 +112,9 @@ async fn an_answerer_that_takes_any_proof_is_found_out() {
 
 #[tokio::test]
 async fn either_hook_can_refuse_and_is_asked_about_the_proven_only() {
-    let refusing = |node_id, secret: &[u8]| End {
+    let refusing = |node_id, secret: &'static [u8]| End {
         admission: Arc::new(|peer| Err(not_admitted(format!("node {} was removed", peer.node_id)))),
-        secret: Secret::new(Some(secret)),
+        secret,
         ..end(node_id)
     };
     assert_eq!(refused(&end(1), &refusing(2, b"secret"), false).await, "node 1 was removed");
@@ -185,7 +188,7 @@ async fn what_is_no_member_is_not_talked_to() {
 
 #[test]
 fn without_a_secret_only_this_machine_is_talked_to() {
-    let (none, some) = (Secret::new(None), Secret::new(Some(b"s")));
+    let (none, some) = (ClusterSecrets::new([b""]), ClusterSecrets::new([b"s"]));
     for here in ["127.0.0.1", "127.8.8.8", "::1", "::ffff:127.0.0.1"] {
         may_talk(&none, here.parse().unwrap()).unwrap();
     }

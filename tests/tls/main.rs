@@ -1,0 +1,8 @@
+//! TLS of the built programs, seen by curl, openssl and `scribe`.
+
+mod certs;
+mod clients;
+mod handshakes;
+mod reload;
+mod rollout;
+mod site;
