@@ -11,6 +11,7 @@ use crate::{
     check::CheckArgs,
     http::Patience,
     peer::command::PeerArgs,
+    run::Protocol,
     run::pacing::Arrivals,
     workload::{keys::Order, requests::Format, values::Sizes},
 };
@@ -78,6 +79,9 @@ pub struct Common {
     /// Connections [default: 64, bulk 4].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: Option<u16>,
+    /// How the load is sent; grpc is scribe.v1 and implies --http 2.
+    #[arg(long, value_enum, default_value_t = Protocol::Http)]
+    pub protocol: Protocol,
     /// HTTP version: 1 is HTTP/1.1, 2 is HTTP/2 with prior knowledge.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     pub http: u8,

@@ -11,7 +11,7 @@ use crate::{
     http::Target,
     peer,
     run::{
-        Http, Limit, Plan, Workload,
+        Http, Limit, Plan, Protocol, Workload,
         pacing::{Arrivals, Pace},
     },
     sweep::Search,
@@ -141,7 +141,11 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     let workload = parts.workload;
     let records = records(common, workload, parts.values)?;
     let targets = common.url.iter().map(|url| Target::resolve(url)).collect::<Result<Vec<_>, _>>()?;
-    let http = match (common.http, common.pipeline, common.streams) {
+    let is_grpc = common.protocol == Protocol::Grpc;
+    if is_grpc && workload.format() != Format::Binary {
+        return Err("--protocol grpc sends batches as binary frames, not as NDJSON".to_owned());
+    }
+    let http = match (if is_grpc { 2 } else { common.http }, common.pipeline, common.streams) {
         (2, Some(_), _) => return Err("--pipeline is for HTTP/1.1; with --http 2 say --streams".to_owned()),
         (2, None, streams) => Http::Two { streams: usize::from(streams.unwrap_or(STREAMS_DEFAULT)) },
         (_, _, Some(_)) => return Err("--streams needs --http 2; with HTTP/1.1 say --pipeline".to_owned()),
@@ -172,6 +176,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
     let plan = Plan {
         workload,
         peer: None,
+        protocol: common.protocol,
         targets,
         leader_aware: common.leader_aware,
         connections: usize::from(common.connections.unwrap_or(if batch { 4 } else { 64 })),
@@ -244,6 +249,9 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
     }
     say("connections", plan.connections.into());
     say("threads", plan.threads.into());
+    if plan.protocol == Protocol::Grpc {
+        say("protocol", "grpc".into());
+    }
     match plan.http {
         Http::One { depth: 1 } => say("http", "1.1".into()),
         Http::One { depth } => {

@@ -126,6 +126,20 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
         &["put", "--count", "100", "--verify"],
         &["bulk", "--http", "2", "--count", "1000", "--batch", "100", "--verify", "--leader-aware"],
         &["get", "--count", "100"],
+        &["bulk", "--protocol", "grpc", "--count", "1000", "--batch", "100", "--verify"],
+        &[
+            "cas",
+            "--protocol",
+            "grpc",
+            "--connections",
+            "1",
+            "--count",
+            "100",
+            "--key-space",
+            "5",
+            "--verify",
+        ],
+        &["get", "--protocol", "grpc", "--connections", "1", "--count", "100"],
     ] {
         let shown = [arguments, &["--url", &node.url, "--api-key-file", &key_file]].concat();
         let ended = loadgen(&shown).await;

@@ -153,7 +153,7 @@ impl Object {
 }
 
 /// Whether something could listen there; names are looked up when they are called.
-fn is_address(text: &str) -> bool {
+pub(super) fn is_address(text: &str) -> bool {
     let Some((host, port)) = text.rsplit_once(':') else { return false };
     let is_port = !port.starts_with('+') && port.parse::<u16>().is_ok_and(|port| port > 0);
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {

@@ -58,6 +58,12 @@ pub async fn add_node<B: Backend>(
         Ok((fields.id("node_id")?, fields.address("address")?.to_owned(), fields.flag("learner")?))
     };
     let (id, address, stays_learner) = read(&app, &parts, body, parse).await?;
+    check_role(&app, id, stays_learner)?;
+    add(&app, &scope, id, &address, stays_learner).await
+}
+
+/// Refuses to add a member again in another role than it has.
+pub(super) fn check_role<B: Backend>(app: &App<B>, id: NodeId, stays_learner: bool) -> Result<(), Problem> {
     let admin = app.backend.admin()?;
     if stays_learner && admin.votes(id) {
         let why = format!(
@@ -72,7 +78,7 @@ pub async fn add_node<B: Backend>(
         );
         return Err(Problem::new(Code::Conflict, why));
     }
-    add(&app, &scope, id, &address, stays_learner).await
+    Ok(())
 }
 
 /// `POST /add-learner`: as [`add_node`], but the member does not vote until `/change-membership` says so.
@@ -103,6 +109,28 @@ async fn add<B: Backend>(
     address: &str,
     stays_learner: bool,
 ) -> Reply {
+    let Added { changed, is_done } = add_member(app, scope, id, address, stays_learner).await?;
+    let status = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
+    let mut reply = members(app, id, changed)?;
+    *reply.status_mut() = status;
+    Ok(reply)
+}
+
+/// What became of a node that was added.
+pub(super) struct Added {
+    /// The node was no member before.
+    pub changed: bool,
+    /// The node has its final role; otherwise it is still catching up.
+    pub is_done: bool,
+}
+
+pub(super) async fn add_member<B: Backend>(
+    app: &App<B>,
+    scope: &Scope,
+    id: NodeId,
+    address: &str,
+    stays_learner: bool,
+) -> Result<Added, Problem> {
     let admin = app.backend.admin()?;
     let event = || change(scope, if stays_learner { "add_learner" } else { "add" }).on(id);
     let changed = match app.guard.audited(event(), admin.add(id, address, stays_learner)).await {
@@ -120,10 +148,7 @@ async fn add<B: Backend>(
         result => result?,
     };
     let is_done = stays_learner || admin.votes_within(id, CATCH_UP_PATIENCE).await;
-    let status = if is_done { StatusCode::OK } else { StatusCode::ACCEPTED };
-    let mut reply = members(app, id, changed)?;
-    *reply.status_mut() = status;
-    Ok(reply)
+    Ok(Added { changed, is_done })
 }
 
 /// What whoever wants to add a node is told when none answers; `taken` is where a member of that id does.
@@ -216,7 +241,7 @@ pub async fn init<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts, body
     members(&app, app.node.status().node_id, false)
 }
 
-fn change(scope: &Scope, action: &str) -> Event {
+pub(super) fn change(scope: &Scope, action: &str) -> Event {
     Event::new(AuditEvent::MemberChange, action).by(scope.name())
 }
 

@@ -3,8 +3,12 @@
 //! The node gives [`Live`]; tests give an ordered map. Dispatch is static, so the seam costs nothing. It
 //! has no opinions: whatever a handler needs beyond these calls belongs to [`NodeView`](super::NodeView).
 
-use std::future::{Future, ready};
+use std::{
+    future::{Future, ready},
+    sync::Arc,
+};
 
+use super::App;
 use crate::{
     access::{Act, ReadKind, Scope},
     error::Result,
@@ -28,6 +32,14 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Room for one request.
     type Permit: WritePermit;
+
+    /// The app of a running node, which gRPC's handlers need; none for any other backend.
+    fn live(_app: &Arc<App<Self>>) -> Option<&Arc<App>>
+    where
+        Self: Sized,
+    {
+        None
+    }
 
     /// See [`Ingest::permit`].
     fn permit(&self, bytes: usize) -> Result<Self::Permit>;
@@ -119,6 +131,10 @@ pub struct Live {
 
 impl Backend for Live {
     type Permit = Permit;
+
+    fn live(app: &Arc<App>) -> Option<&Arc<App>> {
+        Some(app)
+    }
 
     fn permit(&self, bytes: usize) -> Result<Permit> {
         self.ingest.permit(bytes)

@@ -75,6 +75,8 @@ impl<Bd: Body<Data = Bytes> + Unpin> RequestBody<Bd> {
             Some(length) => End::After(length),
             None => End::Marked,
         };
+        // A refusal does not wait for the end of a gRPC stream, which stays open until it is answered.
+        let over = over || (matches!(end, End::Marked) && super::grpc::is_grpc(headers));
         Self {
             body,
             pause,

@@ -85,7 +85,7 @@ pub async fn leader<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) ->
     }))
 }
 
-fn members_as_seen<B: Backend>(app: &App<B>, parts: &Parts) -> Vec<MemberView> {
+pub(super) fn members_as_seen<B: Backend>(app: &App<B>, parts: &Parts) -> Vec<MemberView> {
     let me = app.node.status().node_id;
     app.node.members().into_iter().map(|member| as_seen(member, me, parts)).collect()
 }

@@ -20,7 +20,7 @@ use std::{
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use hyper::{
-    Request, Version,
+    HeaderMap, Request, Version,
     body::Incoming,
     header::{CONNECTION, HeaderValue},
     service::service_fn,
@@ -39,6 +39,7 @@ use super::{
     channel::Channel,
     listeners::Accepted,
     opening::{Opened, open},
+    grpc::{self, Dialect, status::Failure},
     problem::Problem,
     response_body::ResponseBody,
     watch::Endless,
@@ -46,10 +47,11 @@ use super::{
 };
 use crate::{error::Code, tls::Stream};
 
-/// Streams of one HTTP/2 connection at a time.
-const HTTP2_STREAMS_MAX: u32 = 256;
+/// Streams of one HTTP/2 connection at a time. A gRPC client has all its calls and watches on one.
+const HTTP2_STREAMS_MAX: u32 = 1_024;
 /// Streams that a client has reset and that we have not seen yet; more end the connection (rapid reset).
-const HTTP2_RESETS_MAX: usize = 32;
+/// A gRPC client that cancels a context resets all its streams at once.
+const HTTP2_RESETS_MAX: usize = HTTP2_STREAMS_MAX as usize;
 /// Bytes of answers that one HTTP/2 stream holds for a client that does not take them.
 const HTTP2_SEND_BYTES_MAX: usize = 64 << 10;
 
@@ -143,15 +145,20 @@ async fn answer<B: Backend>(
     let answering = Answering::begin(signs);
     let is_http2 = request.version() == Version::HTTP_2;
     let chunk_bytes_max = if is_http2 { HTTP2_SEND_BYTES_MAX } else { usize::MAX };
-    let mut response = match channel.admit(&shared.server.app.tls, peer, &mut request) {
-        Ok(()) => shared.server.answer(peer, request).await,
-        Err(problem) => Box::pin(refuse(shared, request, problem)).await,
+let admitted = channel.admit(&shared.server.app.tls, peer, &mut request);
+// The rarer ways are boxed: plain requests do not carry them.
+let mut response = match (admitted, Dialect::of(&request)) {
+(Ok(()), None) => shared.server.answer(peer, request).await,
+(Ok(()), Some(dialect)) => Box::pin(grpc::answer(&shared.server, signs, peer, dialect, request)).await,
+(Err(problem), Some(dialect)) if is_http2 => { shared.server.app.metrics.error(problem.slug()); Failure::from(problem).into_response(dialect, HeaderMap::new()) }
+(Err(problem), _) => Box::pin(refuse(shared, request, problem)).await,
     };
     if (B::IS_STAND_IN || signs.is_stopping()) && !is_http2 {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     let endless = response.extensions().get::<Endless>().is_some();
-    response.map(|body| ResponseBody::new(body, chunk_bytes_max, answering.sending(endless)))
+    let stop_trailers = response.extensions_mut().remove();
+    response.map(|body| ResponseBody::new(body, chunk_bytes_max, answering.sending(endless), stop_trailers))
 }
 
 async fn run_http1<B: Backend>(
@@ -259,6 +266,7 @@ async fn run_http2<B: Backend>(
         .keep_alive_interval(shared.read_timeout())
         .keep_alive_timeout(shared.read_timeout());
     let mut conn = pin!(builder.serve_connection(io, service));
+    let mut said_goaway = false;
     let tick = shared.read_timeout() / TICKS;
     let mut ticks = interval_at(Instant::now() + tick, tick);
     let mut watchdog = Watchdog::new(shared.read_timeout());
@@ -286,7 +294,12 @@ async fn run_http2<B: Backend>(
                 match watchdog.tick(&signs) {
                     Verdict::KeepGoing | Verdict::SlowHead => {}
                     Verdict::SlowReader => break,
-                    Verdict::Idle => return,
+                    Verdict::Idle if said_goaway => return,
+                    // GOAWAY first: a call that is on its way is then answered, or known not to have begun.
+                    Verdict::Idle => {
+                        said_goaway = true;
+                        conn.as_mut().graceful_shutdown();
+                    }
                 }
             }
         }

@@ -66,6 +66,11 @@ impl Listeners {
     /// Adds sockets that serve probes and metrics only.
     pub fn add_monitor(&mut self, monitor: Self) {
         self.0.extend(monitor.0.into_iter().map(|listener| Listener { is_monitor: true, ..listener }));
+}
+
+    /// Accepts at the sockets of another port too.
+    pub fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
     }
 
     /// The first address.

@@ -54,6 +54,7 @@ pub mod decode;
 mod document;
 mod fields;
 mod forwarded;
+mod grpc;
 mod guard;
 mod headers;
 mod history;
@@ -177,7 +178,8 @@ impl<B: Backend> Server<B> {
         let began = Instant::now();
         let told = tracing::enabled!(tracing::Level::DEBUG)
             .then(|| format!("{} {}", request.method(), request.uri().path()));
-        let is_key = !route::is_reserved(request.uri().path());
+        let is_key = !route::is_reserved(request.uri().path())
+            && request.extensions().get::<grpc::Dialect>().is_none();
         let (route, key_bytes) = self.names.of(request.uri().path(), is_key);
         let asked = Asked { route, method: method_name(request.method()), key_bytes };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);

@@ -138,6 +138,12 @@ impl Problem {
         .closing()
     }
 
+    /// 501: a gRPC method, or a use of one, that the ledger does not offer.
+    #[must_use]
+    pub fn unimplemented(detail: impl Into<String>) -> Self {
+        Self::http("unimplemented", "The call is not implemented", StatusCode::NOT_IMPLEMENTED, detail.into())
+    }
+
     /// 416: the range lies outside a value of this many bytes.
     #[must_use]
     pub fn range_not_satisfiable(value_bytes: usize) -> Self {

@@ -44,11 +44,7 @@ const CHECKPOINT_PATIENCE: Duration = Duration::from_millis(100);
 pub async fn checkpoint<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Reply {
     let read = async {
         no_query(&parts)?;
-        let proofs = app.backend.proofs()?;
-        let covering = proofs.covering(app.backend.next_seq(), CHECKPOINT_PATIENCE).await;
-        let newest = covering.or_else(|| proofs.checkpoint());
-        let newest = newest
-            .ok_or_else(|| Problem::new(Code::Unavailable, "no checkpoint is signed yet: ask again"))?;
+        let newest = newest_checkpoint(&app).await?;
         let mut response = Response::new(Body::from(newest.note.clone()));
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
@@ -92,18 +88,7 @@ pub async fn inclusion<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts)
     let read = async {
         let seq = seq_in_path(&parts, "/api/v1/proofs/inclusion/")?;
         let size = Query::parse(parts.uri.query(), &["size"])?.number("size")?.map(Seq);
-        let proofs = app.backend.proofs()?.clone();
-        if seq >= app.backend.next_seq() {
-            return Err(Problem::new(Code::NotFound, format!("there is no record {seq}")));
-        }
-        let checkpoint = covering(&app, &proofs, size.unwrap_or(seq.plus(1))).await?;
-        let size = size.unwrap_or(checkpoint.size);
-        if seq >= size {
-            let detail = format!("record {seq} is not among the first {size}: ask for a larger size");
-            return Err(Problem::new(Code::Malformed, detail));
-        }
-        let Inclusion { leaf, tree_size, root, siblings } =
-            blocking(&app.backend, move || proofs.inclusion(seq, size)).await?;
+        let Inclusion { leaf, tree_size, root, siblings } = prove_inclusion(&app, seq, size).await?;
         json::ok(&json_value!({
             "leaf_index": leaf.seq.0,
             "tree_size": tree_size.0,
@@ -127,14 +112,7 @@ pub async fn consistency<B: Backend>(State(app): State<Arc<App<B>>>, parts: Part
         let from = query.number("from")?.map(Seq);
         let from = from.ok_or_else(|| malformed("query parameter \"from\" is missing: the earlier size"))?;
         let to = query.number("to")?.map(Seq);
-        if to.is_some_and(|to| from > to) {
-            return Err(malformed("\"from\" is the earlier size and cannot be more than \"to\""));
-        }
-        let proofs = app.backend.proofs()?.clone();
-        let checkpoint = covering(&app, &proofs, to.unwrap_or(from)).await?;
-        let to = to.unwrap_or(checkpoint.size);
-        let ConsistencyProof { from_root, to_root, hashes } =
-            blocking(&app.backend, move || proofs.consistency(from, to)).await?;
+        let (to, ConsistencyProof { from_root, to_root, hashes }) = prove_consistency(&app, from, to).await?;
         json::ok(&json_value!({
             "from": from.0,
             "to": to.0,
@@ -144,6 +122,51 @@ pub async fn consistency<B: Backend>(State(app): State<Arc<App<B>>>, parts: Part
         }))
     };
     app.timed(Operation::Proof, read).await
+}
+
+/// The newest checkpoint, after a short wait for one that covers all records.
+pub(super) async fn newest_checkpoint<B: Backend>(app: &App<B>) -> Result<Arc<Signed>, Problem> {
+    let proofs = app.backend.proofs()?;
+    let covering = proofs.covering(app.backend.next_seq(), CHECKPOINT_PATIENCE).await;
+    let newest = covering.or_else(|| proofs.checkpoint());
+    newest.ok_or_else(|| Problem::new(Code::Unavailable, "no checkpoint is signed yet: ask again"))
+}
+
+/// Proves a record in the tree of `size`, or else of the newest checkpoint.
+pub(super) async fn prove_inclusion<B: Backend>(
+    app: &App<B>,
+    seq: Seq,
+    size: Option<Seq>,
+) -> Result<Inclusion, Problem> {
+    let proofs = app.backend.proofs()?.clone();
+    if seq >= app.backend.next_seq() {
+        return Err(Problem::new(Code::NotFound, format!("there is no record {seq}")));
+    }
+    let checkpoint = covering(app, &proofs, size.unwrap_or(seq.plus(1))).await?;
+    let size = size.unwrap_or(checkpoint.size);
+    if seq >= size {
+        let detail = format!("record {seq} is not among the first {size}: ask for a larger size");
+        return Err(Problem::new(Code::Malformed, detail));
+    }
+    Ok(blocking(&app.backend, move || proofs.inclusion(seq, size)).await?)
+}
+
+/// Proves that the tree of `to`, or else of the newest checkpoint, extends that of `from`; gives the later size too.
+pub(super) async fn prove_consistency<B: Backend>(
+    app: &App<B>,
+    from: Seq,
+    to: Option<Seq>,
+) -> Result<(Seq, ConsistencyProof), Problem> {
+    if to.is_some_and(|to| from > to) {
+        return Err(Problem::new(
+            Code::Malformed,
+            "\"from\" is the earlier size and cannot be more than \"to\"",
+        ));
+    }
+    let proofs = app.backend.proofs()?.clone();
+    let checkpoint = covering(app, &proofs, to.unwrap_or(from)).await?;
+    let to = to.unwrap_or(checkpoint.size);
+    Ok((to, blocking(&app.backend, move || proofs.consistency(from, to)).await?))
 }
 
 /// The newest checkpoint, which covers `size` records.

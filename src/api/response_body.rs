@@ -12,9 +12,16 @@ use std::{
 
 use axum::body::Body;
 use bytes::Bytes;
-use hyper::body::{Frame, SizeHint};
+use hyper::{
+    HeaderMap,
+    body::{Frame, SizeHint},
+};
 
 use super::{watch::EVENT_END, watchdog::Sending};
+
+/// A response's extension: the trailers that end it when the node stops. Its chunks are whole messages.
+#[derive(Clone)]
+pub(super) struct StopTrailers(pub Box<HeaderMap>);
 
 /// The body of an answer, which leaves a sign for as long as it is not sent. One that waits for more to say (a watch)
 /// is at a place where it may end, and does when the node stops; one that never waits, because there is so much to
@@ -27,6 +34,7 @@ pub(super) struct ResponseBody {
     /// The rest of a chunk.
     rest: Bytes,
     sending: Sending,
+    stop_trailers: Option<StopTrailers>,
     /// Whether what was sent ends with a whole event; of no meaning unless it is a stream of them.
     between_events: bool,
     /// Resolves when the node stops, once the body has had to wait.
@@ -35,8 +43,25 @@ pub(super) struct ResponseBody {
 
 impl ResponseBody {
     /// An answer whose chunks are handed over in pieces of at most so many bytes.
-    pub fn new(body: Body, chunk_bytes_max: usize, sending: Sending) -> Self {
-        Self { body, chunk_bytes_max, rest: Bytes::new(), sending, between_events: true, stopped: None }
+    pub fn new(
+        body: Body,
+        chunk_bytes_max: usize,
+        sending: Sending,
+        stop_trailers: Option<StopTrailers>,
+    ) -> Self {
+        Self {
+            body,
+            chunk_bytes_max,
+            rest: Bytes::new(),
+            sending,
+            stop_trailers,
+            between_events: true,
+            stopped: None,
+        }
+    }
+
+    fn last_frame(&mut self) -> Option<Result<Frame<Bytes>, axum::Error>> {
+        self.stop_trailers.take().map(|trailers| Ok(Frame::trailers(*trailers.0)))
     }
 
     fn poll_stopped(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -61,16 +86,16 @@ impl hyper::body::Body for ResponseBody {
         if chunk.is_empty() {
             let Self { sending, between_events, .. } = &*self;
             if *between_events && sending.is_endless() && sending.signs().is_stopping() {
-                return Poll::Ready(None);
+                return Poll::Ready(self.last_frame());
             }
             let frame = Pin::new(&mut self.body).poll_frame(cx);
             self.sending.waits(frame.is_pending());
             if frame.is_pending() {
-                return self.poll_stopped(cx).map(|()| None);
+                return self.poll_stopped(cx).map(|()| self.last_frame());
             }
             match ready!(frame).map(|frame| frame.map(Frame::into_data)) {
                 Some(Ok(Ok(data))) => {
-                    self.between_events = data.ends_with(EVENT_END);
+                    self.between_events = self.stop_trailers.is_some() || data.ends_with(EVENT_END);
                     chunk = data;
                 }
                 Some(Ok(Err(trailers))) => return Poll::Ready(Some(Ok(trailers))),

@@ -22,7 +22,7 @@ use hyper::{
 use super::{
     App, access, administer, audit,
     backend::Backend,
-    backups, batch, cluster, compat,
+    backups, batch, cluster, compat, grpc,
     guard::{Guarded, refusal, refuse},
     history, kv,
     problem::Problem,
@@ -44,13 +44,13 @@ pub(super) struct Row<B: Backend> {
     pub handler: MethodRouter<Arc<App<B>>>,
 }
 
-fn row<B: Backend>(path: &'static str) -> Row<B> {
+pub(super) fn row<B: Backend>(path: &'static str) -> Row<B> {
     Row { path, needs: Vec::new(), handler: MethodRouter::new() }
 }
 
 macro_rules! methods {
     ($($method:ident),+) => {$(
-        fn $method<H, T>(mut self, need: Need, handler: H) -> Self
+        pub(super) fn $method<H, T>(mut self, need: Need, handler: H) -> Self
         where
             H: Handler<T, Arc<App<B>>>,
             T: 'static,
@@ -152,7 +152,7 @@ fn without_key<B: Backend>() -> Vec<Row<B>> {
 /// The router over [`table`].
 pub(super) fn router<B: Backend>(app: Arc<App<B>>) -> Router {
     let mut router = Router::new();
-    for row in table::<B>().into_iter().chain(without_key()) {
+    for row in table::<B>().into_iter().chain(without_key()).chain(grpc::methods::rows()) {
         router = router.route(row.path, row.handler);
     }
     router.fallback(unknown::<B>).method_not_allowed_fallback(wrong_method::<B>).with_state(app)
@@ -165,7 +165,7 @@ impl Names {
     /// Those of [`table`], matched as the router does.
     pub(super) fn new<B: Backend>() -> Self {
         let mut names = matchit::Router::new();
-        for row in table::<B>() {
+        for row in table::<B>().into_iter().chain(grpc::methods::rows()) {
             // The router has taken the same paths.
             let _ = names.insert(row.path, row.path);
         }
@@ -230,6 +230,9 @@ const NOT_BUILT: [&str; 2] = ["/docs", "/v3/"];
 /// Whoever is nobody is not told what there is.
 async fn unknown<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, request: AxumRequest) -> Response {
     let problem = match scope.admit(Need::Identity) {
+        Ok(()) if request.extensions().get::<grpc::Dialect>().is_some() => {
+            grpc::unknown_method(request.uri().path())
+        }
         Ok(()) => no_such_path(request.method(), request.uri().path()),
         Err(error) => refusal(error, request.headers()),
     };
@@ -272,7 +275,8 @@ pub(super) fn is_reserved(path: &str) -> bool {
 
 /// Whether a request is a probe: never limited, so that an orchestrator does not kill a busy node.
 pub(super) fn is_probe(method: &Method, path: &str) -> bool {
-    *method == Method::GET && matches!(path, "/livez" | "/readyz" | "/health" | "/api/v1/health")
+    (*method == Method::GET && matches!(path, "/livez" | "/readyz" | "/health" | "/api/v1/health"))
+        || (*method == Method::POST && path == grpc::HEALTH_CHECK)
 }
 
 /// Turns hyper's body into axum's for the router.

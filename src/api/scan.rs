@@ -29,7 +29,7 @@ use crate::{
     access::Scope,
     error::{Code, Error, Result},
     metrics::Operation,
-    read::{Page, Scan},
+    read::{Consistency, Page, Scan},
     state::batch::check_key,
     types::Seq,
 };
@@ -67,7 +67,7 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
 async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &PARAMETERS)?;
     let keys_only = query.flag("keys_only")?;
-    let mut scan = Scan {
+    let scan = Scan {
         prefix: query.text_or_b64("prefix")?.unwrap_or_default().into(),
         start: query.text_or_b64("start")?.map(Bytes::from),
         end: query.text_or_b64("end")?.map(Bytes::from),
@@ -75,13 +75,27 @@ async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Repl
         bytes_max: PAGE_BYTES_MAX,
         ..Scan::default()
     };
-    if let Some(cursor) = query.bytes("cursor").filter(|cursor| !cursor.is_empty()) {
+    let cursor = query.bytes("cursor").unwrap_or_default();
+    let page = read_page(app, scope, scan.clone(), cursor, query.at()?, query.consistency()?).await?;
+    let bytes_guess = 64 + page.records.iter().map(|record| record.key.len() + 96).sum::<usize>();
+    Ok(document::reply(Items { scan, page, keys_only, written: 0, open: false }, bytes_guess))
+}
+
+/// The page that `cursor` names; the first one for an empty cursor.
+pub(super) async fn read_page<B: Backend>(
+    app: &Arc<App<B>>,
+    scope: Scope,
+    mut scan: Scan,
+    cursor: &[u8],
+    at: Option<Seq>,
+    consistency: Consistency,
+) -> Result<Page, Problem> {
+    if !cursor.is_empty() {
         let (position, after) = read_cursor(cursor, &scan)?;
         scan.position = Some(position);
         scan.after = Some(after);
     }
-    let at = query.at()?;
-    app.backend.barrier(query.consistency()?).await?;
+    app.backend.barrier(consistency).await?;
     if let Some(at) = at {
         check_position(app, at)?;
         if scan.position.replace(at.plus(1)).is_some_and(|position| position != at.plus(1)) {
@@ -91,11 +105,9 @@ async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Repl
     if scan.position.is_some_and(|position| position > app.backend.next_seq()) {
         return Err(Problem::new(Code::Malformed, "the cursor's position is not written yet on this node"));
     }
-    let (reading, bounds) = (Arc::clone(app), scan.clone());
+    let reading = Arc::clone(app);
     // A first scan sorts keys for long.
-    let page = blocking(&app.backend, move || reading.backend.scan(&scope, &bounds)).await?;
-    let bytes_guess = 64 + page.records.iter().map(|record| record.key.len() + 96).sum::<usize>();
-    Ok(document::reply(Items { scan, page, keys_only, written: 0, open: false }, bytes_guess))
+    Ok(blocking(&app.backend, move || reading.backend.scan(&scope, &scan)).await?)
 }
 
 /// The answer while it is being written.
@@ -158,7 +170,7 @@ fn checksum(position: Seq, key: &[u8], scan: &Scan) -> [u8; 8] {
     out
 }
 
-fn write_cursor(position: Seq, key: &[u8], scan: &Scan) -> String {
+pub(super) fn write_cursor(position: Seq, key: &[u8], scan: &Scan) -> String {
     let mut bytes = Vec::with_capacity(CURSOR_HEAD_BYTES + key.len());
     bytes.push(CURSOR_VERSION);
     bytes.extend_from_slice(&position.0.to_be_bytes());

@@ -9,29 +9,30 @@ use serde::Serialize;
 use super::{App, Reply, backend::Backend, json, query::no_query};
 use crate::{
     archive::{Epoch, ObjectRef},
+    read::Proofs,
     segment::{Segment, StubObject},
     types::SegmentId,
 };
 
 /// One segment, as the manifest has it.
 #[derive(Debug, Serialize)]
-struct Row {
-    id: u64,
-    first_seq: u64,
+pub(super) struct Row {
+    pub id: u64,
+    pub first_seq: u64,
     /// One past the last.
-    end_seq: u64,
+    pub end_seq: u64,
     /// Of its file.
-    bytes: u64,
+    pub bytes: u64,
     /// Of the tree after its last record, hex.
-    root: String,
+    pub root: String,
     /// BLAKE3 of what it holds, hex: equal on every member.
-    digest: String,
+    pub digest: String,
     /// Whether a quorum of several members is known to have the same.
-    attested: bool,
+    pub attested: bool,
     /// Where it is: `local`; `both` where a leader has archived it, too; `archived` where its file has left this node.
-    state: &'static str,
+    pub state: &'static str,
     /// Its name in the archive, where this node has read the manifest there, as those do that lead.
-    object: Option<String>,
+    pub object: Option<String>,
 }
 
 impl Row {
@@ -75,10 +76,14 @@ impl Row {
 /// The problem to answer with.
 pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Reply {
     no_query(&parts)?;
-    let proofs = app.backend.proofs()?;
+    json::ok(&rows(app.backend.proofs()?))
+}
+
+/// The manifest.
+pub(super) fn rows(proofs: &Proofs) -> Vec<Row> {
     let attested_end = proofs.attested_end();
     // In this order: what is archived by now is among the segments.
     let (archived_end, objects) = (proofs.archived_end(), proofs.archive().objects());
     let row = |segment| Row::new(segment, attested_end, archived_end, &objects);
-    json::ok(&proofs.segments().iter().map(|segment| row(segment)).collect::<Vec<_>>())
+    proofs.segments().iter().map(|segment| row(segment)).collect()
 }

@@ -255,8 +255,13 @@ pub struct SecurityStatus {
 /// The problem to answer with.
 pub async fn status<B: Backend>(State(app): State<Arc<App<B>>>, parts: Parts) -> Reply {
     no_query(&parts)?;
+    json::ok(&status_of(&app))
+}
+
+/// The node's status, with what only its server knows.
+pub(super) fn status_of<B>(app: &App<B>) -> Status {
     let security = SecurityStatus { authentication: app.guard.asks(), warning: app.guard.warning() };
-    json::ok(&Status { security, ..app.node.status() })
+    Status { security, ..app.node.status() }
 }
 
 /// `GET /health`, `GET /api/v1/health`: as `/readyz`.

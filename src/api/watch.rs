@@ -40,7 +40,7 @@ use super::{
 use crate::{
     access::Scope,
     error::Code,
-    read::{Record, Stretch, retry_after_repair},
+    read::{Consistency, Record, Stretch, retry_after_repair},
     runtime::without_blocking_others,
     types::{Op, Seq},
 };
@@ -69,13 +69,7 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         Some(last) => Some(last),
         None => query.number("from")?.map(Seq),
     };
-    app.backend.barrier(query.consistency()?).await?;
-    let end = app.backend.next_seq();
-    let from = from.unwrap_or(end);
-    if from > end {
-        let detail = format!("there is nothing at {from} to go on from: the next record will be {end}");
-        return Err(Problem::new(Code::Malformed, detail));
-    }
+    let from = start_of(&app, from, query.consistency()?).await?;
     let watch =
         Watch { app, scope, prefix: prefix.into(), next: from, events: None, comment_at: Instant::now() };
     let mut response = Response::new(Body::from_stream(futures_util::stream::unfold(Some(watch), piece)));
@@ -84,6 +78,22 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+/// Where a watch begins: at `from`, or else at the end of the ledger.
+pub(super) async fn start_of<B: Backend>(
+    app: &App<B>,
+    from: Option<Seq>,
+    consistency: Consistency,
+) -> Result<Seq, Problem> {
+    app.backend.barrier(consistency).await?;
+    let end = app.backend.next_seq();
+    let from = from.unwrap_or(end);
+    if from > end {
+        let detail = format!("there is nothing at {from} to go on from: the next record will be {end}");
+        return Err(Problem::new(Code::Malformed, detail));
+    }
+    Ok(from)
 }
 
 /// What `Last-Event-ID` says where this record is the next. Nothing is before the first one.

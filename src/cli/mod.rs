@@ -59,7 +59,7 @@ pub struct Cli {
         default_value = "http://127.0.0.1:8001"
     )]
     server: String,
-    /// How to talk to it (grpc is not built yet).
+    /// How to talk to it; with grpc, what scribe.v1 does not offer goes by HTTP/2.
     #[arg(long, global = true, value_enum, default_value_t = Protocol::Http)]
     protocol: Protocol,
     /// How to print answers; values of `get` go out as raw bytes in `table`.
@@ -81,6 +81,7 @@ pub struct Cli {
 #[derive(Clone, Debug)]
 struct Asking {
     server: String,
+    protocol: Protocol,
     timeout: Duration,
     api_key_file: Option<PathBuf>,
     tls: TlsFiles,
@@ -104,6 +105,7 @@ impl Asking {
         if is_https(url) {
             client = client.with_tls(&self.tls.load().map_err(certs::unusable)?)?;
         }
+if self.protocol == Protocol::Grpc { client = client.with_grpc()?; }
         Ok(match find_api_key(self.api_key_file.as_deref())? {
             Some(key) => client.with_api_key(&key)?,
             None => client,
@@ -208,12 +210,9 @@ pub fn run(cli: Cli) -> u8 {
 }
 
 fn execute(cli: Cli) -> Result<(), Failure> {
-    if cli.protocol == Protocol::Grpc {
-        return Err(Failure::Usage("--protocol grpc is not built yet; use --protocol http".to_owned()));
-    }
     let mut printer = Printer::new(cli.format, io::stdout().lock()).with_looks(Looks::of_stdout());
     let asking =
-        Asking { server: cli.server, timeout: cli.timeout, api_key_file: cli.api_key_file, tls: cli.tls };
+        Asking { server: cli.server, protocol: cli.protocol, timeout: cli.timeout, api_key_file: cli.api_key_file, tls: cli.tls };
     match cli.command {
         Command::Call(call) => runtime()?.block_on(ask(&asking.client()?, &mut printer, call))?,
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
@@ -331,8 +330,7 @@ mod tests {
             assert_eq!(parse(arguments).unwrap_err().exit_code(), 2, "{arguments:?}");
         }
         for arguments in [
-            &["--protocol", "grpc", "health"][..],
-            &["--server", "ftp://h", "health"],
+&["--server", "ftp://h", "health"][..],
             &["get", ""],
             &["verify", "/nowhere/at/all"],
             &["verify", "dir", "--checkpoint", "f"],

@@ -20,6 +20,7 @@ mod answers;
 mod credentials;
 pub mod error;
 mod failover;
+mod grpc;
 mod path;
 mod watch;
 
@@ -56,7 +57,7 @@ pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
     read::Consistency,
     state::batch::Condition,
-    tls::{HTTP1, explain_to_client},
+    tls::{HTTP1,HTTP2, explain_to_client},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
 };
@@ -114,7 +115,7 @@ pub enum BatchBody {
 /// A connection pool to one server. Cheap to clone; clones share the pool.
 #[derive(Clone, Debug)]
 pub struct Client {
-    http: Pool,
+    http: Pool, tls: ClientTls,
     scheme: &'static str,
     authority: String,
     timeout: Duration,
@@ -124,16 +125,18 @@ pub struct Client {
     consistency: Option<Consistency>,
     /// All servers, where there are several.
     failover: Option<Failover>,
+    /// Whether the calls that `scribe.v1` has are made by gRPC.
+    is_grpc: bool,
 }
 
 type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
-fn pool(tls: &ClientTls) -> Result<Pool, ClientError> {
+fn pool(tls: &ClientTls, is_http2: bool) -> Result<Pool, ClientError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     connector.enforce_http(false);
-    let config = tls.config(&[HTTP1]).map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
-    Ok(legacy::Client::builder(TokioExecutor::new()).build(HttpsConnector::from((connector, config))))
+    let config = tls.config(&[if is_http2 { HTTP2 } else { HTTP1 }]).map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
+    Ok(legacy::Client::builder(TokioExecutor::new()).http2_only(is_http2).build(HttpsConnector::from((connector, config))))
 }
 
 struct Answer {
@@ -169,13 +172,14 @@ impl Client {
     /// [`BAD_CALL`] with what is accepted, when the URL is not such a one.
     pub fn new(url: &str) -> Result<Self, ClientError> {
         Ok(Self {
-            http: pool(&ClientTls::default())?,
+            http: pool(&ClientTls::default(), false)?, tls: ClientTls::default(),
             scheme: if is_https(url) { "https" } else { "http" },
             authority: authority_of(url)?,
             timeout: TIMEOUT_DEFAULT,
             authorization: None,
             consistency: None,
             failover: None,
+            is_grpc: false,
         })
     }
 
@@ -184,7 +188,7 @@ impl Client {
     /// # Errors
     /// [`BAD_CALL`] if TLS cannot be set up.
     pub fn with_tls(mut self, tls: &ClientTls) -> Result<Self, ClientError> {
-        self.http = pool(tls)?;
+        self.http = pool(tls, self.is_grpc)?; self.tls = tls.clone();
         Ok(self)
     }
 
@@ -201,6 +205,12 @@ impl Client {
         self.authorization = Some(value);
         Ok(self)
     }
+
+    /// The same client over HTTP/2. Keys, batches of frames, watches, seal and status go by gRPC, the rest as before.
+    ///
+/// # Errors
+/// As [`Client::with_tls`].
+pub fn with_grpc(mut self) -> Result<Self, ClientError> { self.http = pool(&self.tls, true)?; self.is_grpc = true; Ok(self) }
 
     /// The same client with another bound on every call's time.
     #[must_use]
@@ -235,6 +245,9 @@ impl Client {
         value: Bytes,
         options: &WriteOptions,
     ) -> Result<Written, ClientError> {
+        if self.is_grpc {
+            return grpc::write(self, key, Some(value), options).await;
+        }
         let headers = write_headers(options)?;
         let path = key_path(key)?;
         let answer = match &path {
@@ -251,6 +264,9 @@ impl Client {
     /// # Errors
     /// As [`Client::put`].
     pub async fn delete(&self, key: &[u8], options: &WriteOptions) -> Result<Written, ClientError> {
+        if self.is_grpc {
+            return grpc::write(self, key, None, options).await;
+        }
         let path = key_path(key)?;
         let answer = self.send(Method::DELETE, path.as_str(), write_headers(options)?, Bytes::new()).await?;
         written(&answer)
@@ -263,11 +279,11 @@ impl Client {
     pub async fn get(&self, key: &[u8], options: &ReadOptions) -> Result<Value, ClientError> {
         let path = key_path(key)?;
         match &path {
-            KeyPath::Raw(path) => {
+            KeyPath::Raw(path) if !self.is_grpc => {
                 let answer = self.read(Method::GET, path, options).await?;
                 Ok(Value { seq: answer.seq_or_bad()?, bytes: answer.body })
             }
-            KeyPath::Json(_) => {
+            _ => {
                 let item = self.get_item(key, options).await?;
                 Ok(Value { seq: item.seq, bytes: item.value.unwrap_or_default() })
             }
@@ -279,6 +295,9 @@ impl Client {
     /// # Errors
     /// As [`Client::get`].
     pub async fn get_item(&self, key: &[u8], options: &ReadOptions) -> Result<Item, ClientError> {
+        if self.is_grpc {
+            return grpc::get(self, key, options).await;
+        }
         key_path(key)?;
         answers::read_item(&self.read(Method::GET, &kv_path(key), options).await?.body)
     }
@@ -316,6 +335,9 @@ impl Client {
     /// # Errors
     /// As [`ClientError`] says.
     pub async fn scan_at(&self, query: &ScanQuery, at: Option<Seq>) -> Result<Page, ClientError> {
+        if self.is_grpc {
+            return grpc::scan(self, query, at).await;
+        }
         let mut path = self.read_of("/api/v1/kv");
         if let Some(at) = at {
             path.add("at", at.to_string().as_bytes());
@@ -351,6 +373,9 @@ impl Client {
         limit: Option<usize>,
         before: Option<Seq>,
     ) -> Result<Vec<Version>, ClientError> {
+        if self.is_grpc {
+            return grpc::history(self, key, limit, before).await;
+        }
         key_path(key)?;
         let mut path = self.read_of(&format!("{}/history", kv_path(key)));
         if let Some(limit) = limit {
@@ -375,6 +400,9 @@ impl Client {
         let options = WriteOptions { condition: None, idempotency_key: idempotency_key.map(str::to_owned) };
         let mut headers = write_headers(&options)?;
         let (content_type, body) = match body {
+            BatchBody::Frames(bytes) if self.is_grpc => {
+                return grpc::batch(self, bytes, idempotency_key).await;
+            }
             BatchBody::Frames(bytes) => (wire::FRAMES, bytes),
             BatchBody::Ndjson(bytes) => (wire::NDJSON, bytes),
         };
@@ -388,6 +416,9 @@ impl Client {
     /// # Errors
     /// 404 from a server of an older version; otherwise as [`ClientError`] says.
     pub async fn seal(&self) -> Result<Seq, ClientError> {
+        if self.is_grpc {
+            return grpc::seal(self).await;
+        }
         let answer = self.send(Method::POST, "/api/v1/seal", HeaderMap::new(), Bytes::new()).await?;
         let document = answers::read_json(&answer.body)?;
         document["sealed"].as_u64().map(Seq).ok_or_else(|| {
@@ -409,6 +440,9 @@ impl Client {
     /// # Errors
     /// As [`ClientError`] says.
     pub async fn status(&self) -> Result<Json, ClientError> {
+        if self.is_grpc {
+            return grpc::status(self).await;
+        }
         self.get_json("/api/v1/status").await
     }
 
@@ -611,6 +645,9 @@ impl Client {
             Ok((parts, self.whole(body, ANSWER_BYTES_MAX).await?))
         };
         let (parts, body) = self.exchange(exchange, writes).await??;
+        if let Some(error) = ClientError::from_trailers(&parts.headers) {
+            return Err(error);
+        }
         if parts.status.is_success() {
             return Ok(Answer { headers: parts.headers, body });
         }
@@ -697,7 +734,7 @@ impl Client {
 
 /// Whether a call appends to the ledger, so that it is told apart whether it has happened.
 fn writes_records(method: &Method, path: &str) -> bool {
-    matches!(*method, Method::PUT | Method::DELETE) || path == "/api/v1/batch"
+    matches!(*method, Method::PUT | Method::DELETE) || path == "/api/v1/batch" || grpc::WRITES.contains(&path)
 }
 
 /// Its name in a query.

@@ -14,6 +14,7 @@ use tokio::time::timeout;
 use super::{
     ANSWER_BYTES_MAX, Client, PathWithQuery, answers,
     error::{BAD_ANSWER, BROKEN, ClientError, TIMED_OUT},
+    grpc,
 };
 use crate::types::{Record, Seq, VALUE_BYTES_MAX};
 
@@ -32,6 +33,8 @@ pub struct Watch {
     next: Option<Seq>,
     stream: Option<Incoming>,
     events: Events,
+    /// In place of `events` over gRPC.
+    received: grpc::Received,
 }
 
 impl Client {
@@ -47,6 +50,7 @@ impl Client {
             next: from,
             stream: None,
             events: Events::default(),
+            received: grpc::Received::default(),
         };
         watch.resume().await?;
         Ok(watch)
@@ -75,6 +79,7 @@ impl Watch {
 
     async fn connect(&mut self, server: &Client) -> Result<(), ClientError> {
         (self.stream, self.events) = (None, Events::default());
+        self.received = grpc::Received::default();
         let mut path = PathWithQuery::new("/api/v1/watch");
         if let Some(next) = self.next {
             path.add("from", next.to_string().as_bytes());
@@ -84,9 +89,20 @@ impl Watch {
         }
         let mut headers = HeaderMap::new();
         headers.insert(hyper::header::ACCEPT, HeaderValue::from_static("text/event-stream"));
-        let request = server.request(Method::GET, &path.text, headers, Bytes::new())?;
+        let request = match self.client.is_grpc {
+            true => server.request(
+                Method::POST,
+                grpc::WATCH,
+                grpc::headers(),
+                grpc::watch_request(self.next, &self.prefix),
+            )?,
+            false => server.request(Method::GET, &path.text, headers, Bytes::new())?,
+        };
         let answer = server.exchange(server.http.request(request), false).await?;
         let answer = answer.map_err(|error| server.no_answer(&error, false))?;
+        if let Some(error) = ClientError::from_trailers(answer.headers()) {
+            return Err(error);
+        }
         if answer.status().is_success() {
             self.stream = Some(answer.into_body());
             return Ok(());
@@ -99,7 +115,7 @@ impl Watch {
     /// Whether records have come that were not taken yet.
     #[must_use]
     pub fn has_more(&self) -> bool {
-        self.events.has_more()
+        self.events.has_more() || !self.received.records.is_empty()
     }
 
     /// Waits for the next record. May be dropped and called again.
@@ -108,6 +124,11 @@ impl Watch {
     /// When the stream has broken off or ended with its server: [`Watch::resume`] goes on.
     pub async fn next(&mut self) -> Result<Record, ClientError> {
         loop {
+            if let Some(record) = self.received.records.pop_front() {
+                self.next = Some(record.seq.plus(1));
+                return Ok(record);
+            }
+            self.next = self.received.next.or(self.next);
             while let Some(event) = self.events.next() {
                 match read_event(&event)? {
                     Event::Record(record) => {
@@ -119,7 +140,10 @@ impl Watch {
                 }
             }
             let chunk = self.chunk().await.inspect_err(|_| self.stream = None)?;
-            self.events.feed(&chunk)?;
+            match self.client.is_grpc {
+                true => self.received.feed(&chunk)?,
+                false => self.events.feed(&chunk)?,
+            }
         }
     }
 
@@ -135,7 +159,10 @@ impl Watch {
             }
             Ok(None) => Err(broken("the server ended it")),
             Ok(Some(Err(error))) => Err(broken(&error.to_string())),
-            Ok(Some(Ok(frame))) => Ok(frame.into_data().unwrap_or_default()),
+            Ok(Some(Ok(frame))) => match frame.trailers_ref().and_then(ClientError::from_trailers) {
+                Some(error) => Err(error),
+                None => Ok(frame.into_data().unwrap_or_default()),
+            },
         }
     }
 }

@@ -52,7 +52,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
     pub http_port: Option<String>,
 
-    /// A second port for gRPC; not built yet.
+    /// A second port for gRPC and HTTP, which the first one serves too.
     #[arg(long, value_name = "PORT", allow_negative_numbers = true)]
     pub grpc_port: Option<String>,
 

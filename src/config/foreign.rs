@@ -78,7 +78,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("log.format", "use logging.format"),
     ("logging.file", TO_STANDARD_ERROR),
     ("logging.rotation", TO_STANDARD_ERROR),
-    ("node.grpc_addr", "gRPC is not built yet; network.grpc_port will be its port"),
+    ("node.grpc_addr", "gRPC is served on network.client_port, and on network.grpc_port if that is set"),
     ("network.max_retries", BY_HTTP),
     ("network.compression", BY_HTTP),
     ("network.max_message_size", "use limits.max_batch_request_bytes"),

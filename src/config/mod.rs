@@ -89,6 +89,8 @@ pub struct NetworkConfig {
     pub listen_addr: String,
     /// Port of the HTTP server; 0 = any free one. Default 8001.
     pub client_port: u16,
+    /// A second port with the same services, such as etcd's 2379. Default 0: none.
+    pub grpc_port: u16,
     /// Where the port for node traffic was given, as in `flag --raft-addr`; empty where nobody has chosen one. Not a
     /// setting.
     pub raft_port_given_by: Given,
@@ -493,6 +495,13 @@ impl NetworkConfig {
         value::format_host_port(&self.listen_addr, self.client_port)
     }
 
+    /// What the second port binds, if there is one.
+    #[must_use]
+    pub fn grpc_bind(&self) -> Option<String> {
+        let is_second = self.grpc_port != 0 && self.grpc_port != self.client_port;
+        is_second.then(|| value::format_host_port(&self.listen_addr, self.grpc_port))
+    }
+
     /// What clients and members are told to use, once the server is bound to `bound`. One that listens everywhere is told
     /// by the host that members are told; without any it says so, and whoever tells clients puts in what they used.
     #[must_use]
@@ -578,6 +587,7 @@ impl Default for NetworkConfig {
         Self {
             listen_addr: "127.0.0.1".into(),
             client_port: 8001,
+            grpc_port: 0,
             raft_listen_addr: "127.0.0.1".into(),
             raft_tcp_port: 9001,
             raft_port_given_by: Given::default(),

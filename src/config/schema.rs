@@ -468,7 +468,7 @@ pub static KEYS: &[Key] = &[
         Kind::Networks,
         "Proxies in front of this node, whose X-Forwarded-For says which client a request counts for."
     ),
-    not_built("network.grpc_port", int(0, 65_535), Today::Int(0), "A second door for gRPC; 0 = none."),
+    key!(Restart, network.grpc_port, int(0, 65_535), "A second port for gRPC and HTTP, which client_port serves too; 0 = none."),
     key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Operations after which an entry closes."),
     key!(
         Restart,

@@ -45,6 +45,10 @@ impl<'a> HttpPort<'a> {
         let failed =
             |e| Error::io(format!("binding HTTP to {bind} (network.listen_addr, network.client_port)"), &e);
         let mut listener = Listeners::bind(&bind).await.map_err(failed)?;
+        if let Some(bind) = config.network.grpc_bind() {
+            let failed = |e| Error::io(format!("binding gRPC to {bind} (network.grpc_port)"), &e);
+            listener.extend(Listeners::bind(&bind).await.map_err(failed)?);
+        }
         let bound = listener.local_addr().map_err(failed)?;
         let mut monitor_bound = None;
         if let Some(address) = Some(&config.network.monitor_addr).filter(|address| !address.is_empty()) {

@@ -128,7 +128,7 @@ fn what_is_not_built_is_accepted_as_it_is_today_and_refused_otherwise() {
     }
     assert!(seen >= 1, "{seen}");
     assert_eq!(start().env("SCRIBE_WAL_IO", "uring").config().wal.io, WalIo::Uring);
-    start().args(&["--grpc-port", "9000"]).refused(&["network.grpc_port", "not built yet", "--grpc-port"]);
+    assert_eq!(start().args(&["--grpc-port", "9000"]).config().network.grpc_port, 9000);
     start().args(&["--peers", "", "--grpc-port", "0", "--bootstrap"]).config();
 }
 

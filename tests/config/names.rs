@@ -207,7 +207,7 @@ fn files_written_after_a_manual_load() {
         "\"x\"",
         "a size",
     ]);
-    start().file("[node]\ngrpc_addr = \"0.0.0.0:9001\"").refused(&["node.grpc_addr", "not built yet"]);
+    start().file("[node]\ngrpc_addr = \"0.0.0.0:9001\"").refused(&["node.grpc_addr", "network.grpc_port"]);
 }
 
 #[test]

@@ -16,7 +16,7 @@ use crate::{
     ledger,
     measured::Truth,
     plan::Task,
-    run::{Http, Limit, Plan, Workload},
+    run::{Http, Limit, Plan, Protocol, Workload},
     workload::{
         Records,
         keys::{Keys, Order},
@@ -158,6 +158,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         filled: is_read,
         file: None,
         read_query: String::new(),
+        protocol: Protocol::Http,
         seed,
         server_pid: None,
         keep: false,

@@ -71,7 +71,7 @@ fn put(records: &Records, write: u64, out: &mut Vec<u8>) {
 
 /// The numbers and lengths of a message's fields: of a number it, of all others how long they are. Ends where the
 /// message does, or is no more to be understood.
-fn fields(mut message: &[u8]) -> impl Iterator<Item = (u64, u64)> {
+pub fn fields(mut message: &[u8]) -> impl Iterator<Item = (u64, u64)> {
     fn number(message: &mut &[u8]) -> Option<u64> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {

@@ -13,6 +13,7 @@
 mod collect;
 mod desk;
 mod feed;
+mod grpc;
 mod lane;
 mod leader;
 pub mod pacing;
@@ -109,6 +110,13 @@ pub enum Http {
     Two { streams: usize },
 }
 
+/// Which API of a ledger takes the load.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Protocol {
+    Http,
+    Grpc,
+}
+
 /// A whole run.
 #[derive(Clone, Debug)]
 pub struct Plan {
@@ -121,6 +129,7 @@ pub struct Plan {
     pub connections: usize,
     pub threads: usize,
     pub http: Http,
+    pub protocol: Protocol,
     /// An open loop; without it, a closed one.
     pub pace: Option<Pace>,
     pub limit: Limit,

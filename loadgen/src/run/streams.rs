@@ -11,15 +11,17 @@ use http::{HeaderMap, Method, Request, Uri};
 use tokio::sync::Mutex;
 
 use super::{
+    Protocol,
     desk::{Asked, BACKOFF, Desk, Flight},
     feed::{Next, Place, Turn, Work},
+    grpc,
     lane::Way,
 };
 use crate::{
     credentials,
     http::{
         Head,
-        two::{self, Answer, Failure},
+        two::{self, Failure},
     },
     peer::{Ask, Reply, etcd},
     workload::{
@@ -210,6 +212,7 @@ async fn exchange(
     let plan = &desk.shared.plan;
     let ask = plan.peer.is_some().then(|| Ask::from(&turn.work));
     let (request, body, bytes) = match ask {
+        None if plan.protocol == Protocol::Grpc => grpc::request(plan, &turn.work, live.scheme, &live.authority),
         None => build(desk, &turn.work, live.scheme, &live.authority),
         Some(ask) => etcd::request(&plan.records, ask, &live.authority).map(|(request, body)| {
             let bytes = body.len() as u64;
@@ -223,8 +226,14 @@ async fn exchange(
     if let Some(ask) = ask {
         return Ok(Said::Peers(etcd::reply(ask, &answer)));
     }
-    let Answer { parts, body, body_bytes, .. } = answer;
-    let head = Head { body_bytes, ..head_of(parts.status.as_u16(), &parts.headers) };
+    let mut head = Head {
+        body_bytes: answer.body_bytes,
+        ..head_of(answer.parts.status.as_u16(), &answer.parts.headers)
+    };
+    let body = match plan.protocol {
+        Protocol::Http => answer.body,
+        Protocol::Grpc => grpc::translate(&turn.work, &answer, &mut head),
+    };
     Ok(Said::Ours(head, body))
 }
 

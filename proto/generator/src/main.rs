@@ -1,0 +1,17 @@
+//! Turns the files of `proto/` into message types and a descriptor set. Services get no code: `api/grpc/methods.rs` lists them.
+
+use std::{error::Error, fs, path::Path};
+
+use prost::Message;
+
+const FILES: [&str; 3] = ["scribe/v1/scribe.proto", "etcd/rpc.proto", "grpc/health/v1/health.proto"];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let out = Path::new("src/wire/generated");
+    let mut descriptors = protox::compile(FILES, ["proto"])?;
+    for file in &mut descriptors.file {
+        file.source_code_info = None;
+    }
+    fs::write(out.join("descriptors.bin"), descriptors.encode_to_vec())?;
+    Ok(prost_build::Config::new().bytes(["."]).out_dir(out).compile_fds(descriptors)?)
+}

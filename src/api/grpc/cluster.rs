@@ -1,0 +1,74 @@
+//! `scribe.v1.Cluster`.
+
+use super::{Call, Problem, Result, malformed};
+use crate::{
+    api::{
+        admin_body::is_address,
+        administer::{add_member, change, check_role},
+        cluster::{MemberView, members_as_seen},
+        status::{Status, status_of},
+    },
+    error::Code,
+    membership::control::ChangeRequest,
+    types::NodeId,
+    wire::grpc::scribe as pb,
+};
+
+fn members(call: &Call) -> Vec<pb::Member> {
+    let member = |MemberView { node_id, role, http_addr, raft_addr, healthy, lag, .. }| pb::Member {
+        node_id,
+        role: role.into(),
+        http_addr,
+        raft_addr,
+        healthy,
+        lag,
+    };
+    members_as_seen(&call.app, &call.parts).into_iter().map(member).collect()
+}
+
+fn node_id(id: u64) -> Result<NodeId> {
+    if id == 0 { Err(malformed("the node id is missing: it is a whole number from 1")) } else { Ok(id) }
+}
+
+pub(super) async fn status(call: &Call, _: pb::StatusRequest) -> Result<pb::StatusResponse> {
+    let status = status_of(&call.app);
+    let json =
+        serde_json::to_string(&status).map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
+    let Status { node_id, role, leader_id, term, records, .. } = status;
+    let (members, records) = (members(call), records.applied);
+    Ok(pb::StatusResponse { node_id, role: role.into(), leader_id, term, members, records, json })
+}
+
+pub(super) async fn add_node(call: &Call, request: pb::AddNodeRequest) -> Result<pb::ChangeResponse> {
+    let id = node_id(request.node_id)?;
+    if !is_address(&request.address) {
+        return Err(malformed("address is HOST:PORT, as in \"127.0.0.1:9001\""));
+    }
+    check_role(&call.app, id, request.learner)?;
+    let added = add_member(&call.app, &call.scope, id, &request.address, request.learner).await?;
+    Ok(pb::ChangeResponse { changed: added.changed, members: members(call) })
+}
+
+pub(super) async fn remove_node(call: &Call, request: pb::RemoveNodeRequest) -> Result<pb::ChangeResponse> {
+    let id = node_id(request.node_id)?;
+    let changed = call
+        .app
+        .guard
+        .audited(change(&call.scope, "remove").on(id), call.app.backend.admin.remove(id))
+        .await?;
+    // A member that has removed itself may not hear of its removal.
+    let mut members = members(call);
+    members.retain(|member| member.node_id != request.node_id);
+    Ok(pb::ChangeResponse { changed, members })
+}
+
+pub(super) async fn transfer_leader(
+    call: &Call,
+    request: pb::TransferLeaderRequest,
+) -> Result<pb::ChangeResponse> {
+    let (admin, id) = (&call.app.backend.admin, node_id(request.to)?);
+    let changed = !admin.leads(id);
+    let event = change(&call.scope, "transfer_leader").on(id);
+    call.app.guard.audited(event, admin.fulfil(ChangeRequest::Lead(id))).await?;
+    Ok(pb::ChangeResponse { changed, members: members(call) })
+}

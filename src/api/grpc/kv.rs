@@ -1,0 +1,192 @@
+//! `scribe.v1.Kv`, except for batches.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::{Instant, timeout_at};
+
+use super::{
+    Backend, Call, Problem, Result, known, malformed,
+    messages::{Messages, Room, decode},
+    response::Answer,
+};
+use crate::{
+    api::{
+        blocking::blocking,
+        headers::WriteOptions,
+        keys,
+        receipt::Receipts,
+        scan::{read_page, write_cursor},
+        watch::{start_of, stretch},
+        write::{self, Done},
+    },
+    error::Code,
+    proof::cosignature::WITNESSES_MAX,
+    read::{Consistency, Record, Scan},
+    state::batch::{Condition, Draft, check_key},
+    types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
+    wire::grpc::scribe::{self as pb, condition::Kind},
+};
+
+const LIMIT_DEFAULT: usize = 1_000;
+const LIMIT_MAX: usize = 10_000;
+/// A page ends behind this many bytes, well below the 4 MiB that clients accept by default.
+const PAGE_BYTES_MAX: usize = 1 << 20;
+const HEARTBEAT: Duration = Duration::from_secs(4);
+
+pub(super) fn consistency(number: i32) -> Result<Consistency> {
+    Ok(match known("consistency", number)? {
+        pb::Consistency::Linearizable => Consistency::Linearizable,
+        pb::Consistency::Lease => Consistency::Lease,
+        pb::Consistency::Stale => Consistency::Stale,
+    })
+}
+
+fn limit(asked: u32) -> Result<usize> {
+    match asked as usize {
+        0 => Ok(LIMIT_DEFAULT),
+        limit @ 1..=LIMIT_MAX => Ok(limit),
+        _ => Err(malformed(format!("limit is at most {LIMIT_MAX}, not {asked}"))),
+    }
+}
+
+/// The options in a write's fields. HTTP's headers count as metadata where a field is not set.
+pub(super) fn write_options(
+    call: &Call,
+    condition: Option<pb::Condition>,
+    idempotency_key: String,
+    receipt: Option<pb::ReceiptOptions>,
+) -> Result<WriteOptions> {
+    let mut options = WriteOptions::from_headers(&call.parts.headers)?;
+    if let Some(condition) = condition {
+        options.condition = Some(match condition.kind {
+            Some(Kind::Exists(true)) => Condition::Present,
+            Some(Kind::Exists(false)) => Condition::Absent,
+            Some(Kind::Seq(seq)) => Condition::At(seq),
+            None => return Err(malformed("a condition sets exists or seq")),
+        });
+    }
+    if idempotency_key.len() > IDEMPOTENCY_KEY_BYTES_MAX || idempotency_key.chars().any(char::is_control) {
+        return Err(malformed(format!(
+            "idempotency_key is text of at most {IDEMPOTENCY_KEY_BYTES_MAX} bytes"
+        )));
+    }
+    if !idempotency_key.is_empty() {
+        options.idempotency_key = Some(idempotency_key);
+    }
+    options.receipt = receipt.map(|receipt| receipt.witnesses as usize).or(options.receipt);
+    if options.receipt > Some(WITNESSES_MAX) {
+        return Err(malformed(format!("receipt.witnesses is at most {WITNESSES_MAX}")));
+    }
+    Ok(options)
+}
+
+async fn submit(
+    call: &Call,
+    mut room: Room,
+    draft: Draft,
+    options: WriteOptions,
+) -> Result<pb::WriteResponse> {
+    let permit = room.take_permit(draft.bytes()).await?;
+    let Done { written, receipts } = write::submit(&call.app, &call.scope, permit, draft, options).await?;
+    let mut response =
+        pb::WriteResponse { seq: written.first_seq.0, replayed: written.replayed, ..Default::default() };
+    match receipts {
+        Some(Receipts::Given([receipt, _])) => response.receipt = receipt,
+        Some(Receipts::None(why)) => response.receipt_error = why,
+        None => {}
+    }
+    Ok(response)
+}
+
+pub(super) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Result<pb::WriteResponse> {
+    let pb::PutRequest { key, value, condition, idempotency_key, receipt } = request;
+    let mut draft = Draft::with_capacity(1, key.len() + value.len());
+    draft.put(&key, &value)?;
+    // The permit covers one copy of the value.
+    drop((key, value));
+    submit(call, room, draft, write_options(call, condition, idempotency_key, receipt)?).await
+}
+
+pub(super) async fn delete(call: &Call, request: pb::DeleteRequest, room: Room) -> Result<pb::WriteResponse> {
+    let pb::DeleteRequest { key, condition, idempotency_key, receipt } = request;
+    let mut draft = Draft::with_capacity(1, key.len());
+    draft.delete(&key)?;
+    submit(call, room, draft, write_options(call, condition, idempotency_key, receipt)?).await
+}
+
+pub(super) async fn get(call: &Call, request: pb::GetRequest) -> Result<pb::Record> {
+    check_key(&request.key)?;
+    let consistency = consistency(request.consistency)?;
+    Ok(keys::find(&call.app, &call.scope, &request.key, consistency, request.at.map(Seq)).await?.into())
+}
+
+fn to_messages(records: Vec<Record>, keys_only: bool) -> Vec<pb::Record> {
+    let to_message = |mut record: Record| {
+        if keys_only {
+            record.value.clear();
+        }
+        record.into()
+    };
+    records.into_iter().map(to_message).collect()
+}
+
+pub(super) async fn scan(call: &Call, request: pb::ScanRequest) -> Result<pb::ScanResponse> {
+    let pb::ScanRequest { prefix, start, end, cursor, at, .. } = request;
+    let scan = Scan {
+        prefix,
+        start,
+        end,
+        limit: limit(request.limit)?,
+        bytes_max: PAGE_BYTES_MAX,
+        ..Scan::default()
+    };
+    let (scope, consistency) = (call.scope.clone(), consistency(request.consistency)?);
+    let page = read_page(&call.app, scope, scan.clone(), cursor.as_bytes(), at.map(Seq), consistency).await?;
+    Ok(pb::ScanResponse {
+        next_cursor: page.next.map(|key| write_cursor(page.position, &key, &scan)).unwrap_or_default(),
+        items: to_messages(page.records, request.keys_only),
+    })
+}
+
+pub(super) async fn history(call: &Call, request: pb::HistoryRequest) -> Result<pb::HistoryResponse> {
+    let (key, before) = (request.key, request.before.map(Seq));
+    check_key(&key)?;
+    // Each version repeats the key.
+    let limit = limit(request.limit)?.min(PAGE_BYTES_MAX / key.len());
+    call.app.backend.barrier(consistency(request.consistency)?).await?;
+    let (app, scope) = (Arc::clone(&call.app), call.scope.clone());
+    let read = move || app.backend.history(&scope, &key, before, limit, PAGE_BYTES_MAX);
+    let versions = blocking(&call.app.backend, read).await?;
+    if versions.is_empty() && before.is_none() {
+        return Err(Problem::new(Code::NotFound, "this key was never written"));
+    }
+    let bytes: usize = versions.iter().map(|version| version.value.len()).sum();
+    let is_full = versions.len() == limit || bytes >= PAGE_BYTES_MAX;
+    let next_before = versions.last().filter(|_| is_full).map(|last| last.seq.0);
+    Ok(pb::HistoryResponse { versions: to_messages(versions, request.keys_only), next_before })
+}
+
+pub(super) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> {
+    let request: pb::WatchRequest = decode(messages.only(&mut Room::default()).await?)?;
+    let prefix = request.prefix;
+    call.scope.allow_below(&prefix)?;
+    let mut next = start_of(&call.app, request.from.map(Seq), consistency(request.consistency)?).await?;
+    Ok(Answer::stream(|client| async move {
+        let mut records = Vec::new();
+        loop {
+            let message =
+                pb::WatchResponse { records: to_messages(std::mem::take(&mut records), false), next: next.0 };
+            client.send(&message).await;
+            drop(message);
+            let heartbeat = Instant::now() + HEARTBEAT;
+            while records.is_empty() && Instant::now() < heartbeat {
+                // A long run of other keys must not keep the thread.
+                tokio::task::yield_now().await;
+                let _ = timeout_at(heartbeat, call.app.backend.written_beyond(next)).await;
+                call.renew();
+                let read = stretch(&call.app, &call.scope, next, &prefix).await?;
+                (records, next) = (read.records, read.next);
+            }
+        }
+    }))
+}

@@ -1,0 +1,75 @@
+//! `scribe.v1.Ledger`: records by position, proofs and segments.
+
+use std::future::ready;
+
+use bytes::Bytes;
+
+use super::{Backend, Call, Problem, Result, kv};
+use crate::{
+    api::{
+        proofs::{newest_checkpoint, prove_consistency, prove_inclusion},
+        segments::{Row, rows},
+    },
+    error::Code,
+    proof::Hash,
+    read::retry_after_repair,
+    types::Seq,
+    wire::grpc::scribe as pb,
+};
+
+fn bytes_of(hash: &Hash) -> Bytes {
+    Bytes::copy_from_slice(&hash.0)
+}
+
+pub(super) async fn record(call: &Call, request: pb::GetRecordRequest) -> Result<pb::Record> {
+    let (backend, seq) = (&call.app.backend, Seq(request.seq));
+    backend.barrier(kv::consistency(request.consistency)?).await?;
+    let record = retry_after_repair(backend.repairs(), || ready(backend.record(&call.scope, seq))).await?;
+    record.map(Into::into).ok_or_else(|| Problem::new(Code::NotFound, format!("there is no record {seq}")))
+}
+
+pub(super) async fn checkpoint(call: &Call, _: pb::CheckpointRequest) -> Result<pb::CheckpointResponse> {
+    let signed = newest_checkpoint(&call.app).await?;
+    let keys = call.app.backend.proofs.keys().iter().map(ToString::to_string).collect();
+    Ok(pb::CheckpointResponse { checkpoint: signed.note.clone(), tree_size: signed.size.0, keys })
+}
+
+pub(super) async fn inclusion(
+    call: &Call,
+    request: pb::InclusionProofRequest,
+) -> Result<pb::InclusionProofResponse> {
+    let proof = prove_inclusion(&call.app, Seq(request.seq), request.size.map(Seq)).await?;
+    Ok(pb::InclusionProofResponse {
+        leaf_index: proof.leaf.seq.0,
+        tree_size: proof.tree_size.0,
+        leaf: Bytes::copy_from_slice(&proof.leaf.encode()),
+        leaf_hash: bytes_of(&proof.leaf.hash()),
+        root_hash: bytes_of(&proof.root),
+        siblings: proof.siblings.iter().map(bytes_of).collect(),
+    })
+}
+
+pub(super) async fn consistency(
+    call: &Call,
+    request: pb::ConsistencyProofRequest,
+) -> Result<pb::ConsistencyProofResponse> {
+    let (to, proof) = prove_consistency(&call.app, Seq(request.from), request.to.map(Seq)).await?;
+    Ok(pb::ConsistencyProofResponse {
+        from: request.from,
+        to: to.0,
+        from_root: bytes_of(&proof.from_root),
+        to_root: bytes_of(&proof.to_root),
+        hashes: proof.hashes.iter().map(bytes_of).collect(),
+    })
+}
+
+pub(super) async fn segments(call: &Call, _: pb::SegmentsRequest) -> Result<pb::SegmentsResponse> {
+    let segment = |Row { id, first_seq, end_seq, bytes, root, digest, attested, state, object }| {
+        pb::Segment { id, first_seq, end_seq, bytes, root, digest, attested, state: state.into(), object }
+    };
+    Ok(pb::SegmentsResponse { segments: rows(&call.app.backend.proofs).into_iter().map(segment).collect() })
+}
+
+pub(super) async fn seal(call: &Call, _: pb::SealRequest) -> Result<pb::SealResponse> {
+    Ok(pb::SealResponse { sealed: call.app.backend.end_segment().await?.0 })
+}

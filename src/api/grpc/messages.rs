@@ -1,0 +1,245 @@
+//! Reads a call's messages from its body.
+//!
+//! tonic's decoder reserves the announced length at once. This one takes memory as bytes arrive, within the pipeline's
+//! budget, and holds the sender to the same pace as the sender of an HTTP body.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::body::Body;
+use bytes::{Bytes, BytesMut};
+use http_body_util::BodyExt;
+use hyper::{
+    HeaderMap,
+    body::Body as _,
+    header::{HeaderName, HeaderValue},
+};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{App, Backend, Problem, Result, malformed};
+use crate::{
+    api::{
+        body::{RequestBody, grown},
+        decode::coding::{Coding, Decoder},
+    },
+    error::Code,
+    pipeline::ingest::Permit,
+    wire::grpc::{Message, PREFIX_BYTES},
+};
+
+/// The largest message that is not counted in the pipeline's budget, and so the largest of a method that writes nothing.
+pub const SMALL_BYTES_MAX: usize = 64 << 10;
+/// How often a stream that waits for room in the pipeline asks again.
+const ROOM_RETRY: Duration = Duration::from_millis(5);
+
+/// A message's share of the pipeline's byte budget.
+#[derive(Default)]
+pub struct Room {
+    /// None for a message that is small by its limit.
+    app: Option<Arc<App>>,
+    permit: Option<Permit>,
+    /// How long to wait while the pipeline is full.
+    patience: Duration,
+}
+
+impl Room {
+    pub fn new(app: &Arc<App>, patience: Duration) -> Self {
+        Self { app: Some(Arc::clone(app)), permit: None, patience }
+    }
+
+    /// Grows to `bytes` in all.
+    pub async fn cover(&mut self, bytes: usize) -> Result<()> {
+        if bytes > SMALL_BYTES_MAX && self.app.is_some() {
+            self.permit = Some(self.take_permit(bytes).await?);
+        }
+        Ok(())
+    }
+
+    /// The permit to submit a draft of `bytes` with.
+    pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
+        let app = self.app.as_ref().ok_or_else(|| Problem::new(Code::Internal, "this call cannot write"))?;
+        let give_up = Instant::now() + self.patience;
+        loop {
+            // A refused permit is given back: streams that each kept a part of the budget would wait for each other.
+            let permit = self.permit.take().map_or_else(|| app.backend.permit(0), Ok);
+            let refused = match permit.and_then(|mut permit| permit.cover(bytes).map(|()| permit)) {
+                Ok(permit) => return Ok(permit),
+                Err(error) => error,
+            };
+            if refused.code() != Code::Overloaded || Instant::now() >= give_up {
+                return Err(refused.into());
+            }
+            sleep(ROOM_RETRY).await;
+        }
+    }
+}
+
+/// The messages of one call.
+pub struct Messages {
+    body: Body,
+    /// Bytes that were received and belong to later messages.
+    rest: Bytes,
+    /// None for a `grpc-encoding` that is not known here.
+    coding: Option<Coding>,
+    read_timeout: Duration,
+    bytes_max: usize,
+}
+
+impl Messages {
+    pub fn new(body: Body, headers: &HeaderMap, read_timeout: Duration, bytes_max: usize) -> Self {
+        let coding = headers
+            .get("grpc-encoding")
+            .map_or(Some(Coding::Identity), |name| Coding::from_header(name.as_bytes()));
+        Self { body, rest: Bytes::new(), coding, read_timeout, bytes_max }
+    }
+
+    /// The only message of a call.
+    pub async fn only(mut self, room: &mut Room) -> Result<Bytes> {
+        let late = |_| Problem::new(Code::Timeout, "the call's message and its end did not arrive in time");
+        if !timeout(self.read_timeout, self.has_more()).await.map_err(late)?? {
+            return Err(malformed("the call has no message"));
+        }
+        let message = self.read(room).await?;
+        if timeout(self.read_timeout, self.has_more()).await.map_err(late)?? {
+            return Err(malformed("this method takes one message, not several"));
+        }
+        Ok(message)
+    }
+
+    /// Waits for the first byte of another message, for any time; false at the end. Safe to cancel.
+    pub async fn has_more(&mut self) -> Result<bool> {
+        while self.rest.is_empty() {
+            match self.body.frame().await {
+                Some(Ok(frame)) => self.rest = frame.into_data().unwrap_or_default(),
+                None if self.body.is_end_stream() => return Ok(false),
+                // hyper reports a cancelled stream as one that has no more frames.
+                None | Some(Err(_)) => return Err(malformed("the call breaks off")),
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads the message that [`Messages::has_more`] has announced.
+    pub async fn read(&mut self, room: &mut Room) -> Result<Bytes> {
+        let prefix = self.take(PREFIX_BYTES, room).await?;
+        let len = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
+        self.check_len(len)?;
+        let message = self.take(len, room).await?;
+        match (prefix[0], self.coding) {
+            (0, _) => Ok(message),
+            (1, None) => {
+                Err(Problem::unimplemented("grpc-encoding is gzip, zstd or identity").with_header((
+                    HeaderName::from_static("grpc-accept-encoding"),
+                    HeaderValue::from_static("gzip,zstd,identity"),
+                )))
+            }
+            (1, Some(coding)) if coding != Coding::Identity => self.decompress(coding, message, room).await,
+            _ => Err(malformed("the message's compression flag does not fit the call's grpc-encoding")),
+        }
+    }
+
+    fn check_len(&self, len: usize) -> Result<()> {
+        if len > self.bytes_max {
+            return Err(Problem::new(
+                Code::TooLarge,
+                format!("a message of this method has at most {} bytes", self.bytes_max),
+            ));
+        }
+        Ok(())
+    }
+
+    /// The next `len` bytes, which are copied only if they span chunks.
+    async fn take(&mut self, len: usize, room: &mut Room) -> Result<Bytes> {
+        if self.rest.len() >= len {
+            return Ok(self.rest.split_to(len));
+        }
+        let mut body = RequestBody::new(&mut self.body, &HeaderMap::new(), self.read_timeout);
+        let mut whole = Vec::new();
+        loop {
+            let part = self.rest.split_to(self.rest.len().min(len - whole.len()));
+            if let Some(capacity) = grown(whole.capacity(), whole.len() + part.len(), Some(len)) {
+                room.cover(capacity).await?;
+                whole.reserve_exact(capacity - whole.len());
+            }
+            whole.extend_from_slice(&part);
+            if whole.len() == len {
+                return Ok(whole.into());
+            }
+            self.rest = body.next().await?.ok_or_else(|| malformed("the call ends inside a message"))?;
+        }
+    }
+
+    async fn decompress(&mut self, coding: Coding, message: Bytes, room: &mut Room) -> Result<Bytes> {
+        let (mut decoder, mut plain) = (Decoder::new(coding)?, BytesMut::new());
+        decoder.feed(message);
+        while let Some(piece) = decoder.next_piece()? {
+            self.check_len(plain.len() + piece.len())?;
+            room.cover(plain.len() + piece.len()).await?;
+            plain.extend_from_slice(&piece);
+            tokio::task::consume_budget().await;
+        }
+        decoder.finish()?;
+        Ok(plain.freeze())
+    }
+}
+
+/// Decodes a message; its `bytes` fields share `message`.
+pub fn decode<M: Message + Default>(message: Bytes) -> Result<M> {
+    M::decode(message).map_err(|error| malformed(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{convert::Infallible, io::Write};
+
+    use futures_util::{FutureExt, stream};
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn framed(flag: u8, message: &[u8]) -> Vec<u8> {
+        [&[flag][..], &(message.len() as u32).to_be_bytes(), message].concat()
+    }
+
+    async fn only(body: Vec<u8>, coding: &'static str) -> Result<Bytes, &'static str> {
+        let headers = HeaderMap::from_iter([(
+            HeaderName::from_static("grpc-encoding"),
+            HeaderValue::from_static(coding),
+        )]);
+        let messages = Messages::new(body.into(), &headers, Duration::from_secs(1), 100);
+        messages.only(&mut Room::default()).await.map_err(|problem| problem.slug())
+    }
+
+    proptest! {
+        #[test]
+        fn messages_are_the_same_wherever_chunks_end(sent: Vec<Vec<u8>>, chunk_bytes in 1..300_usize) {
+            let body: Vec<u8> = sent.iter().flat_map(|message| framed(0, message)).collect();
+            let chunks: Vec<_> = body.chunks(chunk_bytes).map(|chunk| Ok::<_, Infallible>(chunk.to_vec())).collect();
+            let body = Body::from_stream(stream::iter(chunks));
+            let mut messages = Messages::new(body, &HeaderMap::new(), Duration::from_secs(1), 1_000);
+            for message in sent {
+                prop_assert!(messages.has_more().now_or_never().unwrap().unwrap());
+                prop_assert_eq!(messages.read(&mut Room::default()).now_or_never().unwrap().unwrap(), message);
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn bad_frames_are_refused_by_cause() {
+        assert_eq!(only(vec![0, 255, 255, 255, 255], "identity").await, Err("too-large"));
+        assert_eq!(only(framed(1, b"a"), "snappy").await, Err("unimplemented"));
+        for body in [vec![], vec![0, 0], vec![0, 0, 0, 0, 2, 1], framed(1, b"a"), framed(0, b"a").repeat(2)] {
+            assert_eq!(only(body, "identity").await, Err("malformed"));
+        }
+    }
+
+    #[tokio::test]
+    async fn the_limit_counts_decompressed_bytes() {
+        let gzip = |len| {
+            let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::best());
+            encoder.write_all(&vec![7; len]).unwrap();
+            framed(1, &encoder.finish().unwrap())
+        };
+        assert_eq!(only(gzip(100), "gzip").await, Ok(vec![7; 100].into()));
+        assert_eq!(only(gzip(101), "gzip").await, Err("too-large"));
+    }
+}

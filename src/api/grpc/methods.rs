@@ -1,0 +1,174 @@
+//! The table of methods: path, need, size limit and handler.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::extract::{Request, State};
+use futures_util::future::BoxFuture;
+
+use super::{
+    App, Backend, Call, Dialect, HEALTH_CHECK, Problem, Result, bulk, cluster, deadline, health, kv, ledger,
+    messages::{Messages, Room, SMALL_BYTES_MAX, decode},
+    reflection,
+    response::Answer,
+};
+use crate::{
+    access::{Need, Scope},
+    api::{
+        Reply,
+        route::{Row, row},
+    },
+    error::Code,
+    metrics::Operation,
+    types::VALUE_BYTES_MAX,
+};
+
+type Handler = fn(Call, Messages) -> BoxFuture<'static, Result<Answer>>;
+
+/// One gRPC method.
+struct Method {
+    path: &'static str,
+    need: Need,
+    handler: Handler,
+    /// Under which name the metrics time it.
+    operation: Option<Operation>,
+    /// Of one message; none for `limits.max_batch_request_bytes`.
+    bytes_max: Option<usize>,
+}
+
+const fn method(path: &'static str, need: Need, handler: Handler) -> Method {
+    Method { path, need, handler, operation: None, bytes_max: Some(SMALL_BYTES_MAX) }
+}
+
+impl Method {
+    const fn timed(self, operation: Operation) -> Self {
+        Self { operation: Some(operation), ..self }
+    }
+
+    const fn up_to(self, bytes_max: Option<usize>) -> Self {
+        Self { bytes_max, ..self }
+    }
+}
+
+/// Adapts `async fn(&Call, Request) -> Result<Response>`.
+macro_rules! unary {
+    ($handler:path) => {
+        |call, messages| {
+            Box::pin(async move {
+                let request = decode(messages.only(&mut Room::default()).await?)?;
+                Ok(Answer::one(&$handler(&call, request).await?))
+            })
+        }
+    };
+}
+
+/// Adapts `async fn(&Call, Request, Room) -> Result<Response>`.
+macro_rules! writing {
+    ($handler:path) => {
+        |call, messages| {
+            Box::pin(async move {
+                let mut room = Room::new(&call.app, Duration::ZERO);
+                let request = decode(messages.only(&mut room).await?)?;
+                Ok(Answer::one(&$handler(&call, request, room).await?))
+            })
+        }
+    };
+}
+
+/// Adapts `async fn(Call, Messages) -> Result<Answer>`.
+macro_rules! raw {
+    ($handler:path) => {
+        |call, messages| Box::pin($handler(call, messages))
+    };
+}
+
+const ONE_VALUE: Option<usize> = Some(VALUE_BYTES_MAX + SMALL_BYTES_MAX);
+
+static METHODS: &[Method] = &[
+    method("/scribe.v1.Kv/Put", Need::Write, writing!(kv::put)).timed(Operation::Put).up_to(ONE_VALUE),
+    method("/scribe.v1.Kv/Get", Need::Read, unary!(kv::get)).timed(Operation::Get),
+    method("/scribe.v1.Kv/Delete", Need::Delete, writing!(kv::delete)).timed(Operation::Delete),
+    method("/scribe.v1.Kv/Scan", Need::Read, unary!(kv::scan)).timed(Operation::Scan),
+    method("/scribe.v1.Kv/History", Need::Read, unary!(kv::history)).timed(Operation::History),
+    method("/scribe.v1.Kv/Batch", Need::Change, raw!(bulk::batch)).timed(Operation::Batch).up_to(None),
+    method("/scribe.v1.Kv/Append", Need::Change, raw!(bulk::append)).up_to(None),
+    method("/scribe.v1.Kv/Watch", Need::Read, raw!(kv::watch)),
+    method("/scribe.v1.Ledger/GetRecord", Need::Read, unary!(ledger::record)).timed(Operation::Record),
+    method("/scribe.v1.Ledger/Checkpoint", Need::Proofs, unary!(ledger::checkpoint)).timed(Operation::Proof),
+    method("/scribe.v1.Ledger/InclusionProof", Need::Proofs, unary!(ledger::inclusion))
+        .timed(Operation::Proof),
+    method("/scribe.v1.Ledger/ConsistencyProof", Need::Proofs, unary!(ledger::consistency))
+        .timed(Operation::Proof),
+    method("/scribe.v1.Ledger/Segments", Need::Proofs, unary!(ledger::segments)),
+    method("/scribe.v1.Ledger/Seal", Need::Everything, unary!(ledger::seal)),
+    method("/scribe.v1.Cluster/Status", Need::Metrics, unary!(cluster::status)),
+    method("/scribe.v1.Cluster/AddNode", Need::Administer, unary!(cluster::add_node)),
+    method("/scribe.v1.Cluster/RemoveNode", Need::Administer, unary!(cluster::remove_node)),
+    method("/scribe.v1.Cluster/TransferLeader", Need::Administer, unary!(cluster::transfer_leader)),
+    method(HEALTH_CHECK, Need::Nothing, unary!(health::check)),
+    method("/grpc.health.v1.Health/Watch", Need::Nothing, raw!(health::watch)),
+];
+
+/// The router's rows for all methods.
+pub(in crate::api) fn rows<B: Backend>() -> Vec<Row<B>> {
+    let mut rows = vec![
+        row(reflection::V1).post(Need::Nothing, reflection::answer),
+        row(reflection::V1_ALPHA).post(Need::Nothing, reflection::answer),
+    ];
+    for method in METHODS {
+        let handler = move |State(app): State<Arc<App<B>>>, scope: Scope, request: Request| async move {
+            let Some(live) = B::live(&app) else {
+                app.node.healthy()?;
+                return Err(Problem::new(Code::Unavailable, "the node does not serve yet"));
+            };
+            match method.operation {
+                Some(operation) => live.timed(operation, method.call(live, scope, request)).await,
+                None => method.call(live, scope, request).await,
+            }
+        };
+        rows.push(row(method.path).post(method.need, handler));
+    }
+    rows
+}
+
+impl Method {
+    async fn call(&self, app: &Arc<App>, scope: Scope, request: Request) -> Reply {
+        let (parts, body) = request.into_parts();
+        let dialect = parts.extensions.get().copied().unwrap_or(Dialect::Scribe);
+        let bytes_max = self.bytes_max.unwrap_or(app.limits.max_batch_request_bytes());
+        let messages = Messages::new(body, &parts.headers, app.limits.read_timeout(), bytes_max);
+        let deadline = deadline(&parts.headers);
+        let answer = (self.handler)(Call { app: Arc::clone(app), scope, parts }, messages);
+        let answer = match deadline {
+            None => answer.await?,
+            Some(time) => tokio::time::timeout(time, answer).await.map_err(|_| {
+                Problem::new(Code::OutcomeUnknown, "the call's deadline has passed; a write may still happen")
+            })??,
+        };
+        Ok(answer.into_response(dialect))
+    }
+}
+
+/// The names of all services in the table.
+pub(super) fn services() -> Vec<&'static str> {
+    let mut names: Vec<_> = METHODS.iter().filter_map(|method| method.path.split('/').nth(1)).collect();
+    names.dedup();
+    names
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_table_has_the_methods_of_the_proto_files() {
+        let pool = prost_reflect::DescriptorPool::decode(crate::wire::grpc::DESCRIPTORS).unwrap();
+        let mut described = BTreeSet::new();
+        for name in services() {
+            let service = pool.get_service_by_name(name).unwrap();
+            described.extend(service.methods().map(|method| format!("/{name}/{}", method.name())));
+        }
+        assert_eq!(described, METHODS.iter().map(|method| method.path.to_owned()).collect());
+    }
+}

@@ -1,0 +1,155 @@
+//! gRPC on the clients' ports. A method is a route like any other, so keys, limits, audit and metrics are HTTP's.
+//!
+//! ```text
+//! conn ─► answer ─► Server::answer ─► guard ─► router ─► methods ─► messages ─► kv bulk ledger cluster health
+//!           ▲                                                                       │ frames, or a Problem
+//!           └──── status: a problem document becomes grpc-status ◄──────────────────┘
+//! ```
+//!
+//! Handlers run on a live node only, so they are compiled once and not for each [`Backend`].
+
+mod bulk;
+mod cluster;
+mod health;
+mod kv;
+mod ledger;
+pub(super) mod messages;
+pub(super) mod methods;
+mod reflection;
+pub(super) mod response;
+pub(super) mod status;
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use axum::body::Body;
+use hyper::{
+    HeaderMap, Method, Request, Response, Version, body::Incoming, header::CONTENT_TYPE, http::request::Parts,
+};
+
+use self::status::Failure;
+use super::{App, Backend, Server, problem::Problem, query::parse_digits, route, watchdog::Signs};
+use crate::{access::Scope, error::Code, wire::grpc::MEDIA_TYPE};
+
+/// A result whose error ends the call.
+pub(super) type Result<T, E = Problem> = std::result::Result<T, E>;
+
+/// The path of the health check, which is a probe like `/readyz`.
+pub(super) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
+
+/// How the messages and errors of a call are spelled. As a request's extension, it says that the path is no key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    /// gRPC with the ledger's own errors.
+    Scribe,
+}
+
+impl Dialect {
+    /// The dialect of a request; none for plain HTTP. This hides no key, because keys take no POST.
+    pub fn of<Bd>(request: &Request<Bd>) -> Option<Self> {
+        if request.method() != Method::POST {
+            return None;
+        }
+        let path = request.uri().path();
+        let is_call =
+            request.version() == Version::HTTP_2 && is_grpc(request.headers()) && !route::is_reserved(path);
+        is_call.then_some(Self::Scribe)
+    }
+}
+
+/// Whether a body is protobuf messages in gRPC's frames.
+pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
+    let suffix =
+        headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().strip_prefix(MEDIA_TYPE.as_bytes()));
+    matches!(suffix, Some(b"" | b"+proto"))
+}
+
+/// One call that the guard has let through.
+pub(super) struct Call {
+    pub app: Arc<App>,
+    pub scope: Scope,
+    pub parts: Parts,
+}
+
+impl Call {
+    /// Looks the caller up again: a key may be revoked while its stream is open.
+    pub fn renew(&mut self) {
+        self.app.guard.renew(&mut self.scope);
+    }
+
+    /// Resolves when the node begins to stop.
+    async fn stopping(&self) {
+        match self.parts.extensions.get::<Arc<Signs>>() {
+            Some(signs) => signs.stopped().await,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Answers a call, whichever layer refuses it, in the call's dialect.
+pub(super) async fn answer<B: Backend>(
+    server: &Server<B>,
+    signs: &Arc<Signs>,
+    from: IpAddr,
+    dialect: Dialect,
+    mut request: Request<Incoming>,
+) -> Response<Body> {
+    request.extensions_mut().insert(dialect);
+    request.extensions_mut().insert(Arc::clone(signs));
+    let response = server.answer(from, request).await;
+    if response.status().is_success() {
+        return response;
+    }
+    let (parts, body) = response.into_parts();
+    let document = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
+    Failure::from_document(parts.status, &document).into_response(dialect, parts.headers)
+}
+
+/// The refusal of a path that is no method here.
+pub(super) fn unknown_method(path: &str) -> Problem {
+    Problem::unimplemented(format!("there is no method {path}; server reflection lists the methods"))
+}
+
+/// The time that `grpc-timeout` gives a call: up to eight digits and a unit.
+fn deadline(headers: &HeaderMap) -> Option<Duration> {
+    let (unit, digits) = headers.get("grpc-timeout")?.as_bytes().split_last()?;
+    let count = parse_digits(digits).filter(|_| digits.len() <= 8)?;
+    Some(match unit {
+        b'H' => Duration::from_hours(count),
+        b'M' => Duration::from_mins(count),
+        b'S' => Duration::from_secs(count),
+        b'm' => Duration::from_millis(count),
+        b'u' => Duration::from_micros(count),
+        b'n' => Duration::from_nanos(count),
+        _ => return None,
+    })
+}
+
+pub(super) fn malformed(detail: impl Into<String>) -> Problem {
+    Problem::new(Code::Malformed, detail)
+}
+
+/// The value of an enum field. A number of a newer client is refused rather than taken for the default.
+pub(super) fn known<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E> {
+    E::try_from(number).map_err(|_| malformed(format!("{field} has no value {number}")))
+}
+
+fn stopped() -> Problem {
+    Problem::new(Code::Unavailable, "the node is stopping; go on at another member, or here later")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grpc_timeout_has_eight_digits_and_a_unit() {
+        let of = |text: &str| {
+            deadline(&HeaderMap::from_iter([("grpc-timeout".parse().unwrap(), text.parse().unwrap())]))
+        };
+        assert_eq!(of("250m"), Some(Duration::from_millis(250)));
+        assert_eq!(of("99999999H"), Some(Duration::from_hours(99_999_999)));
+        for bad in ["", "S", "5", "5s", "-1S", "18446744073709551615H"] {
+            assert_eq!(of(bad), None, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! What a method answers with, and the body that carries it.
+
+use std::{convert::Infallible, future::ready};
+
+use axum::body::Body;
+use bytes::Bytes;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use http_body_util::StreamBody;
+use hyper::{
+    HeaderMap, Response,
+    body::Frame,
+    header::{CONTENT_TYPE, HeaderValue},
+};
+use tokio::sync::mpsc;
+use tonic::Status;
+
+use super::{Dialect, Result, status::Failure, stopped};
+use crate::{
+    api::{response_body::StopTrailers, watch::Endless},
+    wire::grpc::{MEDIA_TYPE, Message, frame},
+};
+
+/// Framed messages.
+pub enum Answer {
+    One(Bytes),
+    /// A stream that its client can resume elsewhere; it ends at its first error.
+    Stream(BoxStream<'static, Result<Bytes>>),
+}
+
+/// The sending end of [`Answer::stream`].
+pub struct Sender(mpsc::Sender<Result<Bytes>>);
+
+impl Sender {
+    /// Waits until the client has taken the previous message.
+    pub async fn send(&self, message: &impl Message) {
+        // The receiver is dropped only together with the producer.
+        let _ = self.0.send(Ok(frame(message))).await;
+    }
+}
+
+impl Answer {
+    pub fn one(message: &impl Message) -> Self {
+        Self::One(frame(message))
+    }
+
+    /// The messages that `produce` sends. The body drives it, so it waits for a slow client and ends with the call.
+    pub fn stream<F>(produce: impl FnOnce(Sender) -> F) -> Self
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        let (sender, mut receiver) = mpsc::channel(1);
+        let produce = produce(Sender(sender.clone()));
+        let producer = stream::once(async move {
+            if let Err(problem) = produce.await {
+                let _ = sender.send(Err(problem)).await;
+            }
+        });
+        let messages = stream::poll_fn(move |context| receiver.poll_recv(context));
+        Self::Stream(stream::select(messages, producer.filter_map(|()| ready(None))).boxed())
+    }
+
+    pub(super) fn into_response(self, dialect: Dialect) -> Response<Body> {
+        let success =
+            || Frame::trailers(HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]));
+        let mut response = match self {
+            Self::One(message) => {
+                let frames = [Frame::data(message), success()].map(Ok::<_, Infallible>);
+                Response::new(Body::new(StreamBody::new(stream::iter(frames))))
+            }
+            Self::Stream(messages) => {
+                let frames = stream::unfold(Some(messages), move |messages| async move {
+                    let mut messages = messages?;
+                    Some(match messages.next().await {
+                        Some(Ok(message)) => (Frame::data(message), Some(messages)),
+                        Some(Err(problem)) => {
+                            (Frame::trailers(Failure::from(problem).trailers(dialect)), None)
+                        }
+                        None => (success(), None),
+                    })
+                });
+                endless(Response::new(Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>)))), dialect)
+            }
+        };
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(MEDIA_TYPE));
+        response
+    }
+}
+
+/// Marks a stream so that a stop of the node ends it with `Unavailable`, after which clients connect again.
+pub(super) fn endless(mut response: Response<Body>, dialect: Dialect) -> Response<Body> {
+    response.extensions_mut().insert(Endless);
+    response.extensions_mut().insert(StopTrailers(Box::new(Failure::from(stopped()).trailers(dialect))));
+    response
+}
