@@ -37,9 +37,10 @@ use super::{
     backend::Backend,
     body::RequestBody,
     channel::Channel,
-    listeners::Accepted,
-    opening::{Opened, open},
+    etcd,
     grpc::{self, Dialect, status::Failure},
+    listeners::{Accepted, Port},
+    opening::{Opened, open},
     problem::Problem,
     response_body::ResponseBody,
     watch::Endless,
@@ -91,14 +92,15 @@ pub(super) async fn run<B: Backend>(
     accepted: Accepted,
     mut stop: watch::Receiver<Stop>,
 ) {
+    let port = accepted.port;
     let Some(opened) = open(accepted, &shared.server.app.tls, shared.read_timeout(), &mut stop).await else {
         return;
     };
     // Boxed so that the connections that never come this far stay small.
     if opened.is_http2 {
-        Box::pin(run_http2(shared, opened, stop)).await;
+        Box::pin(run_http2(shared, opened, port, stop)).await;
     } else {
-        Box::pin(run_http1(shared, opened, stop)).await;
+        Box::pin(run_http1(shared, opened, port, stop)).await;
     }
 }
 
@@ -139,19 +141,28 @@ async fn answer<B: Backend>(
     shared: &Shared<B>,
     signs: &Arc<Signs>,
     peer: IpAddr,
+    port: Port,
     channel: &Channel,
     mut request: Request<Incoming>,
 ) -> hyper::Response<ResponseBody> {
     let answering = Answering::begin(signs);
     let is_http2 = request.version() == Version::HTTP_2;
     let chunk_bytes_max = if is_http2 { HTTP2_SEND_BYTES_MAX } else { usize::MAX };
-let admitted = channel.admit(&shared.server.app.tls, peer, &mut request);
-// The rarer ways are boxed: plain requests do not carry them.
-let mut response = match (admitted, Dialect::of(&request)) {
-(Ok(()), None) => shared.server.answer(peer, request).await,
-(Ok(()), Some(dialect)) => Box::pin(grpc::answer(&shared.server, signs, peer, dialect, request)).await,
-(Err(problem), Some(dialect)) if is_http2 => { shared.server.app.metrics.error(problem.slug()); Failure::from(problem).into_response(dialect, HeaderMap::new()) }
-(Err(problem), _) => Box::pin(refuse(shared, request, problem)).await,
+    if port == Port::Grpc {
+        etcd::paths::rewrite(request.uri_mut());
+    }
+    let admitted = channel.admit(&shared.server.app.tls, peer, &mut request);
+    // The rarer ways are boxed: plain requests do not carry them.
+    let mut response = match (admitted, Dialect::of(&request)) {
+        (Ok(()), None) => shared.server.answer(peer, request).await,
+        (Ok(()), Some(dialect)) => {
+            Box::pin(grpc::answer(&shared.server, signs, peer, dialect, request)).await
+        }
+        (Err(problem), Some(dialect)) if is_http2 => {
+            shared.server.app.metrics.error(problem.slug());
+            Failure::from(problem).into_response(dialect, HeaderMap::new())
+        }
+        (Err(problem), _) => Box::pin(refuse(shared, request, problem)).await,
     };
     if (B::IS_STAND_IN || signs.is_stopping()) && !is_http2 {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
@@ -164,6 +175,7 @@ let mut response = match (admitted, Dialect::of(&request)) {
 async fn run_http1<B: Backend>(
     shared: Arc<Shared<B>>,
     Opened { stream, unread, peer, channel, .. }: Opened,
+    port: Port,
     mut stop: watch::Receiver<Stop>,
 ) {
     let signs = Arc::new(Signs::default());
@@ -174,7 +186,7 @@ async fn run_http1<B: Backend>(
         let context = Arc::clone(&context);
         async move {
             let (shared, signs, channel) = &*context;
-            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, channel, request).await)
+            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, port, channel, request).await)
         }
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
@@ -243,6 +255,7 @@ async fn run_http1<B: Backend>(
 async fn run_http2<B: Backend>(
     shared: Arc<Shared<B>>,
     Opened { stream, unread, peer, channel, .. }: Opened,
+    port: Port,
     mut stop: watch::Receiver<Stop>,
 ) {
     let signs = Arc::new(Signs::default());
@@ -251,7 +264,7 @@ async fn run_http2<B: Backend>(
         let context = Arc::clone(&context);
         async move {
             let (shared, signs, channel) = &*context;
-            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, channel, request).await)
+            Ok::<_, std::convert::Infallible>(answer(shared, signs, peer, port, channel, request).await)
         }
     });
     let io = TokioIo::new(Watched { stream, unread, signs: Arc::clone(&signs) });

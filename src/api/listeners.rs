@@ -8,27 +8,34 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 /// fills it and each one over waits a second for its next try.
 const BACKLOG: u32 = 4_096;
 
-/// At least one socket of the client port, then those of the monitoring port.
+/// At least one socket of the client port, then those of the other ports.
 #[derive(Debug)]
 pub struct Listeners(Vec<Listener>);
 
 #[derive(Debug)]
 struct Listener {
     socket: TcpListener,
-    is_monitor: bool,
+    port: Port,
+}
+
+/// Which setting a socket is bound for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Port {
+    Client,
+    Grpc,
+    Monitor,
 }
 
 /// A new connection.
 pub(super) struct Accepted {
     pub socket: TcpStream,
     pub peer: SocketAddr,
-    /// Whether it came to `network.monitor_addr`.
-    pub is_monitor: bool,
+    pub port: Port,
 }
 
 impl From<TcpListener> for Listeners {
     fn from(listener: TcpListener) -> Self {
-        Self(vec![Listener { socket: listener, is_monitor: false }])
+        Self(vec![Listener { socket: listener, port: Port::Client }])
     }
 }
 
@@ -49,7 +56,7 @@ impl Listeners {
             match listen(address) {
                 Ok(listener) => {
                     port = listener.local_addr()?.port();
-                    listeners.push(Listener { socket: listener, is_monitor: false });
+                    listeners.push(Listener { socket: listener, port: Port::Client });
                 }
                 // Somebody else would answer those who come by the other address.
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
@@ -65,12 +72,12 @@ impl Listeners {
 
     /// Adds sockets that serve probes and metrics only.
     pub fn add_monitor(&mut self, monitor: Self) {
-        self.0.extend(monitor.0.into_iter().map(|listener| Listener { is_monitor: true, ..listener }));
-}
+        self.0.extend(monitor.0.into_iter().map(|listener| Listener { port: Port::Monitor, ..listener }));
+    }
 
-    /// Accepts at the sockets of another port too.
-    pub fn extend(&mut self, other: Self) {
-        self.0.extend(other.0);
+    /// Adds the sockets of `network.grpc_port`.
+    pub fn add_grpc(&mut self, grpc: Self) {
+        self.0.extend(grpc.0.into_iter().map(|listener| Listener { port: Port::Grpc, ..listener }));
     }
 
     /// The first address.
@@ -88,9 +95,9 @@ impl Listeners {
     /// # Errors
     /// When there are no descriptors left.
     pub fn shared(self) -> io::Result<(Self, Self)> {
-        let share = |Listener { socket, is_monitor }| -> io::Result<(Listener, Listener)> {
+        let share = |Listener { socket, port }| -> io::Result<(Listener, Listener)> {
             let socket = socket.into_std()?;
-            let handle = |socket| TcpListener::from_std(socket).map(|socket| Listener { socket, is_monitor });
+            let handle = |socket| TcpListener::from_std(socket).map(|socket| Listener { socket, port });
             Ok((handle(socket.try_clone()?)?, handle(socket)?))
         };
         let shared = self.0.into_iter().map(share).collect::<io::Result<Vec<_>>>()?;
@@ -101,8 +108,8 @@ impl Listeners {
     /// The next connection at any of them.
     pub(super) async fn accept(&self) -> io::Result<Accepted> {
         poll_fn(|context| {
-            let poll = |&Listener { ref socket, is_monitor }| {
-                socket.poll_accept(context).map_ok(|(socket, peer)| Accepted { socket, peer, is_monitor })
+            let poll = |&Listener { ref socket, port }| {
+                socket.poll_accept(context).map_ok(|(socket, peer)| Accepted { socket, peer, port })
             };
             self.0.iter().map(poll).find(Poll::is_ready).unwrap_or(Poll::Pending)
         })
@@ -112,11 +119,11 @@ impl Listeners {
     /// The connections that wait to be accepted, at most as many as can; closes the sockets.
     pub(super) fn waiting(self) -> Vec<Accepted> {
         let mut waiting = Vec::new();
-        for Listener { socket, is_monitor } in self.0 {
+        for Listener { socket, port } in self.0 {
             let Ok(listener) = socket.into_std() else { continue };
             for (socket, peer) in std::iter::from_fn(|| listener.accept().ok()).take(BACKLOG as usize) {
                 let socket = socket.set_nonblocking(true).and_then(|()| TcpStream::from_std(socket));
-                waiting.extend(socket.map(|socket| Accepted { socket, peer, is_monitor }));
+                waiting.extend(socket.map(|socket| Accepted { socket, peer, port }));
             }
         }
         waiting

@@ -52,6 +52,7 @@ mod conn;
 mod cors;
 pub mod decode;
 mod document;
+mod etcd;
 mod fields;
 mod forwarded;
 mod grpc;
@@ -101,7 +102,7 @@ pub use live_limits::Limits;
 pub use reload::ReloadRequest;
 pub use serve::serve;
 pub use starting::Starting;
-pub use status::{LogPositions, NodeView, RecordPositions, StageStatus, Status, TreeStatus};
+pub use status::{LogPositions, NodeView, RaftIds, RecordPositions, StageStatus, Status, TreeStatus};
 
 use body::RequestBody;
 use guard::Caller;

@@ -15,7 +15,7 @@ use tokio::{
 use super::{
     channel::Channel,
     conn::{LAST_REQUEST_WITHIN, SEES_THE_END_WITHIN, Stop},
-    listeners::Accepted,
+    listeners::{Accepted, Port},
     watchdog::IDLE_TIMEOUTS,
 };
 use crate::tls::{HANDSHAKE_RECORD, HTTP2, NodeTls, Stream};
@@ -45,7 +45,7 @@ pub(super) enum Protocol {
 
 /// Waits for the client to begin. `None` if it went away, was too slow or was refused, or if the node stops.
 pub(super) async fn open(
-    Accepted { socket, peer, is_monitor }: Accepted,
+    Accepted { socket, peer, port }: Accepted,
     tls: &NodeTls,
     read_timeout: Duration,
     stop: &mut watch::Receiver<Stop>,
@@ -63,6 +63,7 @@ pub(super) async fn open(
             return None;
         }
     };
+    let is_monitor = port == Port::Monitor;
     if protocol == Protocol::Tls && !is_monitor && tls.server().is_some() {
         return Box::pin(open_tls(socket, peer.ip(), tls, read_timeout, stop)).await;
     }

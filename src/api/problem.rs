@@ -51,7 +51,7 @@ impl Problem {
         Error::new(code, detail).into()
     }
 
-    fn http(slug: &'static str, title: &'static str, status: StatusCode, detail: String) -> Self {
+    pub(super) fn http(slug: &'static str, title: &'static str, status: StatusCode, detail: String) -> Self {
         Self(Box::new(Inner {
             slug,
             title,

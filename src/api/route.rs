@@ -22,7 +22,7 @@ use hyper::{
 use super::{
     App, access, administer, audit,
     backend::Backend,
-    backups, batch, cluster, compat, grpc,
+    backups, batch, cluster, compat, etcd, grpc,
     guard::{Guarded, refusal, refuse},
     history, kv,
     problem::Problem,
@@ -230,10 +230,10 @@ const NOT_BUILT: [&str; 2] = ["/docs", "/v3/"];
 /// Whoever is nobody is not told what there is.
 async fn unknown<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, request: AxumRequest) -> Response {
     let problem = match scope.admit(Need::Identity) {
-        Ok(()) if request.extensions().get::<grpc::Dialect>().is_some() => {
-            grpc::unknown_method(request.uri().path())
-        }
-        Ok(()) => no_such_path(request.method(), request.uri().path()),
+        Ok(()) => match request.extensions().get() {
+            Some(dialect) => grpc::unknown_method(*dialect, request.uri().path()),
+            None => no_such_path(request.method(), request.uri().path()),
+        },
         Err(error) => refusal(error, request.headers()),
     };
     refuse(&app, request, problem).await
@@ -275,7 +275,8 @@ pub(super) fn is_reserved(path: &str) -> bool {
 
 /// Whether a request is a probe: never limited, so that an orchestrator does not kill a busy node.
 pub(super) fn is_probe(method: &Method, path: &str) -> bool {
-    (*method == Method::GET && matches!(path, "/livez" | "/readyz" | "/health" | "/api/v1/health"))
+    (*method == Method::GET
+        && matches!(path, "/livez" | "/readyz" | "/health" | "/api/v1/health" | etcd::paths::HEALTH_PATH))
         || (*method == Method::POST && path == grpc::HEALTH_CHECK)
 }
 

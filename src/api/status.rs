@@ -33,6 +33,12 @@ use crate::{
 pub trait NodeView: Send + Sync {
     /// Positions, role, stages.
     fn status(&self) -> Status;
+
+    /// The part of the status that every answer of etcd's API carries.
+    fn raft_ids(&self) -> RaftIds {
+        let Status { cluster_id, node_id, term, .. } = self.status();
+        RaftIds { cluster_id: cluster_id.unwrap_or_default(), node_id, term }
+    }
     /// Whether the node can do its work, reads at least: what decides whether clients are sent here.
     ///
     /// # Errors
@@ -53,6 +59,17 @@ pub trait NodeView: Send + Sync {
         Err(Error::new(Code::Unavailable, "this node does not note backups now")
             .retry_after(Duration::from_secs(1)))
     }
+}
+
+/// Who answers, and in which term.
+#[derive(Clone, Debug)]
+pub struct RaftIds {
+    /// 128 random bits in hex.
+    pub cluster_id: String,
+    /// This node.
+    pub node_id: NodeId,
+    /// Raft term.
+    pub term: u64,
 }
 
 /// `GET /api/v1/status`.

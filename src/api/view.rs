@@ -9,8 +9,8 @@ use std::{collections::BTreeMap, time::Duration};
 use super::{
     cluster::MemberView,
     status::{
-        ArchiveStatus, ClockStatus, IndexStatus, LogPositions, NodeView, RecordPositions, SecurityStatus,
-        StageStatus, Status, TreeStatus, WitnessStatus,
+        ArchiveStatus, ClockStatus, IndexStatus, LogPositions, NodeView, RaftIds, RecordPositions,
+        SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
     },
 };
 use crate::{
@@ -66,6 +66,14 @@ impl NodeView for NodeInfo {
             version: env!("CARGO_PKG_VERSION"),
             profile: self.profile.clone(),
             uptime_ms: ms(self.uptime()),
+        }
+    }
+
+    fn raft_ids(&self) -> RaftIds {
+        RaftIds {
+            cluster_id: self.identity.cluster_id.clone(),
+            node_id: self.identity.node_id,
+            term: self.positions().term,
         }
     }
 

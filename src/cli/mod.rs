@@ -105,7 +105,9 @@ impl Asking {
         if is_https(url) {
             client = client.with_tls(&self.tls.load().map_err(certs::unusable)?)?;
         }
-if self.protocol == Protocol::Grpc { client = client.with_grpc()?; }
+        if self.protocol == Protocol::Grpc {
+            client = client.with_grpc()?;
+        }
         Ok(match find_api_key(self.api_key_file.as_deref())? {
             Some(key) => client.with_api_key(&key)?,
             None => client,
@@ -211,8 +213,13 @@ pub fn run(cli: Cli) -> u8 {
 
 fn execute(cli: Cli) -> Result<(), Failure> {
     let mut printer = Printer::new(cli.format, io::stdout().lock()).with_looks(Looks::of_stdout());
-    let asking =
-        Asking { server: cli.server, protocol: cli.protocol, timeout: cli.timeout, api_key_file: cli.api_key_file, tls: cli.tls };
+    let asking = Asking {
+        server: cli.server,
+        protocol: cli.protocol,
+        timeout: cli.timeout,
+        api_key_file: cli.api_key_file,
+        tls: cli.tls,
+    };
     match cli.command {
         Command::Call(call) => runtime()?.block_on(ask(&asking.client()?, &mut printer, call))?,
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
@@ -330,7 +337,7 @@ mod tests {
             assert_eq!(parse(arguments).unwrap_err().exit_code(), 2, "{arguments:?}");
         }
         for arguments in [
-&["--server", "ftp://h", "health"][..],
+            &["--server", "ftp://h", "health"][..],
             &["get", ""],
             &["verify", "/nowhere/at/all"],
             &["verify", "dir", "--checkpoint", "f"],

@@ -57,7 +57,7 @@ pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
     read::Consistency,
     state::batch::Condition,
-    tls::{HTTP1,HTTP2, explain_to_client},
+    tls::{HTTP1, HTTP2, explain_to_client},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
 };
@@ -115,7 +115,8 @@ pub enum BatchBody {
 /// A connection pool to one server. Cheap to clone; clones share the pool.
 #[derive(Clone, Debug)]
 pub struct Client {
-    http: Pool, tls: ClientTls,
+    http: Pool,
+    tls: ClientTls,
     scheme: &'static str,
     authority: String,
     timeout: Duration,
@@ -135,8 +136,12 @@ fn pool(tls: &ClientTls, is_http2: bool) -> Result<Pool, ClientError> {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
     connector.enforce_http(false);
-    let config = tls.config(&[if is_http2 { HTTP2 } else { HTTP1 }]).map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
-    Ok(legacy::Client::builder(TokioExecutor::new()).http2_only(is_http2).build(HttpsConnector::from((connector, config))))
+    let config = tls
+        .config(&[if is_http2 { HTTP2 } else { HTTP1 }])
+        .map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
+    Ok(legacy::Client::builder(TokioExecutor::new())
+        .http2_only(is_http2)
+        .build(HttpsConnector::from((connector, config))))
 }
 
 struct Answer {
@@ -172,7 +177,8 @@ impl Client {
     /// [`BAD_CALL`] with what is accepted, when the URL is not such a one.
     pub fn new(url: &str) -> Result<Self, ClientError> {
         Ok(Self {
-            http: pool(&ClientTls::default(), false)?, tls: ClientTls::default(),
+            http: pool(&ClientTls::default(), false)?,
+            tls: ClientTls::default(),
             scheme: if is_https(url) { "https" } else { "http" },
             authority: authority_of(url)?,
             timeout: TIMEOUT_DEFAULT,
@@ -188,7 +194,8 @@ impl Client {
     /// # Errors
     /// [`BAD_CALL`] if TLS cannot be set up.
     pub fn with_tls(mut self, tls: &ClientTls) -> Result<Self, ClientError> {
-        self.http = pool(tls, self.is_grpc)?; self.tls = tls.clone();
+        self.http = pool(tls, self.is_grpc)?;
+        self.tls = tls.clone();
         Ok(self)
     }
 
@@ -208,9 +215,13 @@ impl Client {
 
     /// The same client over HTTP/2. Keys, batches of frames, watches, seal and status go by gRPC, the rest as before.
     ///
-/// # Errors
-/// As [`Client::with_tls`].
-pub fn with_grpc(mut self) -> Result<Self, ClientError> { self.http = pool(&self.tls, true)?; self.is_grpc = true; Ok(self) }
+    /// # Errors
+    /// As [`Client::with_tls`].
+    pub fn with_grpc(mut self) -> Result<Self, ClientError> {
+        self.http = pool(&self.tls, true)?;
+        self.is_grpc = true;
+        Ok(self)
+    }
 
     /// The same client with another bound on every call's time.
     #[must_use]

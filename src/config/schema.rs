@@ -319,19 +319,6 @@ macro_rules! key {
     };
 }
 
-/// A key whose feature is not built yet.
-const fn not_built(name: &'static str, kind: Kind, today: Today, doc: &'static str) -> Key {
-    Key {
-        name,
-        kind,
-        doc,
-        older: &[],
-        secret: false,
-        held: Held::NotBuilt { today },
-        effect: Effect::Restart,
-    }
-}
-
 const fn renamed(name: &'static str) -> Older {
     Older { name, scale: 1 }
 }

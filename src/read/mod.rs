@@ -7,6 +7,7 @@
 //! ```
 
 mod follow;
+mod lineage;
 mod live_keys;
 mod proofs;
 mod retry;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 pub use self::{
     follow::Stretch,
+    lineage::{Lineage, RangeAt},
     live_keys::LiveKeys,
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},
     retry::retry_after_repair,
@@ -30,13 +32,14 @@ pub use crate::{
 pub struct Reader {
     consensus: Consensus,
     state: Arc<State>,
+    caches: Arc<lineage::Caches>,
 }
 
 impl Reader {
     /// Reads of what `state` holds, as fresh as `consensus` can vouch for.
     #[must_use]
     pub fn new(consensus: Consensus, state: Arc<State>) -> Self {
-        Self { consensus, state }
+        Self { consensus, state, caches: Arc::default() }
     }
 
     /// Waits until this node may answer a read of this consistency.

@@ -47,7 +47,7 @@ impl<'a> HttpPort<'a> {
         let mut listener = Listeners::bind(&bind).await.map_err(failed)?;
         if let Some(bind) = config.network.grpc_bind() {
             let failed = |e| Error::io(format!("binding gRPC to {bind} (network.grpc_port)"), &e);
-            listener.extend(Listeners::bind(&bind).await.map_err(failed)?);
+            listener.add_grpc(Listeners::bind(&bind).await.map_err(failed)?);
         }
         let bound = listener.local_addr().map_err(failed)?;
         let mut monitor_bound = None;

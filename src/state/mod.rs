@@ -26,6 +26,7 @@ pub mod forwarded;
 mod hidden;
 mod idempotency;
 mod keys;
+mod lineage;
 mod memtable;
 mod newest;
 pub mod outcome;
@@ -72,8 +73,9 @@ use self::{
 pub use self::{records::Span, segment::ClosedSegment};
 use crate::{
     error::Result,
+    index::KeyRange,
     sealed::Sealed,
-    types::{LogId, Op, SegmentId, Seq, TimestampMs, is_hidden_key},
+    types::{LogId, Op, RESERVED_KEY_PREFIX, SegmentId, Seq, TimestampMs, is_hidden_key},
 };
 
 /// The state of one replica. Applying is for one caller at a time; reading is for anyone.
@@ -527,7 +529,18 @@ impl State {
     /// # Errors
     /// As [`State::newest`].
     pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
-        self.view.load().count_live(&self.sealed, after, position)
+        let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
+        self.view.load().count_live(&self.sealed, &range, position, |_| true)
+    }
+
+    /// As [`State::count_live`], within a range and without the ledger's own keys.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn count_clients_keys(&self, range: &KeyRange, position: Seq) -> Result<(u64, Option<Bytes>)> {
+        self.view
+            .load()
+            .count_live(&self.sealed, range, position, |key| !key.starts_with(RESERVED_KEY_PREFIX))
     }
 
     /// The record at a position.

@@ -62,17 +62,17 @@ impl View {
         Ok(page)
     }
 
-    /// How many of the next keys behind `after` are live at `position`, and where to go on.
+    /// How many of the first keys of `range` count and are live at `position`, and where to go on.
     pub fn count_live(
         &self,
         sealed: &Sealed,
-        after: Option<&[u8]>,
+        range: &KeyRange,
         position: Seq,
+        counts: impl Fn(&[u8]) -> bool,
     ) -> Result<(u64, Option<Bytes>)> {
-        let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
         let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();
-        let mut keys = KeysInOrder::of(self, &pinned, &range)?;
+        let mut keys = KeysInOrder::of(self, &pinned, range)?;
         let (mut live, mut last) = (0, Bytes::new());
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
@@ -86,7 +86,7 @@ impl View {
                 (None, Some(newest)) if newest.seq < position => !newest.is_tombstone,
                 (None, newest) => self.live_version(sealed, &key, newest, position)?.is_some(),
             };
-            live += u64::from(is_live);
+            live += u64::from(is_live && counts(&key));
         }
         Ok((live, Some(last)))
     }

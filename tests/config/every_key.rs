@@ -6,7 +6,7 @@ use scribe_ledger::config::{
     Config, WalIo,
     kind::{Kind, Value},
     profile, render,
-    schema::{Held, KEYS, Key, Today, environment_name},
+    schema::{Held, KEYS, Key, environment_name},
 };
 
 use crate::{API_KEYS, Start, start};
@@ -108,25 +108,7 @@ fn every_key_is_read_from_its_variable_and_from_a_file_alike() {
 }
 
 #[test]
-fn what_is_not_built_is_accepted_as_it_is_today_and_refused_otherwise() {
-    let mut seen = 0;
-    for key in KEYS {
-        let Held::NotBuilt { today } = key.held else { continue };
-        seen += 1;
-        let written = key.kind.write(&key.value_in(&Config::default()));
-        assert_eq!(start().file(toml_line(key, &written)).config(), Config::default(), "{}", key.name);
-        let variable = match today {
-            Today::Int(number) => number.to_string(),
-            Today::Bool(value) => value.to_string(),
-            Today::Text(text) => text.to_owned(),
-        };
-        assert_eq!(start().env(&environment_name(key.name), &variable).config(), Config::default());
-        let (variable, value) = other_value(key);
-        let not_built = ["not built yet: accepted value is ", &written, key.name];
-        start().env(&environment_name(key.name), &variable).refused(&not_built);
-        start().file(toml_line(key, &value)).refused(&not_built);
-    }
-    assert!(seen >= 1, "{seen}");
+fn optional_features_are_switched_on_by_their_keys() {
     assert_eq!(start().env("SCRIBE_WAL_IO", "uring").config().wal.io, WalIo::Uring);
     assert_eq!(start().args(&["--grpc-port", "9000"]).config().network.grpc_port, 9000);
     start().args(&["--peers", "", "--grpc-port", "0", "--bootstrap"]).config();

@@ -9,6 +9,7 @@ use support::{
     process::{Spec, free_port},
     programs::scribe,
     trio::Trio,
+    wait::wait_until,
 };
 use tonic::{Code, Status};
 use tonic_reflection::pb::v1::{
@@ -186,11 +187,12 @@ async fn grants_hold_as_over_http() {
 }
 
 #[tokio::test]
-async fn the_rate_limit_counts_calls_and_spares_health_checks() {
+async fn the_rate_limit_counts_calls_and_batches_and_spares_health_checks() {
     let (_home, node) =
         start(&[("SECURITY_RATE_LIMIT_MAX_REQUESTS", "5"), ("SECURITY_RATE_LIMIT_WINDOW_SECS", "3600")]);
     let channel = Channel::to(node.spec.http);
-    let limited = try_join_all((0..6).map(|_| channel.call::<()>(PUT, put("a", "1")))).await.unwrap_err();
+    let limited = channel.send_all::<()>(APPEND, vec![batch("a", 1); 6]).await.unwrap_err();
+    assert_problem(&channel.refusal(GET, get("a")).await, Code::ResourceExhausted, "rate-limited");
     assert_problem(&limited, Code::ResourceExhausted, "rate-limited");
     assert!(limited.metadata().contains_key("retry-after"));
     assert_eq!(channel.call::<HealthCheckResponse>(HEALTH, ()).await.unwrap().status, 1);
@@ -255,4 +257,22 @@ fn the_command_line_prints_the_same_by_both_protocols() {
     for method in ["Put", "Get", "Delete", "Scan", "History", "Watch"] {
         assert!(metrics.contains(&format!("/scribe.v1.Kv/{method}")), "{method}");
     }
+}
+
+#[tokio::test]
+async fn tls_covers_grpc_on_the_second_port() {
+    let (home, port) = (tempfile::tempdir().unwrap(), free_port());
+    let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let settings = scribe().args(["certs", "init", &path("certs")]).output().unwrap().stdout;
+    std::fs::write(path("node.toml"), settings).unwrap();
+    let _node = Spec::new(home.path(), 1)
+        .flags(&["--config", &path("node.toml"), "--grpc-port", &port.to_string()])
+        .start();
+    let mut put = scribe();
+    put.args(["--server", &format!("https://localhost:{port}"), "--cacert", &path("certs/ca.pem")]);
+    put.args(["--cert", &path("certs/client.pem"), "--cert-key", &path("certs/client.key")]);
+    put.args(["--protocol", "grpc", "put", "a", "1"]);
+    wait_until("a put succeeds", || put.output().unwrap().status.success());
+    let plain = Channel::to(([127, 0, 0, 1], port).into());
+    assert_problem(&plain.refusal(GET, get("a")).await, Code::InvalidArgument, "tls-required");
 }

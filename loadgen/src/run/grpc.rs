@@ -23,7 +23,12 @@ use crate::{
 const RECORD_SEQ: u64 = 1;
 
 /// The request, its body, and the size of the body.
-pub fn request(plan: &Plan, work: &Work, scheme: &str, authority: &str) -> Result<(Request<()>, Bytes, u64), http::Error> {
+pub fn request(
+    plan: &Plan,
+    work: &Work,
+    scheme: &str,
+    authority: &str,
+) -> Result<(Request<()>, Bytes, u64), http::Error> {
     let key_of = |key: u64| {
         let mut bytes = Vec::new();
         plan.records.keys.append(key, &mut bytes);

@@ -212,7 +212,9 @@ async fn exchange(
     let plan = &desk.shared.plan;
     let ask = plan.peer.is_some().then(|| Ask::from(&turn.work));
     let (request, body, bytes) = match ask {
-        None if plan.protocol == Protocol::Grpc => grpc::request(plan, &turn.work, live.scheme, &live.authority),
+        None if plan.protocol == Protocol::Grpc => {
+            grpc::request(plan, &turn.work, live.scheme, &live.authority)
+        }
         None => build(desk, &turn.work, live.scheme, &live.authority),
         Some(ask) => etcd::request(&plan.records, ask, &live.authority).map(|(request, body)| {
             let bytes = body.len() as u64;

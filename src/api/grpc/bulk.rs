@@ -137,6 +137,9 @@ pub(super) async fn append(mut call: Call, mut messages: Messages) -> Result<Ans
         let failed = move |problem: Problem| problem.with_header((SCRIBE_BATCHES, durable.into()));
         let Some(batch) = next.map_err(failed)? else { return Ok(Answer::one(&total)) };
         call.renew();
+        if durable > 0 {
+            call.charge().map_err(failed)?;
+        }
         let began = Instant::now();
         let (committing, reading) = (pin!(commit(&call, batch)), pin!(next_batch(&call, &mut messages)));
         let (committed, reading) = match select(committing, reading).await {

@@ -49,7 +49,10 @@ pub(super) async fn add_node(call: &Call, request: pb::AddNodeRequest) -> Result
     Ok(pb::ChangeResponse { changed: added.changed, members: members(call) })
 }
 
-pub(super) async fn remove_node(call: &Call, request: pb::RemoveNodeRequest) -> Result<pb::ChangeResponse> {
+pub(in crate::api) async fn remove_node(
+    call: &Call,
+    request: pb::RemoveNodeRequest,
+) -> Result<pb::ChangeResponse> {
     let id = node_id(request.node_id)?;
     let changed = call
         .app
@@ -62,7 +65,7 @@ pub(super) async fn remove_node(call: &Call, request: pb::RemoveNodeRequest) -> 
     Ok(pb::ChangeResponse { changed, members })
 }
 
-pub(super) async fn transfer_leader(
+pub(in crate::api) async fn transfer_leader(
     call: &Call,
     request: pb::TransferLeaderRequest,
 ) -> Result<pb::ChangeResponse> {

@@ -13,7 +13,10 @@ use hyper::{
     body::Body as _,
     header::{HeaderName, HeaderValue},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::{Instant, sleep, timeout},
+};
 
 use super::{App, Backend, Problem, Result, malformed};
 use crate::{
@@ -28,6 +31,12 @@ use crate::{
 
 /// The largest message that is not counted in the pipeline's budget, and so the largest of a method that writes nothing.
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
+/// The memory for the batches that all `Append` streams are reading, or hold while they wait for the pipeline.
+///
+/// It is apart from the pipeline's budget. A stream that waits uses up its connection's flow-control window, so it must
+/// never wait for room that a half-read message on that connection holds.
+static STREAM_BYTES: Semaphore = Semaphore::const_new(STREAM_BYTES_MAX);
+const STREAM_BYTES_MAX: usize = 256 << 20;
 /// How often a stream that waits for room in the pipeline asks again.
 const ROOM_RETRY: Duration = Duration::from_millis(5);
 
@@ -39,36 +48,47 @@ pub struct Room {
     permit: Option<Permit>,
     /// How long to wait while the pipeline is full.
     patience: Duration,
+    /// Of [`STREAM_BYTES`], for a message with patience.
+    buffered: Option<SemaphorePermit<'static>>,
 }
 
 impl Room {
     pub fn new(app: &Arc<App>, patience: Duration) -> Self {
-        Self { app: Some(Arc::clone(app)), permit: None, patience }
+        Self { app: Some(Arc::clone(app)), permit: None, patience, buffered: None }
     }
 
     /// Grows to `bytes` in all.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
-        if bytes > SMALL_BYTES_MAX && self.app.is_some() {
-            self.permit = Some(self.take_permit(bytes).await?);
+        if bytes <= SMALL_BYTES_MAX || self.app.is_none() {
+            return Ok(());
         }
+        if self.patience.is_zero() {
+            self.permit = Some(self.take_permit(bytes).await?);
+            return Ok(());
+        }
+        self.buffered = None;
+        let full =
+            |_| Problem::new(Code::Overloaded, "too many batches of streams are waiting: use fewer streams");
+        self.buffered =
+            Some(STREAM_BYTES.try_acquire_many(bytes.min(STREAM_BYTES_MAX) as u32).map_err(full)?);
         Ok(())
     }
 
     /// The permit to submit a draft of `bytes` with.
     pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
         let app = self.app.as_ref().ok_or_else(|| Problem::new(Code::Internal, "this call cannot write"))?;
+        if let Some(mut permit) = self.permit.take() {
+            permit.cover(bytes)?;
+            return Ok(permit);
+        }
         let give_up = Instant::now() + self.patience;
         loop {
-            // A refused permit is given back: streams that each kept a part of the budget would wait for each other.
-            let permit = self.permit.take().map_or_else(|| app.backend.permit(0), Ok);
-            let refused = match permit.and_then(|mut permit| permit.cover(bytes).map(|()| permit)) {
-                Ok(permit) => return Ok(permit),
-                Err(error) => error,
-            };
-            if refused.code() != Code::Overloaded || Instant::now() >= give_up {
-                return Err(refused.into());
+            match app.backend.permit(bytes) {
+                Err(error) if error.code() == Code::Overloaded && Instant::now() < give_up => {
+                    sleep(ROOM_RETRY).await
+                }
+                result => return Ok(result?),
             }
-            sleep(ROOM_RETRY).await;
         }
     }
 }
@@ -123,6 +143,7 @@ impl Messages {
         let prefix = self.take(PREFIX_BYTES, room).await?;
         let len = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         self.check_len(len)?;
+
         let message = self.take(len, room).await?;
         match (prefix[0], self.coding) {
             (0, _) => Ok(message),

@@ -6,7 +6,13 @@ use axum::extract::{Request, State};
 use futures_util::future::BoxFuture;
 
 use super::{
-    App, Backend, Call, Dialect, HEALTH_CHECK, Problem, Result, bulk, cluster, deadline, health, kv, ledger,
+    App, Backend, Call, Dialect, HEALTH_CHECK, Problem, Result, bulk, cluster, deadline,
+    etcd::{
+        self,
+        auth::{AUTHENTICATE, AUTHENTICATE_JSON},
+        gateway,
+    },
+    health, kv, ledger,
     messages::{Messages, Room, SMALL_BYTES_MAX, decode},
     reflection,
     response::Answer,
@@ -27,6 +33,8 @@ type Handler = fn(Call, Messages) -> BoxFuture<'static, Result<Answer>>;
 /// One gRPC method.
 struct Method {
     path: &'static str,
+    /// Its path in etcd's JSON gateway.
+    json_path: Option<&'static str>,
     need: Need,
     handler: Handler,
     /// Under which name the metrics time it.
@@ -36,10 +44,14 @@ struct Method {
 }
 
 const fn method(path: &'static str, need: Need, handler: Handler) -> Method {
-    Method { path, need, handler, operation: None, bytes_max: Some(SMALL_BYTES_MAX) }
+    Method { path, json_path: None, need, handler, operation: None, bytes_max: Some(SMALL_BYTES_MAX) }
 }
 
 impl Method {
+    const fn json(self, path: &'static str) -> Self {
+        Self { json_path: Some(path), ..self }
+    }
+
     const fn timed(self, operation: Operation) -> Self {
         Self { operation: Some(operation), ..self }
     }
@@ -82,6 +94,8 @@ macro_rules! raw {
 }
 
 const ONE_VALUE: Option<usize> = Some(VALUE_BYTES_MAX + SMALL_BYTES_MAX);
+/// As in etcd. Decoded, a list of tiny operations takes many times its size.
+const ONE_TXN: Option<usize> = Some(2 << 20);
 
 static METHODS: &[Method] = &[
     method("/scribe.v1.Kv/Put", Need::Write, writing!(kv::put)).timed(Operation::Put).up_to(ONE_VALUE),
@@ -106,11 +120,46 @@ static METHODS: &[Method] = &[
     method("/scribe.v1.Cluster/TransferLeader", Need::Administer, unary!(cluster::transfer_leader)),
     method(HEALTH_CHECK, Need::Nothing, unary!(health::check)),
     method("/grpc.health.v1.Health/Watch", Need::Nothing, raw!(health::watch)),
+    method("/etcdserverpb.KV/Range", Need::Read, unary!(etcd::range::range))
+        .json("/v3/kv/range")
+        .timed(Operation::Get),
+    method("/etcdserverpb.KV/Put", Need::Write, writing!(etcd::txn::put))
+        .json("/v3/kv/put")
+        .timed(Operation::Put)
+        .up_to(ONE_VALUE),
+    method("/etcdserverpb.KV/DeleteRange", Need::Delete, writing!(etcd::txn::delete))
+        .json("/v3/kv/deleterange")
+        .timed(Operation::Delete),
+    method("/etcdserverpb.KV/Txn", Need::Identity, writing!(etcd::txn::txn))
+        .json("/v3/kv/txn")
+        .timed(Operation::Batch)
+        .up_to(ONE_TXN),
+    method("/etcdserverpb.KV/Compact", Need::Change, unary!(etcd::range::compact)).json("/v3/kv/compaction"),
+    method("/etcdserverpb.Watch/Watch", Need::Read, raw!(etcd::watch::watch)).json("/v3/watch"),
+    method("/etcdserverpb.Maintenance/Status", Need::Metrics, unary!(etcd::cluster::status))
+        .json("/v3/maintenance/status"),
+    method("/etcdserverpb.Maintenance/Alarm", Need::Metrics, unary!(etcd::cluster::alarm))
+        .json("/v3/maintenance/alarm"),
+    method("/etcdserverpb.Maintenance/Defragment", Need::Administer, unary!(etcd::cluster::defragment))
+        .json("/v3/maintenance/defragment"),
+    method("/etcdserverpb.Maintenance/HashKV", Need::Proofs, unary!(etcd::cluster::hash_kv))
+        .json("/v3/maintenance/hashkv"),
+    method("/etcdserverpb.Maintenance/MoveLeader", Need::Administer, unary!(etcd::cluster::move_leader))
+        .json("/v3/maintenance/transfer-leadership"),
+    method("/etcdserverpb.Cluster/MemberList", Need::Members, unary!(etcd::cluster::member_list))
+        .json("/v3/cluster/member/list"),
+    method("/etcdserverpb.Cluster/MemberRemove", Need::Administer, unary!(etcd::cluster::member_remove))
+        .json("/v3/cluster/member/remove"),
+    method("/etcdserverpb.Auth/AuthStatus", Need::Identity, unary!(etcd::auth::status))
+        .json("/v3/auth/status"),
+    method(AUTHENTICATE, Need::Identity, raw!(etcd::auth::authenticate)).json(AUTHENTICATE_JSON),
 ];
 
 /// The router's rows for all methods.
 pub(in crate::api) fn rows<B: Backend>() -> Vec<Row<B>> {
     let mut rows = vec![
+        row(etcd::paths::VERSION_PATH).get(Need::Nothing, etcd::paths::version),
+        row(etcd::paths::HEALTH_PATH).get(Need::Nothing, etcd::paths::health::<B>),
         row(reflection::V1).post(Need::Nothing, reflection::answer),
         row(reflection::V1_ALPHA).post(Need::Nothing, reflection::answer),
     ];
@@ -126,15 +175,20 @@ pub(in crate::api) fn rows<B: Backend>() -> Vec<Row<B>> {
             }
         };
         rows.push(row(method.path).post(method.need, handler));
+        rows.extend(method.json_path.map(|path| row(path).post(method.need, handler)));
     }
     rows
 }
 
 impl Method {
     async fn call(&self, app: &Arc<App>, scope: Scope, request: Request) -> Reply {
-        let (parts, body) = request.into_parts();
+        let (parts, mut body) = request.into_parts();
         let dialect = parts.extensions.get().copied().unwrap_or(Dialect::Scribe);
         let bytes_max = self.bytes_max.unwrap_or(app.limits.max_batch_request_bytes());
+        // The body of a login was read before the guard.
+        if dialect == Dialect::Gateway && self.path != AUTHENTICATE {
+            body = gateway::read_request(app, self.path, &parts.headers, body, bytes_max).await?;
+        }
         let messages = Messages::new(body, &parts.headers, app.limits.read_timeout(), bytes_max);
         let deadline = deadline(&parts.headers);
         let answer = (self.handler)(Call { app: Arc::clone(app), scope, parts }, messages);
@@ -144,7 +198,11 @@ impl Method {
                 Problem::new(Code::OutcomeUnknown, "the call's deadline has passed; a write may still happen")
             })??,
         };
-        Ok(answer.into_response(dialect))
+        if dialect == Dialect::Gateway {
+            gateway::respond(self.path, answer)
+        } else {
+            Ok(answer.into_response(dialect))
+        }
     }
 }
 
@@ -165,8 +223,8 @@ mod tests {
     fn the_table_has_the_methods_of_the_proto_files() {
         let pool = prost_reflect::DescriptorPool::decode(crate::wire::grpc::DESCRIPTORS).unwrap();
         let mut described = BTreeSet::new();
-        for name in services() {
-            let service = pool.get_service_by_name(name).unwrap();
+        for service in pool.services() {
+            let name = service.full_name();
             described.extend(service.methods().map(|method| format!("/{name}/{}", method.name())));
         }
         assert_eq!(described, METHODS.iter().map(|method| method.path.to_owned()).collect());

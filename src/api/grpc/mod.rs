@@ -9,7 +9,7 @@
 //! Handlers run on a live node only, so they are compiled once and not for each [`Backend`].
 
 mod bulk;
-mod cluster;
+pub(super) mod cluster;
 mod health;
 mod kv;
 mod ledger;
@@ -27,7 +27,14 @@ use hyper::{
 };
 
 use self::status::Failure;
-use super::{App, Backend, Server, problem::Problem, query::parse_digits, route, watchdog::Signs};
+use super::{
+    App, Backend, Server,
+    etcd::{self, auth::Credentials},
+    problem::Problem,
+    query::parse_digits,
+    route,
+    watchdog::Signs,
+};
 use crate::{access::Scope, error::Code, wire::grpc::MEDIA_TYPE};
 
 /// A result whose error ends the call.
@@ -41,6 +48,10 @@ pub(super) const HEALTH_CHECK: &str = "/grpc.health.v1.Health/Check";
 pub(super) enum Dialect {
     /// gRPC with the ledger's own errors.
     Scribe,
+    /// gRPC with etcd's errors.
+    Etcd,
+    /// etcd's JSON gateway, over any version of HTTP.
+    Gateway,
 }
 
 impl Dialect {
@@ -50,9 +61,15 @@ impl Dialect {
             return None;
         }
         let path = request.uri().path();
+        if path.starts_with("/v3/") {
+            return Some(Self::Gateway);
+        }
         let is_call =
             request.version() == Version::HTTP_2 && is_grpc(request.headers()) && !route::is_reserved(path);
-        is_call.then_some(Self::Scribe)
+        let is_etcd = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb."]
+            .iter()
+            .any(|package| path.starts_with(package));
+        is_call.then_some(if is_etcd { Self::Etcd } else { Self::Scribe })
     }
 }
 
@@ -76,6 +93,12 @@ impl Call {
         self.app.guard.renew(&mut self.scope);
     }
 
+    /// Counts one more message of a stream against the caller's limits.
+    fn charge(&self) -> Result<()> {
+        let peer = self.parts.extensions.get::<IpAddr>();
+        peer.map_or(Ok(()), |peer| self.app.guard.charge(&self.scope, *peer, &self.parts.headers))
+    }
+
     /// Resolves when the node begins to stop.
     async fn stopping(&self) {
         match self.parts.extensions.get::<Arc<Signs>>() {
@@ -94,18 +117,28 @@ pub(super) async fn answer<B: Backend>(
     mut request: Request<Incoming>,
 ) -> Response<Body> {
     request.extensions_mut().insert(dialect);
+    request.extensions_mut().insert(from);
     request.extensions_mut().insert(Arc::clone(signs));
+    let credentials = match dialect {
+        Dialect::Scribe => Credentials::Token,
+        _ => Credentials::present(&mut request, dialect, server.app.limits.read_timeout()).await,
+    };
     let response = server.answer(from, request).await;
     if response.status().is_success() {
         return response;
     }
     let (parts, body) = response.into_parts();
     let document = axum::body::to_bytes(body, usize::MAX).await.unwrap_or_default();
-    Failure::from_document(parts.status, &document).into_response(dialect, parts.headers)
+    let mut failure = Failure::from_document(parts.status, &document);
+    credentials.explain(&mut failure);
+    failure.into_response(dialect, parts.headers)
 }
 
 /// The refusal of a path that is no method here.
-pub(super) fn unknown_method(path: &str) -> Problem {
+pub(super) fn unknown_method(dialect: Dialect, path: &str) -> Problem {
+    if dialect != Dialect::Scribe {
+        return etcd::errors::unimplemented(path);
+    }
     Problem::unimplemented(format!("there is no method {path}; server reflection lists the methods"))
 }
 

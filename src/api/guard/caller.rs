@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use axum::{body::Body, response::Response};
 use hyper::{
-    Method, Request, StatusCode,
+    HeaderMap, Method, Request, StatusCode,
     header::{CACHE_CONTROL, HeaderValue},
 };
 
@@ -95,6 +95,21 @@ impl Guard {
             caller.meter = allowance.meter();
         }
         Ok(())
+    }
+
+    /// Charges one more request to the caller of a stream that was admitted.
+    ///
+    /// # Errors
+    /// 429.
+    pub(in crate::api) fn charge(
+        &self,
+        scope: &Scope,
+        peer: IpAddr,
+        headers: &HeaderMap,
+    ) -> Result<(), Problem> {
+        let policy = self.0.policy.load();
+        let allowance = policy.limiter.allowance(scope, client_of(peer, headers, &policy.proxies));
+        Ok(allowance.map_or(Ok(()), |allowance| allowance.take(scope))?)
     }
 
     /// Audits a refusal, and gives an answer the headers that depend on its caller.

@@ -1,0 +1,281 @@
+//! `Watch`: many watchers on one stream.
+//!
+//! A watcher is a position in the ledger, so a slow client costs no queue. The watchers of a stream share each stretch
+//! that is read, and those that are behind take turns with those that have caught up.
+
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use tokio::time::{Instant, MissedTickBehavior, interval_at};
+
+use super::{
+    Backend, Result,
+    events::{Events, events_of},
+    header,
+    keys::{Keys, common_len, is_reserved},
+    pb::{self, watch_create_request::FilterType, watch_request::RequestUnion},
+};
+use crate::{
+    access::{Need, ReadKind, Scope},
+    api::{
+        blocking::blocking,
+        grpc::{
+            Call,
+            messages::{Messages, Room, decode},
+            response::{Answer, Sender},
+        },
+        problem::Problem,
+        watch::stretch,
+    },
+    error::Code,
+    read::{Record, Stretch},
+    types::{Op, Seq},
+};
+
+/// The id in an answer that is for no watcher, or for all.
+const NO_WATCHER: i64 = -1;
+/// The memory that the watchers of one stream may take.
+const WATCHERS_BYTES_MAX: usize = 4 << 20;
+/// How often a stream looks at its caller's key and for a leader.
+const TICK: Duration = Duration::from_secs(1);
+const TICKS_BETWEEN_PROGRESS: u64 = 5;
+const TICKS_WITHOUT_LEADER_MAX: u64 = 3;
+
+struct Watcher {
+    keys: Keys,
+    /// The first record that the watcher has not been served.
+    next: Seq,
+    wants_puts: bool,
+    wants_deletes: bool,
+    wants_prev_kv: bool,
+    wants_progress: bool,
+}
+
+impl Watcher {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.keys.start.len() + self.keys.end.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// The watcher's share of records that are sorted by key, in the order of their seqs.
+    fn select(&self, by_key: &[Record]) -> Vec<Record> {
+        let first = by_key.partition_point(|record| record.key < self.keys.start);
+        let within = by_key[first..].iter().take_while(|record| self.keys.ends_after(&record.key));
+        let wants = |op| if op == Op::Put { self.wants_puts } else { self.wants_deletes };
+        let mut records: Vec<_> =
+            within.filter(|record| record.seq >= self.next && wants(record.op)).cloned().collect();
+        records.sort_unstable_by_key(|record| record.seq);
+        records
+    }
+}
+
+struct WatchStream {
+    call: Call,
+    client: Sender,
+    watchers: BTreeMap<i64, Watcher>,
+    watchers_bytes: usize,
+    next_id: i64,
+    /// Where the last stretch ended; the next turn is for watchers beyond it.
+    turn: Seq,
+    /// The position that a progress request waits for. No later event is sent first: clients resume from the answer.
+    progress_at: Option<Seq>,
+    ticks: u64,
+    ticks_without_leader: u64,
+}
+
+/// Whether the client wants to be sent away by a member that has no leader, and this one has none.
+fn misses_leader(call: &Call) -> bool {
+    call.parts.headers.get("hasleader").is_some_and(|value| value == "true")
+        && call.app.node.leader().is_none()
+}
+
+fn no_leader() -> Problem {
+    Problem::new(Code::NoQuorum, "no leader is known")
+}
+
+pub(in crate::api) async fn watch(call: Call, messages: Messages) -> Result<Answer> {
+    if misses_leader(&call) {
+        return Err(no_leader());
+    }
+    Ok(Answer::stream(|client| {
+        let stream = WatchStream {
+            call,
+            client,
+            watchers: BTreeMap::new(),
+            watchers_bytes: 0,
+            next_id: 0,
+            turn: Seq(0),
+            progress_at: None,
+            ticks: 0,
+            ticks_without_leader: 0,
+        };
+        stream.run(messages)
+    }))
+}
+
+async fn next_request(mut messages: Messages) -> Result<Option<(pb::WatchRequest, Messages)>> {
+    if !messages.has_more().await? {
+        return Ok(None);
+    }
+    Ok(Some((decode(messages.read(&mut Room::default()).await?)?, messages)))
+}
+
+impl WatchStream {
+    async fn run(mut self, messages: Messages) -> Result<()> {
+        // Watchers go on after the client has sent its last request.
+        let mut requests = pin!(stream::try_unfold(messages, next_request).fuse());
+        let mut ticks = interval_at(Instant::now() + TICK, TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            let slowest = self.watchers.values().map(|watcher| watcher.next).min();
+            if let Some(position) =
+                self.progress_at.take_if(|at| slowest.is_none_or(|slowest| slowest >= *at))
+            {
+                self.client.send(&self.answer(NO_WATCHER, position)).await;
+            }
+            tokio::select! {
+                biased;
+                _ = ticks.tick() => self.tick().await?,
+                Some(request) = requests.next(), if self.progress_at.is_none() => self.obey(request?).await,
+                () = self.call.app.backend.written_beyond(slowest.unwrap_or_default()), if slowest.is_some() => {
+                    self.serve().await?;
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+    }
+
+    fn answer(&self, watch_id: i64, position: Seq) -> pb::WatchResponse {
+        pb::WatchResponse { header: header(&self.call.app, position), watch_id, ..Default::default() }
+    }
+
+    async fn tick(&mut self) -> Result<()> {
+        self.call.renew();
+        self.call.scope.admit(Need::Read)?;
+        self.ticks += 1;
+        self.ticks_without_leader = if misses_leader(&self.call) { self.ticks_without_leader + 1 } else { 0 };
+        if self.ticks_without_leader > TICKS_WITHOUT_LEADER_MAX {
+            return Err(no_leader());
+        }
+        if self.ticks.is_multiple_of(TICKS_BETWEEN_PROGRESS) {
+            for (id, watcher) in &self.watchers {
+                if watcher.wants_progress && watcher.next <= self.call.app.backend.next_seq() {
+                    self.client.send(&self.answer(*id, watcher.next)).await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn obey(&mut self, request: pb::WatchRequest) {
+        let end = self.call.app.backend.next_seq();
+        let answer = match request.request_union {
+            Some(RequestUnion::CreateRequest(request)) => match self.create(&request, end) {
+                Ok(id) => pb::WatchResponse { created: true, ..self.answer(id, end) },
+                Err(why) => pb::WatchResponse {
+                    created: true,
+                    canceled: true,
+                    cancel_reason: why.into(),
+                    ..self.answer(NO_WATCHER, end)
+                },
+            },
+            Some(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })) => {
+                let Some(watcher) = self.watchers.remove(&watch_id) else { return };
+                self.watchers_bytes -= watcher.bytes();
+                pb::WatchResponse { canceled: true, ..self.answer(watch_id, end) }
+            }
+            Some(RequestUnion::ProgressRequest(_)) => {
+                // As in etcd, there is no answer while a watcher waits for a future revision: it would resume too early.
+                self.progress_at = self.watchers.values().all(|watcher| watcher.next <= end).then_some(end);
+                return;
+            }
+            None => return,
+        };
+        self.client.send(&answer).await;
+    }
+
+    fn create(&mut self, request: &pb::WatchCreateRequest, end: Seq) -> Result<i64, &'static str> {
+        let watcher = Watcher {
+            keys: Keys::new(if request.key.is_empty() { &[0] } else { &request.key }, &request.range_end),
+            next: match request.start_revision {
+                ..0 => return Err("etcdserver: mvcc: required revision has been compacted"),
+                0 => end,
+                revision => Seq(revision.cast_unsigned().saturating_sub(2)),
+            },
+            wants_puts: !request.filters().any(|filter| filter == FilterType::Noput),
+            wants_deletes: !request.filters().any(|filter| filter == FilterType::Nodelete),
+            wants_prev_kv: request.prev_kv,
+            wants_progress: request.progress_notify,
+        };
+        if watcher.keys.allow_reading(&self.call.scope).is_err() {
+            return Err("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
+        }
+        if watcher.keys.is_empty() {
+            return Err("mvcc: watcher range is empty");
+        }
+        if self.watchers_bytes + watcher.bytes() > WATCHERS_BYTES_MAX {
+            return Err("etcdserver: too many watchers on one stream: cancel some, or watch a prefix");
+        }
+        let mut id = request.watch_id;
+        if id == 0 {
+            while self.watchers.contains_key(&self.next_id) {
+                self.next_id += 1;
+            }
+            id = self.next_id;
+            self.next_id += 1;
+        } else if id == NO_WATCHER || self.watchers.contains_key(&id) {
+            return Err("mvcc: duplicate watch ID provided on the WatchStream");
+        }
+        self.watchers_bytes += watcher.bytes();
+        self.watchers.insert(id, watcher);
+        Ok(id)
+    }
+
+    /// Reads one stretch, and sends its events to every watcher whose position is in it.
+    async fn serve(&mut self) -> Result<()> {
+        let end = self.progress_at.unwrap_or_else(|| self.call.app.backend.next_seq());
+        let behind = self.watchers.values().map(|watcher| watcher.next).filter(|next| *next < end);
+        let Some(from) = behind.min_by_key(|next| (*next <= self.turn, *next)) else { return Ok(()) };
+        let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
+        let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
+        // The watchers may be under different grants, so each is checked by itself below.
+        let Stretch { mut records, next } = stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
+        self.turn = next.min(end);
+        records.retain(|record| record.seq < end && !is_reserved(&record.key));
+        records.sort_unstable_by(|a, b| a.key.cmp(&b.key));
+        self.call.renew();
+        let served = from..self.turn;
+        for (id, watcher) in &self.watchers {
+            if served.contains(&watcher.next) {
+                self.send_events(*id, watcher, watcher.select(&records)).await?;
+            }
+        }
+        for watcher in self.watchers.values_mut().filter(|watcher| served.contains(&watcher.next)) {
+            watcher.next = served.end;
+        }
+        Ok(())
+    }
+
+    async fn send_events(&self, id: i64, watcher: &Watcher, records: Vec<Record>) -> Result<()> {
+        if records.is_empty() {
+            return Ok(());
+        }
+        watcher.keys.allow_reading(&self.call.scope)?;
+        self.call.scope.count_read(ReadKind::Watch);
+        let (records, mut sent) = (Arc::new(records), 0);
+        while sent < records.len() {
+            let (app, all, with_prev_kv) =
+                (Arc::clone(&self.call.app), Arc::clone(&records), watcher.wants_prev_kv);
+            let read = move || events_of(&app.backend.reader, &all[sent..], with_prev_kv);
+            let Events { events, taken } = blocking(&self.call.app.backend, read).await?;
+            sent += taken;
+            if !events.is_empty() {
+                // Some clients resume from the header's revision, so it is never beyond what was sent.
+                self.client
+                    .send(&pb::WatchResponse { events, ..self.answer(id, records[sent - 1].seq.plus(1)) })
+                    .await;
+            }
+        }
+        Ok(())
+    }
+}
