@@ -13,6 +13,7 @@ mod export;
 mod failure;
 mod home;
 mod import;
+mod import_etcd;
 mod manual;
 mod member;
 mod moment;
@@ -140,6 +141,8 @@ enum Command {
     Restore(restore::RestoreArgs),
     /// Write the records of a file, each once, also when it is begun again after a crash.
     Import(import::ImportArgs),
+    /// Copy a running etcd, with the history that it has kept, and compare the copy with it.
+    ImportEtcd(import_etcd::ImportEtcdArgs),
     /// Write all keys and their values to a file that import takes.
     Export(export::ExportArgs),
     /// Who belongs to the cluster: show, add and remove members, hand leadership over.
@@ -223,6 +226,7 @@ fn execute(cli: Cli) -> Result<(), Failure> {
     match cli.command {
         Command::Call(call) => runtime()?.block_on(ask(&asking.client()?, &mut printer, call))?,
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
+        Command::ImportEtcd(args) => import_etcd::run(args, &asking, &mut printer)?,
         Command::Export(args) => export::run(&args, &asking, &mut printer)?,
         Command::Member(args) => member::run(&args, &asking, &mut printer)?,
         Command::Access(args) => access::run(&args, &asking, &mut printer)?,

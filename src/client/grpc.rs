@@ -55,7 +55,7 @@ pub(super) fn headers() -> HeaderMap {
     ])
 }
 
-fn decode<M: Message + Default>(message: Bytes) -> Result<M, ClientError> {
+pub(super) fn decode<M: Message + Default>(message: Bytes) -> Result<M, ClientError> {
     M::decode(message).map_err(|error| ClientError::local(BAD_ANSWER, error.to_string()))
 }
 

@@ -19,6 +19,7 @@
 mod answers;
 mod credentials;
 pub mod error;
+pub(crate) mod etcd;
 mod failover;
 mod grpc;
 mod path;

@@ -13,7 +13,7 @@ use crate::{APP_KEY, WITH_KEYS, is_installed, start};
 fn spawn(node: &Node, line: &str) -> Child {
     Command::new("etcdctl")
         .current_dir(node.spec.dir.parent().unwrap())
-        .args(["--endpoints", &node.url(), "--dial-timeout=30s", "--command-timeout=30s"])
+        .args(["--endpoints", &node.spec.http.to_string(), "--dial-timeout=30s", "--command-timeout=30s"])
         .args(line.split(' ').map(|word| word.trim_matches('"')))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())

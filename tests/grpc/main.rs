@@ -3,6 +3,7 @@
 mod channel;
 mod etcd;
 mod etcdctl;
+mod import;
 mod real_etcd;
 mod scribe_v1;
 
@@ -29,8 +30,8 @@ const WITH_KEYS: [(&str, &str); 2] = [
 fn is_installed(program: &str) -> bool {
     let is_there = Command::new(program).arg("--help").output().is_ok();
     if !is_there {
-        writeln!(io::stderr(), "skipped: {program} is not installed (Debian: etcd-server, etcd-client)")
-            .unwrap();
+        let _ =
+            writeln!(io::stderr(), "skipped: {program} is not installed (Debian: etcd-server, etcd-client)");
     }
     is_there
 }

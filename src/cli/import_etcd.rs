@@ -1,0 +1,274 @@
+//! `scribe import-etcd`: copies a running etcd into an empty ledger.
+//!
+//! ```text
+//! all keys at the oldest revision ─► every event up to the newest ─► leased keys deleted ─► both sides compared
+//! ```
+
+use std::{collections::VecDeque, io::Write, path::PathBuf};
+
+use bytes::Bytes;
+use clap::Args;
+use serde_json::json;
+
+use super::{
+    Asking, Failure, certs,
+    patience::until_answered,
+    print::{Format, Printer, printable},
+    runtime,
+};
+use crate::{
+    client::{
+        BatchBody, Client, ClientError, Frames, Item, ScanQuery, TlsFiles,
+        etcd::{ALL_KEYS, Etcd},
+    },
+    env::real::real_env,
+    types::RESERVED_KEY_PREFIX,
+    wire::grpc::etcd::{KeyValue, WatchResponse, event::EventType},
+};
+
+const PASSWORD_VARIABLE: &str = "ETCDCTL_PASSWORD";
+const PAGE_KEYS: i64 = 1_000;
+/// A batch is sent once it has this many bytes.
+const BATCH_BYTES: usize = 512 << 10;
+
+#[derive(Debug, Args)]
+pub(super) struct ImportEtcdArgs {
+    /// A member of the etcd cluster, as http://HOST:2379 or https://HOST:2379.
+    url: String,
+    /// Copy the current values only.
+    #[arg(long, conflicts_with = "since")]
+    no_history: bool,
+    /// Add what has changed since an earlier run, which has printed this revision.
+    #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(i64).range(1..))]
+    since: Option<i64>,
+    /// A user of etcd who may read all keys; the password is that of ETCDCTL_PASSWORD.
+    #[arg(long, value_name = "NAME")]
+    etcd_user: Option<String>,
+    /// The CA of etcd's certificate.
+    #[arg(long, value_name = "FILE")]
+    etcd_cacert: Option<PathBuf>,
+    /// A client certificate to show etcd.
+    #[arg(long, value_name = "FILE", requires = "etcd_key")]
+    etcd_cert: Option<PathBuf>,
+    /// The private key of that certificate.
+    #[arg(long, value_name = "FILE", requires = "etcd_cert")]
+    etcd_key: Option<PathBuf>,
+}
+
+fn unread(error: ClientError) -> Failure {
+    Failure::Undecided(format!("reading etcd: {}", error.detail().replace("scribe-node", "etcd")))
+}
+
+pub(super) fn run<W: Write>(
+    args: ImportEtcdArgs,
+    asking: &Asking,
+    printer: &mut Printer<W>,
+) -> Result<(), Failure> {
+    runtime()?.block_on(async {
+        let etcd = connect(&args, asking).await?;
+        let mut ledger = Writer::new(asking.client()?);
+        let revision = etcd.range(ALL_KEYS, 0, 1).await.map_err(unread)?.header.unwrap_or_default().revision;
+        let mut copied = match args.since {
+            Some(since) if since > revision => return Err(Failure::Usage(format!("--since {since}: this etcd is only at revision {revision}"))),
+            Some(since) => since,
+            None => {
+                let first = if args.no_history { revision } else { etcd.oldest_revision(revision).await.map_err(unread)? };
+                copy_keys(&etcd, first, &mut ledger).await?;
+                first
+            }
+        };
+        let from = copied;
+        let replayed = copy_events(&etcd, &mut copied, revision, &mut ledger).await;
+        replayed.map_err(|failure| failure.and(&format!("--since {copied} goes on, while etcd keeps that revision")))?;
+        let leased = delete_leased(&etcd, revision, &mut ledger).await?;
+        let (keys, records) = (compare(&etcd, revision, &ledger.client).await?, ledger.records);
+        match printer.format() {
+            Format::Json => printer.document(&json!({ "from": from, "revision": revision, "records": records, "keys": keys, "leased": leased }))?,
+            Format::Table => printer.text(&format!(
+                "{records} records written for revisions {from} to {revision}; {keys} keys are equal in both, and {leased} \
+                 with a lease are deleted in the ledger\n--since {revision} adds what changes from now on\n"
+            ))?,
+        }
+        Ok(())
+    })
+}
+
+/// The ledger's key and certificates are not shown to etcd.
+async fn connect(args: &ImportEtcdArgs, asking: &Asking) -> Result<Etcd, Failure> {
+    let files = TlsFiles {
+        cacert: args.etcd_cacert.clone(),
+        cert: args.etcd_cert.clone(),
+        cert_key: args.etcd_key.clone(),
+    };
+    let tls = files.load().map_err(certs::unusable)?;
+    let mut etcd =
+        Etcd::new(Client::new(&args.url)?.with_timeout(asking.timeout).with_tls(&tls)?.with_grpc()?);
+    if let Some(name) = &args.etcd_user {
+        let missing = |_| Failure::Usage(format!("--etcd-user needs the password in {PASSWORD_VARIABLE}"));
+        etcd.log_in(name.clone(), std::env::var(PASSWORD_VARIABLE).map_err(missing)?)
+            .await
+            .map_err(unread)?;
+    }
+    Ok(etcd)
+}
+
+async fn copy_keys(etcd: &Etcd, revision: i64, ledger: &mut Writer) -> Result<(), Failure> {
+    if LedgerKeys::new(&ledger.client).next().await?.is_some() {
+        return Err(Failure::Usage(
+            "the ledger has keys already: copy into an empty one, or go on with --since".into(),
+        ));
+    }
+    let mut keys = EtcdKeys::new(etcd, revision);
+    while let Some(kv) = keys.next().await? {
+        ledger.add(&kv.key, Some(&kv.value))?;
+        ledger.flush_beyond(BATCH_BYTES).await?;
+    }
+    ledger.flush_beyond(0).await
+}
+
+/// `copied` follows the last revision that is durable in the ledger. Batches end between revisions only.
+async fn copy_events(etcd: &Etcd, copied: &mut i64, until: i64, ledger: &mut Writer) -> Result<(), Failure> {
+    let mut answers = etcd.watch(*copied + 1).await.map_err(unread)?;
+    while *copied < until {
+        let answer: WatchResponse = answers.next().await.map_err(unread)?;
+        if answer.canceled {
+            let why = if answer.compact_revision > 0 {
+                "the revisions are compacted"
+            } else {
+                &answer.cancel_reason
+            };
+            return Err(Failure::Undecided(format!("etcd does not give its history: {why}")));
+        }
+        let changes = answer.events.iter().filter_map(|event| Some((event.r#type(), event.kv.as_ref()?)));
+        let changes: Vec<_> = changes.filter(|(_, kv)| kv.mod_revision <= until).collect();
+        for revision in changes.chunk_by(|(_, a), (_, b)| a.mod_revision == b.mod_revision) {
+            for (kind, kv) in revision {
+                ledger.add(&kv.key, (*kind == EventType::Put).then_some(&kv.value))?;
+            }
+            let revision = revision[0].1.mod_revision;
+            ledger.flush_beyond(if revision == until { 0 } else { BATCH_BYTES }).await?;
+            if ledger.bytes == 0 {
+                *copied = revision;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The ledger has no leases: a lock that was copied would be held for ever.
+async fn delete_leased(etcd: &Etcd, revision: i64, ledger: &mut Writer) -> Result<u64, Failure> {
+    let (mut keys, mut leased) = (EtcdKeys::new(etcd, revision), 0);
+    while let Some(kv) = keys.next().await? {
+        if kv.lease != 0 {
+            leased += 1;
+            ledger.add(&kv.key, None)?;
+            ledger.flush_beyond(BATCH_BYTES).await?;
+        }
+    }
+    ledger.flush_beyond(0).await.map(|()| leased)
+}
+
+/// Gives the number of keys, if both sides have the same ones with the same values.
+async fn compare(etcd: &Etcd, revision: i64, ledger: &Client) -> Result<u64, Failure> {
+    let differs = |key: &[u8]| {
+        Failure::Failed(format!(
+            "the ledger differs from etcd's revision {revision} at the key {}",
+            printable(key, usize::MAX)
+        ))
+    };
+    let (mut theirs, mut ours, mut count) = (EtcdKeys::new(etcd, revision), LedgerKeys::new(ledger), 0);
+    while let Some(kv) = theirs.next().await? {
+        if kv.lease == 0 {
+            let item = ours.next().await?.ok_or_else(|| differs(&kv.key))?;
+            if item.key != kv.key || item.value != Some(kv.value) {
+                return Err(differs(&item.key.min(kv.key)));
+            }
+            count += 1;
+        }
+    }
+    ours.next().await?.map_or(Ok(count), |extra| Err(differs(&extra.key)))
+}
+
+/// All keys of etcd at one revision, in order.
+struct EtcdKeys<'a> {
+    etcd: &'a Etcd,
+    revision: i64,
+    page: VecDeque<KeyValue>,
+    next_page: Option<Bytes>,
+}
+
+impl<'a> EtcdKeys<'a> {
+    fn new(etcd: &'a Etcd, revision: i64) -> Self {
+        Self { etcd, revision, page: VecDeque::new(), next_page: Some(ALL_KEYS) }
+    }
+
+    async fn next(&mut self) -> Result<Option<KeyValue>, Failure> {
+        if let Some(from) = self.next_page.take_if(|_| self.page.is_empty()) {
+            let page = self.etcd.range(from, self.revision, PAGE_KEYS).await.map_err(unread)?;
+            self.next_page =
+                page.kvs.last().filter(|_| page.more).map(|last| [&last.key[..], &[0]].concat().into());
+            self.page = page.kvs.into();
+        }
+        Ok(self.page.pop_front())
+    }
+}
+
+/// All keys that clients have written to the ledger, in order.
+struct LedgerKeys<'a> {
+    client: &'a Client,
+    page: VecDeque<Item>,
+    next_page: Option<ScanQuery>,
+}
+
+impl<'a> LedgerKeys<'a> {
+    fn new(client: &'a Client) -> Self {
+        Self { client, page: VecDeque::new(), next_page: Some(ScanQuery::default()) }
+    }
+
+    async fn next(&mut self) -> Result<Option<Item>, Failure> {
+        while let Some(query) = self.next_page.take_if(|_| self.page.is_empty()) {
+            let page = until_answered(async || self.client.scan(&query).await).await?;
+            self.next_page = page.next_cursor.map(|cursor| ScanQuery { cursor: Some(cursor), ..query });
+            self.page
+                .extend(page.items.into_iter().filter(|item| !item.key.starts_with(RESERVED_KEY_PREFIX)));
+        }
+        Ok(self.page.pop_front())
+    }
+}
+
+/// Gathers records into batches, and writes each once.
+struct Writer {
+    client: Client,
+    frames: Frames,
+    /// Of the keys and values in `frames`.
+    bytes: usize,
+    records: u64,
+    /// Keeps this run's idempotency keys apart from those of others.
+    run: u64,
+}
+
+impl Writer {
+    fn new(client: Client) -> Self {
+        Self { client, frames: Frames::new(), bytes: 0, records: 0, run: real_env().rng.next_u64() }
+    }
+
+    /// Adds a put, or a delete without a value.
+    fn add(&mut self, key: &[u8], value: Option<&Bytes>) -> Result<(), ClientError> {
+        self.bytes += key.len() + value.map_or(0, Bytes::len);
+        match value {
+            Some(value) => self.frames.put(key, value),
+            None => self.frames.delete(key),
+        }
+    }
+
+    async fn flush_beyond(&mut self, bytes: usize) -> Result<(), Failure> {
+        if self.bytes > bytes {
+            let body = BatchBody::Frames(std::mem::take(&mut self.frames).into_bytes());
+            let name = format!("import-etcd-{:x}-{}", self.run, self.records);
+            let written = until_answered(async || self.client.batch(body.clone(), Some(&name)).await).await?;
+            self.records += written.count;
+            self.bytes = 0;
+        }
+        Ok(())
+    }
+}
