@@ -7,6 +7,7 @@
 //! What is asked and printed is here, how servers are asked in `source`; the judgement is `crate::verify`'s.
 
 mod source;
+mod state;
 
 use std::{
     io::{self, Write},
@@ -20,9 +21,12 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use self::source::Source;
+use self::{
+    source::Source,
+    state::{StateFile, pin_origin},
+};
 use super::{
-    Asking, Failure, home,
+    Asking, Failure,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
 };
@@ -41,7 +45,7 @@ use crate::{
         note::Note,
         tile::{TILE_WIDTH, Tile, TilePath},
     },
-    verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, file_stem, keep_evidence_of, keys},
+    verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence_of, keys},
 };
 
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
@@ -95,7 +99,8 @@ pub(super) struct MonitorArgs {
     /// Print only what was watched for.
     #[arg(long)]
     quiet: bool,
-    /// Where it is remembered how far the log was checked; default a file for each log in the user's configuration directory.
+    /// Where it is remembered how far the log was checked; default a file for each log and list of watched keys, in
+    /// the user's configuration directory.
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
 }
@@ -154,12 +159,13 @@ pub(super) fn run<W: Write>(
     };
     let named = if args.url.is_empty() { std::slice::from_ref(&asking.server) } else { &args.url };
     let urls: Vec<&str> = named.iter().flat_map(|urls| urls.split(',')).collect();
-    let monitor = Monitor { args, quorum, source: Source::new(&urls, asking)?, env: real_env() };
+    let monitor = Monitor { args, urls: named, quorum, source: Source::new(&urls, asking)?, env: real_env() };
     runtime()?.block_on(monitor.follow(printer))
 }
 
 struct Monitor<'a> {
     args: &'a MonitorArgs,
+    urls: &'a [String],
     quorum: Option<Quorum>,
     source: Source,
     env: Env,
@@ -222,11 +228,16 @@ impl Monitor<'_> {
     async fn try_look<W: Write>(&self, seen: &mut Seen, printer: &mut Printer<W>) -> Result<(), Trouble> {
         let first = self.source.get("/checkpoint").await?;
         let origin = Visit::origin_of(&first)?;
-        let path = match &self.args.state {
-            Some(path) => path.clone(),
-            None => home::directory("monitors").map_err(Trouble::Failure)?.join(file_stem(&origin) + ".json"),
-        };
+        if self.args.state.is_none() && self.args.key.is_empty() {
+            pin_origin(&self.env, self.urls, &origin).map_err(Trouble::Failure)?;
+        }
+        let file = StateFile::lock(&self.env, self.args, &origin).map_err(Trouble::Failure)?;
+        let path = file.path.clone();
         seen.followed = Followed::load(&*self.env.io, &path)?;
+        let checked = seen.followed.as_ref().map(|followed| followed.checked().clone());
+        if let (None, Some(unwatched)) = (&checked, &file.unwatched) {
+            seen.followed = Followed::load(&*self.env.io, unwatched)?;
+        }
         seen.path = Some(path.clone());
         let remembered = seen.followed.as_ref().map(Followed::remembered);
 
@@ -251,8 +262,8 @@ impl Monitor<'_> {
         if let Some((from, earlier)) = visit.growth().map(|(from, _)| from).zip(visit.earlier()) {
             self.prove(now, &mut tiles, |tiles| tiles.check_growth((from, earlier.root()), now)).await?;
         }
-        let mut edge = match &seen.followed {
-            Some(followed) => followed.checked().clone(),
+        let mut edge = match checked {
+            Some(checked) => checked,
             None if self.args.from_now => self.prove(now, &mut tiles, |tiles| tiles.edge(now)).await?,
             None => Frontier::default(),
         };

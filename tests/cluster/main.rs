@@ -20,6 +20,7 @@ mod health;
 mod leaving;
 mod lost;
 mod membership;
+mod monitoring;
 mod moving;
 mod rejoining;
 mod rolling;

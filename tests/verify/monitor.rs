@@ -101,8 +101,8 @@ fn what_a_log_does_not_have_is_no_lie() {
 
 #[test]
 fn arguments_that_cannot_be_meant_are_refused() {
-    let log = TileLog::start(3);
-    let output = scribe(&["monitor", &log.url(), "--state", "/nowhere/x"]);
+    let follower = Follower::of(3);
+    let output = scribe(&["monitor", &follower.log.url(), "--state", follower.state().to_str().unwrap()]);
     exits_with(&output, 2);
     assert!(stderr(&output).contains("give --key"), "{}", stderr(&output));
     exits_with(&scribe(&["monitor", "--quorum", "2"]), 2);
