@@ -12,7 +12,8 @@ mod part;
 
 use std::{
     ffi::OsString,
-    io::Write,
+    fs::File,
+    io::{self, Write},
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
     sync::{
@@ -103,12 +104,13 @@ pub(super) fn run<W: Write>(
     let (client, lines, done) = (asking.client()?, args.lines(), AtomicU64::new(0));
     if args.file == Path::new("-") {
         // There is no line about progress: it would stand among the records on a terminal.
-        printer.raw(lines.head())?;
-        return each_page(args, &client, None, |page| {
-            let mut text = Vec::new();
-            lines.add(&page.items, &mut text)?;
-            Ok(printer.raw(&lines.pack(text)?)?)
-        });
+        return stream(args, &client, |bytes| printer.raw(bytes));
+    }
+    // Renaming a file into place would replace a pipe or a device.
+    if args.file.exists() && !args.file.is_file() {
+        let file = File::options().write(true).open(&args.file);
+        let mut file = file.map_err(|error| args.unwritten(&Error::io("opening it", &error)))?;
+        return stream(args, &client, |bytes| file.write_all(bytes));
     }
     // What has come from another ledger, or was asked for otherwise, is not gone on with.
     let asked = format!("{} {args:?}", asking.server);
@@ -135,6 +137,21 @@ pub(super) fn run<W: Write>(
         Format::Json => Ok(printer.document(&json!({ "records": records, "file": args.file }))?),
         Format::Table => Ok(printer.text(&format!("{records} records are in {}\n", args.file.display()))?),
     }
+}
+
+/// Writes all records in one go, with nothing to resume from.
+fn stream(
+    args: &ExportArgs,
+    client: &Client,
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let lines = args.lines();
+    write(&lines.pack(lines.head().to_vec())?)?;
+    each_page(args, client, None, |page| {
+        let mut text = Vec::new();
+        lines.add(&page.items, &mut text)?;
+        Ok(write(&lines.pack(text)?)?)
+    })
 }
 
 /// Asks for one page after the other, while those before are written.

@@ -83,13 +83,14 @@ impl ImportArgs {
         })
     }
 
-    fn is_standard_input(&self) -> bool {
-        self.file == Path::new("-")
+    /// Whether the input can be read only once: standard input, or a pipe.
+    fn is_stream(&self) -> bool {
+        self.file == Path::new("-") || self.file.metadata().is_ok_and(|file| !file.is_file())
     }
 
-    /// Where this import is remembered; standard input cannot be read again.
+    /// Where this import is remembered.
     fn state(&self) -> Result<Option<PathBuf>, Failure> {
-        if self.state.is_some() || self.is_standard_input() {
+        if self.state.is_some() || self.is_stream() {
             return Ok(self.state.clone());
         }
         let path = self.file.canonicalize().map_err(|error| self.unreadable(&error))?;
@@ -119,7 +120,7 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let client = asking.client()?;
-    let total = match args.is_standard_input() {
+    let total = match args.is_stream() {
         true => None,
         false => Some(check(args)?),
     };
@@ -342,7 +343,7 @@ impl Import<'_> {
     fn told(&self, failure: Failure) -> Failure {
         let then = match &self.journal {
             Some(_) => "the same command goes on behind them",
-            None => "what was read from standard input cannot be gone on with",
+            None => "what was read from standard input or a pipe cannot be gone on with",
         };
         failure.and(&format!("{} records are in the ledger, and {then}", self.progress.done))
     }
@@ -352,7 +353,7 @@ impl Import<'_> {
         self.args.unreadable(&format!(
             "it has changed since an import of it broke off, with {done} records in the ledger: restore it, or import what is \
              new from a file of its own; {}",
-            self.reseed()
+            self.how_to_start_over()
         ))
     }
 
@@ -361,11 +362,11 @@ impl Import<'_> {
             "record {at} of {} is not the last one that was imported from {}: this is another ledger, or an older copy; {}",
             self.client.authority(),
             self.args.file.display(),
-            self.reseed()
+            self.how_to_start_over()
         ))
     }
 
-    fn reseed(&self) -> String {
+    fn how_to_start_over(&self) -> String {
         let path = self.journal.as_ref().map(|journal| journal.path().display().to_string());
         format!("to import all of it once more, remove {}", path.unwrap_or_default())
     }

@@ -177,3 +177,35 @@ fn a_doctor_changes_nothing() {
     assert_eq!(names(), before);
     node.put("still", "there");
 }
+
+#[test]
+fn export_and_import_use_a_named_pipe_and_leave_it_in_place() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    node.put("a", "1");
+    let pipe = home.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let run = |verb, path: &Path| command(&url(&node), home.path(), &[verb, path.to_str().unwrap()]);
+    let mut export = run("export", &pipe).spawn().unwrap();
+    assert!(ended(&run("import", &pipe).output().unwrap(), 0).starts_with("1 record"));
+    assert!(export.wait().unwrap().success());
+    assert!(pipe.exists() && !pipe.is_file());
+
+    assert!(ended(&run("export", &node.spec.dir).output().unwrap(), 3).contains("directory"));
+    assert!(!node.spec.dir.with_extension("part").exists());
+}
+
+#[test]
+fn export_replaces_the_file_behind_a_link_and_keeps_it_private() {
+    use std::os::unix::fs::{PermissionsExt, symlink};
+
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    node.put("a", "1");
+    let (file, link) = (home.path().join("file"), home.path().join("link"));
+    fs::File::create(&file).unwrap().set_permissions(fs::Permissions::from_mode(0o600)).unwrap();
+    symlink(&file, &link).unwrap();
+    scribe(&url(&node), home.path(), &["export", link.to_str().unwrap()]);
+    assert_eq!(fs::read_to_string(&file).unwrap(), "{\"key\":\"a\",\"value\":\"1\"}\n");
+    assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+}

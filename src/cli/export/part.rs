@@ -2,8 +2,9 @@
 
 use std::{
     ffi::OsString,
-    fs::{self, File, OpenOptions},
+    fs::{self, File, OpenOptions, Permissions},
     io::{Seek, SeekFrom, Write},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -46,10 +47,16 @@ impl Part {
     /// Begins `path`, or goes on where a run of the same command has ended.
     pub(super) fn open(path: &Path, asked: &str, lines: Lines) -> Result<Self> {
         let failed = |error| Error::io("opening it", &error);
+        // A link stays, and the file behind it is replaced.
+        let path = &path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let part = beside(path, ".part");
         let mut file =
             OpenOptions::new().write(true).create(true).truncate(false).open(&part).map_err(failed)?;
         file.try_lock().map_err(|_| Error::new(Code::Conflict, "another export to it is under way"))?;
+        if let Ok(older) = path.metadata() {
+            // As private as the older file, where the file system has permissions; writable, so that a later run can resume.
+            let _ = file.set_permissions(Permissions::from_mode(older.permissions().mode() & 0o777 | 0o200));
+        }
         let bytes_there = file.metadata().map_err(failed)?.len();
         let saved = fs::read(beside(path, ".part.json")).ok();
         let saved = saved.and_then(|saved| serde_json::from_slice::<Saved>(&saved).ok());

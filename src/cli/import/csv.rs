@@ -31,6 +31,8 @@ pub(super) struct Csv {
     row: Vec<u8>,
     /// Whether that row ends within quotes, so that a line's end is not its own.
     is_quoted: bool,
+    /// Whether the last byte was a carriage return.
+    is_after_cr: bool,
     /// Number of the line being read, from 1, and of the one in which the row has begun.
     line: u64,
     row_line: u64,
@@ -53,6 +55,7 @@ impl Csv {
             header: None,
             row: Vec::new(),
             is_quoted: false,
+            is_after_cr: false,
             line: 1,
             row_line: 1,
         }
@@ -66,11 +69,12 @@ impl Csv {
         let mut converted = std::mem::take(&mut self.converted);
         let mut rest = self.text.push(piece, &mut converted);
         let mut outcome = Ok(());
-        while let (Ok(()), Some(end)) = (&outcome, memchr::memchr(b'\n', rest)) {
+        while let (Ok(()), Some(end)) = (&outcome, memchr::memchr2(b'\n', b'\r', rest)) {
             let (line, later) = rest.split_at(end + 1);
             rest = later;
+            // Outside quotes the second half of a CRLF is an empty row, and no line of its own.
+            self.line += u64::from(!(self.is_after_cr && line == b"\n"));
             self.take(line);
-            self.line += 1;
             if !self.is_quoted {
                 outcome = self.end_row(draft);
             }
@@ -99,6 +103,7 @@ impl Csv {
     fn take(&mut self, part: &[u8]) {
         self.is_quoted ^= memchr::memchr_iter(b'"', part).count() % 2 == 1;
         self.row.extend_from_slice(part);
+        self.is_after_cr = part.last().map_or(self.is_after_cr, |last| *last == b'\r');
     }
 
     fn end_row(&mut self, draft: &mut Draft) -> Result<()> {
@@ -108,7 +113,7 @@ impl Csv {
         let text = text.strip_suffix(b"\n").unwrap_or(text);
         let text = text.strip_suffix(b"\r").unwrap_or(text);
         let outcome = match self.header {
-            _ if text.is_empty() => Ok(()),
+            _ if text.iter().all(|byte| *byte == b' ') => Ok(()),
             None => self.read_header(text),
             Some(header) => header.read(text, draft),
         };
@@ -241,6 +246,8 @@ mod tests {
             "key,value\r\na,1\r\nb,2",
             "\u{feff}key;value\r\na;1\r\n\r\nb;2\r\n;\r\n",
             "sep=;\r\nkey;value\r\na;1\r\nb;2\r\n",
+            "key,value\ra,1\rb,2\r",
+            "key,value\na,1\n  \nb,2\n",
             "Key\tValue\na\t1\nb\t2\n",
             "id,value,key\n7,1,a\n8,2,b\n",
             "\"key\",\"value\"\n\"a\",\"1\"\n\"b\",\"2\"",
@@ -267,6 +274,7 @@ mod tests {
             ("key,value\na,1\nb,\"2\nc,3\n", "line 3: a quote is opened in this row and never closed"),
             ("key,value\na,\"1\"x\n", "line 2: there is text behind the end"),
             ("key,value\na,5\" and 6\"\n", "line 2: there is a quote within a field"),
+            ("key,value\r\na,1\r\nb", "line 3: there are 1 fields"),
             ("key,value\n,1\n", "line 2: a key has at least one byte"),
         ] {
             let error = read(&[text.as_bytes()]).unwrap_err();
