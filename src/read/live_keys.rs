@@ -17,7 +17,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     error::Result,
-    runtime::{Priority, Tasks, give_way_to_others, rest},
+    runtime::{HEAVY_BYTES, Priority, Tasks, give_way_to_others, rest, without_blocking_others},
     state::State,
     types::Seq,
 };
@@ -71,8 +71,11 @@ impl LiveKeys {
     /// before that has been counted for the first time.
     #[must_use]
     pub fn get(&self) -> Option<u64> {
-        if !self.count_if_many() {
-            self.0.count();
+        let position = self.0.state.applied();
+        let is_current = self.0.schedule.lock().counted.is_some_and(|(_, counted)| counted == position);
+        if !is_current && !self.count_if_many() {
+            // The caller's thread may be the one that sends heartbeats.
+            without_blocking_others(HEAVY_BYTES, || self.0.count());
         }
         self.0.schedule.lock().counted.map(|(keys, _)| keys)
     }
@@ -222,6 +225,15 @@ mod tests {
         batch.append(draft);
         state.apply(&BatchView::open(batch.encode(1).unwrap()).unwrap()).unwrap();
         Arc::new(state)
+    }
+
+    #[test]
+    fn an_unchanged_ledger_is_not_counted_again() {
+        let keys = LiveKeys::of(started(3), Tasks::default());
+        keys.0.schedule.lock().counted = Some((99, Seq(3)));
+        assert_eq!(keys.get(), Some(99));
+        keys.0.schedule.lock().counted = Some((99, Seq(2)));
+        assert_eq!(keys.get(), Some(3));
     }
 
     #[test]
