@@ -92,6 +92,7 @@ services:
     volumes:
       - ./packaging/compose/prometheus.yml:/etc/prometheus/prometheus.yml:ro
       - ./packaging/monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro
+      - ${PROMETHEUS_KEY_FILE:-./packaging/compose/no-key}:/etc/prometheus/scribe.key:ro
       - prometheus:/prometheus
 
   # Shows its dashboards to everybody who reaches the port, and lets nobody change them.

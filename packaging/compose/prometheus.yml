@@ -10,3 +10,6 @@ scrape_configs:
     metrics_path: /metrics/prometheus
     static_configs:
       - targets: ["node1:8001", "node2:8001", "node3:8001"]
+    # Nodes that ask for no key ignore it.
+    authorization:
+      credentials_file: scribe.key
