@@ -290,6 +290,19 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeBackupOld", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: a witness that has seen another history
+    interval: 1m
+    input_series:
+      - {series: 'scribe_witnesses_works{job="scribe-ledger", witness="w"}', values: '1x4 0x20'}
+      - {series: 'scribe_witnesses_disputed{job="scribe-ledger", witness="w"}', values: '0x4 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{witness="w"}', eval_time: 4m}
+      - expr: 'ALERTS{witness="w", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeWitnessDisputes", alertstate="firing", job="scribe-ledger", severity="critical", witness="w"}', value: 1}
+          - {labels: 'ALERTS{alertname="ScribeWitnessFails", alertstate="firing", job="scribe-ledger", severity="warning", witness="w"}', value: 1}
+
   - name: nearly as many open files as are allowed
     interval: 1m
     input_series:

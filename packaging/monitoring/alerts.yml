@@ -30,6 +30,14 @@ groups:
           summary: "{{ $labels.instance }} and another member have different trees for the same records"
           runbook: "The member whose copy is wrong stops and says so. Keep its directory, check it with `scribe verify DIR`, and let the node rejoin with --rejoin and a new id."
 
+      - alert: ScribeWitnessDisputes
+        expr: scribe_witnesses_disputed{job="scribe-ledger"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "Witness {{ $labels.witness }} has seen another history of the ledger"
+          runbook: "Keep the witness's directory, run `scribe verify`, and find out who has the ledger's signing keys."
+
       - alert: ScribeDown
         expr: max by (job) (up{job="scribe-ledger"}) == 0
         for: 1m
@@ -153,6 +161,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot archive: {{ $labels.kind }}"
           runbook: "`archive.error` in /api/v1/status says what to put right: the bucket's key, its room, its address."
+
+      - alert: ScribeWitnessFails
+        expr: scribe_witnesses_works{job="scribe-ledger"} == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Witness {{ $labels.witness }} does not cosign"
+          runbook: "`scribe status` at the leader says why. Writes go on; verifiers that ask for this witness fail."
 
       - alert: ScribeBackupOld
         expr: min by (job) (scribe_backup_age_seconds{job="scribe-ledger"}) > 172800

@@ -38,6 +38,7 @@
  * @property {{ error: string | null }} index
  * @property {{ authentication: boolean, warning: string | null }} security
  * @property {Member[]} members
+ * @property {{ name: string, state: string, error: string | null }[]} [witnesses]
  * @property {string} version
  * @property {string} profile
  * @property {number} uptime_ms

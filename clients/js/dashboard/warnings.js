@@ -44,13 +44,22 @@ const NO_ARCHIVE = {
   broken: 'Nothing more is archived until this is put right: run “scribe verify” on the archive.',
 };
 
+/** What to do about a witness that does not cosign, by its state. @type {{ [state: string]: string }} */
+const NO_COSIGNATURE = {
+  away: 'See that the witness runs and can be reached. Writes go on; verifiers that ask for it wait.',
+  refused: 'Have its operator name this ledger with --log.',
+  wrong: 'Compare its key and its URL with those in ledger.witnesses.',
+  ahead: 'If this lasts, the ledger has lost records: run “scribe verify”.',
+  disputed: 'It has seen another history of this ledger. Keep its directory, and find out who has the ledger’s signing keys.',
+};
+
 /**
  * The gravest first.
  *
  * @param {Status} status
  * @returns {Warning[]}
  */
-export function warnings({ writes, archive, clock, index, security, stages, members, node_id: me }) {
+export function warnings({ writes, archive, clock, index, security, stages, members, witnesses = [], node_id: me }) {
   /** @type {Warning[]} */
   const found = [];
   const slight = (/** @type {string} */ what, /** @type {string} */ todo = '', /** @type {string | null} */ why = '') =>
@@ -76,6 +85,10 @@ export function warnings({ writes, archive, clock, index, security, stages, memb
   if (repair) slight('Nothing can be archived', repair, archive.error);
   else if ((stages.archive?.oldest_ms ?? 0) > ARCHIVE_LAG_LONG_MS) {
     slight(`The archive lacks records of the last ${duration(stages.archive.oldest_ms)}`, 'See whether the store is slow, and whether the member that leads says more.');
+  }
+  for (const { name, state, error } of witnesses) {
+    const { [state]: todo } = NO_COSIGNATURE;
+    if (todo) found.push({ isGrave: state === 'disputed', what: `Witness ${name} does not cosign`, why: error ?? undefined, todo });
   }
   if (clock.warning) slight('A clock is wrong', '', clock.warning);
   if (index.error) slight('Keys are looked up without the index, which is slow', 'Make room on the disk and restart the node: it builds the index anew.', index.error);

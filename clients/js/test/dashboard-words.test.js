@@ -39,3 +39,9 @@ test('each trouble is told once, the gravest first, and nothing else is', () => 
   const [grave] = warnings({ ...well, ...refused });
   assert.ok(grave.isGrave && grave.why === 'no leader is known' && /Start the members/.test(grave.todo));
 });
+
+test('a witness that does not cosign is a warning, and a grave one if it has seen another history', () => {
+  const witnesses = ['ok', 'standby', 'away', 'disputed'].map((state) => ({ name: state, state, error: null }));
+  const found = warnings({ ...well, witnesses }).map(({ what, isGrave }) => [what, isGrave]);
+  assert.deepEqual(found, [['Witness disputed does not cosign', true], ['Witness away does not cosign', false]]);
+});

@@ -9,6 +9,9 @@ use serde_json::Value as Json;
 
 use super::{Printer, looks::Paint, text_of};
 
+/// In the order in which a record meets them; the server sorts them by name.
+const STAGES: [&str; 8] = ["ingest", "batch", "replicate", "apply", "prove", "seal", "index", "archive"];
+
 impl<W: Write> Printer<W> {
     /// Through a pipe, and in JSON, it is the server's document: see [`Printer::document`].
     pub(in crate::cli) fn status(&mut self, status: &Json) -> io::Result<()> {
@@ -53,7 +56,9 @@ impl<W: Write> Printer<W> {
         }
         let heading = format!("\n{:<10}{:>13}{:>13}{:>13}", "STAGE", "WAITING", "BYTES", "OLDEST_MS");
         let _ = writeln!(out, "{}", self.looks.paint(Paint::Heading, &heading));
-        for (name, stage) in status["stages"].as_object().into_iter().flatten() {
+        let mut stages: Vec<_> = status["stages"].as_object().into_iter().flatten().collect();
+        stages.sort_by_key(|(name, _)| STAGES.iter().position(|stage| stage == name).unwrap_or(STAGES.len()));
+        for (name, stage) in stages {
             let [depth, bytes, oldest] = ["depth", "bytes", "oldest_ms"].map(|field| text_of(&stage[field]));
             let _ = writeln!(out, "{name:<10}{depth:>13}{bytes:>13}{oldest:>13}");
         }
@@ -83,6 +88,13 @@ impl<W: Write> Printer<W> {
                 warning(path).is_none(),
                 warning(path).unwrap_or_else(|| "ok".to_owned()),
             ));
+        }
+        for witness in status["witnesses"].as_array().into_iter().flatten() {
+            let (name, state) = (text_of(&witness["name"]), text_of(&witness["state"]));
+            conditions.push(match &witness["error"] {
+                Json::Null => ("witness", true, format!("{name}: {state}")),
+                error => ("witness", false, format!("{name}: {state}: {}", text_of(error))),
+            });
         }
         conditions
     }
