@@ -84,14 +84,14 @@ export class Client {
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
     if (this.#servers.length === 0) throw new TypeError('name at least one server');
-    if (apiKey !== undefined && !/^[\x21-\x7e]+$/.test(apiKey)) throw new TypeError('an API key is printable ASCII');
+    if (apiKey !== undefined && !/^[\x21-\x7e]+$/.test(apiKey.trim())) throw new TypeError('an API key is printable ASCII');
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is more than 0, not ${timeoutMs}`);
     if (!verify && (keys.length > 0 || witnesses.length > 0 || state !== undefined)) {
       throw new TypeError('keys, witnesses and state are for verify: true');
     }
     if (quorum !== undefined && witnesses.length === 0) throw new TypeError('a quorum is one of witnesses: name them');
     this.#timeoutMs = timeoutMs;
-    if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey}`;
+    if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey.trim()}`;
     if (verify) {
       const get = async (/** @type {string} */ path) => (await this.#call({ method: 'GET', path })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
@@ -132,7 +132,12 @@ export class Client {
    */
   async batch(operations, { idempotencyKey, ...unknown } = {}) {
     refuse(unknown);
-    const pairs = Array.from(operations, ([key, value]) => pair(asBytes(key), value === null ? null : asBytes(value)));
+    const pairs = Array.from(operations, (operation) => {
+      // A string would come apart into its first two characters.
+      if (!Array.isArray(operation)) throw new TypeError('a batch is a list of pairs: [[key, value], …]');
+      const [key, value] = operation;
+      return pair(asBytes(key), value === null ? null : asBytes(value));
+    });
     if (pairs.length === 0) throw new TypeError('a batch has at least one operation');
     const headers = { 'content-type': 'application/vnd.scribe.batch' };
     const answer = await this.#send({ method: 'POST', path: '/api/v1/batch', headers, body: frames(pairs) }, idempotencyKey);

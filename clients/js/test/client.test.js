@@ -153,3 +153,8 @@ test('a server that is not there is told in time', async () => {
     return error instanceof NoAnswer && /^[0-9a-f]{32}$/.test(error.idempotencyKey);
   });
 });
+
+test('a batch of strings is refused, and not taken for pairs of characters', async (t) => {
+  const { url } = await startNode(t);
+  await assert.rejects(new Client(url).batch(['key', 'value']), /list of pairs/);
+});

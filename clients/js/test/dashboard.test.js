@@ -125,7 +125,7 @@ test('a node that asks for keys is shown one, which is kept nowhere', { skip }, 
   const [key, narrow] = ['k'.repeat(40), 'n'.repeat(40)];
   const env = { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${key},app:read-only@greet:${narrow}` };
   const { url } = await startNode(t, { env });
-  await new Client(url, { apiKey: key }).put('greeting', 'hello');
+  await new Client(url, { apiKey: `${key}\n` }).put('greeting', 'hello');
   const page = await open(t, url);
   await page.getByLabel('Key', { exact: true }).fill('wrong');
   await page.keyboard.press('Enter');

@@ -120,6 +120,9 @@ def test_receipts_hold_offline(connect: Connect, node: Node, name: str) -> None:
         lambda ledger: ledger.put("key", "value", expect="maybe"),
         lambda ledger: ledger.put("key", "value", idempotency_key=""),
         lambda ledger: ledger.put("key", "value", idempotency_key="line\nend"),
+        lambda ledger: ledger.put("key", 5),
+        lambda ledger: ledger.put("key", [1, 2]),
+        lambda ledger: ledger.batch({"de": "Germany"}),
         lambda ledger: ledger.batch([]),
         lambda ledger: ledger.batch([("key", "value"), ("", "value")]),
         lambda ledger: ledger.checkpoint(),
@@ -144,6 +147,11 @@ def test_calls_that_make_no_sense_send_nothing(connect: Connect, nobody: str, ca
 def test_settings_that_make_no_sense_are_refused(connect: Connect, servers: Any, options: Dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=r"."):
         connect(servers, **options)
+
+
+def test_an_api_key_may_end_as_its_file_does(connect: Connect, nobody: str) -> None:
+    with pytest.raises(NoAnswer):
+        connect(nobody, api_key="secret\r\n", timeout=0.1).get("key")
 
 
 def test_a_server_that_is_not_there_is_told_in_time(connect: Connect, nobody: str) -> None:

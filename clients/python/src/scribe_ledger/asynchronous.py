@@ -81,7 +81,9 @@ class AsyncClient:
         urls = servers.split(",") if isinstance(servers, str) else list(servers)
         if not urls:
             raise ValueError("name at least one server")
-        if api_key is not None and not (api_key.isascii() and api_key.isprintable() and api_key.strip()):
+        # A key file ends with a newline.
+        api_key = api_key and api_key.strip()
+        if api_key is not None and not (api_key.isascii() and api_key.isprintable() and api_key):
             raise ValueError("an API key is printable ASCII")
         if not verify and (keys or witnesses or state):
             raise ValueError("keys, witnesses and state are for verify=True")
@@ -126,6 +128,9 @@ class AsyncClient:
         self, operations: Iterable[Tuple[Bytes, Optional[Bytes]]], *, idempotency_key: Optional[str] = None
     ) -> Written:
         """Writes all of these or none, in order: pairs of a key and its value, or None to delete it."""
+        # Iterating over {"de": …} would write the value "e" under the key "d".
+        if isinstance(operations, Mapping):
+            raise ValueError("a batch is pairs of key and value: of a dict, take its items()")
         pairs = operations if isinstance(operations, list) else list(operations)
         if not pairs:
             raise ValueError("a batch has at least one operation")

@@ -63,7 +63,12 @@ class Written:
 
 def as_bytes(text: Bytes) -> bytes:
     """UTF-8 of text, and bytes as they are."""
-    return text.encode() if isinstance(text, str) else bytes(text)
+    if isinstance(text, str):
+        return text.encode()
+    # bytes(5) would be five zeros.
+    if not isinstance(text, (bytes, bytearray, memoryview)):
+        raise ValueError(f"a key or a value is text or bytes, not {type(text).__name__}: take its str() or its JSON")
+    return bytes(text)
 
 
 def key_path(key: bytes) -> str:
