@@ -88,6 +88,14 @@ impl ClientError {
         self
     }
 
+    /// The same error for a server that is no node, such as a witness or a collector: without the hint to start one.
+    pub(super) fn without_node_hint(mut self) -> Self {
+        if let Some(hint) = self.detail.find(": is scribe-node running") {
+            self.detail.truncate(hint);
+        }
+        self
+    }
+
     /// The key or position has no record.
     #[must_use]
     pub fn is_not_found(&self) -> bool {

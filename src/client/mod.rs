@@ -562,7 +562,8 @@ impl Client {
         body: Bytes,
         bytes_max: usize,
     ) -> Result<(u16, Bytes), ClientError> {
-        let (parts, body) = self.ask(Method::POST, path, headers, body, bytes_max).await?;
+        let answer = self.ask(Method::POST, path, headers, body, bytes_max).await;
+        let (parts, body) = answer.map_err(ClientError::without_node_hint)?;
         Ok((parts.status.as_u16(), body))
     }
 

@@ -12,7 +12,7 @@ use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime};
 
 use support::{
-    process::Spec,
+    process::{Spec, free_port},
     trio::Trio,
     wait::{wait_for, wait_until},
 };
@@ -93,6 +93,16 @@ fn a_trace_follows_a_write_through_the_stages_of_all_running_members() {
     }
     let all = Value::from(collector.spans.lock().clone()).to_string();
     assert!(!all.contains("private") && !all.contains("GET"), "{all}");
+}
+
+#[test]
+fn a_collector_that_is_away_is_not_called_a_node() {
+    let (url, home) = (format!("http://127.0.0.1:{}", free_port()), tempfile::tempdir().unwrap());
+    let settings = [("TRACING_ENDPOINT", url.as_str()), ("TRACING_SAMPLE_ONE_IN", "1")];
+    let node = Spec::new(home.path(), 1).with(&settings).start_ready();
+    node.put("key", "value");
+    node.wait_says(&format!("cannot connect to {url}"));
+    assert!(!node.said().contains("is scribe-node running"));
 }
 
 #[test]
