@@ -128,7 +128,7 @@ fn witnesses_cosign_through_deaths_of_theirs_and_of_the_leader() {
     let state = home.path().join("state.json");
     let verify = |node: &Node, more: &[&str]| {
         let url = format!("http://{}", node.spec.http);
-        let visit = ["verify", "--url", &url, "--state", state.to_str().unwrap(), "--timeout", "30"];
+        let visit = ["verify", "--url", &url, "--state", state.to_str().unwrap()];
         scribe(&[&visit[..], more].concat())
     };
 
