@@ -60,7 +60,7 @@ function proven({ seq }, { origin, size, note }, before) {
     element('strong', {}, 'Verified in this browser'),
     element('ul', {},
       element('li', {}, `Record ${count(seq)} has this key, this value and this time, at this position.`),
-      element('li', {}, `It is one of ${counted(size, 'record')} under a checkpoint that ${signers(note).join(', ')} signed.`),
+      element('li', {}, `It is one of ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
       element('li', {}, known === undefined
         ? 'This browser has not seen this ledger before. It believes the keys that the node names, and remembers them and the checkpoint from now on.'
         : `The ledger has only grown since this browser last saw it, with ${counted(known, 'record')}.`),
@@ -81,9 +81,6 @@ function refuted({ why, evidence }) {
     file !== undefined && element('p', {}, element('a', { href: file, download: 'evidence.json' }, 'Save the evidence')),
   ];
 }
-
-/** The names under a note. @param {string} note */
-const signers = (note) => Array.from(note.matchAll(/^— ([^ ]+) /gm), ([, name]) => name);
 
 /** The ledgers that this browser remembers of this address, and how many records each had. */
 function remembered() {
