@@ -64,7 +64,7 @@ fn backup(node: &NodeInfo) -> Vec<Stat> {
         "backup",
         [
             ("age_seconds", "Time since a backup was last taken from this node.", age.as_secs_f64()),
-            ("records", "Records in it.", end.0 as f64),
+            ("records", "Records in the last backup.", end.0 as f64),
         ],
     )
 }
@@ -76,14 +76,14 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
         [
             (
                 "unsealed_bytes",
-                "About the memory of records that are not in segments yet.",
+                "Approximate memory of records that are not sealed yet.",
                 sizes.unsealed_bytes as f64,
             ),
             ("idempotency_answers", "Idempotency keys remembered.", sizes.idempotency_answers as f64),
             ("segments", "Sealed segments.", sealed.segments as f64),
             (
                 "segment_bytes",
-                "Bytes of their files, those that have left among them.",
+                "Bytes of all sealed segments, cold ones included.",
                 sealed.segment_bytes as f64,
             ),
             ("local_bytes", "Bytes of segments on this node's disk.", sealed.local_bytes as f64),
@@ -92,10 +92,10 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 "Segments whose records are in the archive alone.",
                 sealed.cold_segments as f64,
             ),
-            ("sealed_raw_bytes", "Bytes of their keys and values.", sealed.raw_bytes as f64),
+            ("sealed_raw_bytes", "Bytes of keys and values in sealed segments.", sealed.raw_bytes as f64),
             (
                 "segment_resident_bytes",
-                "Memory of their filters and directories.",
+                "Memory of segments' filters and block indexes.",
                 sealed.resident_bytes as f64,
             ),
             (
@@ -109,15 +109,11 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 "Whether lookups have the index; they are slower without it.",
                 f64::from(u8::from(node.index_trouble().is_none())),
             ),
-            (
-                "witness_failures_total",
-                "How often it could not be noted how far the ledger has come.",
-                node.mark_failures() as f64,
-            ),
+            ("witness_failures_total", "Failed writes of the high-water mark.", node.mark_failures() as f64),
             ("block_cache_bytes", "Bytes of cached blocks.", sealed.cache_bytes as f64),
             (
                 "repaired_segments_total",
-                "Damaged segments that were taken anew from elsewhere.",
+                "Segments repaired from a member or the archive.",
                 node.repaired_segments() as f64,
             ),
             ("proven", "Records under the tree.", node.tree_head().0.0 as f64),
@@ -142,7 +138,7 @@ fn log(wal: &WalMetrics) -> Vec<Stat> {
             ("written_bytes_total", "Bytes written to the log, padding included.", wal.bytes_written as f64),
             ("queue_depth", "Changes waiting for the next group.", wal.queue_depth as f64),
             ("queue_bytes", "Their bytes.", wal.queue_bytes as f64),
-            ("oldest_ms", "Age of the oldest of them.", wal.oldest_ms as f64),
+            ("oldest_ms", "Age of the oldest change waiting for the log.", wal.oldest_ms as f64),
             ("disk_bytes", "Size of the log's files.", wal.disk_bytes as f64),
             ("tail_bytes", "Bytes of recent entries held for readers.", wal.tail_bytes as f64),
             ("sync_us_p50", sync_help, sync_us(0.5)),
@@ -181,14 +177,26 @@ fn archive(node: &NodeInfo) -> Vec<Stat> {
         [
             ("archived", "Records in the archive.", node.archived().0 as f64),
             ("objects_total", "Segments that this node has archived.", uploaded.objects as f64),
-            ("raw_bytes_total", "Bytes of their local files.", uploaded.raw_bytes as f64),
-            ("stored_bytes_total", "Bytes of their objects.", uploaded.stored_bytes as f64),
+            (
+                "raw_bytes_total",
+                "Bytes of the segment files that this node has archived.",
+                uploaded.raw_bytes as f64,
+            ),
+            (
+                "stored_bytes_total",
+                "Bytes of the objects that this node has uploaded.",
+                uploaded.stored_bytes as f64,
+            ),
             ("lag_segments", "Sealed segments that are not archived.", lag.segments as f64),
-            ("lag_bytes", "Bytes of their files.", lag.bytes as f64),
-            ("lag_seconds", "Age of the oldest record in them.", lag.oldest.as_secs_f64()),
+            ("lag_bytes", "Bytes of sealed segments that are not archived.", lag.bytes as f64),
+            (
+                "lag_seconds",
+                "Age of the oldest sealed record that is not archived.",
+                lag.oldest.as_secs_f64(),
+            ),
             ("cache_bytes", "Bytes of copies of cold blocks on the disk.", copies.bytes as f64),
             ("cache_hits_total", "Reads of cold blocks that found a copy.", copies.hits as f64),
-            ("cache_misses_total", "Those that did not.", copies.misses as f64),
+            ("cache_misses_total", "Reads of cold blocks that found no copy.", copies.misses as f64),
             ("downloads_total", "Ranges of objects that were fetched for reads.", downloads.downloads as f64),
             ("downloaded_bytes_total", "Their bytes.", downloads.bytes as f64),
             (
@@ -246,7 +254,11 @@ fn witnesses(node: &NodeInfo) -> Vec<Stat> {
             ),
             stat("disputed", "Whether the witness has seen another history of the ledger.", Some(disputed)),
             stat("cosigned", "Records of the newest checkpoint that the witness has cosigned.", cosigned),
-            stat("failures_total", "How often it has not when it was asked.", Some(witness.failures as f64)),
+            stat(
+                "failures_total",
+                "Requests that the witness did not answer with a cosignature.",
+                Some(witness.failures as f64),
+            ),
         ]
     };
     node.witnesses().into_iter().flat_map(of).flatten().collect()
@@ -258,7 +270,11 @@ fn network(node: &NodeInfo) -> Vec<Stat> {
         "network",
         [
             ("peer_connects_total", "Connections with members.", traffic.connects as f64),
-            ("peer_reconnects_total", "Those that replaced a lost one.", traffic.reconnects as f64),
+            (
+                "peer_reconnects_total",
+                "Connections with members that replaced a lost one.",
+                traffic.reconnects as f64,
+            ),
             ("peer_refused_total", "Connections that were refused.", traffic.refused as f64),
             ("peer_sent_bytes_total", "Bytes sent to members.", traffic.bytes_sent as f64),
             ("peer_received_bytes_total", "Bytes received from members.", traffic.bytes_received as f64),
