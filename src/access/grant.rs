@@ -37,9 +37,9 @@ const RIGHTS: [(&str, Right); 7] = [
 pub enum Act {
     /// Any of its versions is read.
     Read,
-    /// It is written where it has no value.
+    /// Writing a key that has no value.
     Create,
-    /// It is written, whatever it has.
+    /// Writing a key, whether or not it has a value.
     Write,
     /// A tombstone is appended.
     Delete,
@@ -73,7 +73,7 @@ pub enum Need {
 }
 
 impl Need {
-    /// All of them.
+    /// All needs.
     pub const ALL: [Self; 11] = [
         Self::Nothing,
         Self::Identity,

@@ -28,9 +28,9 @@ pub enum Source {
 pub struct Identity {
     /// The name that answers and logs give it. Several keys may have one.
     pub name: String,
-    /// What it may do.
+    /// What the identity may do.
     pub grants: Grants,
-    /// How it has authenticated.
+    /// How the identity has authenticated.
     pub source: Source,
     /// From when on its credentials are refused.
     pub expires_ms: Option<TimestampMs>,

@@ -77,7 +77,7 @@ pub struct LedgerKey {
     pub seq: Seq,
     /// What that record says.
     pub record: KeyRecord,
-    /// Whoever has it.
+    /// The identity of the key's holder.
     pub identity: Arc<Identity>,
 }
 

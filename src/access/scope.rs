@@ -23,7 +23,7 @@ pub struct Public {
     pub metrics: bool,
 }
 
-/// See the head of this file.
+/// What the maker of a request may read and write.
 #[derive(Clone, Debug)]
 pub enum Scope {
     /// Nobody is asked who they are.

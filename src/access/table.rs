@@ -1,7 +1,6 @@
 //! The keys of a configuration, by their hashes, and who has them.
 //!
-//! Takes items as a configuration or a file names them, gives the identity behind a key that somebody shows. What is shown
-//! is hashed before it is looked for: how long that takes tells nothing about keys.
+//! What is shown is hashed before it is looked for: how long that takes tells nothing about keys.
 //!
 //! ```text
 //! NAME:GRANTS:KEY               ops:read-write@builds/+delete:scribe_…
@@ -17,7 +16,7 @@ use super::{
     key::{self, KeyHash},
 };
 
-/// See the head of this file.
+/// The identities of the configuration, by the hash of their credentials.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Table {
     identities: BTreeMap<KeyHash, Arc<Identity>>,

@@ -30,7 +30,7 @@ pub async fn me<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts:
     no_query(&parts)?;
     let (name, grants) = match &scope {
         Scope::Of(identity) => (Some(&*identity.name), identity.grants.to_string()),
-        // Whoever is not asked may do all that there is.
+        // Without authentication every client may do everything.
         _ => (None, "admin".to_owned()),
     };
     json::ok(&json_value!({ "authentication": app.guard.asks(), "name": name, "grants": grants }))

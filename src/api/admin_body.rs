@@ -1,7 +1,7 @@
 //! The small JSON bodies of calls that change the cluster, field by field.
 //!
-//! Takes a body, gives what its fields say. Whatever is wrong is told in the body's own words: which field it is, what
-//! it holds, and what it should hold. It does not know what is done with it.
+//! Whatever is wrong is told in the body's own words: which field it is, what it holds, and what it should hold. This
+//! module does not know what is done with it.
 
 use serde_json::{Map, Value};
 
@@ -29,7 +29,7 @@ fn id_of(value: &Value) -> Option<NodeId> {
     }
 }
 
-/// A document, whatever it is.
+/// Parses any JSON document.
 ///
 /// # Errors
 /// 400 with line and column.

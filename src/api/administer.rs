@@ -183,7 +183,7 @@ pub async fn remove_node<B: Backend>(
     let id = parse_id(&id)
         .ok_or_else(|| Problem::new(Code::Malformed, format!("{id:?} is no node id: {NODE_ID_FORM}")))?;
     let changed = app.guard.audited(change(&scope, "remove").on(id), app.backend.admin()?.remove(id)).await?;
-    // It has left, which this member may have yet to hear when it has handed leadership over to remove itself.
+    // The node has left. A member that handed leadership over to remove itself may not have applied that yet.
     let mut members = app.node.members();
     members.retain(|member| member.node_id != id);
     json::ok(&json_value!({ "node_id": id, "changed": changed, "members": members }))

@@ -1,4 +1,4 @@
-//! What the handlers stand on, as one narrow seam: the door of the pipeline and the reader.
+//! What the handlers stand on, as one narrow seam: the entrance of the pipeline and the reader.
 //!
 //! The node gives [`Live`]; tests give an ordered map. Dispatch is static, so the seam costs nothing. It
 //! has no opinions: whatever a handler needs beyond these calls belongs to [`NodeView`](super::NodeView).

@@ -1,8 +1,8 @@
 //! `POST /api/v1/batch`: many operations that commit together.
 //!
-//! Takes a streamed body, decodes it into one draft as it arrives, gives one answer. Nothing is submitted
-//! before the body's end was seen, so a client that goes away in the middle has written nothing. It owns
-//! the limit on decoded bytes: a bomb is refused at the limit and costs no more memory than that.
+//! Takes a streamed body, decodes it into one draft as it arrives, gives one answer. Nothing is submitted before the
+//! body's end was seen, so a client that goes away in the middle has written nothing. It owns the limit on decoded
+//! bytes: a bomb is refused at the limit and costs no more memory than that.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Reading a request's body: with a bound, with patience that ends, and politely when it is refused.
 //!
-//! Takes hyper's body, gives chunks. It does not decode: the coding and the format are the caller's.
+//! This module does not decode: the coding and the format are the caller's.
 
 use std::time::Duration;
 

@@ -41,7 +41,7 @@ pub(super) enum Vouched {
     Certificate(Arc<[KeyHash]>),
 }
 
-/// See the head of this file.
+/// How a client is connected: in clear text or by TLS.
 pub(super) enum Channel {
     Plain,
     Monitor,

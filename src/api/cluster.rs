@@ -24,7 +24,7 @@ pub struct MemberView {
     pub node_id: NodeId,
     /// `leader`, `follower` or `learner`.
     pub role: &'static str,
-    /// Where clients reach it.
+    /// Where clients reach the member.
     pub http_addr: String,
     /// Where members reach it; empty while nothing listens there.
     pub raft_addr: String,

@@ -1,8 +1,8 @@
 //! One client connection, from its first byte to its end.
 //!
-//! Takes an accepted socket, runs hyper on it (`opening` finds out whether with TLS, and which
-//! version of HTTP), and ends it when the client is too slow, when it is idle for long, or when the node stops. It
-//! does not answer requests: [`Server`] does.
+//! Takes an accepted socket, runs hyper on it (`opening` finds out whether with TLS, and which version of HTTP), and
+//! ends it when the client is too slow, when it is idle for long, or when the node stops. This module does not answer
+//! requests: [`Server`] does.
 //!
 //! A stop cuts no request in two. From its beginning every answer of HTTP/1.1 says `Connection: close`; a connection
 //! on which nothing has come has [`LAST_REQUEST_WITHIN`] for a request that is on its way, and is closed then unless
@@ -81,7 +81,7 @@ pub(super) struct Shared<B> {
 
 impl<B> Shared<B> {
     fn read_timeout(&self) -> Duration {
-        // The watchdog divides it.
+        // Never zero, because the watchdog divides by this.
         self.server.app.limits.read_timeout().max(Duration::from_millis(10))
     }
 }

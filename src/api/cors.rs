@@ -24,7 +24,7 @@ pub(super) enum Sharing {
     Off,
     /// The request names no origin, or one that is not listed.
     Unlisted,
-    /// It comes from a page of this listed origin.
+    /// The request comes from a page of this listed origin.
     With(HeaderValue),
 }
 

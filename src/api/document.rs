@@ -1,8 +1,7 @@
 //! JSON answers that are written while they are sent.
 //!
-//! Takes a document that writes itself step by step, gives a response. A small one is a buffer with a length; of
-//! a large one, at most a piece exists at a time, however large its values are and however slowly the client
-//! reads. It does not own the shape of any answer.
+//! Takes a document that writes itself step by step, gives a response. A small one is a buffer with a length; of a
+//! large one, at most a piece exists at a time, however large its values are and however slowly the client reads.
 
 use std::{
     convert::Infallible,
@@ -93,7 +92,7 @@ pub(super) struct Pieces<D> {
 }
 
 impl<D: Document> Pieces<D> {
-    /// Nothing of it yet.
+    /// A document of which nothing is written yet.
     pub fn new(document: D) -> Self {
         Self { document, value: Value::None, over: false, first: None }
     }

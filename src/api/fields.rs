@@ -1,7 +1,7 @@
 //! The JSON object of one operation: `{"op","key","key_b64","value","value_text","value_b64"}`, each field at most once.
 //!
-//! Takes a line or a body, gives text borrowed from it wherever it has no escapes. Which fields a call needs,
-//! and whether its plain `value` is text or base64, the call decides; `value_text` and `value_b64` are the same in all.
+//! Which fields a call needs, and whether its plain `value` is text or base64, the call decides; `value_text` and
+//! `value_b64` are the same in all.
 
 use std::{borrow::Cow, fmt};
 
@@ -61,7 +61,7 @@ pub(super) fn is_object(json: &[u8]) -> bool {
 }
 
 impl<'a> Fields<'a> {
-    /// The same where the call itself is the operation.
+    /// The fields of a call that is itself the operation.
     ///
     /// # Errors
     /// `Malformed` when there is an `op`.

@@ -1,7 +1,6 @@
 //! Conditions, ranges and retries in request headers (RFC 9110, sections 13 and 14).
 //!
-//! Takes header values, gives plain decisions. It does not know records: a version is its seq, and the
-//! entity tag of seq 7 is `"7"`.
+//! This module does not know records: a version is its seq, and the entity tag of seq 7 is `"7"`.
 
 use bytes::Bytes;
 use hyper::{
@@ -181,9 +180,9 @@ fn names(tag: Tag<'_>, seq: Seq) -> bool {
 /// What the conditions of a read say about the version that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadVerdict {
-    /// Send it.
+    /// Send the value.
     Send,
-    /// 304: the client has it.
+    /// 304: the client has the value.
     NotModified,
     /// 412: the client wanted another one.
     Failed,

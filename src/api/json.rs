@@ -1,6 +1,4 @@
 //! JSON as the API writes it: keys and values that may not be text, base64, and small answers by hand.
-//!
-//! It does not own the shape of any one answer; a call's own file does.
 
 use axum::body::Body;
 use base64::{

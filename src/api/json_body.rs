@@ -1,7 +1,7 @@
 //! Requests whose body is one JSON object: read whole, taken apart, refused politely.
 //!
-//! Takes a request's headers and body, gives what the call's own `parse` makes of it, and the room it takes in
-//! the pipeline. It does not know any one call's fields.
+//! Takes a request's headers and body, gives what the call's own `parse` makes of it, and the room it takes in the
+//! pipeline. This module does not know any one call's fields.
 
 use axum::body::Body;
 use hyper::HeaderMap;

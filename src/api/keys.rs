@@ -1,8 +1,8 @@
 //! `/{key}`: raw bytes under a path.
 //!
-//! Takes requests whose first path segment is not the server's own (the router has seen to that), gives
-//! answers. This is the hot path of single writes and reads: no router, no captures, no boxed layers, and
-//! nothing is copied that can be shared.
+//! Takes requests whose first path segment is not the server's own (the router has seen to that), gives answers. This
+//! is the hot path of single writes and reads: no router, no captures, no boxed layers, and nothing is copied that can
+//! be shared.
 
 use std::{
     future::ready,

@@ -4,10 +4,11 @@
 //! --------- burst_size requests at once ---------|- one more each window_secs / max_requests -|- …
 //! ```
 //!
-//! Takes who asks, by name or else by address, gives yes or a delay. Off unless a limit is set. Its size is fixed: a client
-//! has the allowance of the slot that it hashes to, with a seed that nobody outside knows. Two clients that meet in one
-//! slot share its allowance; so does a flood of more addresses than there are slots with everyone. That is the price of
-//! never searching or clearing a table while the flood is on. It is this node's own: three nodes allow three times as much.
+//! Takes who asks, by name or else by address, gives yes or a delay. Off unless a limit is set. Its size is fixed: a
+//! client has the allowance of the slot that it hashes to, with a seed that nobody outside knows. Two clients that meet
+//! in one slot share its allowance; so does a flood of more addresses than there are slots with everyone. That is the
+//! price of never searching or clearing a table while the flood is on. It is this node's own: three nodes allow three
+//! times as much.
 
 mod connections;
 mod meter;
@@ -173,7 +174,7 @@ impl Slots {
         time.saturating_add(u64::try_from(nanos).unwrap_or(u64::MAX))
     }
 
-    /// Whoever has room for one unit may take more, and waits for longer afterwards.
+    /// A client with one unit left may take more, and waits longer afterwards.
     fn take(&self, slot: usize, cost: u64) -> Result<(), Duration> {
         let now = self.now();
         let last_with_room = self.after(now, self.burst - 1);

@@ -27,7 +27,7 @@ const CONTEXT: &str = "scribe-ledger 2026 asking for members over HTTP, v1";
 /// Clocks differ, and some are wrong.
 const GOOD_FOR_MS: u64 = 3_600_000;
 
-/// See the head of this file. Without a secret there is none, and none fits.
+/// Makes and checks the header that identifies a member. Without a secret, none is made and none fits.
 #[derive(Clone, Default)]
 pub(super) struct MemberPass(Option<Arc<Secret>>);
 

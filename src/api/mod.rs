@@ -11,9 +11,8 @@
 //!                                               Reader ──────────────────► answer
 //! ```
 //!
-//! Takes an [`App`] and a listener. It owns HTTP and the shapes of API answers; it does not own admission
-//! (ingest refuses, this module passes the refusal on), freshness (the reader's barrier) or the node's
-//! state ([`NodeView`]).
+//! Takes an [`App`] and a listener. It owns HTTP and the shapes of API answers; it does not own admission (ingest
+//! refuses, this module passes the refusal on), freshness (the reader's barrier) or the node's state ([`NodeView`]).
 
 use std::{future::Future, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 

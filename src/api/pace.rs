@@ -1,7 +1,7 @@
 //! How slowly a client may send or take: so many bytes in every window of `limits.read_timeout`.
 //!
-//! Takes the time and how much has moved so far, says whether that is enough. It does not wait or end
-//! anything. Windows, not an average: a fast start must not pay for an hour of dripping.
+//! This module does not wait or end anything. Windows, not an average: a fast start must not pay for an hour of
+//! dripping.
 
 use std::time::Duration;
 

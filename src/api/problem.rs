@@ -1,8 +1,7 @@
 //! What a refused request is told: problem documents (RFC 9457), and the one mapping from [`Code`] to a
 //! status.
 //!
-//! Takes an [`Error`] from any module, or one of HTTP's own refusals (405, 415, 416, 501), gives a response. It
-//! does not decide what is an error, and it does not log: the request's end counts it.
+//! This module does not decide what is an error, and it does not log: the request's end counts it.
 
 use std::time::Duration;
 

@@ -1,8 +1,7 @@
 //! `/checkpoint`, `/api/v1/proofs/…`, `/api/v1/keys`: what the ledger vouches for, and how that is checked.
 //!
-//! Takes positions and sizes, gives notes and JSON. All of it is about the newest checkpoint and what is before it.
-//! A record that has just been written is a few milliseconds away from its checkpoint, and whoever asks for its
-//! proof at once waits for that, up to a second.
+//! All of it is about the newest checkpoint and what is before it. A record that has just been written is a few
+//! milliseconds away from its checkpoint, and whoever asks for its proof at once waits for that, up to a second.
 
 use std::{sync::Arc, time::Duration};
 

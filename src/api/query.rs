@@ -1,8 +1,7 @@
 //! Query strings and keys in paths: percent-decoding, and refusing what is not known.
 //!
-//! Takes what stands in a URI, gives bytes. It does not know which parameters a call has: the call names
-//! them, and everything else is an error, because a misspelt `?consistancy=stale` that is silently
-//! ignored answers another question than the one asked.
+//! This module does not know which parameters a call has: the call names them, and everything else is an error, because
+//! a misspelt `?consistancy=stale` that is silently ignored answers another question than the one asked.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,7 @@
 //! Receipts on writes: `Scribe-Receipt: true` makes an answer wait for the checkpoint that covers what was written,
 //! `Scribe-Receipt: witnesses=2` for one that two witnesses have cosigned.
 //!
-//! Takes what became of a write, gives a part of its answer. The write stands whatever happens here: it was durable
-//! before, and an answer that has no receipt says so and why.
+//! The write stands whatever happens here: it was durable before, and an answer that has no receipt says so and why.
 
 use std::{sync::Arc, time::Duration};
 
@@ -15,7 +14,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// What an answer that was asked for receipts says of them.
 #[derive(Debug)]
 pub(super) enum Receipts {
-    /// Those of the first and of the last record.
+    /// The receipts of the first and of the last record.
     Given([String; 2]),
     /// There are none, and why.
     None(String),

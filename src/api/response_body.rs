@@ -1,7 +1,7 @@
 //! The bytes of an answer on their way to the client.
 //!
-//! Takes the body that a handler made, gives hyper its frames, and leaves signs of whose turn it is, ours or the client's.
-//! It ends answers that have no end when the node stops. It does not own the connection.
+//! Takes the body that a handler made, gives hyper its frames, and leaves signs of whose turn it is, ours or the
+//! client's. It ends answers that have no end when the node stops.
 
 use std::{
     future::Future,

@@ -162,7 +162,7 @@ pub(super) fn router<B: Backend>(app: Arc<App<B>>) -> Router {
 pub(super) struct Names(matchit::Router<&'static str>);
 
 impl Names {
-    /// Those of [`table`], matched as the router does.
+    /// The routes of [`table`], matched as the router does.
     pub(super) fn new<B: Backend>() -> Self {
         let mut names = matchit::Router::new();
         for row in table::<B>().into_iter().chain(grpc::methods::rows()) {
@@ -227,7 +227,7 @@ pub(super) fn finish(response: Response) -> Response {
 /// Paths of the contract that this version does not have.
 const NOT_BUILT: [&str; 2] = ["/docs", "/v3/"];
 
-/// Whoever is nobody is not told what there is.
+/// A client without credentials gets 401, and so does not learn which paths exist.
 async fn unknown<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, request: AxumRequest) -> Response {
     let problem = match scope.admit(Need::Identity) {
         Ok(()) => match request.extensions().get() {

@@ -5,9 +5,9 @@
 //! checkpoint    a note over all that is in segments up to this one
 //! ```
 //!
-//! Takes a segment's number, gives bytes as they are: whoever copies them verifies them, and a segment never changes, so
-//! that a copy can be gone on with at another member. What has left for the archive is fetched from there. A piece is in
-//! memory at once, pulled by the client. It does not own which segments there are.
+//! Takes a segment's number, gives bytes as they are: whoever copies them verifies them, and a segment never changes,
+//! so that a copy can be gone on with at another member. What has left for the archive is fetched from there. A piece
+//! is in memory at once, pulled by the client.
 
 use std::{io, sync::Arc};
 
@@ -46,7 +46,7 @@ const PIECE_BYTES: u64 = 256 << 10;
 /// As many of a segment whose records are in the archive: about what one request there brings.
 const COLD_PIECE_BYTES: u64 = 1 << 20;
 
-/// It will be the same for ever.
+/// A sealed segment never changes.
 const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
 
 /// `GET /api/v1/segments/{id}/file`

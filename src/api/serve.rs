@@ -1,7 +1,6 @@
 //! The accept loop: sockets in, one task for each, an end that waits for what is under way.
 //!
-//! Takes a listener, an [`App`] and a future that resolves when it is time to stop. It owns how many
-//! connections there are; what happens on one is `conn`'s.
+//! This module owns how many connections there are; what happens on one is `conn`'s.
 
 use std::{
     future::Future,

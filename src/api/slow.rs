@@ -22,7 +22,7 @@ pub(super) struct Asked {
     pub key_bytes: Option<usize>,
 }
 
-/// See the head of this file.
+/// Logs requests that take too long.
 #[derive(Debug)]
 pub(super) struct SlowLog {
     /// `logging.slow_request`; zero: nothing is slow.

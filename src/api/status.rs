@@ -81,7 +81,7 @@ pub struct Status {
     pub cluster_id: Option<String>,
     /// `leader`, `follower`, `candidate` or `learner`.
     pub role: &'static str,
-    /// The leader it knows of.
+    /// The leader the node knows of.
     pub leader_id: Option<NodeId>,
     /// Raft term.
     pub term: u64,
@@ -160,7 +160,7 @@ impl Default for TreeStatus {
 /// Whether writes are taken.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct WritesStatus {
-    /// They are.
+    /// Whether writes are accepted.
     pub accepted: bool,
     /// Why not, as a stable name ([`Reason::slug`]).
     pub reason: Option<&'static str>,
@@ -244,7 +244,7 @@ pub struct ClockStatus {
 pub struct WitnessStatus {
     /// The name that it signs under.
     pub name: String,
-    /// Where it is asked.
+    /// Where the witness is asked.
     pub url: String,
     /// `ok`; `waiting` before it was asked; `standby` on nodes that do not lead, since the leader asks; or what is wrong:
     /// `away`, `refused`, `wrong`, `ahead`, `disputed`.
@@ -260,7 +260,7 @@ pub struct WitnessStatus {
 /// Whether clients are asked who they are. The server knows, and not the node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct SecurityStatus {
-    /// They need a key.
+    /// Whether clients need credentials.
     pub authentication: bool,
     /// What to do where they need none and should.
     pub warning: Option<String>,

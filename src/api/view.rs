@@ -124,7 +124,7 @@ impl NodeView for NodeInfo {
 
     fn leader(&self) -> Option<MemberView> {
         let leader = self.members().into_iter().find(|member| member.role == "leader")?;
-        // One that no quorum answers leads nobody, and others may have another.
+        // A leader that no quorum answers is not named: the others may have elected another.
         self.is_led().then_some(leader)
     }
 

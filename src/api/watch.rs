@@ -11,11 +11,11 @@
 //! (an empty line)
 //! ```
 //!
-//! Takes a position, gives an answer that has no end of its own. It is pulled: the next stretch of the ledger is
-//! read when the client has taken the last one, so that a slow client costs one stretch, whatever is written
-//! meanwhile. Between stretches it waits, and it waits nowhere else. It is marked [`Endless`]: when the node stops, the
-//! connection ends it behind a whole event, or anywhere if the client does not take it. Whether a client is too slow,
-//! the connection decides.
+//! Takes a position, gives an answer that has no end of its own. It is pulled: the next stretch of the ledger is read
+//! when the client has taken the last one, so that a slow client costs one stretch, whatever is written meanwhile.
+//! Between stretches it waits, and it waits nowhere else. It is marked [`Endless`]: when the node stops, the connection
+//! ends it behind a whole event, or anywhere if the client does not take it. Whether a client is too slow, the
+//! connection decides.
 
 use std::{convert::Infallible, future::ready, sync::Arc, time::Duration};
 
@@ -122,7 +122,7 @@ struct Watch<B> {
     prefix: Bytes,
     /// The first record that is not read yet.
     next: Seq,
-    /// Those that are read, while they are being sent.
+    /// The events that have been read and are being sent.
     events: Option<Pieces<Events>>,
     /// When the next comment is due.
     comment_at: Instant,

@@ -1,6 +1,6 @@
 //! When a client is too slow: a few flags, and a count of how often they were seen.
 //!
-//! Takes signs that the connection's halves leave, gives a verdict. It does not wait or close anything.
+//! This module does not wait or close anything.
 //!
 //! hyper could time heads itself, with a timer set and cleared for each request. On a path of 75,000
 //! requests a second we count ticks instead: one timer a connection that looks at flags four times in

@@ -1,7 +1,6 @@
 //! The end that all writes share: into the pipeline, and the answer that comes back.
 //!
-//! Takes a finished draft, gives what it became. It does not read bodies or shape answers beyond the two
-//! that several calls have in common.
+//! This module does not read bodies or shape answers beyond the two that several calls have in common.
 
 use axum::body::Body;
 use hyper::{

@@ -1,7 +1,6 @@
 //! A line on a terminal about work that is under way: how far, how fast, how long still.
 //!
-//! Takes numbers that others count, writes one line over and over. Nothing here fails a command: a line that
-//! cannot be written is not written.
+//! Nothing here fails a command: a line that cannot be written is not written.
 
 use std::{
     io::{self, IsTerminal, Write},

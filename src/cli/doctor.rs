@@ -71,7 +71,7 @@ struct Finding {
     verdict: Verdict,
     /// What was found, and what it means.
     found: String,
-    /// What to do about it.
+    /// What to do about the finding.
     advice: Option<String>,
 }
 

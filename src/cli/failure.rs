@@ -1,7 +1,7 @@
 //! Why a command did not do what it was asked, and what its exit code and its words are then.
 //!
-//! Takes what the client, the disk or a check says, gives one of a few codes for scripts ([`EXIT_CODES`]) and one sentence
-//! for people, or a problem document where JSON is asked for.
+//! Takes what the client, the disk or a check says, gives one of a few codes for scripts ([`EXIT_CODES`]) and one
+//! sentence for people, or a problem document where JSON is asked for.
 
 use std::io;
 
@@ -24,7 +24,7 @@ Exit codes:
 
 With --format json the reason is a problem document (RFC 9457) on standard error.";
 
-/// See the head of this file.
+/// Why a command has failed; decides the exit code.
 #[derive(Debug)]
 pub(super) enum Failure {
     /// Nothing was sent; exit code 2.
@@ -38,7 +38,7 @@ pub(super) enum Failure {
     Doubted(String),
     /// What a server has answered, or that none has; the exit code says which.
     Call(ClientError),
-    /// Whoever read our output has seen enough; exit code 0.
+    /// The reader of standard output has closed it; exit code 0.
     BrokenPipe,
 }
 
@@ -83,7 +83,7 @@ impl Failure {
         }
     }
 
-    /// The same, with what else there is to know.
+    /// Appends `what` to the message.
     pub(super) fn and(self, what: &str) -> Self {
         let longer = |why: String| format!("{why}; {what}");
         match self {
@@ -96,7 +96,7 @@ impl Failure {
         }
     }
 
-    /// The same as a problem document: the server's, where there is one.
+    /// The failure as a problem document: the server's, where there is one.
     pub(super) fn problem(&self) -> Option<Json> {
         let exit_code = self.exit_code();
         let mut problem = match self {

@@ -109,7 +109,7 @@ impl ImportArgs {
 struct Imported {
     /// Records that are in the ledger, those of earlier runs, too.
     records: u64,
-    /// Those of earlier runs.
+    /// Records imported by earlier runs.
     earlier: u64,
     last: Option<Seq>,
 }

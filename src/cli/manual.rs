@@ -35,7 +35,7 @@ pub(super) struct CompletionsArgs {
 pub(super) fn completions<W: Write>(args: &CompletionsArgs, printer: &mut Printer<W>) -> Result<(), Failure> {
     let mut command = args.program.command();
     let name = command.get_name().to_owned();
-    // It takes no word for an answer when its output breaks off.
+    // The generator panics when its output is closed, so it writes into memory.
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, name, &mut script);
     Ok(printer.raw(&script)?)

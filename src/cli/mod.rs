@@ -1,7 +1,7 @@
 //! The `scribe` command line: arguments → one client call → what is printed.
 //!
-//! Takes parsed arguments, gives an exit code (`failure`); the reason is on standard error. It owns no knowledge of HTTP,
-//! which is `client`'s, nor of proofs, which is `verify`'s.
+//! Takes parsed arguments, gives an exit code (`failure`); the reason is on standard error. It owns no knowledge of
+//! HTTP, which is `client`'s, nor of proofs, which is `verify`'s.
 
 mod access;
 mod audit;
@@ -115,7 +115,7 @@ impl Asking {
         })
     }
 
-    /// The same for a call that may take so long.
+    /// These options, for a call that may take so long.
     fn with_time(&self, time: Duration) -> Self {
         Self { timeout: self.timeout.max(time), ..self.clone() }
     }
@@ -202,7 +202,7 @@ pub fn run(cli: Cli) -> u8 {
     let Err(failure) = execute(cli) else { return 0 };
     let said = match as_problem {
         true => failure.problem().map(|problem| problem.to_string()),
-        // It may hold a server's words, which a terminal must not take as commands.
+        // The message may hold a server's words, which a terminal must not take as commands.
         false => {
             failure.message().map(|what| format!("scribe: {}", print::printable(what.as_bytes(), usize::MAX)))
         }
@@ -273,7 +273,7 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::Watch(args) => records::watch(client, printer, args).await,
         Call::Status => Ok(printer.status(&client.status().await?)?),
         Call::Health => match client.readiness().await {
-            // It has answered, and that is what it was asked.
+            // A 503 is an answer to the question of health, not a failed call.
             Err(error) if error.status() == Some(503) => Err(Failure::Failed(error.to_string())),
             health => Ok(printer.document(&health?)?),
         },

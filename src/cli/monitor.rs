@@ -179,7 +179,7 @@ impl Monitor<'_> {
             let Some(every) = self.args.every else { return looked };
             match looked {
                 Ok(()) => said = None,
-                // It may be back next time.
+                // The log may be back next time.
                 Err(failure @ (Failure::Undecided(_) | Failure::Call(_))) => {
                     let what = failure.message();
                     if said != what {

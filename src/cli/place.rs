@@ -1,9 +1,9 @@
 //! Where an archive is: a directory, or a bucket with what its store wants to know.
 //!
-//! Takes a place as text, gives a [`Store`]. Settings of a bucket are the node's, read as the node reads them: `[storage.s3]`
-//! of the file that `--config` names (or `SCRIBE_CONFIG`), and over it the environment (`SCRIBE_STORAGE_S3_ENDPOINT` and its
-//! like); an access key and a region that nobody has given there are those of `AWS_ACCESS_KEY_ID` and `AWS_REGION`. The
-//! bucket and the prefix are those of the place.
+//! Settings of a bucket are the node's, read as the node reads them: `[storage.s3]` of the file that `--config` names
+//! (or `SCRIBE_CONFIG`), and over it the environment (`SCRIBE_STORAGE_S3_ENDPOINT` and its like); an access key and a
+//! region that nobody has given there are those of `AWS_ACCESS_KEY_ID` and `AWS_REGION`. The bucket and the prefix are
+//! those of the place.
 
 use std::{
     fs,

@@ -37,7 +37,7 @@ const READS_AT_ONCE: usize = 16;
 enum Freshness {
     /// All that was answered before.
     Linearizable,
-    /// The same, as long as the members' clocks run at the same speed.
+    /// Linearizable as long as the members' clocks run at the same speed.
     Lease,
     /// What this node has; works without a majority.
     Stale,
@@ -402,7 +402,7 @@ pub(super) async fn watch<W: Write>(
             Ok(record) => {
                 printer.record(&record)?;
                 left -= 1;
-                // Whoever reads along is not to wait for a buffer to fill.
+                // The reader must not wait for a buffer to fill.
                 if !watch.has_more() {
                     printer.flush()?;
                 }

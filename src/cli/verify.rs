@@ -1,7 +1,6 @@
 //! `scribe verify`: arguments → a check of files, of an archive or of a server → the verdict.
 //!
-//! Takes the command's arguments, decides which of them it is, and says no to what fits neither. It owns no
-//! check: those are `crate::verify`'s, which knows nothing of the server.
+//! This module owns no check: those are `crate::verify`'s, which knows nothing of the server.
 
 mod archive;
 mod directory;

@@ -1,7 +1,6 @@
 //! `scribe witness`: cosigns checkpoints of logs as long as each has one history.
 //!
-//! Takes arguments, finds out whose signatures to believe, and serves until it is told to stop. It does not own what is
-//! cosigned (`crate::witness`), nor connections (`service`).
+//! Takes arguments, finds out whose signatures to believe, and serves until it is told to stop.
 
 mod service;
 
@@ -41,7 +40,7 @@ pub(super) struct WitnessArgs {
     /// Its name, as in example.com/w1; needed for a new one.
     #[arg(long)]
     name: Option<String>,
-    /// Where logs reach it.
+    /// Where logs reach the witness.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:8101")]
     listen: String,
     /// A log to cosign for: its verifier key, name+id+base64, or the URL of a ledger's node, which is asked for the keys of

@@ -68,7 +68,7 @@ pub struct Page {
 pub struct Version {
     /// Position of the record.
     pub seq: Seq,
-    /// What it did.
+    /// What the record did.
     pub op: Op,
     /// The leader's time when it was proposed.
     pub timestamp_ms: Option<TimestampMs>,
@@ -83,7 +83,7 @@ pub struct BatchWritten {
     pub first_seq: Seq,
     /// Position of its last record.
     pub last_seq: Seq,
-    /// How many records it made.
+    /// How many records the batch made.
     pub count: u64,
     /// The server had seen this `Idempotency-Key` before and gave the first answer again.
     pub replayed: bool,

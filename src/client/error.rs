@@ -82,7 +82,7 @@ impl ClientError {
         if others.is_empty() { told } else { told.with_advice(&format!("also, {}", others.join("; "))) }
     }
 
-    /// The same with more advice.
+    /// Appends advice to the error.
     pub(crate) fn with_advice(mut self, advice: &str) -> Self {
         self.detail = format!("{}; {advice}", self.detail);
         self

@@ -15,7 +15,7 @@ use hyper::{HeaderMap, Method, header::HeaderValue};
 use super::{Answer, Client, ClientError};
 use crate::{env::real::real_env, wire::IDEMPOTENCY_KEY};
 
-/// See the head of this file.
+/// Chooses among several servers.
 #[derive(Clone, Debug)]
 pub(super) struct Failover {
     servers: Arc<[Client]>,

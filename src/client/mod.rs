@@ -1,9 +1,9 @@
 //! The HTTP client: typed calls over one pool of kept-alive HTTP/1.1 connections.
 //!
-//! Takes keys and values as bytes and speaks the public contract, nothing else. Of the server it borrows
-//! words only (positions, conditions, consistencies, the spellings of `wire`), no code that runs there. It
-//! does not retry: whether a write may be sent twice is the caller's knowledge (see
-//! [`ClientError::is_outcome_unknown`] and [`WriteOptions::idempotency_key`]).
+//! Takes keys and values as bytes and speaks the public contract, nothing else. Of the server it borrows words only
+//! (positions, conditions, consistencies, the spellings of `wire`), no code that runs there. This module does not
+//! retry: whether a write may be sent twice is the caller's knowledge (see [`ClientError::is_outcome_unknown`] and
+//! [`WriteOptions::idempotency_key`]).
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), scribe_ledger::client::ClientError> {
@@ -302,7 +302,7 @@ impl Client {
         }
     }
 
-    /// Reads a record with its time, through the JSON door.
+    /// Reads a record with its time, through the JSON API.
     ///
     /// # Errors
     /// As [`Client::get`].

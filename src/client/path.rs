@@ -32,7 +32,7 @@ impl KeyPath {
         Self::Raw(path)
     }
 
-    /// The path, whichever door it is.
+    /// The path, whichever API it is of.
     #[must_use]
     pub fn as_str(&self) -> &str {
         match self {

@@ -1,8 +1,7 @@
 //! Following the ledger: the events of `/api/v1/watch`, as records.
 //!
-//! Takes a position, gives one record after another. It knows where it would go on, so that a watch which broke off
-//! can be resumed without a gap; whether and when, its owner decides. Silence is a break: the server says something
-//! every 5 s.
+//! This module knows where it would go on, so that a watch which broke off can be resumed without a gap; whether and
+//! when, its owner decides. Silence is a break: the server says something every 5 s.
 
 use std::time::Duration;
 

@@ -333,7 +333,7 @@ fn check_archive(settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Whoever reaches the port of a node without a secret is believed, so nobody else may reach it.
+/// A node without a secret believes every peer, so only this machine may reach its port.
 fn check_trust(settings: &Settings) -> Result<()> {
     let (network, cluster) = (&settings.config.network, &settings.config.cluster);
     if !cluster.secret.is_empty() {

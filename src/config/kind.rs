@@ -1,7 +1,7 @@
 //! The types a setting can have: what each accepts, from which spelling, and how it is written.
 //!
-//! Takes a raw value as a layer found it ([`Raw`]), gives a [`Value`] within its bounds, or says what
-//! would have been accepted. It does not know which key it serves.
+//! Takes a raw value as a layer found it ([`Raw`]), gives a [`Value`] within its bounds, or says what would have been
+//! accepted. This module does not know which key it serves.
 
 use std::{borrow::Cow, time::Duration};
 

@@ -10,13 +10,13 @@ use super::{kind::Raw, schema::environment_name};
 pub enum Meaning {
     /// The same as this key, once its value is counted as that one counts.
     Key(&'static str, Unit),
-    /// It is always so, and never otherwise.
+    /// The feature is always on here.
     Always(&'static str),
     /// Nothing needs to be set, whatever is.
     Nothing(&'static str),
-    /// It has this value, and no other is done here.
+    /// Only this value is supported.
     Only(&'static str, &'static str),
-    /// It is on wherever this key is set.
+    /// The feature is on wherever this key is set.
     Switch(&'static str),
 }
 

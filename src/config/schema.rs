@@ -16,11 +16,11 @@ use super::{
 pub struct Key {
     /// `section.key`, as in a file.
     pub name: &'static str,
-    /// What it accepts.
+    /// What the setting accepts.
     pub kind: Kind,
     /// One line for a person: what it does, what zero means.
     pub doc: &'static str,
-    /// Names it had before.
+    /// Names the setting had before.
     pub older: &'static [Older],
     /// Whether its value must not be shown.
     pub secret: bool,
@@ -42,7 +42,7 @@ pub enum Effect {
 }
 
 impl Effect {
-    /// The same for a generated file.
+    /// The effect, as a sentence for a generated file.
     #[must_use]
     pub const fn sentence(self) -> &'static str {
         match self {

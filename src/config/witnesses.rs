@@ -11,7 +11,7 @@ use crate::{
 /// A witness that is asked to cosign checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WitnessAddress {
-    /// What it signs with.
+    /// What the witness signs with.
     pub key: WitnessKey,
     /// What its calls begin with, without a slash at the end.
     pub url: String,

@@ -39,7 +39,7 @@ struct Sample {
     errors: u32,
 }
 
-/// See the head of this file.
+/// Throughput and latency of the last hour.
 pub(super) struct Hour {
     samples: VecDeque<Sample>,
     /// When the newest sample ended.
@@ -160,7 +160,7 @@ impl Hour {
 /// What has come to a histogram since it was as it was `before`.
 fn since(now: &Histogram<u64>, before: &Histogram<u64>) -> Requests {
     let mut fresh = now.clone();
-    // It has all that was there before, so that this cannot fail.
+    // The newer histogram has all that was there before, so that this cannot fail.
     let _ = fresh.subtract(before);
     Requests {
         count: narrow(fresh.len()),

@@ -1,7 +1,7 @@
 //! What the node counts about requests, and how it is shown: JSON and Prometheus text.
 //!
-//! Takes observations from the server's hot path, gives renderings. Whatever is measured elsewhere (stages,
-//! storage, Raft) comes in as [`Stat`]s at the moment of rendering; this module does not own it.
+//! Whatever is measured elsewhere (stages, storage, Raft) comes in as [`Stat`]s at the moment of rendering; this module
+//! does not own it.
 //!
 //! Histograms are split into shards, one for each of a few threads, so that two cores recording at once do
 //! not wait for each other: recording is a lock that is nearly always free and one addition.
@@ -212,13 +212,13 @@ impl Metrics {
         }
     }
 
-    /// The same, showing what whoever writes the log counts.
+    /// Also shows the count of lost log lines.
     #[must_use]
     pub fn with_lost_log_lines(self, lost_log_lines: Arc<AtomicU64>) -> Self {
         Self { lost_log_lines, ..self }
     }
 
-    /// The same, with the tracer of requests where traces are on.
+    /// Adds the tracer of requests, where traces are on.
     #[must_use]
     pub fn with_tracer(self, tracer: Option<Arc<Tracer>>) -> Self {
         Self { tracer, ..self }

@@ -19,7 +19,7 @@ pub struct CertificateInfo {
     pub not_before: i64,
     /// End of validity, in seconds since 1970.
     pub not_after: i64,
-    /// Whether it may sign certificates.
+    /// Whether the certificate's key may sign certificates.
     pub is_ca: bool,
     /// Whether its extended key usage allows a TLS server.
     pub for_servers: bool,

@@ -27,7 +27,7 @@ const LARGE_WRITE_BYTES: usize = 256 << 10;
 /// How long a refused client may take to read the alert that says why.
 const ALERT_LINGER: Duration = Duration::from_millis(500);
 
-/// See the head of this file.
+/// A connection, in clear text or by TLS.
 #[derive(Debug)]
 pub enum Stream {
     /// Clear text.

@@ -1,8 +1,7 @@
 //! One witness as the log knows it: how it is asked, what it answers, and how it fares.
 //!
 //! Takes a checkpoint and proofs from this member's tree, gives the witness's line for the note, checked by its key. A
-//! witness is believed in one thing only, the size it says it knows, and that only decides which proof it is sent. It
-//! does not own when a witness is asked (`rounds`).
+//! witness is believed in one thing only, the size it says it knows, and that only decides which proof it is sent.
 
 use std::time::Duration;
 
@@ -36,15 +35,15 @@ const TRIES: usize = 3;
 /// Why a witness does not cosign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It does not answer, or cannot do it now.
+    /// The witness does not answer, or cannot do it now.
     Away,
-    /// It does not want to: it does not know this log, or its keys.
+    /// The witness refuses: it does not know this log, or its keys.
     Refused,
     /// What it answers is no cosignature of its.
     Wrong,
-    /// It has cosigned more records than there are here.
+    /// The witness has cosigned more records than there are here.
     Ahead,
-    /// It has cosigned another history of this log.
+    /// The witness has cosigned another history of this log.
     Disputed,
 }
 
@@ -239,7 +238,7 @@ fn told(text: &str) -> String {
 pub struct Standing {
     /// The name that it signs under.
     pub name: String,
-    /// Where it is asked.
+    /// Where the witness is asked.
     pub url: String,
     /// `ok`, `waiting` before it was asked, `standby` where another member leads and asks it; or what is wrong: `away`,
     /// `refused`, `wrong`, `ahead`, `disputed`.
@@ -263,7 +262,7 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// Those that a configuration names.
+    /// The witnesses that a configuration names.
     ///
     /// # Errors
     /// [`Code::InvalidConfig`] for an address that cannot be called.

@@ -9,8 +9,7 @@
 //!                                     with it; whoever has a checkpoint can send it with a wrong proof, so that it proves nothing
 //! ```
 //!
-//! Takes submissions as bytes, gives cosignatures, or why not. What it has cosigned is on disk before it answers, so that it
-//! never goes back, whatever it dies of. It does not own sockets, nor which logs it knows.
+//! What it has cosigned is on disk before it answers, so that it never goes back, whatever it dies of.
 
 use std::{
     collections::BTreeMap,
@@ -60,14 +59,14 @@ struct Newest {
 /// What is known of a log. Taken by one submission at a time.
 type Log = Arc<Mutex<Newest>>;
 
-/// See the head of this file.
+/// A witness's state: the newest checkpoint that it has cosigned of each log.
 pub struct Keeper {
     env: Env,
     dir: PathBuf,
     cosigner: WitnessSigner,
     /// Whose signatures are believed, by origin.
     keys: RwLock<BTreeMap<String, Vec<VerifierKey>>>,
-    /// Those that were asked for since the start.
+    /// The logs that were asked for since the start.
     logs: Mutex<BTreeMap<String, Log>>,
     _lock: Box<dyn Send + Sync>,
 }
@@ -98,7 +97,7 @@ impl Keeper {
         Ok(Self { env, dir, cosigner, keys: RwLock::default(), logs: Mutex::default(), _lock: lock })
     }
 
-    /// What it signs with.
+    /// What the witness signs with.
     #[must_use]
     pub const fn key(&self) -> &WitnessKey {
         self.cosigner.key()

@@ -7,8 +7,8 @@
 //! witness b    ───────────────     ─────     slow: it skips what others have had meanwhile
 //! ```
 //!
-//! That all are asked about the same checkpoint is what gives one note many lines. Takes checkpoints that this member has
-//! signed while it leads; adds lines to them and to [`Cosigned`](crate::tree::Cosigned). Nothing waits for this.
+//! That all are asked about the same checkpoint is what gives one note many lines. Takes checkpoints that this member
+//! has signed while it leads; adds lines to them and to [`Cosigned`](crate::tree::Cosigned). Nothing waits for this.
 
 use std::{sync::Arc, time::Duration};
 
@@ -63,7 +63,7 @@ async fn begin_rounds(consensus: &Consensus, shown: &ShowCheckpoint, begun: &wat
         let newest = checkpoints.borrow_and_update().as_ref().map(|signed| (signed.size, signed.root));
         let last = begun.borrow().as_ref().map(|signed| (signed.size, signed.root));
         if !consensus.is_leader() {
-            // Whoever leads next asks about what is newest then.
+            // The next leader submits whatever is newest then.
             begun.send_if_modified(|round| round.take().is_some());
         } else if newest != last {
             let others = consensus.positions().members.len().saturating_sub(1);
@@ -74,7 +74,7 @@ async fn begin_rounds(consensus: &Consensus, shown: &ShowCheckpoint, begun: &wat
             sleep(ROUND_EVERY).await;
             continue;
         }
-        // It ends with its task: whoever shows checkpoints is held here.
+        // The channel stays open, because this task holds its sender.
         let _ = timeout(LOOK_EVERY, checkpoints.changed()).await;
     }
 }
@@ -110,7 +110,7 @@ fn add_line(witnesses: &Witnesses, shown: &ShowCheckpoint, signed: &Signed, line
         Some(note)
     };
     if let Some(note) = with_line(&signed.note) {
-        // It was a checkpoint before.
+        // The note has been parsed before, so this cannot fail.
         let _ = witnesses.cosigned.add(&note);
     }
     shown.send_if_modified(|newest| {

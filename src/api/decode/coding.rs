@@ -1,10 +1,10 @@
 //! Content codings: from received chunks to pieces of decoded body, a bounded piece at a time.
 //!
-//! Takes chunks, gives pieces of at most [`PIECE_BYTES`]: a bomb costs its maker's limit, never our
-//! memory, and the caller can stop or yield between two pieces. Streams one behind the other (gzip
-//! members, zstd and lz4 frames) are one body; anything else behind an end is an error. A body that decodes
-//! to much less than was sent (empty members, frames that are to be skipped) is refused, or it could go on
-//! for ever below any limit on decoded bytes. That limit it does not own.
+//! Takes chunks, gives pieces of at most [`PIECE_BYTES`]: a bomb costs its maker's limit, never our memory, and the
+//! caller can stop or yield between two pieces. Streams one behind the other (gzip members, zstd and lz4 frames) are
+//! one body; anything else behind an end is an error. A body that decodes to much less than was sent (empty members,
+//! frames that are to be skipped) is refused, or it could go on for ever below any limit on decoded bytes. That limit
+//! it does not own.
 
 use bytes::{Buf, Bytes};
 use zstd::stream::raw::{DParameter, Decoder as Zstd, Operation};
@@ -32,7 +32,7 @@ const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 /// A content coding that bulk bodies may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Coding {
-    /// As it is.
+    /// Not compressed.
     Identity,
     /// RFC 1952.
     Gzip,

@@ -1,9 +1,8 @@
 //! `application/vnd.scribe.batch`: a run of binary frames.
 //!
-//! Takes pieces of a body in order, appends to a [`Draft`]. This is the bulk path at its fastest: a frame
-//! that lies whole in its piece is read where it lies. Of one that does not, only head and key are put together
-//! first; its value goes to the draft as it comes, so that it is held once. It does not own the frames'
-//! layout ([`wire`](crate::wire)) nor the body's size limit: the caller counts.
+//! This is the bulk path at its fastest: a frame that lies whole in its piece is read where it lies. Of one that does
+//! not, only head and key are put together first; its value goes to the draft as it comes, so that it is held once.
+//! This module does not own the frames' layout ([`wire`](crate::wire)) nor the body's size limit: the caller counts.
 
 use super::{at, malformed};
 use crate::{

@@ -1,8 +1,8 @@
 //! `application/x-ndjson`: one JSON object a line.
 //!
-//! Takes pieces of a body in order, appends to a [`Draft`]. A line that lies whole in its piece is parsed
-//! where it lies, with its strings borrowed wherever they have no escapes. A byte-order mark and UTF-16 are what some
-//! programs save text with, and are read. It does not own the body's size limit: the caller counts.
+//! A line that lies whole in its piece is parsed where it lies, with its strings borrowed wherever they have no
+//! escapes. A byte-order mark and UTF-16 are what some programs save text with, and are read. This module does not own
+//! the body's size limit: the caller counts.
 
 use super::{at, malformed};
 use crate::{

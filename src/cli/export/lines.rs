@@ -12,7 +12,7 @@ use crate::{
     wire::text::MARK,
 };
 
-/// See the head of this file.
+/// Reads the records of an export as lines.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lines {
     pub(super) is_csv: bool,

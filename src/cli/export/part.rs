@@ -124,7 +124,7 @@ impl Part {
         let failed = |error| Error::io("giving it its name", &error);
         self.file.sync_all().map_err(failed)?;
         fs::rename(beside(&self.path, ".part"), &self.path).map_err(failed)?;
-        // It is not there after a short export.
+        // The progress file is not there after a short export.
         let _ = fs::remove_file(beside(&self.path, ".part.json"));
         Ok(())
     }

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Progress {
     /// Records that are in the ledger.
     pub(super) done: u64,
-    /// What they are, see [`digest`].
+    /// The [`digest`] of what has been imported.
     pub(super) digest: String,
     /// No record of the chunk being sent is at or before this position: that of the last one that is in, or the newest
     /// that the first key had before the import.
@@ -82,7 +82,7 @@ impl Journal {
         self.file.write_all(&line)
     }
 
-    /// Ends it with its import.
+    /// Removes the journal of a finished import.
     pub(super) fn remove(self) -> io::Result<()> {
         fs::remove_file(&self.path)
     }

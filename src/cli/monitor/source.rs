@@ -22,7 +22,7 @@ struct Server {
     prefix: String,
 }
 
-/// See the head of this file.
+/// Fetches a log's checkpoints and tiles.
 pub(super) struct Source {
     servers: Vec<Server>,
     at: Cell<usize>,

@@ -7,7 +7,7 @@ use std::{
     io::{self, IsTerminal},
 };
 
-/// See the head of this file. [`Default`] is a pipe.
+/// How output is styled. [`Default`] is for a pipe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::cli) struct Looks {
     /// Tables are laid out for people, and times are dates.
@@ -25,7 +25,7 @@ pub(in crate::cli) enum Paint {
 }
 
 impl Looks {
-    /// Those of this process's standard output.
+    /// The style for this process's standard output.
     pub(in crate::cli) fn of_stdout() -> Self {
         Self::decide(io::stdout().is_terminal(), |name| env::var(name).ok())
     }

@@ -36,13 +36,13 @@ pub struct Monitored<'a> {
     pub size: u64,
     /// Their root.
     pub root: &'a Hash,
-    /// Who has signed it.
+    /// Who has signed the checkpoint.
     pub signers: &'a [String],
     /// How many are new since the last look.
     pub new: u64,
     /// Whether they could be looked at, and not only their hashes.
     pub has_entries: bool,
-    /// Where it is remembered.
+    /// Where the checkpoint is remembered.
     pub state: &'a Path,
 }
 

@@ -20,13 +20,13 @@ use crate::{
 pub struct Visited {
     /// Its URL.
     pub server: String,
-    /// The log that it shows.
+    /// The log that the server shows.
     pub origin: String,
     /// Records under its checkpoint.
     pub size: u64,
     /// Their root.
     pub root: Hash,
-    /// Who signed it.
+    /// Who signed the checkpoint.
     pub signers: Vec<String>,
     /// Records under the checkpoint that was remembered; none at the first visit.
     pub earlier: Option<u64>,
@@ -36,7 +36,7 @@ pub struct Visited {
     pub samples: u64,
     /// What witnesses have cosigned, where that was asked for.
     pub cosigned: Option<CosignedCheckpoint>,
-    /// Where it is remembered.
+    /// Where the checkpoint is remembered.
     pub state: PathBuf,
 }
 
@@ -180,7 +180,7 @@ impl<W: Write> Printer<W> {
         writeln!(self.out, "  remembered in {state}")
     }
 
-    /// Text as it is.
+    /// Prints text unchanged.
     pub(in crate::cli) fn text(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())
     }

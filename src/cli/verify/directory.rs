@@ -122,7 +122,7 @@ pub(in crate::cli) fn note(path: &Path, keys: &[VerifierKey]) -> Result<Note, Fa
 pub(in crate::cli) fn failure(error: Error) -> Failure {
     match error.code() {
         Code::Malformed => Failure::Usage(error.to_string()),
-        // It says nothing of what is there.
+        // Such an error says nothing about the ledger.
         Code::Io | Code::Unavailable => Failure::Undecided(format!("cannot tell: {error}")),
         _ => Failure::Failed(error.to_string()),
     }

@@ -33,7 +33,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 enum Trouble {
     /// The server cannot be believed.
     Distrust(Distrust),
-    /// It could not be asked.
+    /// The server could not be asked.
     Failure(Failure),
 }
 
@@ -53,7 +53,7 @@ impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         let refused = error.status().is_some_and(|status| (400..500).contains(&status));
         if error.slug() == BAD_ANSWER || (refused && !error.is_retryable()) {
-            // It has signed for what it was asked about.
+            // The server has signed for what it was asked about.
             return Self::Distrust(Distrust(format!("it does not show what it has signed for: {error}")));
         }
         Self::Failure(no_verdict(error))

@@ -1,6 +1,6 @@
 //! The witness as an HTTP server: `POST /add-checkpoint` (C2SP tlog-witness), and `GET /` with its key.
 //!
-//! Takes connections, gives what the keeper answers. Whoever is slow, or sends too much, is cut off.
+//! Whoever is slow, or sends too much, is cut off.
 
 use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
 
@@ -109,7 +109,7 @@ async fn answer(keeper: &Keeper, request: Request<Incoming>) -> Response<Full<By
         Ok(Err(_)) => return reply(400, TEXT, "the request broke off\n"),
         Err(_) => return reply(408, TEXT, "the request was not sent in time\n"),
     };
-    // It writes, and waits for the disk.
+    // The keeper writes, and waits for the disk.
     match without_blocking_others(HEAVY_BYTES, || keeper.add_checkpoint(&body)) {
         Answer::Cosigned(line) => reply(200, TEXT, format!("{line}\n")),
         Answer::Conflict(size) => reply(409, SIZE, format!("{size}\n")),

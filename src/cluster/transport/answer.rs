@@ -1,8 +1,7 @@
 //! The answering end: sockets in, strangers heard, requests handled, replies out.
 //!
-//! Takes a listener; gives every request of a proven peer to the handler of its lane, in the order they came, each polled
-//! once before the next is looked at. Replies go out as they are done. It does not own what requests mean, nor who is
-//! admitted.
+//! Takes a listener; gives every request of a proven peer to the handler of its lane, in the order they came, each
+//! polled once before the next is looked at. Replies go out as they are done.
 //!
 //! What is under way on a connection is bounded in number and bytes by not reading further: the peer's own queue then
 //! fills, and its callers are told.
@@ -81,7 +80,7 @@ async fn hear(shared: Arc<Shared>, socket: TcpStream, remote: SocketAddr) {
     }
 }
 
-/// The same, said by the other end.
+/// A refusal as the other end has reported it.
 fn there(refusal: &Refusal) -> Refusal {
     Refusal::new(refusal.objection, format!("it refuses: {refusal}"))
 }

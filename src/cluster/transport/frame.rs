@@ -11,8 +11,6 @@
 //! Length and kind stand in a header of fixed size, so that a length out of bounds is refused before anything is
 //! allocated for it. A long payload is read into an allocation of its own and exactly its size; short ones share the
 //! buffer they were read into. Either way the payload given out is what was read, not a copy.
-//!
-//! It does not own who may send what, nor in which order.
 
 use std::io;
 

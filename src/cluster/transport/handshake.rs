@@ -21,9 +21,6 @@
 //!
 //! Each go carries where its sender is reached: a member that has moved is found again by those whom it can still find.
 //! Earlier versions send nothing there, and read nothing.
-//!
-//! Takes a stream and who one is; gives who the other is, proven. It does not own deadlines, nor what becomes of
-//! refusals.
 
 use std::{
     io,

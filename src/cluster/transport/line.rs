@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Calls queue while it is open. In the pause they fail at once and say why the last attempt did; the first after it
-//! makes the next attempt, so a peer that nobody calls costs nothing. It does not own whom to connect to.
+//! makes the next attempt, so a peer that nobody calls costs nothing.
 //!
 //! When this node's secret changes, the line connects anew, because the peer ends the connection once it drops the old
 //! secret. New calls queue for the next connection while the open ones are answered, so none fails and order is kept.
@@ -144,7 +144,7 @@ impl Line {
     /// One connection, and those that replace it for a new secret, from the attempt to the end.
     async fn run(self: Arc<Self>, shared: Arc<Shared>, mut link: Arc<Link>, failures: u32) {
         let mut connected = self.connect(&shared).await;
-        // Whoever was told that it is away is told that it is not.
+        // A peer whose absence was logged is logged when it is back.
         if connected.is_ok() && self.lane == Lane::Urgent && failures > 0 {
             let again = if self.was_connected.load(Relaxed) { " again" } else { "" };
             tracing::info!("{} is connected{again}", self.name());

@@ -1,7 +1,7 @@
 //! The calls of one connection: what waits to be sent, and what waits for a reply.
 //!
-//! Takes requests, gives each a number and its caller a receiver, and takes the replies as they come, in any order. When
-//! the connection ends it knows of every call whether the peer can have seen it. It does not own the socket.
+//! Takes requests, gives each a number and its caller a receiver, and takes the replies as they come, in any order.
+//! When the connection ends it knows of every call whether the peer can have seen it.
 
 use std::io;
 
@@ -79,7 +79,7 @@ impl Link {
         let Some(reply) = self.calls.lock().waiting.remove(&frame.id) else {
             return Err(malformed(format!("a reply to request {}, which does not wait", frame.id)));
         };
-        // Whoever has given the reply up is not there any more.
+        // The caller may have stopped waiting.
         let _ = reply.send(result);
         Ok(())
     }

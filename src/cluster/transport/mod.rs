@@ -18,9 +18,9 @@
 //! replies the other. Every connection is a task of its own, so that a slow peer or a long transfer holds up nothing but
 //! itself. Within a connection order is kept from `call` to the handler's first poll.
 //!
-//! It does not own what requests mean, who is a member (it asks [`Admission`]), or trying again: a call is sent
-//! once, and fails as [`Network::call`] says. Without a secret only this machine is talked to, in clear text. With one,
-//! members prove it inside TLS ([`tls::members`](crate::tls::members)).
+//! This module does not own what requests mean, who is a member (it asks [`Admission`]), or trying again: a call is
+//! sent once, and fails as [`Network::call`] says. Without a secret only this machine is talked to, in clear text. With
+//! one, members prove it inside TLS ([`tls::members`](crate::tls::members)).
 
 use std::{
     collections::BTreeMap,
@@ -209,7 +209,7 @@ impl Transport {
         // Calls wait for what their line or its task holds, and hear of it when both are gone.
         drop(self.0.lines.lock().take());
         self.0.tasks.stop().await;
-        // They may hold this transport.
+        // The handlers may hold this transport.
         *self.0.handlers.write() = Default::default();
     }
 
@@ -250,7 +250,7 @@ impl Transport {
         }
         let (reply, result) = oneshot::channel();
         let task = async move {
-            // Whoever has given the reply up is not there any more.
+            // The caller may have stopped waiting.
             let _ = reply.send(answer.await);
         };
         let _ = self.0.tasks.spawn("members-self", task);

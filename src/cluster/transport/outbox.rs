@@ -146,7 +146,7 @@ pub(super) async fn write_frames<W: AsyncWrite + Unpin>(
                     continue;
                 }
                 batch.add(Frame::PING);
-                // It came through no queue, so it gives no room back.
+                // This frame came through no queue, so it gives no room back.
                 batch.cost = 0;
             }
         }

@@ -1,7 +1,7 @@
 //! What a status page says about peers and traffic, and the log lines about peers that were refused.
 //!
-//! Takes notice of connections as they come, go and are refused. It owns nothing that decides anything. Strangers cannot
-//! make it grow: it keeps those that have proven themselves and those that this node was told to call.
+//! This module owns nothing that decides anything. Strangers cannot make it grow: it keeps those that have proven
+//! themselves and those that this node was told to call.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -150,7 +150,7 @@ impl Peers {
         let note = |status: &mut PeerStatus| status.last_refusal = Some(why.clone());
         match dialed {
             Some((wanted, address)) if wanted != ANYBODY => self.change(wanted, Some(address), note),
-            // Whoever says that it is this peer has not proven it, so nobody becomes known by that.
+            // The caller has not proven that it is this peer, so no peer is added for it.
             _ => {
                 if let Some(id) = peer {
                     self.known.lock().get_mut(&id).into_iter().for_each(note);
@@ -163,7 +163,7 @@ impl Peers {
         }
     }
 
-    /// All of them, by id.
+    /// All peers, by id.
     pub fn list(&self) -> Vec<PeerStatus> {
         self.known.lock().values().cloned().collect()
     }

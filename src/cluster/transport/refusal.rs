@@ -26,9 +26,9 @@ pub enum Objection {
     Cluster,
     /// The node is connected from another process. That passes where the process has ended and its connections have not.
     Twice,
-    /// It was removed, or its id is another member's.
+    /// The node was removed, or its id is another member's.
     NotAdmitted,
-    /// They speak different versions.
+    /// The two nodes speak different versions.
     Version,
 }
 

@@ -39,12 +39,12 @@ impl Tasks {
     pub fn spawn_unwatched(&self, task: impl Future<Output = ()> + Send + 'static) -> Option<AbortHandle> {
         let mut running = self.running.lock();
         let running = running.as_mut()?;
-        // Those that have ended are forgotten here, so that the set is as large as what runs.
+        // Tasks that have ended are forgotten here, so that the set is as large as what runs.
         while running.try_join_next().is_some() {}
         Some(running.spawn_on(task, &self.runtime))
     }
 
-    /// The runtime they run on.
+    /// The runtime the tasks run on.
     pub fn runtime(&self) -> &Handle {
         &self.runtime
     }

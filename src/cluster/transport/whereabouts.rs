@@ -1,8 +1,7 @@
 //! Where peers say that they are reached: for callers who know an older address.
 //!
-//! Every connection tells it, whichever end has made it. A member that has moved is known by its id, its incarnation and
-//! the secret, so nothing else has to be believed. It does not own who is admitted, nor what the cluster writes down of it
-//! for good: that is each member's own wish (`host`).
+//! Every connection tells it, whichever end has made it. A member that has moved is known by its id, its incarnation
+//! and the secret, so nothing else has to be believed.
 
 use std::{
     collections::BTreeMap,
