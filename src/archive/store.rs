@@ -8,9 +8,11 @@ use std::{fmt, io, path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tokio::sync::watch;
 
 use super::name::Name;
 use crate::{
+    config::S3Config,
     env::File,
     error::{Code, Error},
     runtime::{HEAVY_BYTES, without_blocking_others},
@@ -45,6 +47,9 @@ pub trait Store: fmt::Debug + Send + Sync {
     fn silence(&self) -> Option<String> {
         None
     }
+
+    /// From now on signs requests with the access key of these settings, as reloads change it. A directory has no key.
+    fn follow_credentials(&self, _: watch::Receiver<S3Config>) {}
 
     /// Writes an object that is not there yet; durable when this returns.
     ///

@@ -30,11 +30,15 @@ impl Settings {
     pub fn reload_from(&mut self, fresh: &Self) -> Result<Reloaded> {
         let mut next = self.clone();
         let mut report = Reloaded { overridden: fresh.overridden.clone(), ..Reloaded::default() };
+        let (used, named) = (&self.config.storage.s3, &fresh.config.storage.s3);
+        let is_other_store = used.endpoint != named.endpoint || used.bucket != named.bucket;
         for (at, key) in KEYS.iter().enumerate() {
             if key.value_in(&self.config) == key.value_in(&fresh.config) {
                 continue;
             }
-            match key.effect {
+            // A new key may be that of a new store, and the one in use would refuse it.
+            let waits_for_store = is_other_store && key.section() == "storage.s3";
+            match if waits_for_store { Effect::Restart } else { key.effect } {
                 Effect::Live => {
                     next.copy_from(fresh, at);
                     report.changed.push(key.name);

@@ -565,12 +565,12 @@ pub static KEYS: &[Key] = &[
     key!(Restart, storage.s3.endpoint, Kind::Text, "URL of a store that is not AWS; empty = AWS.")
         .older(&[renamed("storage.s3_endpoint")]),
     key!(
-        Restart,
+        Live,
         storage.s3.access_key_id,
         Kind::Text,
         "Access key id; empty = AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN of the environment."
     ),
-    key!(Restart, storage.s3.secret_access_key, Kind::Text, "Secret access key, with the id or not at all.").secret(),
+    key!(Live, storage.s3.secret_access_key, Kind::Text, "Secret access key, with the id or not at all.").secret(),
     key!(
         Restart,
         storage.s3.path_style,

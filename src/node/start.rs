@@ -18,7 +18,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use super::{
     Bootstrap, Identity, Node, NodeInfo, StartNote,
@@ -41,7 +41,7 @@ use crate::{
         level::raise_feature_level,
         vitals::{PeerVitals, keep_asking},
     },
-    config::Config,
+    config::{Config, S3Config},
     data_dir::{Lock, signing_key},
     env::Env,
     error::{Code, Error, Result},
@@ -85,6 +85,8 @@ pub struct StartOptions {
     pub note: StartNote,
     /// The newest feature level that the node understands. Tests lower it to play an older build.
     pub feature_level: u32,
+    /// `[storage.s3]` as reloads change it; none where there are no reloads.
+    pub bucket: Option<watch::Receiver<S3Config>>,
     /// Planted bugs.
     #[doc(hidden)]
     pub sabotage: Sabotage,
@@ -92,7 +94,13 @@ pub struct StartOptions {
 
 impl From<WalOptions> for StartOptions {
     fn from(wal: WalOptions) -> Self {
-        Self { wal, note: StartNote::default(), feature_level: FEATURE_LEVEL, sabotage: Sabotage::default() }
+        Self {
+            wal,
+            bucket: None,
+            note: StartNote::default(),
+            feature_level: FEATURE_LEVEL,
+            sabotage: Sabotage::default(),
+        }
     }
 }
 
@@ -136,6 +144,9 @@ async fn attempt(
     options.note.set("it is recovering its log");
     let (lock, identity) = lock_and_identify(env, config, bootstrap)?;
     let store = open_store(env, config, &identity);
+    if let (Some(Ok(store)), Some(bucket)) = (&store, &options.bucket) {
+        store.follow_credentials(bucket.clone());
+    }
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses };
     let files = check_files(env, config, &start.identity, start.archive(), options.wal.clone()).await?;
     tracing::debug!("starting: segments and log are read, and nothing is missing");

@@ -8,7 +8,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::audit;
+use super::{audit, http::HttpPort};
 use crate::{
     access::key::KeyId,
     api::Guard,
@@ -34,7 +34,8 @@ pub(super) struct Attached {
 
 impl Attached {
     /// Starts the tasks. They log, so call it behind the line "ready": scripts take that for the first of a quiet log.
-    pub fn start(env: &Env, config: &Config, guard: &Guard, node: &Node, store: Arc<KeyStore>) -> Self {
+    pub fn start(env: &Env, config: &Config, http: &HttpPort<'_>, node: &Node, store: Arc<KeyStore>) -> Self {
+        let guard = &http.guard;
         let upkeep = Upkeep {
             guard: guard.clone(),
             store,
@@ -44,7 +45,14 @@ impl Attached {
             open_members: Vec::new(),
         };
         let (stop_audit, stopped) = oneshot::channel();
-        let audit = audit::run(guard.audit().clone(), node.info(), node.ingest(), env.clock.clone(), stopped);
+        let audit = audit::run(
+            guard.audit().clone(),
+            node.info(),
+            http.tls.clone(),
+            node.ingest(),
+            env.clock.clone(),
+            stopped,
+        );
         Self {
             guard: guard.clone(),
             upkeep: env.tasks.spawn("access", upkeep.run()),

@@ -1,10 +1,13 @@
 //! The audit log's work beside a running node: collects counts, notes what happens to the node, writes the records.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use tokio::{
     sync::oneshot,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use crate::{
@@ -14,10 +17,14 @@ use crate::{
     node::{NodeInfo, Reason},
     pipeline::ingest::Ingest,
     state::batch::{Condition, Draft},
+    tls::{NodeTls, date, now_secs},
     types::{NodeId, TimestampMs},
 };
 
 const TICK: Duration = Duration::from_secs(1);
+
+/// How often a certificate that is about to expire is recorded.
+const WARN_EVERY: Duration = Duration::from_secs(86_400);
 
 /// How long a stopping node tries to write its last events to the ledger. They are in the log in any case.
 const STOP_PATIENCE: Duration = Duration::from_secs(2);
@@ -26,6 +33,7 @@ const STOP_PATIENCE: Duration = Duration::from_secs(2);
 pub(super) async fn run(
     audit: Arc<Audit>,
     node: NodeInfo,
+    tls: NodeTls,
     ingest: Ingest,
     clock: Arc<dyn Clock>,
     stop: oneshot::Receiver<()>,
@@ -43,6 +51,7 @@ pub(super) async fn run(
         biased;
         _ = stop => {}
         () = observe(&audit, &node) => {}
+        () = observe_certificates(&audit, &tls), if tls.server().is_some() => {}
         () = write => {}
     }
     audit.flush();
@@ -82,6 +91,24 @@ async fn observe(audit: &Audit, node: &NodeInfo) {
         was_full = is_full;
         sleep(TICK).await;
         audit.tick();
+    }
+}
+
+async fn observe_certificates(audit: &Audit, tls: &NodeTls) {
+    let (mut recorded, mut warn_at) = (Weak::new(), Instant::now());
+    while let Some(server) = tls.server() {
+        if !recorded.ptr_eq(&Arc::downgrade(&server)) {
+            let expiry = format!("valid until {}", date(server.leaf.not_after));
+            audit.record(system("certificate_loaded").on(&server.leaf.subject).saying(expiry));
+            (recorded, warn_at) = (Arc::downgrade(&server), Instant::now());
+        }
+        if Instant::now() >= warn_at {
+            warn_at += WARN_EVERY;
+            for warning in server.warnings(now_secs()) {
+                audit.record(system("certificate_warning").failed().saying(warning));
+            }
+        }
+        sleep(TICK).await;
     }
 }
 

@@ -75,6 +75,7 @@ async fn serve(
         tracing::warn!("{warning}");
     }
     let limits = Limits::from(config.limits.clone());
+    let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
     let reloader = Reloader {
         args: args.clone(),
         settings: settings.clone(),
@@ -82,6 +83,7 @@ async fn serve(
         tls: tls.clone(),
         limits: limits.clone(),
         log_filter,
+        bucket: bucket_changes,
     };
     let (reloads, requests) = tokio::sync::mpsc::channel(1);
     env.tasks.let_run("reload", reloader.run(hangup, requests));
@@ -89,7 +91,7 @@ async fn serve(
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
     let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
     let http = HttpPort::bind(config, &env.tasks, tls, metrics, guard, limits, reloads).await?;
-    Supervisor { env, config, http, shutdown, exporter }.run().await
+    Supervisor { env, config, http, shutdown, bucket, exporter }.run().await
 }
 
 /// Every connection is a descriptor, and some are kept from clients.

@@ -9,12 +9,19 @@
 
 use std::time::Duration;
 
-use tokio::{signal::unix::Signal, sync::mpsc, task::block_in_place, time::sleep};
+use tokio::{
+    signal::unix::Signal,
+    sync::{mpsc, watch},
+    task::block_in_place,
+    time::sleep,
+};
 
 use crate::{
     api::{Guard, Limits, Policy, ReloadRequest},
     audit::{AuditEvent, Event},
-    config::{AuditConfig, Config, NodeArgs, Reloaded, Settings, process_environment, schema::KEYS},
+    config::{
+        AuditConfig, Config, NodeArgs, Reloaded, S3Config, Settings, process_environment, schema::KEYS,
+    },
     error::{Error, Result},
     logging::LogFilter,
     tls::NodeTls,
@@ -31,6 +38,7 @@ pub(super) struct Reloader {
     pub tls: NodeTls,
     pub limits: Limits,
     pub log_filter: LogFilter,
+    pub bucket: watch::Sender<S3Config>,
 }
 
 /// What the last poll of the watched files found.
@@ -83,6 +91,8 @@ impl Reloader {
         let policy = self.guard.prepare(&next.config)?;
         let tls = self.tls.prepare(&next.config)?;
         let log_filter = LogFilter::parse(&next.config.logging)?;
+        #[cfg(feature = "s3")]
+        check_bucket_key(&self.settings.config.storage.s3, &next.config.storage.s3)?;
         // From here on nothing fails.
         add_changed_files(&mut report.changed, &self.guard.policy(), &policy);
         for file in &tls.changed_files {
@@ -95,6 +105,9 @@ impl Reloader {
         self.tls.commit(tls);
         self.limits.set(next.config.limits.clone());
         self.log_filter.set(log_filter);
+        if next.config.storage.s3 != self.settings.config.storage.s3 {
+            self.bucket.send_replace(next.config.storage.s3.clone());
+        }
         self.settings = next;
         for note in fresh.notes.into_iter().chain(self.guard.warning()) {
             tracing::warn!("configuration: {note}");
@@ -155,6 +168,19 @@ impl Reloader {
         // Without the reason: it may quote a mistyped line, and the ledger would keep that for ever.
         self.guard.audit().record(Event::new(AuditEvent::ConfigChange, "reload").by(by).failed());
     }
+}
+
+/// A node that was started without an access key has no store to give one to.
+#[cfg(feature = "s3")]
+fn check_bucket_key(old: &S3Config, new: &S3Config) -> Result<()> {
+    use crate::{archive::s3::S3Options, error::Code};
+    let has_key = |config: &S3Config| S3Options::of(config.clone(), |name| std::env::var(name).ok()).is_ok();
+    if old.bucket.is_empty() || has_key(old) == has_key(new) {
+        return Ok(());
+    }
+    let why =
+        "the access key of storage.s3 can be changed in a running node, but not added or removed: restart it";
+    Err(Error::new(Code::InvalidConfig, why))
 }
 
 /// Adds the settings whose files have other contents, unless a changed setting explains the difference.

@@ -3,14 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
-    sync::oneshot,
+    sync::{oneshot, watch},
     time::{Instant, sleep},
 };
 
 use super::{access::Attached, http::HttpPort, service_manager, signals::Shutdown, traces::Exporter};
 use crate::{
     api::{Listeners, Live, Starting},
-    config::Config,
+    config::{Config, S3Config},
     env::{Env, real::is_in_memory},
     error::{Code, Error, Result},
     logging,
@@ -31,6 +31,8 @@ pub(super) struct Supervisor<'a> {
     pub config: &'a Config,
     pub http: HttpPort<'a>,
     pub shutdown: Shutdown,
+    /// Never marked as seen here, so that a node that starts again takes up an earlier reload.
+    pub bucket: watch::Receiver<S3Config>,
     pub exporter: Option<Exporter>,
 }
 
@@ -88,12 +90,13 @@ impl Supervisor<'_> {
         let stand_in = self.http.serve(listener, starting.clone(), Arc::new(starting));
         let http_addr = config.network.http_advertised(self.http.bound);
         let secrets = self.http.tls.secrets().clone();
+        let bucket = self.bucket.clone();
         let start = async {
             let membership = match membership {
                 Some(membership) => membership,
                 none => none.insert(Membership::open(env, config, http_addr, &secrets).await?),
             };
-            Ok(Some((start_node(config, membership, note).await?, membership)))
+            Ok(Some((start_node(config, membership, note, bucket).await?, membership)))
         };
         let started = tokio::select! {
             biased;
@@ -123,7 +126,7 @@ impl Supervisor<'_> {
         self.http.guard.set_key_store(Some(keys.clone()));
         let server = self.http.serve(listener, live, Arc::new(info.clone()));
         self.announce_ready(&info, membership);
-        let access = Attached::start(self.env, self.config, &self.http.guard, node, keys);
+        let access = Attached::start(self.env, self.config, &self.http, node, keys);
         let exporting = self.exporter.clone().map(|exporter| exporter.start(info.clone(), &self.env.tasks));
         let metrics = self.http.metrics.clone();
         let hour =
@@ -189,7 +192,12 @@ impl Supervisor<'_> {
 }
 
 /// Starts the node on a thread of its own: a long replay blocks, and signals and probes must not wait for it.
-async fn start_node(config: &Config, membership: &mut Membership, note: StartNote) -> Result<Node> {
+async fn start_node(
+    config: &Config,
+    membership: &mut Membership,
+    note: StartNote,
+    bucket: watch::Receiver<S3Config>,
+) -> Result<Node> {
     let refused = membership.refused();
     tokio::pin!(refused);
     let bootstrap = tokio::select! {
@@ -202,7 +210,11 @@ async fn start_node(config: &Config, membership: &mut Membership, note: StartNot
     let runtime = tokio::runtime::Handle::current();
     let tasks = env.tasks.clone();
     let start = move || {
-        let options = StartOptions { note, ..WalOptions::new(config.wal.clone(), Driver::Thread).into() };
+        let options = StartOptions {
+            note,
+            bucket: Some(bucket),
+            ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
+        };
         // The receiver is gone when the process is stopping.
         let _ = done.send(runtime.block_on(Node::start(env, &config, bootstrap, options)));
     };

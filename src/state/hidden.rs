@@ -11,8 +11,8 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Hidden {
     keys: LedgerKeys,
-    /// Records applied since the start that no client has asked for.
-    unasked: AtomicU64,
+    /// No client has asked for any record before this position.
+    unasked_end: AtomicU64,
 }
 
 impl Hidden {
@@ -20,7 +20,8 @@ impl Hidden {
     pub fn apply(&self, seq: Seq, key: &[u8], value: &[u8]) {
         self.keys.feed(seq, key, value);
         if key.starts_with(AUDIT_KEY_PREFIX) || key == KeyId::FIRST_ADMIN.ledger_key() {
-            self.unasked.fetch_add(1, SeqCst);
+            // The end stays where it is once a client's record lies in between.
+            let _ = self.unasked_end.compare_exchange(seq.0, seq.0 + 1, SeqCst, SeqCst);
         }
     }
 }
@@ -35,6 +36,21 @@ impl State {
     /// Whether all records, if there are any, are the node's own doing and still in the open segment.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        self.hidden.unasked.load(SeqCst) == self.applied().0 && self.closed_end() == Seq(0)
+        self.applied().0 <= self.hidden.unasked_end.load(SeqCst) && self.closed_end() == Seq(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A count would equal `applied` while record 2 is not published yet, and a node would give up a client's record.
+    #[test]
+    fn audit_records_behind_a_clients_record_never_make_a_ledger_unused() {
+        let hidden = Hidden::default();
+        for seq in [0, 2] {
+            hidden.apply(Seq(seq), AUDIT_KEY_PREFIX, b"[]");
+        }
+        assert_eq!(hidden.unasked_end.load(SeqCst), 1);
     }
 }

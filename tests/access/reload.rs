@@ -53,3 +53,26 @@ fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
     assert!(!watch.rest().contains("event:"));
     assert!(node.said().contains("a secret has changed") && !node.said().contains(ROOT));
 }
+
+#[cfg(feature = "s3")]
+#[test]
+fn a_reload_replaces_the_access_key_of_the_bucket() {
+    use support::{s3::Server, wait::wait_until};
+
+    let (runtime, home) = (tokio::runtime::Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let server = runtime.block_on(Server::start());
+    let (settings, key) = (server.settings(), server.options().credentials);
+    let place = settings.iter().filter(|(name, _)| !name.contains("KEY"));
+    let place: Vec<_> = place.map(|(name, value)| (*name, value.as_str())).collect();
+    let file = |secret: &str| {
+        format!("[storage.s3]\naccess_key_id = {:?}\nsecret_access_key = {secret:?}", key.access_key_id)
+    };
+    let spec = configured(home.path(), &file("withdrawn")).with(&place);
+    let node = spec.with(&[("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")]).start_ready();
+    node.put("k", "v");
+    scribe(&node, "seal", 0);
+    wait_until("the store refuses", || node.status().unwrap()["archive"]["state"] == "refused");
+    write_config(home.path(), &file(key.secret_access_key.expose()));
+    assert_eq!(scribe_json(&node, "reload")["changed"], json!(["storage.s3.secret_access_key"]));
+    wait_until("the record is archived", || node.status().unwrap()["records"]["archived"] == 1);
+}

@@ -65,6 +65,8 @@ fn clients_refuse_bad_server_certificates_and_say_why() {
     site.issue("node", expired);
     let node = site.start("");
     node.wait_says("a certificate has expired at 2001");
+    node.wait_says("certificate_loaded");
+    node.wait_says("certificate_warning");
     site.says(&scribe(&node, "health"), 4, "certificate has expired");
     site.says(&scribe(&node, "health --cacert certs/node.pem"), 4, "certificate has expired");
     node.wait_says("CertificateExpired");

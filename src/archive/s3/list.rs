@@ -21,7 +21,7 @@ impl S3Store {
         let mut token = None;
         loop {
             let request =
-                self.client.list_objects_v2().bucket(&self.options.bucket).prefix(&start).delimiter("/");
+                self.client().list_objects_v2().bucket(&self.options.bucket).prefix(&start).delimiter("/");
             let request = request.max_keys(PAGE_NAMES_MAX as i32).set_continuation_token(token.clone());
             let request = request.set_start_after(after.map(|after| format!("{start}{after}")));
             let request = request.customize().config_override(self.timed_to_answer());

@@ -21,7 +21,10 @@ use aws_sdk_s3::{
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout},
+};
 
 pub use self::options::{BYTES_PER_SEC_MIN, Credentials, S3Options};
 use self::{
@@ -36,6 +39,7 @@ use super::{
         Swap, Trouble, Version,
     },
 };
+use crate::config::S3Config;
 
 mod body;
 mod client;
@@ -46,7 +50,9 @@ mod write;
 
 /// A store in a bucket.
 pub struct S3Store {
-    client: Client,
+    client: Mutex<Client>,
+    /// Where a new access key comes from.
+    reloaded: Mutex<Option<watch::Receiver<S3Config>>>,
     options: S3Options,
     place: String,
     unknown: Unknown,
@@ -69,13 +75,30 @@ impl S3Store {
         let client = client(&options, &place);
         let answer_time = Mutex::new(options.answer_time());
         Ok(Self {
-            client,
+            client: Mutex::new(client),
+            reloaded: Mutex::default(),
             options,
             place,
             unknown: Unknown::default(),
             silence: Mutex::default(),
             answer_time,
         })
+    }
+
+    /// The SDK's client, made anew where a reload has changed the access key.
+    fn client(&self) -> Client {
+        let mut current = self.client.lock();
+        if let Some(reloaded) = &mut *self.reloaded.lock()
+            && reloaded.has_changed().unwrap_or(false)
+        {
+            let config = reloaded.borrow_and_update().clone();
+            // A reload that would leave no key is refused.
+            if let Ok(S3Options { credentials, .. }) = S3Options::of(config, |name| std::env::var(name).ok())
+            {
+                *current = client(&S3Options { credentials, ..self.options.clone() }, &self.place);
+            }
+        }
+        current.clone()
     }
 
     fn key(&self, name: &str) -> String {
@@ -155,7 +178,7 @@ impl S3Store {
 
     async fn try_fetch(&self, name: &Name, range: &Option<String>, most: usize) -> Result<Object> {
         let doing = format!("reading {name}");
-        let request = self.client.get_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
+        let request = self.client().get_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
         let request = request.set_range(range.clone()).customize().config_override(self.timed_to_answer());
         let answer = self.ask(&doing, request.send()).await?;
         let version = Version(answer.e_tag().unwrap_or_default().to_owned());
@@ -208,6 +231,10 @@ impl fmt::Debug for S3Store {
 }
 
 impl Store for S3Store {
+    fn follow_credentials(&self, reloaded: watch::Receiver<S3Config>) {
+        *self.reloaded.lock() = Some(reloaded);
+    }
+
     fn place(&self) -> &str {
         &self.place
     }
@@ -257,7 +284,8 @@ impl Store for S3Store {
     fn head<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<u64>> {
         Box::pin(async move {
             let doing = format!("looking for {name}");
-            let request = self.client.head_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
+            let request =
+                self.client().head_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
             let request = request.customize().config_override(self.timed_to_answer());
             let call = async {
                 let answer = self.ask(&doing, request.send()).await?;

@@ -74,7 +74,7 @@ impl S3Store {
     async fn send(&self, name: &Name, body: &Body, under: Under<'_>) -> Result<Sent> {
         let bytes = body.len();
         let md5 = body::md5(body).map_err(|error| unreadable(name, &error))?;
-        let request = self.client.put_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
+        let request = self.client().put_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
         let request = match under {
             Under::IfNoneMatch => request.if_none_match("*"),
             Under::IfMatch(version) => request.if_match(version),
