@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_by_line_leaves_none_out() {
+    fn a_load_resumed_by_line_leaves_no_line_out() {
         let mut loaded = Loaded::default();
         loaded.add_lines(2_001..=4_000);
         loaded.add_lines(4_001..=8_000);

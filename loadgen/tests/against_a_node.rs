@@ -3,11 +3,10 @@
 mod tool;
 
 use std::{
-    env, fs,
+    fs,
     io::{Read, Write},
     net::TcpStream,
-    path::{Path, PathBuf},
-    process::{Child, Command, Stdio},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -19,65 +18,21 @@ use scribe_ledger::{
     },
     env::real::RealIo,
 };
+use support::{
+    process::{Node, Spec},
+    wait::wait_until_async,
+};
 
-use crate::tool::{document, end_of, json, loadgen, signal, start, stderr, stdout, until};
+use crate::tool::{document, end_of, json, loadgen, start, stderr, stdout};
 
-/// A program of the server's, beside ours.
-fn program(name: &str) -> PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_scribe-loadgen")).with_file_name(name);
-    assert!(program.exists(), "{} is missing: run `cargo build --workspace` first", program.display());
-    program
-}
-
-struct Node {
-    process: Child,
-    url: String,
-}
-
-impl Node {
-    /// Starts it on its directory, and waits until it is ready.
-    async fn start(dir: &Path, life: u32) -> Self {
-        Self::start_with(dir, life, &[]).await
-    }
-
-    /// With these variables in its environment, too.
-    async fn start_with(dir: &Path, life: u32, environment: &[(&str, &str)]) -> Self {
-        let log = dir.join(format!("log-{life}"));
-        let process = Command::new(program("scribe-node"))
-            .args(["--http-port", "0", "--log-format", "json", "--data-dir"])
-            .arg(dir.join("data"))
-            .env("SCRIBE_STORAGE_TIERING_MAX_LAG_SECS", "1")
-            .envs(environment.iter().copied())
-            .current_dir(dir)
-            .stdout(Stdio::null())
-            .stderr(fs::File::create(&log).unwrap())
-            .spawn()
-            .unwrap();
-        let mut node = Self { process, url: String::new() };
-        until("the node is ready", || {
-            let text = fs::read_to_string(&log).unwrap();
-            let address = text.split_once("\"http_addr\":\"").and_then(|(_, rest)| rest.split_once('"'));
-            node.url = address.map_or_else(String::new, |(address, _)| format!("http://{address}"));
-            !node.url.is_empty()
-        })
-        .await;
-        node
-    }
-
-    fn pid(&self) -> u32 {
-        self.process.id()
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
+/// A ready node with its data in `dir`, and these variables in its environment.
+fn start_node(dir: &Path, environment: &[(&str, &str)]) -> Node {
+    let spec = Spec::alone(&dir.join("data")).with(&[("STORAGE_TIERING_MAX_LAG_SECS", "1")]);
+    spec.with_environment(environment).start_ready()
 }
 
 #[tokio::test]
-async fn both_are_killed_and_everything_acknowledged_is_there() {
+async fn node_and_generator_are_killed_and_everything_acknowledged_is_there() {
     let workloads: [&[&str]; 4] = [
         &["put", "--connections", "8", "--pipeline", "2"],
         &["bulk", "--batch", "50", "--keys", "zipfian", "--value-bytes", "10..200"],
@@ -87,19 +42,24 @@ async fn both_are_killed_and_everything_acknowledged_is_there() {
     let dir = tempfile::tempdir().unwrap();
     let mut journals = Vec::new();
     for (life, workload) in (0..).zip(workloads) {
-        let mut node = Node::start(dir.path(), life).await;
+        let mut node = start_node(dir.path(), &[]);
+        let url = node.url();
         let journal = dir.path().join(format!("journal-{life}")).to_str().unwrap().to_owned();
-        let more = ["--url", &node.url, "--duration", "600", "--journal", &journal];
+        let more = ["--url", &url, "--duration", "600", "--journal", &journal];
         let mut child = start(&[workload, &more].concat());
-        until("the journal has grown", || fs::metadata(&journal).is_ok_and(|file| file.len() > 8_000)).await;
-        node.process.kill().unwrap();
+        wait_until_async("the journal has grown", || {
+            fs::metadata(&journal).is_ok_and(|file| file.len() > 8_000)
+        })
+        .await;
+        node.kill();
         child.kill().unwrap();
         child.wait().unwrap();
         journals.push(journal);
     }
-    let node = Node::start(dir.path(), 9).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     for journal in journals {
-        let verified = json(&loadgen(&["verify", "--journal", &journal, "--url", &node.url, "--json"]).await);
+        let verified = json(&loadgen(&["verify", "--journal", &journal, "--url", &url, "--json"]).await);
         assert_eq!((&verified["lost"], &verified["wrong"]), (&0.into(), &0.into()), "{verified}");
         assert!(verified["acknowledged"].as_u64() > Some(100), "{verified}");
     }
@@ -113,12 +73,13 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
     let api_keys = format!("load:read-write+monitor:{KEY}");
     let settings =
         [("SCRIBE_SECURITY_AUTH_ENABLED", "true"), ("SCRIBE_SECURITY_AUTH_API_KEYS", &api_keys[..])];
-    let node = Node::start_with(dir.path(), 0, &settings).await;
+    let node = start_node(dir.path(), &settings);
+    let url = node.url();
     let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     let (key_file, file) = (path("key"), path("file"));
     fs::write(&key_file, KEY).unwrap();
     fs::write(&file, "{\"key\":\"a\",\"value\":\"1\"}\n{\"key\":\"b\",\"value\":\"2\"}\n").unwrap();
-    let refused = loadgen(&["put", "--count", "10", "--url", &node.url, "--json"]).await;
+    let refused = loadgen(&["put", "--count", "10", "--url", &url, "--json"]).await;
     assert_eq!(refused.status.code(), Some(1), "{}", stderr(&refused));
     for arguments in [
         &["load", &file][..],
@@ -141,7 +102,7 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
         ],
         &["get", "--protocol", "grpc", "--connections", "1", "--count", "100"],
     ] {
-        let shown = [arguments, &["--url", &node.url, "--api-key-file", &key_file]].concat();
+        let shown = [arguments, &["--url", &url, "--api-key-file", &key_file]].concat();
         let ended = loadgen(&shown).await;
         assert_eq!(ended.status.code(), Some(0), "{arguments:?}: {}{}", stdout(&ended), stderr(&ended));
     }
@@ -152,10 +113,11 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
 async fn a_journal_of_a_release_is_read_back() {
     let dir = tempfile::tempdir().unwrap();
     fs::rename(support::unpacked::unpack("stopped", dir.path()), dir.path().join("data")).unwrap();
-    let node = Node::start(dir.path(), 0).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     let journal = dir.path().join("journal").to_str().unwrap().to_owned();
     fs::copy(support::unpacked::file("acked.journal"), &journal).unwrap();
-    let verified = json(&loadgen(&["verify", "--journal", &journal, "--url", &node.url, "--json"]).await);
+    let verified = json(&loadgen(&["verify", "--journal", &journal, "--url", &url, "--json"]).await);
     assert_eq!((&verified["lost"], &verified["wrong"]), (&0.into(), &0.into()), "{verified}");
     assert_eq!(verified["acknowledged"], 300, "{verified}");
 }
@@ -163,15 +125,17 @@ async fn a_journal_of_a_release_is_read_back() {
 #[tokio::test]
 async fn a_node_that_is_stopped_for_a_second_shows_in_an_open_loop() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 0).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     let journal = dir.path().join("journal").to_str().unwrap().to_owned();
     let words = "put --rate 500 --duration 4 --connections 4 --verify --json";
-    let words: Vec<&str> = words.split(' ').chain(["--journal", &journal, "--url", &node.url]).collect();
+    let words: Vec<&str> = words.split(' ').chain(["--journal", &journal, "--url", &url]).collect();
     let child = start(&words);
-    until("the run is under way", || fs::metadata(&journal).is_ok_and(|file| file.len() > 3_000)).await;
-    signal(node.pid(), "STOP");
+    wait_until_async("the run is under way", || fs::metadata(&journal).is_ok_and(|file| file.len() > 3_000))
+        .await;
+    node.signal("STOP");
     tokio::time::sleep(Duration::from_secs(1)).await;
-    signal(node.pid(), "CONT");
+    node.signal("CONT");
     let report = json(&end_of(child).await);
     assert!(report["write_latency_us"]["p99_9"].as_u64() > Some(950_000), "{}", report["write_latency_us"]);
     assert_eq!((&report["records"], &report["errors"]), (&2_000.into(), &serde_json::json!({})));
@@ -182,7 +146,8 @@ async fn a_node_that_is_stopped_for_a_second_shows_in_an_open_loop() {
 #[tokio::test]
 async fn a_file_of_puts_and_deletes_is_looked_for_too() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 0).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     let (file, journal) = (dir.path().join("records.ndjson"), dir.path().join("journal"));
     let lines: String = (0..100)
         .map(|n| match n % 3 {
@@ -193,28 +158,29 @@ async fn a_file_of_puts_and_deletes_is_looked_for_too() {
     fs::write(&file, lines).unwrap();
     let (file, journal) = (file.to_str().unwrap(), journal.to_str().unwrap());
     let words = "bulk --count 450 --batch 7 --verify --json";
-    let words = words.split(' ').chain(["--file", file, "--journal", journal, "--url", &node.url]);
+    let words = words.split(' ').chain(["--file", file, "--journal", journal, "--url", &url]);
     let report = json(&loadgen(&words.collect::<Vec<_>>()).await);
     assert_eq!((&report["truth"]["acknowledged"], &report["truth"]["good"]), (&450.into(), &true.into()));
-    let verified = json(&loadgen(&["verify", "--journal", journal, "--json", "--url", &node.url]).await);
+    let verified = json(&loadgen(&["verify", "--journal", journal, "--json", "--url", &url]).await);
     assert_eq!((&verified["acknowledged"], &verified["lost"]), (&450.into(), &0.into()), "{verified}");
 }
 
 #[tokio::test]
 async fn what_a_restored_ledger_has_is_there_and_what_was_acknowledged_later_is_lost() {
     let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let node = Node::start(old.path(), 0).await;
-    let scribe = |arguments: &[&str]| Command::new(program("scribe")).args(arguments).output().unwrap();
+    let node = start_node(old.path(), &[]);
+    let url = node.url();
+    let scribe = |arguments: &[&str]| support::programs::scribe().args(arguments).output().unwrap();
     let write = async |name: &str| {
         let journal = old.path().join(name).to_str().unwrap().to_owned();
         let words = "bulk --count 3000 --batch 100 --json".split(' ');
-        let words = words.chain(["--journal", &journal, "--url", &node.url]);
+        let words = words.chain(["--journal", &journal, "--url", &url]);
         assert_eq!(json(&loadgen(&words.collect::<Vec<_>>()).await)["records"], 3_000);
         journal
     };
     let before = write("before").await;
-    let status = || json(&scribe(&["--server", &node.url, "--format", "json", "status"]));
-    until("all is archived", || status()["records"]["archived"] == 3_000).await;
+    let status = || json(&scribe(&["--server", &url, "--format", "json", "status"]));
+    wait_until_async("all is archived", || status()["records"]["archived"] == 3_000).await;
     let (from, to) = (old.path().join("data/archive"), new.path().join("data"));
     // Somebody has restored it before, elsewhere: the epoch is not the next one.
     let store = DirectoryStore::new(Arc::new(RealIo::new()), &from, 1);
@@ -225,9 +191,10 @@ async fn what_a_restored_ledger_has_is_there_and_what_was_acknowledged_later_is_
     let after = write("after").await;
     drop(node);
 
-    let node = Node::start(new.path(), 1).await;
+    let node = start_node(new.path(), &[]);
+    let url = node.url();
     let verify =
-        async |journal: &str| loadgen(&["verify", "--journal", journal, "--url", &node.url, "--json"]).await;
+        async |journal: &str| loadgen(&["verify", "--journal", journal, "--url", &url, "--json"]).await;
     let (before, after) = (verify(&before).await, verify(&after).await);
     assert!(stderr(&before).contains("behind its first 3000 records"), "{}", stderr(&before));
     let verified = json(&before);
@@ -240,10 +207,11 @@ async fn what_a_restored_ledger_has_is_there_and_what_was_acknowledged_later_is_
 #[tokio::test]
 async fn a_refusal_says_why() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 0).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     let file = dir.path().join("records.ndjson");
     fs::write(&file, "{\"key\":\"k\",\"value\":\"v\"}\n{\"key\":\"no value\"}\n").unwrap();
-    let words = ["bulk", "--file", file.to_str().unwrap(), "--url", &node.url, "--verify", "--quiet"];
+    let words = ["bulk", "--file", file.to_str().unwrap(), "--url", &url, "--verify", "--quiet"];
     let output = loadgen(&words).await;
     assert_eq!(output.status.code(), Some(1));
     for part in ["1 × 400 malformed", "the first: ", "line 2", "NONE was acknowledged"] {
@@ -256,14 +224,16 @@ async fn a_refusal_says_why() {
 #[tokio::test]
 async fn a_run_that_cannot_be_read_back_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = Node::start(dir.path(), 0).await;
+    let mut node = start_node(dir.path(), &[]);
+    let url = node.url();
     let (journal, page) = (dir.path().join("journal"), dir.path().join("page.html"));
     let (journal, page) = (journal.to_str().unwrap(), page.to_str().unwrap());
     let words = "put --duration 1 --stall 500ms --verify --connections 4 --json";
-    let more = ["--url", &node.url, "--journal", journal, "--report", page];
+    let more = ["--url", &url, "--journal", journal, "--report", page];
     let child = start(&words.split(' ').chain(more).collect::<Vec<_>>());
-    until("the run is under way", || fs::metadata(journal).is_ok_and(|file| file.len() > 3_000)).await;
-    node.process.kill().unwrap();
+    wait_until_async("the run is under way", || fs::metadata(journal).is_ok_and(|file| file.len() > 3_000))
+        .await;
+    node.kill();
     let output = end_of(child).await;
     assert_eq!(output.status.code(), Some(1));
     let truth = &document(&output)["truth"];
@@ -275,16 +245,17 @@ async fn a_run_that_cannot_be_read_back_says_so() {
 #[tokio::test]
 async fn a_key_that_was_deleted_since_is_not_lost() {
     let dir = tempfile::tempdir().unwrap();
-    let node = Node::start(dir.path(), 0).await;
+    let node = start_node(dir.path(), &[]);
+    let url = node.url();
     let (file, journal) = (dir.path().join("records.ndjson"), dir.path().join("journal"));
     fs::write(&file, "{\"key\":\"kept\",\"value\":\"1\"}\n{\"key\":\"gone\",\"value\":\"2\"}\n").unwrap();
     let (file, journal) = (file.to_str().unwrap(), journal.to_str().unwrap());
-    json(&loadgen(&["bulk", "--file", file, "--journal", journal, "--json", "--url", &node.url]).await);
-    let mut socket = TcpStream::connect(node.url.strip_prefix("http://").unwrap()).unwrap();
+    json(&loadgen(&["bulk", "--file", file, "--journal", journal, "--json", "--url", &url]).await);
+    let mut socket = TcpStream::connect(node.spec.http).unwrap();
     socket.write_all(b"DELETE /gone HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    let verified = json(&loadgen(&["verify", "--journal", journal, "--json", "--url", &node.url]).await);
+    let verified = json(&loadgen(&["verify", "--journal", journal, "--json", "--url", &url]).await);
     assert_eq!((&verified["acknowledged"], &verified["lost"]), (&2.into(), &0.into()), "{verified}");
 }

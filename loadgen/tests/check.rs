@@ -6,15 +6,12 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::{Child, Command, Output, Stdio},
-    thread,
-    time::{Duration, Instant},
 };
 
 use serde_json::Value;
+use support::wait::wait_until;
 
 use crate::stub::{Fault, Stub};
-
-const DEADLINE: Duration = Duration::from_secs(60);
 
 const TARGETS: &str = r#"
     [[target]]
@@ -206,13 +203,8 @@ async fn an_interrupted_check_leaves_no_node_behind() {
     let dir = tempfile::tempdir().unwrap();
     let node = node(dir.path(), None);
     let child = check(dir.path(), &node, &["--quick"]);
-    let deadline = Instant::now() + DEADLINE;
-    while !dir.path().join("pid").exists() {
-        assert!(Instant::now() < deadline, "the node was not started");
-        thread::sleep(Duration::from_millis(5));
-    }
-    let pid = child.id().to_string();
-    assert!(Command::new("kill").args(["-TERM", &pid]).status().unwrap().success());
+    wait_until("the node is started", || dir.path().join("pid").exists());
+    support::programs::signal(child.id(), "TERM");
     let output = output(child).await;
     assert_eq!(output.status.code(), Some(143), "{}", String::from_utf8_lossy(&output.stderr));
     assert_nothing_is_left(dir.path());

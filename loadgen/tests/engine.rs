@@ -6,10 +6,11 @@ mod tool;
 use std::{fs, net::SocketAddr, path::Path, process::Command, time::Duration};
 
 use serde_json::{Value, json as value};
+use support::{programs::signal, wait::wait_until_async};
 
 use crate::{
     stub::{Fault, Stub},
-    tool::{document, end_of, json, loadgen, signal, start, stderr, stdout, until},
+    tool::{document, end_of, json, loadgen, start, stderr, stdout},
 };
 
 async fn stub(faults: impl IntoIterator<Item = Fault>) -> (Stub, SocketAddr, String) {
@@ -37,7 +38,7 @@ async fn an_open_loop_shows_a_stall_that_a_closed_loop_hides() {
             let before = stub.total();
             let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
             let child = start(&arguments);
-            until("a second's load is under way", || stub.total() > before + 500).await;
+            wait_until_async("a second's load is under way", || stub.total() > before + 500).await;
             stub.stall(Duration::from_secs(1)).await;
             json(&end_of(child).await)["write_latency_us"].clone()
         }
@@ -306,7 +307,10 @@ async fn a_journal_outlives_the_program_and_its_torn_end_is_said() {
     let journal = path(&dir, "j");
     let mut child =
         start(&["put", "--url", &url, "--duration", "60", "--connections", "4", "--journal", &journal]);
-    until("the journal has grown", || fs::metadata(&journal).is_ok_and(|file| file.len() > 20_000)).await;
+    wait_until_async("the journal has grown", || {
+        fs::metadata(&journal).is_ok_and(|file| file.len() > 20_000)
+    })
+    .await;
     child.kill().unwrap();
     child.wait().unwrap();
     let verified = json(&loadgen(&["verify", "--journal", &journal, "--json"]).await);
@@ -350,11 +354,11 @@ async fn connections_are_spread_or_go_to_the_leader() {
     let child =
         start(&["put", "--url", &urls, "--duration", "60", "--connections", "4", "--leader-aware", "--json"]);
     let before = (first.total(), second.total());
-    until("the second is written to", || second.total() > before.1 + 50).await;
+    wait_until_async("the second is written to", || second.total() > before.1 + 50).await;
     first.follow(first_at);
     second.follow(first_at);
     second.fail(Fault::Refuse);
-    until("the first is written to", || first.total() > before.0 + 50).await;
+    wait_until_async("the first is written to", || first.total() > before.0 + 50).await;
     signal(child.id(), "INT");
     assert_eq!(document(&end_of(child).await)["refused"], value!({"503 overloaded": 1}));
 
@@ -378,7 +382,7 @@ async fn an_interrupted_run_reports_what_it_has_done() {
         let (before, journal) = (stub.total(), path(&dir, name));
         let more = ["--duration", "600", "--verify", "--json", "--journal", &journal];
         let child = start(&[&["put", "--url", &url], &more[..], carrier].concat());
-        until("there is something to report", || stub.total() > before + 100).await;
+        wait_until_async("there is something to report", || stub.total() > before + 100).await;
         signal(child.id(), name);
         let output = end_of(child).await;
         let report = document(&output);

@@ -90,7 +90,7 @@ mod tests {
     use crate::sim::SimIo;
 
     #[test]
-    fn it_reads_back_and_any_flip_is_as_none() {
+    fn the_last_store_reads_back_and_any_flip_is_as_none() {
         let text = encode("s3://a/b", StoreId([7; 16]));
         let golden =
             "scribe-ledger archive known 1\nplace s3://a/b\nstore 07070707070707070707070707070707\n";
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_of_one_place() {
+    fn the_last_store_is_remembered_for_one_place() {
         let io: Arc<dyn Io> = Arc::new(SimIo::new(1));
         io.create_dir_all(Path::new("/data")).unwrap();
         let known = LastStore { io, data_dir: "/data".into() };

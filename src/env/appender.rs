@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_flushes_in_the_middle_of_a_block_goes_on_through_the_cache() {
+    fn an_appender_flushed_in_the_middle_of_a_block_goes_on_through_the_cache() {
         let io = SimIo::new(1);
         let file = open(&io, OpenMode::Buffered);
         let mut appender = Appender::past_cache(open(&io, OpenMode::Direct), file);

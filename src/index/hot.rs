@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn it_keeps_to_its_bytes() {
+    fn the_cache_of_rows_keeps_to_its_bytes() {
         let hot = HotRows::new(64 << 10, 7);
         for seq in 0..10_000 {
             hot.get_or(&seq.to_string().into_bytes(), || Ok(Some(newest(seq)))).unwrap();

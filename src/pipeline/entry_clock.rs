@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_leads_next_goes_on_where_the_ledger_is() {
+    async fn the_next_leader_goes_on_from_the_time_of_the_ledger() {
         let mut ledger = Written::new(YEAR_MS, 0);
         ledger.run(10).await;
         // Meanwhile another one led, two hours ahead.

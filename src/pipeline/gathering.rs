@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_at_once_then_together_while_the_disk_works() {
+    fn a_lone_write_goes_at_once_and_later_ones_gather_while_the_disk_works() {
         let now = Instant::now();
         let (mut gathering, gauge) = (Gathering::new(BOUNDS), Gauge::new("batch"));
         assert_eq!(closed_ops(gathering.close(now)), None, "nothing to propose");
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn alone_is_who_has_no_company() {
+    fn a_writer_counts_as_alone_only_while_no_other_writes() {
         let (mut gathering, gauge) = (Gathering::new(BOUNDS), Gauge::new("batch"));
         let now = Instant::now();
         let mut close = |requests: usize, inflight| {

@@ -89,7 +89,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(12))]
 
         #[test]
-        fn it_grows_as_a_frontier_does_and_names_what_closes(start in 0u64..140_000, more in 0u64..70_000) {
+        fn the_tree_grows_as_a_frontier_does_and_names_what_closes(start in 0u64..140_000, more in 0u64..70_000) {
             let leaves: Vec<Hash> = (0..start + more).map(|n| leaf_hash(&n.to_be_bytes())).collect();
             let mut frontier = Frontier::default();
             frontier.extend(&leaves[..start as usize]);

@@ -68,19 +68,19 @@ mod tests {
     }
 
     #[test]
-    fn it_is_told_at_a_path() {
+    fn the_service_manager_is_told_at_a_path() {
         let dir = tempfile::tempdir().unwrap();
         assert_told(dir.path().join("notify").as_os_str());
     }
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn it_is_told_at_an_abstract_name() {
+    fn the_service_manager_is_told_at_an_abstract_name() {
         assert_told(OsStr::new(&format!("@scribe-test/{}", std::process::id())));
     }
 
     #[test]
-    fn nobody_there_is_an_error_and_no_panic() {
+    fn a_missing_service_manager_is_an_error_and_no_panic() {
         let dir = tempfile::tempdir().unwrap();
         for socket in [dir.path().join("nobody").as_os_str(), OsStr::new(""), OsStr::new(&"x".repeat(200))] {
             assert!(send(socket, State::Ready).is_err(), "{socket:?}");

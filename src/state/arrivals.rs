@@ -69,7 +69,7 @@ mod tests {
 
     /// Threads that wait for every number, while another counts as fast as it can: a lost wake-up hangs here.
     #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-    async fn nobody_sleeps_through_an_arrival() {
+    async fn no_waiter_sleeps_through_an_arrival() {
         const ARRIVALS: u64 = 20_000;
         let shared = Arc::new((Arrivals::default(), AtomicU64::new(0)));
         let waiters: Vec<_> = (0..2)

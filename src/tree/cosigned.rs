@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_gets_what_covers_it_and_has_enough_witnesses() {
+    async fn a_waiter_gets_a_checkpoint_that_covers_its_record_and_has_enough_witnesses() {
         let cosigned = Cosigned::default();
         cosigned.add(&note(7, "a b")).unwrap();
         cosigned.add(&note(9, "a")).unwrap();

@@ -144,7 +144,7 @@ mod tests {
     };
 
     #[test]
-    fn it_reads_back_and_any_flip_is_damage() {
+    fn the_high_water_mark_reads_back_and_any_flip_is_damage() {
         let (env, data_dir) = (sim_env(&SimIo::new(1), 1), Path::new("/data"));
         let options = WalOptions::new(WalConfig::default(), Driver::Step);
         let wal = Wal::open(&env, &data_dir.join("wal"), options).unwrap();

@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn it_follows_one_history_and_no_other_also_after_a_restart() {
+    fn a_witness_follows_one_history_and_no_other_also_after_a_restart() {
         let (io, log, other) = (SimIo::new(1), SomeLog::forked_at(50), SomeLog::forked_at(20));
         let mut witness = keeper(&io);
         for (old, size) in [(0, 0), (0, 7), (7, 7), (7, 30)] {
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn it_answers_with_the_statuses_of_the_protocol() {
+    fn a_witness_answers_with_the_statuses_of_the_protocol() {
         let (io, log) = (SimIo::new(1), SomeLog::forked_at(50));
         let witness = keeper(&io);
         let status = |submission: &str| match witness.add_checkpoint(submission.as_bytes()) {

@@ -9,12 +9,13 @@ use std::{
 use serde_json::{Value, json};
 use support::{
     process::{Node, Spec},
+    programs,
     trio::{Trio, wait_voters},
     wait::wait_until,
 };
 
 fn command(servers: &str, home: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scribe"));
+    let mut command = programs::scribe();
     command.args(["--server", servers]).args(arguments).env("XDG_CONFIG_HOME", home).stdin(Stdio::null());
     command
 }

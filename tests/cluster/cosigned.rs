@@ -1,10 +1,11 @@
 //! Checkpoints carry the signatures of all members, and every member names the same keys.
 
-use std::{fs, process::Command};
+use std::fs;
 
 use scribe_ledger::proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note};
 use support::{
     process::{Node, Spec},
+    programs,
     trio::Trio,
     wait::{wait_for, wait_until},
 };
@@ -37,7 +38,7 @@ fn wait_signed(node: &Node, keys: &[VerifierKey], size: u64, count: usize) -> Ve
 }
 
 fn scribe(arguments: &[&str]) -> (Option<i32>, String) {
-    let done = Command::new(env!("CARGO_BIN_EXE_scribe")).args(arguments).output().unwrap();
+    let done = programs::scribe().args(arguments).output().unwrap();
     let text = [done.stdout, done.stderr].concat();
     (done.status.code(), String::from_utf8(text).unwrap())
 }

@@ -7,7 +7,7 @@ use support::{
 };
 
 #[test]
-fn three_nodes_form_one_cluster_that_each_of_them_serves() {
+fn three_nodes_name_the_same_cluster_leader_and_members() {
     let trio = Trio::start(&[]);
     let nodes: Vec<_> = trio.nodes.iter().collect();
 
@@ -35,10 +35,14 @@ fn three_nodes_form_one_cluster_that_each_of_them_serves() {
             }
         }
     }
+}
 
+#[test]
+fn a_write_and_its_conditional_change_at_any_node_are_read_at_all() {
+    let trio = Trio::start(&[]);
+    let nodes: Vec<_> = trio.nodes.iter().collect();
     for node in &nodes {
         let id = node.id();
-        // A write, and a change of it, here; both read everywhere.
         let key = format!("a-{id}");
         let seq = node.put(&key, "one");
         for reader in &nodes {
@@ -56,14 +60,24 @@ fn three_nodes_form_one_cluster_that_each_of_them_serves() {
             node.call("PUT", &format!("/{key}"), headers, value.as_bytes())
         };
         put(&[("If-None-Match", "*")], "no").is_problem(412, "precondition-failed");
-        let changed = put(&[("If-Match", &etag)], "two").is(201).json()["seq"].as_u64().unwrap();
+        put(&[("If-Match", &etag)], "two").is(201);
         put(&[("If-Match", &etag)], "three").is_problem(412, "precondition-failed");
         for reader in &nodes {
             assert_eq!(reader.get(&format!("/{key}")).is(200).body, b"two");
             assert_eq!(reader.get(&format!("/{key}?at={seq}")).is(200).body, b"one");
         }
+    }
+    assert_eq!(trio.wait_same_trees(), 3 * 2);
+}
 
-        // A batch, and a tombstone of one of its keys.
+#[test]
+fn batches_and_deletes_at_any_node_reach_every_node_and_its_checkpoint() {
+    let trio = Trio::start(&[]);
+    let nodes: Vec<_> = trio.nodes.iter().collect();
+    for node in &nodes {
+        let id = node.id();
+        let key = format!("a-{id}");
+        let before = node.put(&key, "one");
         let batch = format!(
             "{{\"key\":\"b-{id}\",\"value\":\"1\"}}\n{{\"key\":\"c-{id}\",\"value\":\"2\"}}\n{{\"op\":\"delete\",\"key\":\"{key}\"}}\n"
         );
@@ -73,15 +87,30 @@ fn three_nodes_form_one_cluster_that_each_of_them_serves() {
             .json();
         assert_eq!(written["count"], 3);
         assert_eq!(written["first_seq"].as_u64().unwrap() + 2, written["last_seq"].as_u64().unwrap());
-        assert!(written["first_seq"].as_u64().unwrap() > changed);
+        assert!(written["first_seq"].as_u64().unwrap() > before);
         node.call("DELETE", &format!("/c-{id}"), &[], b"").is(200);
         for reader in &nodes {
             reader.get(&format!("/{key}")).is_problem(404, "not-found");
             reader.get(&format!("/c-{id}")).is_problem(404, "not-found");
             assert_eq!(reader.get(&format!("/b-{id}")).is(200).body, b"1");
         }
+    }
+    let size = trio.wait_same_trees();
+    assert_eq!(size, 3 * 5);
+    for node in &nodes {
+        assert_eq!(node.get("/b-1?consistency=stale").is(200).body, b"1");
+        let notes: Vec<_> =
+            node.get("/checkpoint").is(200).body.split(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
+        assert_eq!(notes[1], size.to_string().into_bytes());
+    }
+}
 
-        // A retry is answered by whichever node it comes to.
+#[test]
+fn a_retry_is_answered_by_whichever_node_it_comes_to() {
+    let trio = Trio::start(&[]);
+    let nodes: Vec<_> = trio.nodes.iter().collect();
+    for node in &nodes {
+        let id = node.id();
         let retried = [("Idempotency-Key", &*format!("key-{id}"))];
         let mut first = None;
         for to in [node].into_iter().chain(nodes.iter()) {
@@ -93,15 +122,7 @@ fn three_nodes_form_one_cluster_that_each_of_them_serves() {
         let other = nodes[id as usize % 3].call("PUT", &format!("/d-{id}"), &retried, b"twice");
         other.is_problem(422, "idempotency-mismatch");
     }
-
-    let size = trio.wait_same_trees();
-    assert_eq!(size, 3 * 7);
-    for node in &nodes {
-        assert_eq!(node.get("/b-1?consistency=stale").is(200).body, b"1");
-        let notes: Vec<_> =
-            node.get("/checkpoint").is(200).body.split(|b| *b == b'\n').map(<[u8]>::to_vec).collect();
-        assert_eq!(notes[1], size.to_string().into_bytes());
-    }
+    assert_eq!(trio.wait_same_trees(), 3);
 }
 
 /// What is stopped whole comes back whole.

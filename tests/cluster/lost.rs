@@ -1,21 +1,18 @@
 //! A majority that is lost for good: what one member has becomes a cluster of its own, and nobody makes one of a cluster
 //! that lives.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, path::Path, process::Output};
 
 use serde_json::Value;
 use support::{
     process::{Node, Spec},
+    programs,
     trio::{Trio, wait_members, wait_same_trees},
     wait::wait_until,
 };
 
 fn recover(dir: &Path, arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scribe"));
+    let mut command = programs::scribe();
     command.args(["recover", "--format", "json", "--data-dir"]).arg(dir).args(arguments).output().unwrap()
 }
 

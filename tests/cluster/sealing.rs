@@ -1,17 +1,18 @@
 //! Segments that end because somebody asks, at any member: all cut the same, and a backup has all that was answered.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use serde_json::Value;
 use support::{
     process::{Node, Spec},
+    programs,
     trio::Trio,
     wait::wait_for,
 };
 
 fn scribe(node: &Node, arguments: &[&str]) -> (Option<i32>, Value, String) {
     let url = format!("http://{}", node.spec.http);
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scribe"));
+    let mut command = programs::scribe();
     let output = command.args(["--server", &url, "--format", "json"]).args(arguments).output().unwrap();
     let document = serde_json::from_slice(&output.stdout).unwrap_or_default();
     (output.status.code(), document, String::from_utf8(output.stderr).unwrap())

@@ -29,7 +29,7 @@ fn take_back(node: &mut Node, copy: &Path) {
 }
 
 #[test]
-fn who_has_what_others_have_lost_stops_instead_of_following_them() {
+fn a_member_that_has_what_others_have_lost_stops_instead_of_following_them() {
     let mut trio = Trio::start(&[]);
     let keeps = trio.leader();
     let [away, taken_back] = trio.followers();

@@ -74,7 +74,7 @@ fn what_happens_to_the_cluster_is_told_once() {
 
 /// A follower compared what the leader had applied a second ago with what it knows now.
 #[test]
-fn nobody_lags_where_nothing_is_written_any_more() {
+fn no_member_lags_where_nothing_is_written_any_more() {
     let home = tempfile::tempdir().unwrap();
     let founder = Spec::new(home.path(), 1).flags(&["--bootstrap"]).start_ready();
     let joined: Vec<Node> = [2, 3].map(|id| Spec::new(home.path(), id).start_ready()).into();

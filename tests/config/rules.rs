@@ -219,7 +219,7 @@ fn others_are_told_an_address_that_they_can_call() {
 }
 
 #[test]
-fn who_founds_and_who_must_not_is_said_without_contradiction() {
+fn bootstrap_settings_must_not_contradict_each_other() {
     let expect = || start().file("[cluster]\nbootstrap_expect = 3");
     expect().refused(&[
         "cluster.bootstrap_expect = 3",

@@ -5,9 +5,7 @@
 
 use std::{
     io::{BufRead, BufReader},
-    process::{Command, Stdio},
-    thread,
-    time::{Duration, Instant},
+    process::Stdio,
 };
 
 use scribe_ledger::{
@@ -28,7 +26,7 @@ use scribe_ledger::{
     types::Op,
 };
 use serde_json::Value;
-use support::{Server, Setup, client::Client, node, sse::Watcher};
+use support::{Server, Setup, client::Client, node, programs, sse::Watcher, wait::wait_for};
 
 /// Seals a segment every 64 records or so.
 const SMALL_SEGMENTS: &str = "4KiB";
@@ -164,15 +162,7 @@ fn segments(client: &mut Client) -> Vec<Value> {
 
 /// Waits until everything but the newest records is in segments.
 fn wait_for_segments(client: &mut Client, count: usize) -> Vec<Value> {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
-        let all = segments(client);
-        if all.len() >= count {
-            return all;
-        }
-        assert!(Instant::now() < deadline, "{} of {count} segments", all.len());
-        thread::sleep(Duration::from_millis(10));
-    }
+    wait_for(&format!("{count} segments"), || Some(segments(client)).filter(|all| all.len() >= count))
 }
 
 /// One history: growth, segments, a restart and more growth. Every checkpoint that was ever seen stays the beginning
@@ -468,7 +458,7 @@ fn the_command_line_follows_the_ledger() {
     let server = node::start(&Setup { segment_size: Some(SMALL_SEGMENTS), ..Setup::default() });
     let mut client = server.client();
     write_batch(&mut client, 0, 300);
-    let mut child = Command::new(env!("CARGO_BIN_EXE_scribe"))
+    let mut child = programs::scribe()
         .args(["watch", "--from", "10", "--prefix", "k1", "--limit", "37", "--format", "json", "--server"])
         .arg(format!("http://{}", server.addr()))
         .stdout(Stdio::piped())

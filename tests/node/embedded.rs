@@ -343,7 +343,7 @@ fn write_until_killed(dir: OsString) {
 }
 
 #[test]
-fn killed_in_the_middle_of_writes_it_keeps_every_answer() {
+fn a_ledger_killed_in_the_middle_of_writes_keeps_every_answer() {
     if let Some(dir) = std::env::var_os(KILLED_LEDGER) {
         return write_until_killed(dir);
     }
@@ -353,7 +353,7 @@ fn killed_in_the_middle_of_writes_it_keeps_every_answer() {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "embedded::killed_in_the_middle_of_writes_it_keeps_every_answer",
+                "embedded::a_ledger_killed_in_the_middle_of_writes_keeps_every_answer",
                 "--nocapture",
             ])
             .env(KILLED_LEDGER, dir.path())
@@ -499,4 +499,17 @@ proptest! {
             MerkleTree::from_pairs(live).unwrap().root_hash()
         );
     }
+}
+
+/// A child has a copy of every descriptor from its fork to its exec, and with it once held the directory's lock.
+#[cfg(unix)]
+#[test]
+fn a_directory_is_locked_again_while_another_thread_starts_programs() {
+    use scribe_ledger::env::{Io, real::RealIo};
+    let (home, io) = (tempfile::tempdir().unwrap(), RealIo::new());
+    let starter = thread::spawn(|| (0..50).all(|_| Command::new("true").status().unwrap().success()));
+    while !starter.is_finished() {
+        drop(io.lock(&home.path().join("lock")).expect("the last holder has let go"));
+    }
+    assert!(starter.join().unwrap());
 }

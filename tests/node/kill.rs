@@ -25,13 +25,13 @@ fn value(key: &str) -> Vec<u8> {
 }
 
 #[test]
-fn killed_in_the_middle_of_writes_it_keeps_every_answer() {
+fn a_node_killed_in_the_middle_of_writes_keeps_every_answer() {
     keeps_every_answer(&Setup::default());
 }
 
 /// With several writes of a group under way when it is killed. Where io_uring is forbidden this is the fallback.
 #[test]
-fn killed_while_io_uring_writes_it_keeps_every_answer() {
+fn a_node_killed_while_io_uring_writes_keeps_every_answer() {
     keeps_every_answer(&Setup { wal_io: Some("uring"), ..Setup::default() });
 }
 

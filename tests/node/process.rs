@@ -3,18 +3,17 @@
 
 use std::{
     collections::BTreeSet,
-    io::{BufRead, BufReader},
-    net::SocketAddr,
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     thread,
-    time::Duration,
 };
 
-use support::{Server, Setup, client::Client};
-use tokio::time::Instant;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use support::{
+    Server, Setup,
+    client::Client,
+    process::Spec,
+    wait::{PATIENCE, wait_until},
+};
 
 /// A signal once had to wait until a replay of many gigabytes was done.
 #[cfg(unix)]
@@ -24,97 +23,19 @@ fn a_start_that_takes_long_can_be_stopped() {
     // A pipe that nobody writes to: the start waits for its first byte.
     let pipe = home.path().join("identity.json");
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let mut node = Command::new(env!("CARGO_BIN_EXE_scribe-node"))
-        .arg("--data-dir")
-        .arg(home.path())
-        .args(["--http-port", &port.to_string()])
-        .stdin(Stdio::null())
-        .spawn()
-        .unwrap();
-    let deadline = Instant::now() + PATIENCE;
-    while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-        assert!(Instant::now() < deadline, "the node does not listen");
-        thread::yield_now();
-    }
+    let node = spec(home.path()).start();
+    wait_until("the node listens", || std::net::TcpStream::connect(node.addr()).is_ok());
     for (path, status) in [("/livez", 200), ("/readyz", 503)] {
-        let answer = Client::connect(([127, 0, 0, 1], port).into()).get(path).is(status);
+        let answer = node.client().get(path).is(status);
         // Its server makes room for another one soon, which no client is to notice while it sends.
         assert_eq!(answer.header("connection"), Some("close"));
     }
-    assert!(Command::new("kill").args(["-TERM", &node.id().to_string()]).status().unwrap().success());
-    let status = loop {
-        if let Some(status) = node.try_wait().unwrap() {
-            break status;
-        }
-        if Instant::now() > deadline {
-            node.kill().unwrap();
-            panic!("the node does not stop while it starts");
-        }
-        thread::yield_now();
-    };
-    assert!(status.success(), "{status}");
+    node.stop();
 }
 
-/// A node with its data in `home`, at a port of its own.
-fn program(home: &Path) -> (Command, SocketAddr) {
-    let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-    let mut program = Command::new(env!("CARGO_BIN_EXE_scribe-node"));
-    program.arg("--data-dir").arg(home).args(["--http-port", &port.to_string()]).stdin(Stdio::null());
-    program.env("SCRIBE_NETWORK_RAFT_TCP_PORT", "0").env("SCRIBE_WAL_FILE_BYTES", "1MiB");
-    (program, ([127, 0, 0, 1], port).into())
-}
-
-/// A running process; killed when dropped.
-struct Running(Child, SocketAddr);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Running {
-    fn start((mut program, addr): (Command, SocketAddr)) -> Self {
-        Self(program.spawn().unwrap(), addr)
-    }
-
-    #[track_caller]
-    fn wait_ready(&mut self) {
-        let deadline = Instant::now() + PATIENCE;
-        while !self.is_ready() {
-            assert!(self.0.try_wait().unwrap().is_none() && Instant::now() < deadline, "it serves nobody");
-            thread::yield_now();
-        }
-    }
-
-    fn is_ready(&self) -> bool {
-        if std::net::TcpStream::connect(self.1).is_err() {
-            return false;
-        }
-        // Its server makes room for another one soon.
-        let mut client = Client::connect(self.1);
-        let asked = client.send(b"GET /readyz HTTP/1.1\r\nHost: node\r\n\r\n");
-        asked.and_then(|()| client.answer(false)).is_ok_and(|answer| answer.status == 200)
-    }
-
-    fn send(&self, signal: &str) {
-        assert!(Command::new("kill").args([signal, &self.0.id().to_string()]).status().unwrap().success());
-    }
-
-    /// How it ends.
-    #[track_caller]
-    fn code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
-            if let Some(status) = self.0.try_wait().unwrap() {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "it does not end");
-            thread::yield_now();
-        }
-    }
+/// A node with its data in `home`, at ports of its own.
+fn spec(home: &Path) -> Spec {
+    Spec::alone(home).with(&[("NETWORK_RAFT_TCP_PORT", "0"), ("WAL_FILE_BYTES", "1MiB")])
 }
 
 /// tracing-subscriber answers a failed write with a panic in whichever task has logged.
@@ -132,20 +53,18 @@ fn a_log_that_nobody_reads_costs_nothing() {
     ];
     for (whose, log) in logs {
         let home = tempfile::tempdir().unwrap();
-        let (mut program, addr) = program(home.path());
         // More than a pipe holds.
-        program.args(["--log-level", "trace"]).stderr(log);
-        let mut node = Running::start((program, addr));
+        let node = spec(home.path()).flags(&["--log-level", "trace"]).start_logging_to(log);
         node.wait_ready();
         drop(dead.take());
-        let mut client = Client::connect(addr);
+        let mut client = node.client();
         for n in 0..300 {
             client.put(&format!("/key-{n}"), "value").is(201);
         }
         let lost = client.get("/metrics").is(200).json()["log_lines_lost"].as_u64().unwrap();
         assert!(lost > 0 || whose == "a reader that sleeps", "{whose}: {lost}");
-        node.send("-TERM");
-        assert_eq!(node.code(), Some(0), "{whose}");
+        node.terminate();
+        assert_eq!(node.wait_ended(), Some(0), "{whose}");
     }
     drop(sleeping.0);
 }
@@ -155,19 +74,15 @@ fn a_log_that_nobody_reads_costs_nothing() {
 #[test]
 fn a_hang_up_ends_nothing_and_the_ready_line_passes_every_filter() {
     let home = tempfile::tempdir().unwrap();
-    let (mut program, addr) = program(home.path());
-    program.args(["--log-level", "somebody_else=info"]).stderr(Stdio::piped());
-    let mut node = Running::start((program, addr));
-    let mut log = BufReader::new(node.0.stderr.take().unwrap());
-    let mut ready = String::new();
-    log.read_line(&mut ready).unwrap();
-    assert!(ready.contains("ready") && ready.contains(&addr.to_string()), "{ready}");
-    for signal in ["-HUP", "-USR1", "-USR2"] {
-        node.send(signal);
-        Client::connect(addr).put("/key", signal).is(201);
+    let node = spec(home.path()).flags(&["--log-level", "somebody_else=info"]).start();
+    let ready = node.wait_next_line("");
+    assert!(ready.contains("ready") && ready.contains(&node.addr().to_string()), "{ready}");
+    for signal in ["HUP", "USR1", "USR2"] {
+        node.signal(signal);
+        node.client().put("/key", signal).is(201);
     }
-    node.send("-TERM");
-    assert_eq!(node.code(), Some(0));
+    node.terminate();
+    assert_eq!(node.wait_ended(), Some(0));
 }
 
 /// systemd starts what needs the ledger when it hears the first, and does not take a stop for a failure after the second.
@@ -183,14 +98,14 @@ fn a_service_manager_is_told_of_the_start_and_the_stop() {
         let length = manager.recv(&mut message).unwrap();
         String::from_utf8(message[..length].to_vec()).unwrap()
     };
-    let (mut program, addr) = program(&home.path().join("data"));
-    program.env("NOTIFY_SOCKET", &socket);
-    let mut node = Running::start((program, addr));
+    let node = spec(&home.path().join("data"))
+        .with_environment(&[("NOTIFY_SOCKET", socket.to_str().unwrap())])
+        .start();
     assert_eq!(hear(), "READY=1");
-    assert!(node.is_ready());
-    node.send("-TERM");
+    node.get("/readyz").is(200);
+    node.terminate();
     assert_eq!(hear(), "STOPPING=1");
-    assert_eq!(node.code(), Some(0));
+    assert_eq!(node.wait_ended(), Some(0));
 }
 
 /// A node whose purger, accept loop or fetcher was gone once went on, and said that it was well.
@@ -199,18 +114,16 @@ fn a_service_manager_is_told_of_the_start_and_the_stop() {
 fn a_panic_in_any_task_ends_the_process_with_its_name() {
     let log_of = |planted: Option<&str>| {
         let home = tempfile::tempdir().unwrap();
-        let (mut program, addr) = program(home.path());
-        program.args(["--log-level", "info,scribe_ledger::runtime=trace"]).stderr(Stdio::piped());
-        planted.map(|task| program.env("PLANTED_PANIC", task));
-        let mut node = Running::start((program, addr));
-        let log = node.0.stderr.take().unwrap();
-        let reader = thread::spawn(move || std::io::read_to_string(log).unwrap());
+        let node = spec(home.path())
+            .flags(&["--log-level", "info,scribe_ledger::runtime=trace"])
+            .with_environment(planted.map(|task| ("PLANTED_PANIC", task)).as_slice())
+            .start();
         if planted.is_none() {
             node.wait_ready();
-            Client::connect(addr).put("/key", "value").is(201);
-            node.send("-TERM");
+            node.client().put("/key", "value").is(201);
+            node.terminate();
         }
-        (node.code(), reader.join().unwrap())
+        (node.wait_ended(), node.said())
     };
     let (code, log) = log_of(None);
     assert_eq!(code, Some(0));
@@ -249,27 +162,19 @@ fn a_panic_in_any_task_ends_the_process_with_its_name() {
 #[test]
 fn clients_leave_the_log_its_descriptors() {
     let home = tempfile::tempdir().unwrap();
-    let (program, addr) = program(home.path());
-    let mut limited = Command::new("sh");
-    limited
-        .args(["-c", "ulimit -n 256 && exec \"$0\" \"$@\""])
-        .arg(program.get_program())
-        .args(program.get_args());
-    limited.envs(program.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    let mut node = Running::start((limited, addr));
-    node.wait_ready();
-    let mut client = Client::connect(addr);
-    let crowd: Vec<_> = (0..300).map(|_| std::net::TcpStream::connect(addr).unwrap()).collect();
+    let node = Spec { ulimit: Some("-n 256".into()), ..spec(home.path()) }.start_ready();
+    let mut client = node.client();
+    let crowd: Vec<_> = (0..300).map(|_| std::net::TcpStream::connect(node.addr()).unwrap()).collect();
     // The last of them is told that there are too many, or nothing.
-    let mut last = Client::connect(addr);
+    let mut last = node.client();
     assert!(last.answer(false).is_ok_and(|answer| answer.status == 503) || last.is_closed_within(PATIENCE));
     for n in 0..60 {
         // Each log file holds ten.
         client.put(&format!("/key-{n}"), vec![7; 100_000]).is(201);
     }
     drop(crowd);
-    node.send("-TERM");
-    assert_eq!(node.code(), Some(0));
+    node.terminate();
+    assert_eq!(node.wait_ended(), Some(0));
 }
 
 /// A disk that failed under the index once brought hundreds of warnings a second, for ever.
@@ -280,32 +185,24 @@ fn an_index_that_cannot_be_written_holds_up_nobody_and_is_said_once() {
     // Where the index's directory would be.
     let in_its_place = home.path().join("index");
     std::fs::write(&in_its_place, "").unwrap();
-    let (mut program, addr) = program(home.path());
-    program.env("SCRIBE_STORAGE_SEGMENT_SIZE", "64KiB").stderr(Stdio::piped());
-    let mut node = Running::start((program, addr));
-    let log = node.0.stderr.take().unwrap();
-    let reader = thread::spawn(move || std::io::read_to_string(log).unwrap());
-    node.wait_ready();
-    let mut client = Client::connect(addr);
+    let node = spec(home.path()).with(&[("STORAGE_SEGMENT_SIZE", "64KiB")]).start_ready();
+    let mut client = node.client();
     // More segments than may wait for an index that works.
     for n in 0..100 {
         client.put(&format!("/key-{n}"), vec![n; 70_000]).is(201);
     }
     let status = |client: &mut Client| client.get("/api/v1/status").is(200).json();
-    let deadline = Instant::now() + PATIENCE;
-    while status(&mut client)["records"]["sealed"].as_u64() < Some(99) {
-        assert!(Instant::now() < deadline, "segments wait for the index: {}", status(&mut client));
-    }
+    wait_until("segments do not wait for the index", || {
+        status(&mut client)["records"]["sealed"].as_u64() >= Some(99)
+    });
     assert!(status(&mut client)["index"]["error"].is_string());
     assert_eq!(client.get("/key-3").is(200).body, vec![3; 70_000]);
     std::fs::remove_file(&in_its_place).unwrap();
-    while !status(&mut client)["index"]["error"].is_null() {
-        assert!(Instant::now() < deadline, "the index is not tried again");
-    }
+    wait_until("the index is tried again", || status(&mut client)["index"]["error"].is_null());
     assert_eq!(client.get("/key-3").is(200).body, vec![3; 70_000]);
-    node.send("-TERM");
-    assert_eq!(node.code(), Some(0));
-    let log = reader.join().unwrap();
+    node.terminate();
+    assert_eq!(node.wait_ended(), Some(0));
+    let log = node.said();
     assert_eq!(log.matches("the index does not answer").count(), 1, "{log}");
 }
 

@@ -1,10 +1,11 @@
 //! Data directories of a release, opened by today's programs: every record is there, bit for bit, and more can be written.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use scribe_ledger::{Ledger, types::Op};
 use support::{
     process::{Node, Spec},
+    programs,
     unpacked::{checkpoint, unpack},
     wait::{wait_for, wait_until},
 };
@@ -52,7 +53,7 @@ fn reads_and_writes(node: &Node) {
 
 #[track_caller]
 fn scribe(arguments: &[&str]) -> String {
-    let output = Command::new(env!("CARGO_BIN_EXE_scribe")).args(arguments).output().unwrap();
+    let output = programs::scribe().args(arguments).output().unwrap();
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said).into_owned();
     assert_eq!(output.status.code(), Some(0), "scribe {arguments:?}: {said}");

@@ -481,16 +481,9 @@ fn play_caught(seed: u64, sabotage: Sabotage) -> Result<Summary, String> {
     })
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[test]
 fn nothing_promised_is_lost() {
-    let seeds = match number("SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("SIM_SEEDS").unwrap_or(SEEDS),
-    };
+    let seeds = support::sim::seeds(SEEDS);
     let (mut records, mut answered, mut lives) = (0, 0, 0);
     for seed in seeds {
         match play_caught(seed, Sabotage::default()) {

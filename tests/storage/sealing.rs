@@ -3,13 +3,11 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use scribe_ledger::{Ledger, config::Config, ledger::Batch};
-use support::damage::Original;
-
-const PATIENCE: Duration = Duration::from_secs(60);
+use support::{damage::Original, wait::wait_until};
 
 fn config(data_dir: &Path) -> Config {
     let mut config = Config::default();
@@ -28,15 +26,6 @@ fn bytes_in(dir: &Path) -> u64 {
 fn segments_in(data_dir: &Path) -> usize {
     let names = fs::read_dir(data_dir.join("segments")).unwrap().map(|entry| entry.unwrap().file_name());
     names.filter(|name| name.to_string_lossy().ends_with(".seg")).count()
-}
-
-#[expect(clippy::disallowed_methods, reason = "a real process is waited for")]
-fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not within a minute: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use scribe_ledger::{
     types::LogIndex,
     wal::{Driver, LogEntry, LogId, Wal, WalHealth, WalOptions},
 };
-use tokio::time::Instant;
+use support::wait::wait_until;
 
 const KIB: usize = 1 << 10;
 
@@ -51,7 +51,7 @@ fn append(wal: &Wal, entries: Vec<LogEntry>) {
 /// A lone caller may write for itself: what it wrote is durable when it returns, what others queue meanwhile
 /// keeps its order, and the last group is certified although the thread slept through it.
 #[test]
-fn one_that_appends_alone_may_write_it_at_once() {
+fn a_lone_appender_may_write_its_entry_at_once() {
     let home = tempfile::tempdir().unwrap();
     let (env, dir) = (real_env(), home.path().join("wal"));
     let wal = open(&env, &dir, WalIo::Auto);
@@ -75,11 +75,7 @@ fn one_that_appends_alone_may_write_it_at_once() {
     }
     eprintln!("{at_once} of {count} were durable at once");
     let groups = wal.metrics().groups;
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while wal.metrics().groups == groups {
-        assert!(Instant::now() < deadline, "no closing group");
-        std::thread::yield_now();
-    }
+    wait_until("a closing group is written", || wal.metrics().groups != groups);
     // The process dies.
     drop(wal);
     let wal = open(&env, &dir, WalIo::Auto);
@@ -181,11 +177,7 @@ fn is_certified_when_idle(io: WalIo) {
     wal.save_committed(id(0)).unwrap();
     let on_disk = || scribe_ledger::wal::groups(&env, &dir).unwrap();
     let certified = || on_disk().last().unwrap().closing;
-    let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
-    while !certified() {
-        assert!(tokio::time::Instant::now() < deadline, "an idle log certifies its last group");
-        std::thread::yield_now();
-    }
+    wait_until("an idle log certifies its last group", certified);
     let groups = on_disk().len();
     #[expect(clippy::disallowed_methods, reason = "that nothing happens shows only while time passes")]
     std::thread::sleep(Duration::from_millis(100));

@@ -2,7 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
     sync::Arc,
 };
 
@@ -12,6 +12,7 @@ use scribe_ledger::{
     segment::{COMMITMENT_BYTES_MIN, FinishInfo, RecordRef, SegmentHead, SegmentWriter, file_name},
     types::{LogId, LogIndex, Op, SegmentId, Seq},
 };
+use support::programs;
 
 pub const SEGMENTS: u64 = 4;
 pub const SEGMENT_RECORDS: u64 = 700;
@@ -107,13 +108,7 @@ fn write_segment(dir: &Path, id: u64, seed: u64, tree: &mut Growth, roots: &mut 
 
 /// Runs the real program, away from the configuration of whoever runs the test.
 pub fn scribe(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_scribe"))
-        .args(arguments)
-        .env_remove("SCRIBE_SERVER")
-        .env_remove("XDG_CONFIG_HOME")
-        .env_remove("HOME")
-        .output()
-        .unwrap()
+    programs::scribe().args(arguments).output().unwrap()
 }
 
 pub fn stdout(output: &Output) -> String {
@@ -122,9 +117,4 @@ pub fn stdout(output: &Output) -> String {
 
 pub fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
-}
-
-#[track_caller]
-pub fn exits_with(output: &Output, code: i32) {
-    assert_eq!(output.status.code(), Some(code), "{}\n{}", stdout(output), stderr(output));
 }

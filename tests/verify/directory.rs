@@ -22,9 +22,10 @@ use scribe_ledger::{
     verify::{Note, Plan, Progress, Report},
 };
 use serde_json::{Value as Json, json};
+use support::programs::exits_with;
 use tokio::time::Instant;
 
-use super::built::{Built, SEGMENT_RECORDS, SEGMENTS, exits_with, scribe, stderr, stdout};
+use super::built::{Built, SEGMENT_RECORDS, SEGMENTS, scribe, stderr, stdout};
 
 const FLIPS: u64 = 1_000;
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -3,9 +3,10 @@
 use std::{fs, path::PathBuf, process::Output};
 
 use serde_json::Value as Json;
+use support::programs::exits_with;
 
 use super::{
-    built::{exits_with, scribe, stderr, stdout},
+    built::{scribe, stderr, stdout},
     tile_log::{Lie, ORIGIN, TileLog, signer},
 };
 

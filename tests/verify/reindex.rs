@@ -4,9 +4,10 @@ use std::{fs, path::Path, time::Duration};
 
 use scribe_ledger::{Ledger, config::Config};
 use serde_json::Value as Json;
+use support::programs::exits_with;
 use tokio::time::Instant;
 
-use super::built::{exits_with, scribe, stderr, stdout};
+use super::built::{scribe, stderr, stdout};
 
 const KEYS: u64 = 500;
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -3,14 +3,15 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
 };
 
 use scribe_ledger::proof::key::Signer;
 use serde_json::Value as Json;
+use support::programs::{self, exits_with};
 
 use super::{
-    built::{exits_with, scribe, stderr, stdout},
+    built::{scribe, stderr, stdout},
     fake_log::{FakeLog, Lie, ORIGIN, signer},
 };
 
@@ -160,8 +161,8 @@ fn each_log_is_remembered_in_the_users_configuration_directory() {
     let visitor = Visitor::of(3);
     let url = visitor.log.url();
     let visit = |variable: &str, value: &Path| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_scribe"));
-        command.env_remove("XDG_CONFIG_HOME").env_remove("HOME").env(variable, value);
+        let mut command = programs::scribe();
+        command.env(variable, value);
         command.args(["--server", &url, "verify"]).output().unwrap()
     };
     let name = "scribe/checkpoints/scribe%2F0123456789abcdef%2F1.json";

@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn all_of_them_end_together() {
+    fn all_started_nodes_end_together() {
         let (_dir, path) = program(&format!("{READY}; trap 'exit 0' TERM; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
         let pids = [nodes.start().unwrap().pid, nodes.start().unwrap().pid];

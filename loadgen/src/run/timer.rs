@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_wakes_when_it_should_again_and_again_and_after_being_dropped_half_way() {
+    fn the_timer_wakes_when_it_should_again_and_again_and_after_being_dropped_half_way() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let timer = Timer::new().unwrap();

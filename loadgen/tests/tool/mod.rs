@@ -3,15 +3,9 @@
 // Every test crate uses another part of it.
 #![allow(dead_code)]
 
-use std::{
-    process::{Child, Command, Output, Stdio},
-    time::{Duration, Instant},
-};
+use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
-
-/// How long anything may take that should happen soon.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 pub fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_scribe-loadgen"));
@@ -33,21 +27,6 @@ pub fn start(arguments: &[&str]) -> Child {
 /// Waits for its end.
 pub async fn end_of(child: Child) -> Output {
     tokio::task::spawn_blocking(move || child.wait_with_output().unwrap()).await.unwrap()
-}
-
-/// Sends a signal by its name.
-pub fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status().unwrap();
-    assert!(status.success(), "kill -s {name} {pid}");
-}
-
-/// Waits until something is so.
-pub async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "never: {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 pub fn stdout(output: &Output) -> &str {

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_waits_does_not_wait_longer() {
+    fn a_callers_patience_bounds_the_timeouts() {
         let secs = Duration::from_secs;
         let usual = S3Options::new("b", "r", given("id", "key"));
         let within = |time| usual.clone().within(time);

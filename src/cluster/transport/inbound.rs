@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_is_not_admitted_any_more_has_to_leave() {
+    async fn a_peer_that_is_not_admitted_any_more_has_to_leave() {
         let inbound = Arc::new(Inbound::default());
         let mut gone = inbound.enter(&peer(1), 3).await;
         let mut stays = inbound.enter(&peer(2), 3).await;

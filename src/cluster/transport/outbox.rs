@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_waits_for_room_is_woken_by_what_is_written() {
+    async fn a_sender_that_waits_for_room_is_woken_by_what_is_written() {
         let outbox = Outbox::new(1_000);
         (0..3).for_each(|_| outbox.push(frame(900)));
         let mut drained = Box::pin(outbox.drained());

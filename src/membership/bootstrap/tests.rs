@@ -74,7 +74,7 @@ fn one_id_is_not_for_two() {
 }
 
 #[test]
-fn whoever_hears_a_cluster_joins_it_and_founds_nothing() {
+fn a_node_that_hears_a_cluster_joins_it_and_founds_nothing() {
     let reports = [of(2, "a", true), fresh(3), of(4, "a", true), of(5, "a", false)];
     for options in [PEERS, BOOTSTRAP, REJOIN, THREE] {
         assert_eq!(decide(&me(1), options, &reports, 0), joining("a", &[2, 4]));
@@ -97,7 +97,7 @@ fn bootstrap_founds_once_nobody_can_know_better() {
 }
 
 #[test]
-fn who_was_stopped_before_it_had_founded_does_so_now() {
+fn a_founder_that_was_stopped_before_it_had_founded_does_so_now() {
     let me = Me { founds: Some("a".into()), ..me(1) };
     let others = [of(2, "a", false), of(3, "a", false)];
     assert_eq!(decide(&me, BOOTSTRAP, &others, 0), Decision::BootstrapAlone);
@@ -168,7 +168,7 @@ proptest! {
     }
 
     #[test]
-    fn nobody_founds_beside_a_cluster_or_a_log(
+    fn no_node_founds_beside_a_cluster_or_a_log(
         reports in prop::collection::vec(any_report(), 0..8), unheard in 0usize..2,
         bootstrap in any::<bool>(), rejoin in any::<bool>(), expect in 0usize..5,
     ) {

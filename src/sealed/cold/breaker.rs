@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn it_opens_by_failures_in_a_row_and_closes_by_one_success() {
+    fn the_breaker_opens_by_failures_in_a_row_and_closes_by_one_success() {
         let (mut breaker, now) = (Breaker::default(), Instant::now());
         for _ in 0..2 {
             assert!(breaker.note_failure(failed(now, Failure::Away)), "it is told once");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn one_at_a_time_tries_whether_it_is_back() {
+    fn one_read_at_a_time_tries_whether_the_store_is_back() {
         let (mut breaker, began) = (Breaker::default(), Instant::now());
         for _ in 0..3 {
             breaker.note_failure(failed(began, Failure::Away));

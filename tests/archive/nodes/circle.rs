@@ -5,13 +5,13 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use scribe_ledger::{archive::Entry, state::link::Link};
 use serde_json::{Value, json};
 use support::{
     process::{Node, Spec},
+    programs,
     trio::{common_leader, wait_members, wait_same_trees},
     wait::{wait_for, wait_until},
 };
@@ -60,14 +60,7 @@ pub fn archived(home: &Path, archive: &Path, records: u64) -> Node {
 
 #[track_caller]
 pub fn scribe(arguments: &[&str]) -> Value {
-    let output = Command::new(env!("CARGO_BIN_EXE_scribe"))
-        .args(["--format", "json"])
-        .args(arguments)
-        .env_remove("SCRIBE_SERVER")
-        .env_remove("XDG_CONFIG_HOME")
-        .env_remove("HOME")
-        .output()
-        .unwrap();
+    let output = programs::scribe().args(["--format", "json"]).args(arguments).output().unwrap();
     let (told, said) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
     assert!(output.status.success(), "{arguments:?}: {told} {said}");
     serde_json::from_str(&told).unwrap_or_else(|error| panic!("{error}: {told}"))

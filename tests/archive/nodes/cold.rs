@@ -229,7 +229,7 @@ const SOON: Duration = Duration::from_secs(3);
 fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
     let (runtime, home) = (runtime(), tempfile::tempdir().unwrap());
     // What is written meanwhile stays here: the faults are for reads.
-    let Cold { mut node, server, expected, .. } =
+    let Cold { node, server, expected, .. } =
         cold(home.path(), &runtime, &[("STORAGE_TIERING_MAX_LAG_SECS", "3600")]);
     let (heard, is_over) = (Heard::default(), AtomicBool::new(false));
     // What may happen together, once, and then again and again until reads are refused.
@@ -301,8 +301,13 @@ fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
     }
     assert!(heard.refused("gone").iter().any(|why| why.contains("there is no such")));
     assert!(metric(&node, "scribe_archive_download_errors_total") > 20.0);
+    node.stop();
+}
 
-    // A key that is none any more: what is cold is refused, what is here is not, and a start waits for neither.
+#[test]
+fn a_revoked_key_of_the_bucket_stops_cold_reads_and_nothing_else() {
+    let (runtime, home) = (runtime(), tempfile::tempdir().unwrap());
+    let Cold { mut node, server: _server, expected, .. } = cold(home.path(), &runtime, &[]);
     let good = node.spec.clone();
     node.stop();
     node.spec = good.clone().with(&[("STORAGE_S3_SECRET_ACCESS_KEY", "guessed")]);

@@ -23,6 +23,7 @@ use scribe_ledger::{
 };
 use support::{
     process::Spec,
+    programs,
     way::{Behind, Call, Way},
 };
 
@@ -218,7 +219,7 @@ fn a_node_that_is_killed_at_any_step_of_leaving_has_everything() {
         vec!["verify", dir.to_str().unwrap()],
         vec!["verify", "--archive", dir.join("archive").to_str().unwrap()],
     ] {
-        let output = Command::new(env!("CARGO_BIN_EXE_scribe")).args(arguments).output().unwrap();
+        let output = programs::scribe().args(arguments).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }

@@ -1,12 +1,13 @@
 //! A ledger whose files have left is lost and restored, twice: in each life files leave for objects of all epochs, what
 //! binds the epochs stays, and everything is read as it was before the first.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use scribe_ledger::state::link::Link;
 use serde_json::Value;
 use support::{
     process::{Node, Spec},
+    programs,
     wait::{wait_for, wait_until},
 };
 
@@ -32,8 +33,7 @@ fn spec(home: &Path, name: &str) -> Spec {
 fn restore(home: &Path, name: &str, records: u64) -> Spec {
     let (from, to) = (home.join("archive"), home.join(name));
     let arguments = ["restore", "--from", from.to_str().unwrap(), "--data-dir", to.to_str().unwrap()];
-    let output =
-        Command::new(env!("CARGO_BIN_EXE_scribe")).arg("--format=json").args(arguments).output().unwrap();
+    let output = programs::scribe().arg("--format=json").args(arguments).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let told: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(told["records"], records, "{told}");
@@ -139,7 +139,7 @@ fn what_has_left_in_one_epoch_is_read_in_all_later_ones() {
         &["verify", "--archive", archive.to_str().unwrap()],
         &["verify", third.spec.dir.to_str().unwrap()],
     ] {
-        let output = Command::new(env!("CARGO_BIN_EXE_scribe")).args(arguments).output().unwrap();
+        let output = programs::scribe().args(arguments).output().unwrap();
         assert!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stdout));
     }
     third.stop();

@@ -39,7 +39,7 @@ fn archive_some(seed: u64, prepare: impl FnOnce(&Group)) -> u64 {
             let archive = Arc::new(Behind::new(ReadOnly(group.disks[0].archive.clone())));
             values.extend(bucket::values(archive, Path::new(ARCHIVE), entry).await);
         }
-        let node = group.nodes[0].as_ref().unwrap();
+        let node = &group[0];
         assert_eq!(values.len() as u64, node.info().sealed().0);
         assert!(values.iter().all(|value| value.starts_with(b"first-")));
         group.disks[0].archive.ops()

@@ -1,5 +1,7 @@
 //! The old cluster was not stopped: it archives on between a restore from its archive and the new cluster's first look.
 
+use support::programs;
+
 use super::{
     circle::{archived, has_all, restore, scribe, spec, write},
     real::wait_archived,
@@ -24,11 +26,8 @@ fn what_the_old_cluster_archived_meanwhile_is_told_and_brought_back() {
     old.stop();
     new.stop();
     let verify = |arguments: &[&str], code| {
-        let output = std::process::Command::new(env!("CARGO_BIN_EXE_scribe"))
-            .args(["verify", "--archive", place])
-            .args(arguments)
-            .output()
-            .unwrap();
+        let output =
+            programs::scribe().args(["verify", "--archive", place]).args(arguments).output().unwrap();
         let told = String::from_utf8_lossy(&output.stdout).into_owned();
         assert_eq!(output.status.code(), Some(code), "{told}");
         told

@@ -11,7 +11,7 @@ use scribe_ledger::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::group::{Group, PATIENCE};
+use super::group::Group;
 
 fn cold(node: &Node) -> u64 {
     node.info().sealed_sizes().cold_segments
@@ -37,20 +37,9 @@ async fn read_all(node: &Node, tag: &str) -> u64 {
 
 /// Waits until every member's files have left, but the newest.
 async fn wait_cold(group: &mut Group) {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        group.tend().await;
-        let left: Vec<_> =
-            group.nodes.iter().flatten().map(|node| (cold(node), node.proofs().segments().len())).collect();
-        // The newest stays; one that holds no records has nothing to leave.
-        if left.len() == group.nodes.len()
-            && left.iter().all(|(cold, all)| *cold >= 3 && cold + 4 >= *all as u64)
-        {
-            return;
-        }
-        assert!(Instant::now() < deadline, "files do not leave: {left:?}");
-        sleep(Duration::from_millis(100)).await;
-    }
+    // The newest stays; one that holds no records has nothing to leave.
+    let have_left = |node: &Node| cold(node) >= 3 && cold(node) + 4 >= node.proofs().segments().len() as u64;
+    group.tend_until("the files leave", |cluster| cluster.running().all(have_left)).await;
 }
 
 /// However long the archive was away, nobody waits longer than `archival_check_interval_secs` once it is back.
@@ -61,8 +50,8 @@ fn files_leave_soon_after_the_archive_is_back() {
         group.disks[0].route.is_cut.store(true, Relaxed);
         group.write("one", 400).await;
         sleep(Duration::from_secs(600)).await;
-        let info = group.nodes[0].as_ref().unwrap().info();
-        assert_eq!((cold(group.nodes[0].as_ref().unwrap()), info.archived()), (0, Seq(0)));
+        let info = group[0].info();
+        assert_eq!((cold(&group[0]), info.archived()), (0, Seq(0)));
         group.disks[0].route.is_cut.store(false, Relaxed);
         let back = Instant::now();
         wait_cold(&mut group).await;
@@ -80,7 +69,7 @@ fn members_with_private_archives_never_let_a_file_go() {
             group.settle().await;
             sleep(Duration::from_secs(20)).await;
             group.tend().await;
-            for node in group.nodes.iter().flatten() {
+            for node in group.running() {
                 assert_eq!(cold(node), 0, "round {round}");
                 assert_eq!(read_all(node, "private").await, node.info().sealed().0);
             }
@@ -96,7 +85,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
     for seed in 0..4 {
         sim::runtime(seed).block_on(async {
             let mut group = Group::tiered(seed, 3, true, 1).await;
-            for round in 0..5 {
+            for _ in 0..5 {
                 let at = group.rng.below(3) as usize;
                 match group.rng.below(5) {
                     0 => group.power_cut(at).await,
@@ -110,7 +99,6 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
                     }
                     _ => {}
                 }
-                let _ = round;
                 group.write("one", 60).await;
                 sleep(Duration::from_millis(group.rng.below(4_000))).await;
                 group.disks.iter().for_each(|disks| disks.own.disarm());
@@ -119,7 +107,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             }
             group.settle().await;
             wait_cold(&mut group).await;
-            for node in group.nodes.iter().flatten() {
+            for node in group.running() {
                 assert!(read_all(node, "one").await > 200);
             }
             group.check_archive(0, true).await;
@@ -129,12 +117,12 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             }
             group.tend().await;
             group.settle().await;
-            for node in group.nodes.iter().flatten() {
+            for node in group.running() {
                 assert!(cold(node) >= 3 && read_all(node, "one").await > 200);
             }
             // A stub that the disk has spoiled: the file comes back from the archive.
             let at = group.rng.below(3) as usize;
-            let node = group.nodes[at].as_ref().unwrap();
+            let node = &group[at];
             let find = |node: &Node| {
                 node.proofs().segments().iter().find(|segment| segment.stub().is_some()).unwrap().clone()
             };
@@ -150,7 +138,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             // And leaves again.
             wait_cold(&mut group).await;
             // Away is what is cold, and it says so.
-            let node = group.nodes[0].as_ref().unwrap();
+            let node = &group[0];
             group.disks[0].route.is_cut.store(true, Relaxed);
             let coldest = find(node);
             let seq = coldest.summary().head.first_seq;

@@ -8,6 +8,7 @@ use std::{
 
 use support::{
     process::{Node, Spec},
+    programs,
     trio::{specs, wait_same_trees},
     wait::wait_until,
 };
@@ -59,8 +60,7 @@ fn is_whole(node: &Node, whole: &[Vec<u8>]) {
     for (path, whole) in files(node).iter().zip(whole) {
         assert!(fs::read(path).unwrap() == *whole, "{}", path.display());
     }
-    let verify =
-        Command::new(env!("CARGO_BIN_EXE_scribe")).arg("verify").arg(&node.spec.dir).output().unwrap();
+    let verify = programs::scribe().arg("verify").arg(&node.spec.dir).output().unwrap();
     assert!(verify.status.success(), "{}", String::from_utf8_lossy(&verify.stderr));
 }
 

@@ -1,12 +1,6 @@
 //! The real program with a bucket: an S3 server in the test's process, with signature checks.
 
-use std::{
-    collections::BTreeMap,
-    fs, io,
-    path::Path,
-    process::{Command, Output},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, fs, io, path::Path, process::Output, sync::Arc};
 
 use scribe_ledger::{
     archive::{Entry, Store, s3::S3Store},
@@ -15,6 +9,7 @@ use scribe_ledger::{
 use serde_json::{Value, json};
 use support::{
     process::{Node, Spec},
+    programs,
     s3::{BUCKET, Conditions, Server},
 };
 use tokio::runtime::Runtime;
@@ -64,15 +59,7 @@ pub fn try_write(node: &Node, numbers: std::ops::Range<u64>) -> Result<(), (u64,
 
 /// The command line, which knows the server as an operator's would.
 pub fn scribe(server: &Server, arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_scribe"))
-        .args(["--format", "json"])
-        .args(arguments)
-        .env_remove("SCRIBE_SERVER")
-        .env_remove("XDG_CONFIG_HOME")
-        .env_remove("HOME")
-        .envs(server.environment())
-        .output()
-        .unwrap()
+    programs::scribe().args(["--format", "json"]).args(arguments).envs(server.environment()).output().unwrap()
 }
 
 #[track_caller]
@@ -208,12 +195,8 @@ fn what_a_start_finds_wrong_with_a_bucket_is_said_and_the_node_serves_on() {
         vec!["verify", "--archive", &place()],
         vec!["restore", "--from", &place(), "--data-dir", home.path().join("new").to_str().unwrap()],
     ] {
-        let output = Command::new(env!("CARGO_BIN_EXE_scribe"))
-            .args(&arguments)
-            .envs(server.environment())
-            .envs(guessed)
-            .output()
-            .unwrap();
+        let output =
+            programs::scribe().args(&arguments).envs(server.environment()).envs(guessed).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(3), "{said}");
         assert!(said.contains("storage.s3.secret_access_key") && !said.contains("guessed"), "{said}");

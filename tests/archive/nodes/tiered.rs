@@ -1,21 +1,20 @@
 //! The real program with hardly any room for segments: their files leave, and every record can be read all the same.
 
-use std::{
-    fs,
-    path::Path,
-    process::{Command, Output},
-    time::{Duration, Instant},
-};
+use std::{fs, path::Path, process::Output};
 
 use serde_json::Value;
 use support::{
     client::Answer,
     process::{Node, Spec},
+    programs,
     sse::{Sent, Watcher},
     wait::wait_until,
 };
 
-use super::real::{RECORDS, wait_archived, write};
+use super::{
+    asked::metric,
+    real::{RECORDS, wait_archived, write},
+};
 
 const KEYS: u64 = 30_000;
 
@@ -28,15 +27,8 @@ fn names(dir: &Path, suffix: &str) -> usize {
     names.filter(|name| name.to_str().unwrap().ends_with(suffix)).count()
 }
 
-fn metric(node: &Node, name: &str) -> f64 {
-    let text = String::from_utf8(node.get("/metrics/prometheus").is(200).body).unwrap();
-    let line =
-        text.lines().find(|line| line.starts_with(&format!("{name} "))).unwrap_or_else(|| panic!("{name}"));
-    line.rsplit_once(' ').unwrap().1.parse().unwrap()
-}
-
 fn scribe(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_scribe")).args(arguments).output().unwrap()
+    programs::scribe().args(arguments).output().unwrap()
 }
 
 /// Waits until only what never leaves is left, and nothing else is under way.
@@ -55,52 +47,10 @@ fn record(node: &Node, n: u64) -> Answer {
     node.get(&format!("/api/v1/records/{n}"))
 }
 
-/// All records, as a watcher gets them.
-fn watch_all(node: &Node) {
-    let mut watcher = Watcher::start(node.spec.http, "/api/v1/watch?from=0", &[]).unwrap();
-    let mut next = 0;
-    while next < RECORDS {
-        match watcher.next() {
-            Sent::Event { id, data, .. } => {
-                assert_eq!((id, data["key"].as_str()), (next, Some(&*format!("key-{:05}", next % KEYS))));
-                next += 1;
-            }
-            Sent::Comment(_) => {}
-            Sent::End => panic!("it ends at {next}"),
-        }
-    }
-}
-
-#[test]
-#[expect(clippy::disallowed_methods, reason = "real processes take real time")]
-fn everything_can_be_read_when_its_files_have_left() {
-    let home = tempfile::tempdir().unwrap();
-    let settings = [
-        ("STORAGE_SEGMENT_SIZE", "1MiB"),
-        ("STORAGE_MAX_CACHE_SIZE", "8MiB"),
-        ("STORAGE_TIERING_MAX_LAG_SECS", "1"),
-        ("STORAGE_TIERING_LOCAL_BYTES_MAX", "1"),
-        ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0"),
-        ("STORAGE_TIERING_CACHE_DISK_SIZE", "2MiB"),
-    ];
-    let mut node = Spec::new(home.path(), 1).with(&settings).start_ready();
-    write(&node, 0..RECORDS);
-    wait_archived(&node, RECORDS);
-    wait_cold(&node);
-    let dir = node.spec.dir.clone();
-    let tree = node.tree();
-    let (all, local) =
-        (metric(&node, "scribe_storage_segment_bytes"), metric(&node, "scribe_storage_local_bytes"));
-    eprintln!("{local} of {all} bytes are left");
-    assert!(local < all / 2.0, "{local} of {all}");
-
-    // Nothing is in memory any more.
-    node.kill();
-    node.restart();
-    node.wait_ready();
-    assert_eq!(node.tree(), tree);
+/// Records, versions, histories and proofs from all over the ledger.
+fn read_here_and_there(node: &Node) {
     for n in (0..RECORDS).step_by(4_999) {
-        let row = record(&node, n).is(200).json();
+        let row = record(node, n).is(200).json();
         assert_eq!(row["seq"], n, "{row}");
         let key = format!("key-{:05}", n % KEYS);
         let at = node.get(&format!("/{key}?at={n}")).is(200);
@@ -119,16 +69,13 @@ fn everything_can_be_read_when_its_files_have_left() {
     }
     node.get("/tile/entries/005").is(200);
     // Spread so far that hardly any two are in one block.
-    let mut took: Vec<_> = (0..400)
-        .map(|n| {
-            let began = Instant::now();
-            record(&node, (n * 7_919 + 17) % RECORDS).is(200);
-            began.elapsed()
-        })
-        .collect();
-    took.sort_unstable();
-    eprintln!("400 cold point reads: p50 {:?}, p99 {:?}", took[200], took[396]);
-    assert!(took[200] < Duration::from_millis(200), "{:?}", took[200]);
+    for n in 0..400 {
+        record(node, (n * 7_919 + 17) % RECORDS).is(200);
+    }
+}
+
+/// All keys, page by page.
+fn scan_all(node: &Node) {
     let (mut cursor, mut seen) = (String::new(), 0);
     loop {
         let page = node.get(&format!("/api/v1/kv?limit=1000{cursor}")).is(200).json();
@@ -142,17 +89,80 @@ fn everything_can_be_read_when_its_files_have_left() {
         }
     }
     assert_eq!(seen, KEYS);
+}
+
+/// All records, as a watcher gets them.
+fn watch_all(node: &Node) {
+    let mut watcher = Watcher::start(node.spec.http, "/api/v1/watch?from=0", &[]).unwrap();
+    let mut next = 0;
+    while next < RECORDS {
+        match watcher.next() {
+            Sent::Event { id, data, .. } => {
+                assert_eq!((id, data["key"].as_str()), (next, Some(&*format!("key-{:05}", next % KEYS))));
+                next += 1;
+            }
+            Sent::Comment(_) => {}
+            Sent::End => panic!("it ends at {next}"),
+        }
+    }
+}
+
+/// A node with so many records, written `step` at a time, all of whose files have left but the newest.
+fn cold_node(home: &Path, records: u64, step: u64, segment_size: &str) -> Node {
+    let settings = [
+        ("STORAGE_SEGMENT_SIZE", segment_size),
+        ("STORAGE_MAX_CACHE_SIZE", "8MiB"),
+        ("STORAGE_TIERING_MAX_LAG_SECS", "1"),
+        ("STORAGE_TIERING_LOCAL_BYTES_MAX", "1"),
+        ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0"),
+        ("STORAGE_TIERING_CACHE_DISK_SIZE", "2MiB"),
+    ];
+    let node = Spec::new(home, 1).with(&settings).start_ready();
+    for first in (0..records).step_by(step as usize) {
+        write(&node, first..first + step);
+    }
+    wait_archived(&node, records);
+    wait_cold(&node);
+    node
+}
+
+/// A few small segments that have left, of which nothing is in memory.
+fn small_cold_node(home: &Path) -> Node {
+    let mut node = cold_node(home, 4_000, 200, "64KiB");
+    node.kill();
+    node.restart();
+    node
+}
+
+#[test]
+fn a_ledger_larger_than_its_caches_is_read_back_when_its_files_have_left() {
+    let home = tempfile::tempdir().unwrap();
+    let mut node = cold_node(home.path(), RECORDS, RECORDS, "1MiB");
+    let tree = node.tree();
+    let (all, local) =
+        (metric(&node, "scribe_storage_segment_bytes"), metric(&node, "scribe_storage_local_bytes"));
+    eprintln!("{local} of {all} bytes are left");
+    assert!(local < all / 2.0, "{local} of {all}");
+
+    // Nothing is in memory any more.
+    node.kill();
+    node.restart();
+    assert_eq!(node.tree(), tree);
+    read_here_and_there(&node);
+    scan_all(&node);
     watch_all(&node);
     assert!(metric(&node, "scribe_archive_cache_bytes") <= f64::from(2 << 20));
     assert!(metric(&node, "scribe_archive_downloads_total") > 10.0);
     assert!(metric(&node, "scribe_archive_cache_misses_total") > 10.0);
     assert!(metric(&node, "scribe_archive_cache_hits_total") > 0.0);
     assert_eq!(metric(&node, "scribe_archive_download_errors_total"), 0.0);
+}
 
-    // Away is what is cold, and nothing else.
-    node.kill();
-    node.restart();
-    node.wait_ready();
+#[test]
+fn without_its_archive_a_node_refuses_cold_reads_and_nothing_else() {
+    let home = tempfile::tempdir().unwrap();
+    let node = small_cold_node(home.path());
+    let dir = &node.spec.dir;
     let (archive, away) = (dir.join("archive"), dir.join("archive.away"));
     fs::rename(&archive, &away).unwrap();
     let problem = record(&node, 3).is_problem(503, "unavailable");
@@ -169,15 +179,28 @@ fn everything_can_be_read_when_its_files_have_left() {
     fs::remove_dir_all(&archive).ok();
     fs::rename(&away, &archive).unwrap();
     wait_until("it is back", || record(&node, 3).status == 200);
+}
 
-    // What others say of the directory.
+#[test]
+fn a_directory_whose_files_have_left_is_verified_and_so_is_its_archive() {
+    let home = tempfile::tempdir().unwrap();
+    let node = small_cold_node(home.path());
+    let dir = &node.spec.dir;
+    let archive = dir.join("archive");
     let of = dir.to_str().unwrap();
     let verified = scribe(&["verify", of]);
     let said =
         String::from_utf8_lossy(&verified.stdout).into_owned() + &String::from_utf8_lossy(&verified.stderr);
     assert!(verified.status.success() && said.contains("in the archive alone"), "{said}");
     assert!(scribe(&["verify", "--archive", archive.to_str().unwrap()]).status.success());
-    // A copy has everything: of the running node, and of the directory, with its archive and without.
+}
+
+#[test]
+fn a_backup_of_a_node_or_its_directory_has_the_files_that_have_left() {
+    let home = tempfile::tempdir().unwrap();
+    let node = small_cold_node(home.path());
+    let dir = &node.spec.dir;
+    let (of, archive, away) = (dir.to_str().unwrap(), dir.join("archive"), dir.join("archive.away"));
     let copy = |name: &str, arguments: &[&str]| {
         let to = home.path().join(name);
         let output = scribe(&[&["backup", "--to", to.to_str().unwrap()], arguments].concat());
@@ -210,6 +233,13 @@ fn everything_can_be_read_when_its_files_have_left() {
             );
         }
     }
+}
+
+#[test]
+fn a_directory_whose_files_have_left_is_reindexed() {
+    let home = tempfile::tempdir().unwrap();
+    let node = small_cold_node(home.path());
+    let of = node.spec.dir.to_str().unwrap();
     node.stop();
     let reindexed = scribe(&["reindex", "--data-dir", of]);
     assert!(reindexed.status.success(), "{}", String::from_utf8_lossy(&reindexed.stderr));

@@ -13,21 +13,10 @@ use scribe_ledger::{
     sim::{self, SimIo},
     types::Seq,
 };
-use tokio::time::{Instant, sleep};
+use support::sim::Cluster;
+use tokio::time::sleep;
 
-use super::{
-    disks::ARCHIVE,
-    group::{Group, PATIENCE},
-};
-
-async fn wait_until(group: &Group, what: &str, is_so: impl Fn(&Group) -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so(group) {
-        let status = group.nodes[0].as_ref().unwrap().info().status();
-        assert!(Instant::now() < deadline, "{what}: {status:?}");
-        sleep(Duration::from_millis(50)).await;
-    }
-}
+use super::{disks::ARCHIVE, group::Group};
 
 /// A member on its own that has archived 300 records, the archive's disk, and what is there.
 async fn archived(seed: u64) -> (Group, SimIo, Vec<Entry>) {
@@ -39,12 +28,12 @@ async fn archived(seed: u64) -> (Group, SimIo, Vec<Entry>) {
     (group, disk, entries)
 }
 
-fn state(group: &Group) -> &'static str {
-    group.nodes[0].as_ref().unwrap().info().status().archive.state
+fn state(group: &Cluster) -> &'static str {
+    group[0].info().status().archive.state
 }
 
-fn applied(group: &Group) -> u64 {
-    group.nodes[0].as_ref().unwrap().info().applied().0
+fn applied(group: &Cluster) -> u64 {
+    group[0].info().applied().0
 }
 
 fn marker() -> PathBuf {
@@ -58,8 +47,8 @@ fn a_store_that_was_away_is_caught_up_with() {
         group.disks[0].route.is_cut.store(true, Relaxed);
         group.write("away", 400).await;
         assert_eq!(applied(&group), 400, "writes do not wait for the archive");
-        wait_until(&group, "it is said", |group| state(group) == "away").await;
-        let info = group.nodes[0].as_ref().unwrap().info();
+        group.wait_until("it is said", |group| state(group) == "away").await;
+        let info = group[0].info();
         let behind = info.archive_lag();
         assert!(behind.segments > 5 && behind.bytes > 0 && info.archived() == Seq(0), "{behind:?}");
         let status = info.status();
@@ -79,7 +68,7 @@ fn a_store_that_was_away_is_caught_up_with() {
 fn a_ledger_without_records_leaves_no_mark_in_its_archive() {
     sim::runtime(2).block_on(async {
         let mut group = Group::start(2, 1, true).await;
-        wait_until(&group, "it has been seen", |group| state(group) == "ok").await;
+        group.wait_until("it has been seen", |group| state(group) == "ok").await;
         sleep(Duration::from_secs(5)).await;
         // It may still make way for another ledger, whose archive this is then.
         assert!(group.disks[0].archive.open(&marker(), OpenMode::Read).is_err());
@@ -97,9 +86,9 @@ fn an_archive_that_goes_away_is_noticed_within_the_interval() {
         group.write("first", 100).await;
         group.settle().await;
         group.disks[0].route.is_cut.store(true, Relaxed);
-        wait_until(&group, "it is said", |group| state(group) == "away").await;
+        group.wait_until("it is said", |group| state(group) == "away").await;
         group.disks[0].route.is_cut.store(false, Relaxed);
-        wait_until(&group, "it is back", |group| state(group) == "ok").await;
+        group.wait_until("it is back", |group| state(group) == "ok").await;
     });
 }
 
@@ -116,8 +105,8 @@ fn another_ledgers_archive_is_left_alone_until_that_is_put_right() {
         let disk = group.disks[0].archive.clone();
         mark(&disk, LedgerId([9; 16]));
         group.write("first", 200).await;
-        wait_until(&group, "it is refused", |group| state(group) == "refused").await;
-        let status = group.nodes[0].as_ref().unwrap().info().status();
+        group.wait_until("it is refused", |group| state(group) == "refused").await;
+        let status = group[0].info().status();
         assert!(status.archive.error.unwrap().contains("is the archive of the ledger 0909"));
         sleep(Duration::from_secs(20)).await;
         let names = disk.list(Path::new(ARCHIVE)).unwrap();
@@ -143,7 +132,7 @@ fn an_archive_that_is_not_mounted_any_more_is_not_begun_anew() {
         disk.remove(&marker()).unwrap();
         disk.remove(&fence).unwrap();
         group.write("second", 100).await;
-        wait_until(&group, "it is refused", |group| state(group) == "refused").await;
+        group.wait_until("it is refused", |group| state(group) == "refused").await;
         // Nor does an audit claim what is there.
         for _ in 0..40 {
             sleep(Duration::from_secs(1)).await;
@@ -154,8 +143,8 @@ fn an_archive_that_is_not_mounted_any_more_is_not_begun_anew() {
         // Nor is it by the next process.
         group.power_cut(0).await;
         group.start_missing().await;
-        wait_until(&group, "it is refused", |group| state(group) == "refused").await;
-        let why = group.nodes[0].as_ref().unwrap().info().status().archive.error.unwrap();
+        group.wait_until("it is refused", |group| state(group) == "refused").await;
+        let why = group[0].info().status().archive.error.unwrap();
         assert!(why.contains("is it mounted") && why.contains("archive.known"), "{why}");
         // Another one of this ledger is mounted in its place: it is completed.
         mark(&disk, ledger);
@@ -164,8 +153,8 @@ fn an_archive_that_is_not_mounted_any_more_is_not_begun_anew() {
         // And one of another ledger is not touched, although its fence might let us.
         disk.remove(&marker()).unwrap();
         mark(&disk, LedgerId([9; 16]));
-        wait_until(&group, "it is refused", |group| state(group) == "refused").await;
-        let why = group.nodes[0].as_ref().unwrap().info().status().archive.error.unwrap();
+        group.wait_until("it is refused", |group| state(group) == "refused").await;
+        let why = group[0].info().status().archive.error.unwrap();
         assert!(why.contains("is the archive of the ledger 0909"), "{why}");
     });
 }
@@ -179,10 +168,10 @@ fn an_object_that_the_archive_has_lost_is_put_back_by_who_begins_to_lead() {
         disk.set_capacity(Some(1));
         group.power_cut(0).await;
         group.start_missing().await;
-        wait_until(&group, "there is no room for it", |group| state(group) == "full").await;
+        group.wait_until("there is no room for it", |group| state(group) == "full").await;
         disk.set_capacity(None);
-        wait_until(&group, "it is back", |_| disk.open(&lost, OpenMode::Read).is_ok()).await;
-        wait_until(&group, "all is well", |group| state(group) == "ok").await;
+        group.wait_until("it is back", |_| disk.open(&lost, OpenMode::Read).is_ok()).await;
+        group.wait_until("all is well", |group| state(group) == "ok").await;
         // Every object is read and compared with its name.
         assert_eq!(group.check_archive(0, true).await, before);
     });
@@ -194,7 +183,7 @@ fn an_object_that_goes_under_a_leader_is_put_back() {
         let (mut group, disk, before) = archived(9).await;
         let lost = Path::new(ARCHIVE).join(before[0].object.name().as_str());
         disk.remove(&lost).unwrap();
-        wait_until(&group, "it is back", |_| disk.open(&lost, OpenMode::Read).is_ok()).await;
+        group.wait_until("it is back", |_| disk.open(&lost, OpenMode::Read).is_ok()).await;
         group.write("second", 100).await;
         group.settle().await;
         assert_eq!(group.check_archive(0, true).await[..before.len()], before);
@@ -210,18 +199,19 @@ fn an_object_that_nobody_can_put_back_is_told_and_holds_up_nothing() {
         let mut whole = vec![0; file.len().unwrap() as usize];
         file.read_at(&mut whole, 0).unwrap();
         file.set_len(7).unwrap();
-        wait_until(&group, "it is told", |group| state(group) == "broken").await;
-        let why = group.nodes[0].as_ref().unwrap().info().status().archive.error.unwrap();
+        group.wait_until("it is told", |group| state(group) == "broken").await;
+        let why = group[0].info().status().archive.error.unwrap();
         assert!(why.contains(before[0].object.name().as_str()) && why.contains("remove it"), "{why}");
         group.write("second", 100).await;
-        wait_until(&group, "what is new is archived", |group| {
-            let info = group.nodes[0].as_ref().unwrap().info();
-            info.archived() == info.applied()
-        })
-        .await;
+        group
+            .wait_until("what is new is archived", |group| {
+                let info = group[0].info();
+                info.archived() == info.applied()
+            })
+            .await;
         assert_eq!(state(&group), "broken");
         file.write_at(&whole, 0).unwrap();
-        wait_until(&group, "it is there again", |group| state(group) == "ok").await;
+        group.wait_until("it is there again", |group| state(group) == "ok").await;
         assert_eq!(group.check_archive(0, true).await[..before.len()], before);
     });
 }
@@ -237,10 +227,10 @@ fn what_is_not_this_ledger_stops_the_archive_and_nothing_else() {
         let (path, disk) = (Path::new(ARCHIVE).join(next), group.disks[0].archive.clone());
         disk.open(&path, OpenMode::Buffered).unwrap().write_at(b"no entry", 0).unwrap();
         group.write("second", 100).await;
-        wait_until(&group, "it is said", |group| state(group) == "broken").await;
+        group.wait_until("it is said", |group| state(group) == "broken").await;
         assert_eq!(applied(&group), 200);
         sleep(Duration::from_secs(20)).await;
-        assert_eq!(group.nodes[0].as_ref().unwrap().info().archived(), entries.last().unwrap().end_seq);
+        assert_eq!(group[0].info().archived(), entries.last().unwrap().end_seq);
         disk.remove(&path).unwrap();
         group.settle().await;
         assert!(group.check_archive(0, true).await.len() > entries.len());
@@ -254,7 +244,7 @@ fn a_full_archive_is_said_and_goes_on_when_there_is_room() {
         let disk = group.disks[0].archive.clone();
         disk.set_capacity(Some(3 << 10));
         group.write("first", 200).await;
-        wait_until(&group, "it is full", |group| state(group) == "full").await;
+        group.wait_until("it is full", |group| state(group) == "full").await;
         assert_eq!(applied(&group), 200);
         disk.set_capacity(None);
         group.settle().await;

@@ -13,9 +13,9 @@ use std::{
 };
 
 use serde_json::Value as Json;
-use support::{Server, Setup};
+use support::{Server, Setup, programs::exits_with};
 
-use super::{exits_with, scribe};
+use super::scribe;
 
 fn backup(data_dir: &Path, to: &Path) -> Json {
     let (data_dir, to) = (data_dir.to_str().unwrap(), to.to_str().unwrap());

@@ -14,10 +14,10 @@ use scribe_ledger::{
     types::SegmentId,
 };
 use serde_json::Value;
+use support::programs::exits_with;
 
 use super::{
     carrying::begin,
-    exits_with,
     ledger::{Ledger, ledger},
     scribe,
     verifying::archive,

@@ -12,10 +12,10 @@ use scribe_ledger::{
     verify::{Archived, LeftBehind},
 };
 use serde_json::Value;
+use support::programs::exits_with;
 
 use super::{
     carrying::begin,
-    exits_with,
     ledger::{LEDGER, ledger},
     objects::add_all,
     scribe, simulated_directory,

@@ -26,6 +26,7 @@ use scribe_ledger::{
     env::real::RealIo,
     sim::SimIo,
 };
+use support::programs;
 
 /// A directory on this machine's disk, for as long as the guard lives.
 fn real_directory() -> (Arc<dyn Store>, tempfile::TempDir) {
@@ -40,20 +41,5 @@ fn simulated_directory(io: &SimIo) -> Arc<dyn Store> {
 
 /// Runs the real program, away from the configuration of whoever runs the test.
 fn scribe(arguments: &[&str], environment: &[(&str, &str)]) -> Output {
-    std::process::Command::new(env!("CARGO_BIN_EXE_scribe"))
-        .args(arguments)
-        .env_remove("SCRIBE_SERVER")
-        .env_remove("XDG_CONFIG_HOME")
-        .env_remove("HOME")
-        .envs(environment.iter().copied())
-        .output()
-        .unwrap()
-}
-
-#[track_caller]
-fn exits_with(output: &Output, code: i32) -> String {
-    let text = [&output.stdout[..], &output.stderr[..]].concat();
-    let text = String::from_utf8(text).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{text}");
-    text
+    programs::scribe().args(arguments).envs(environment.iter().copied()).output().unwrap()
 }

@@ -6,9 +6,12 @@ use std::{
     sync::Arc,
 };
 
-use support::s3::{BUCKET, Server};
+use support::{
+    programs::exits_with,
+    s3::{BUCKET, Server},
+};
 
-use super::{exits_with, ledger::ledger, scribe, verifying::archive};
+use super::{ledger::ledger, scribe, verifying::archive};
 
 /// `scribe verify` of the server's archive, which is said to be at `endpoint`: its exit code has to be this one.
 fn verify(server: &Server, endpoint: &str, proxy: &[(&str, &str)], code: i32) {

@@ -7,14 +7,14 @@ use scribe_ledger::{
     env::{Env, Io, OpenMode, real::NoPeers},
     error::{Code, Result},
     node::{Bootstrap, Node, Recovered, Recovery},
-    sim::{Failure, Fault, Op, SimIo, SimNetwork, SimRng, runtime, sim_env},
+    sim::{Failure, Fault, Op, SimIo, runtime, sim_env},
     state::{batch::Draft, link::Link},
     types::{NodeId, Seq},
     verify::{Plan, Progress},
     wal::{Driver, WalOptions},
 };
-use support::sim_member::{MemberClock, config, founding};
-use tokio::time::{Instant, sleep, timeout};
+use support::sim::{Cluster, config};
+use tokio::time::{sleep, timeout};
 
 const DATA: &str = "/ledger";
 
@@ -40,37 +40,20 @@ fn value(n: u64) -> String {
 /// The disk of a leader that has answered [`ANSWERED`] records, and holds one more that it never got to the others, when
 /// the power went.
 fn survivor() -> (SimIo, NodeId) {
-    let disks = MEMBERS.map(SimIo::new);
-    let left = runtime(5).block_on(async {
-        let (network, rng, started) = (SimNetwork::new(3, 0), SimRng::new(4), Instant::now());
-        let starts = MEMBERS.iter().zip(&disks).map(|(&id, disk)| {
-            let env = Env {
-                io: Arc::new(disk.clone()),
-                clock: Arc::new(MemberClock { started, ahead_ms: 0 }),
-                rng: Arc::new(rng.fork()),
-                network: Arc::new(network.link(id)),
-                tasks: Default::default(),
-            };
-            async move {
-                let config = config(id);
-                Node::start(env, &config, founding(id, MEMBERS), options(&config)).await.unwrap()
-            }
-        });
-        let nodes = futures_util::future::join_all(starts).await;
+    let (disk, left) = runtime(5).block_on(async {
+        let cluster = Cluster::new(4, 3).start().await;
         for n in 0..ANSWERED {
-            put(&nodes[0], n).await.unwrap();
+            put(&cluster[0], n).await.unwrap();
         }
-        let leads = |node: &&Node| node.info().positions().role == "leader";
-        let leader = nodes.iter().find(leads).unwrap();
-        let id = leader.info().positions().leader_id.unwrap();
-        MEMBERS.iter().filter(|other| **other != id).for_each(|other| network.unplug(*other));
+        let at = cluster.leader().unwrap();
+        let (leader, id) = (&cluster[at], cluster.machines[at].id);
+        MEMBERS.iter().filter(|other| **other != id).for_each(|other| cluster.network.unplug(*other));
         assert!(
             timeout(Duration::from_millis(200), put(leader, ANSWERED)).await.is_err(),
             "nobody hears of it"
         );
-        id
+        (cluster.machines[at].disk.clone(), id)
     });
-    let disk = disks[left as usize - 1].clone();
     disk.crash();
     disk.restart();
     (disk, left)

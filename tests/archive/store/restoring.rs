@@ -1,6 +1,6 @@
 //! `scribe restore`: a directory out of an archive, whatever breaks off on the way, and a node on it that goes on.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use scribe_ledger::{
@@ -19,10 +19,9 @@ use scribe_ledger::{
     verify::{Archived, Note, Plan, Progress},
     wal::{Driver, WalOptions},
 };
-use support::{Server, Setup};
+use support::{Server, Setup, programs::exits_with, wait::wait_for};
 
 use super::{
-    exits_with,
     ledger::{LEDGER, Ledger, bytes_of, ledger},
     scribe, simulated_directory,
     verifying::archive,
@@ -188,17 +187,6 @@ fn archive_of_node(data_dir: &Path, place: &Path, note: &[u8], size: u64) -> u64
         }
         tip.end_seq.0
     })
-}
-
-fn wait_for<T>(what: &str, mut is: impl FnMut() -> Option<T>) -> T {
-    let give_up = tokio::time::Instant::now() + Duration::from_secs(60);
-    loop {
-        if let Some(it) = is() {
-            return it;
-        }
-        assert!(tokio::time::Instant::now() < give_up, "waited for {what}");
-        std::thread::yield_now();
-    }
 }
 
 fn value(n: usize) -> Vec<u8> {

@@ -27,9 +27,9 @@ use scribe_ledger::{
     types::SegmentId,
     verify::{Archived, LookOnly, Note, Progress, Report},
 };
+use support::programs::exits_with;
 
 use super::{
-    exits_with,
     ledger::{LEDGER, Ledger, ledger},
     objects::add_all,
     scribe,

@@ -15,9 +15,10 @@ use scribe_ledger::{
     cluster::transport::Bounds,
     env::{ANYBODY, Lane, Network, PeerHandler},
 };
+use support::wait::wait_until_async;
 use tokio::sync::Semaphore;
 
-use super::{Plan, node, plan, proxy::Proxy, until, within};
+use super::{Plan, node, plan, proxy::Proxy, within};
 
 /// Answers nobody before the gate has a permit for it; counts those it has seen.
 fn gated(gate: &Arc<Semaphore>, seen: &Arc<AtomicUsize>) -> PeerHandler {
@@ -157,7 +158,7 @@ async fn a_call_that_nobody_waits_for_is_made_all_the_same() {
     let (gate, seen) = (Arc::new(Semaphore::new(0)), Arc::default());
     two.transport.serve(Lane::Fetch, gated(&gate, &seen));
     drop(one.transport.call(2, &two.address, Lane::Fetch, Bytes::new()));
-    until("the request came", || seen.load(SeqCst) == 1).await;
+    wait_until_async("the request came", || seen.load(SeqCst) == 1).await;
 }
 
 #[tokio::test]
@@ -165,7 +166,7 @@ async fn a_peer_that_comes_back_is_called_again() {
     let (one, two) = (node(1).await, node(2).await);
     one.call(&two, Lane::Append, "").await.unwrap();
     two.transport.stop().await;
-    until("the loss is noticed", || one.peer(2).is_some_and(|peer| peer.connections == 0)).await;
+    wait_until_async("the loss is noticed", || one.peer(2).is_some_and(|peer| peer.connections == 0)).await;
     let error = one.call(&two, Lane::Append, "").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::NotConnected);
     assert!(error.to_string().contains(&format!("node 2 at {}", two.address)), "{error}");
@@ -250,7 +251,7 @@ async fn silence_ends_a_connection_and_pings_are_no_silence() {
     let proxy = Proxy::to(&two.address).await;
     one.call_at(2, &proxy.address, Lane::Urgent, "").await.unwrap();
     let before = one.traffic().frames_received;
-    until("pings keep it", || one.traffic().frames_received >= before + 5).await;
+    wait_until_async("pings keep it", || one.traffic().frames_received >= before + 5).await;
     assert_eq!(one.call_at(2, &proxy.address, Lane::Urgent, "hi").await.unwrap(), "Urgent 1 hi");
     assert_eq!(one.traffic().connects, 1);
 
@@ -258,7 +259,7 @@ async fn silence_ends_a_connection_and_pings_are_no_silence() {
     let error = one.call_at(2, &proxy.address, Lane::Urgent, "lost").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::ConnectionAborted, "it may have been seen");
     assert!(error.to_string().contains("nothing was heard for 800ms"), "{error}");
-    until("the answerer gives it up, too", || two.peer(1).unwrap().connections == 0).await;
+    wait_until_async("the answerer gives it up, too", || two.peer(1).unwrap().connections == 0).await;
 }
 
 #[tokio::test]
@@ -268,7 +269,7 @@ async fn a_request_that_may_have_been_seen_is_told_from_one_that_was_not() {
     two.transport.serve(Lane::Propose, gated(&gate, &seen));
     let proxy = Proxy::to(&two.address).await;
     let call = one.transport.call(2, &proxy.address, Lane::Propose, Bytes::new());
-    until("it was seen", || seen.load(SeqCst) == 1).await;
+    wait_until_async("it was seen", || seen.load(SeqCst) == 1).await;
     proxy.cut();
     assert_eq!(within(call).await.unwrap_err().kind(), ErrorKind::ConnectionAborted);
     let next = one.call_at(2, &proxy.address, Lane::Propose, "").await.unwrap_err();
@@ -294,10 +295,10 @@ async fn what_a_handler_has_begun_goes_on_without_its_caller() {
     };
     two.transport.serve(Lane::Propose, handler);
     let call = one.transport.call(2, &two.address, Lane::Propose, Bytes::new());
-    until("it has come", || two.traffic().frames_received > 0).await;
+    wait_until_async("it has come", || two.traffic().frames_received > 0).await;
     one.transport.stop().await;
     assert!(within(call).await.is_err());
-    until("the connection has ended", || two.peer(1).unwrap().connections == 0).await;
+    wait_until_async("the connection has ended", || two.peer(1).unwrap().connections == 0).await;
     gate.add_permits(1);
     within(done.acquire()).await.unwrap().forget();
 }
@@ -315,7 +316,7 @@ async fn stopping_ends_every_task_and_every_call() {
     }
     let waiting = one.transport.call(2, &two.address, Lane::Fetch, Bytes::new());
     let own = two.transport.call(2, "", Lane::Fetch, Bytes::new());
-    until("both have come", || seen.load(SeqCst) == 2).await;
+    wait_until_async("both have come", || seen.load(SeqCst) == 2).await;
     within(two.transport.stop()).await;
     assert!(within(waiting).await.is_err());
     assert!(within(own).await.is_err());

@@ -8,12 +8,13 @@ use scribe_ledger::{
     env::{Lane, Network},
     tls::{HANDSHAKE_RECORD, members},
 };
+use support::wait::wait_until_async;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
 };
 
-use super::{Plan, node, old_node, plan, proxy::Proxy, until, within};
+use super::{Plan, node, old_node, plan, proxy::Proxy, within};
 
 /// The address of a relay that hands each connection, and one to `target`, to `carry`.
 async fn relay<F: Future<Output = ()> + Send + 'static>(
@@ -115,6 +116,6 @@ async fn dropping_a_secret_ends_the_connections_that_proved_it() {
     two.secrets.replace(["new", "leaked"]);
     one.call(&two, Lane::Append, "").await.unwrap();
     two.secrets.replace(["new"]);
-    until("the connection ends", || two.peer(1).unwrap().connections == 0).await;
+    wait_until_async("the connection ends", || two.peer(1).unwrap().connections == 0).await;
     one.call(&two, Lane::Append, "").await.unwrap_err();
 }

@@ -14,12 +14,13 @@ use scribe_ledger::{
     cluster::transport::Bounds,
     env::{Lane, Network, PeerHandler},
 };
+use support::wait::wait_until_async;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
 };
 
-use super::{Plan, node, old_node, plan, proxy::Proxy, until, within};
+use super::{Plan, node, old_node, plan, proxy::Proxy, within};
 
 /// Everything that comes until the other end closes or resets.
 async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
@@ -47,7 +48,7 @@ async fn a_handshake_that_was_overheard_opens_nothing() {
 
     let mut stream = TcpStream::connect(&two.address).await.unwrap();
     stream.write_all(&heard).await.unwrap();
-    until("it was refused", || two.traffic().refused == 1).await;
+    wait_until_async("it was refused", || two.traffic().refused == 1).await;
     read_to_end(&mut stream).await;
     assert_eq!((seen.load(SeqCst), two.traffic().connects), (1, 1));
     assert_eq!(one.call_at(2, &proxy.address, Lane::Propose, "again").await.unwrap(), "again");
@@ -86,7 +87,7 @@ async fn garbage_in_a_proven_connection_ends_it_and_nothing_else() {
         one.call_at(2, &proxy.address, Lane::Append, "good").await.unwrap();
         let before = two.peer(1).unwrap().connections;
         proxy.say(&garbage);
-        until("it was dropped", || two.peer(1).unwrap().connections < before).await;
+        wait_until_async("it was dropped", || two.peer(1).unwrap().connections < before).await;
     }
     assert_eq!(one.call(&two, Lane::Append, "fine").await.unwrap(), "Append 1 fine");
 }
@@ -153,7 +154,7 @@ async fn a_member_that_takes_no_replies_is_not_answered_without_end() {
     let calls: Vec<_> =
         (0..1_000).map(|_| one.transport.call(2, &proxy.address, Lane::Control, Bytes::new())).collect();
     let mut before = 0;
-    until("it stops to answer", || {
+    wait_until_async("it stops to answer", || {
         std::mem::replace(&mut before, seen.load(SeqCst)) == seen.load(SeqCst) && before > 10
     })
     .await;

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use scribe_ledger::env::{ANYBODY, Lane};
+use support::wait::wait_until_async;
 
-use super::{Node, Plan, node, plan, until, within};
+use super::{Node, Plan, node, plan, within};
 
 /// Calls member 2 at the address that is known until it answers: others call again, too.
 async fn reach(from: &Node, known: &str, lane: Lane) -> Bytes {
@@ -39,7 +40,8 @@ async fn a_member_that_has_moved_is_called_where_it_says_that_it_is() {
     assert_eq!(one.call_at(2, &old, Lane::Append, "a").await.unwrap(), "Append 1 a");
     two.transport.stop().await;
     drop(two);
-    until("it is known to be away", || one.peer(2).is_some_and(|peer| peer.connections == 0)).await;
+    wait_until_async("it is known to be away", || one.peer(2).is_some_and(|peer| peer.connections == 0))
+        .await;
 
     let two = telling(2).await;
     assert_ne!(two.address, old);
@@ -51,7 +53,7 @@ async fn a_member_that_has_moved_is_called_where_it_says_that_it_is() {
 }
 
 #[tokio::test]
-async fn whoever_is_found_at_a_listed_address_is_called_there() {
+async fn a_member_found_at_a_listed_address_is_called_there() {
     let (one, two, old) = (node(1).await, telling(2).await, left(2).await);
     one.call_at(2, &old, Lane::Append, "").await.unwrap_err();
     one.call_at(ANYBODY, &two.address, Lane::Control, "who?").await.unwrap();

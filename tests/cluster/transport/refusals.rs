@@ -7,8 +7,9 @@ use scribe_ledger::{
     env::{ANYBODY, Lane},
     types::NodeId,
 };
+use support::wait::wait_until_async;
 
-use super::{Node, Plan, node, plan, until};
+use super::{Node, Plan, node, plan};
 
 /// Calls, and is refused for this reason, which the dialer's status page shows and both ends count.
 async fn refused(from: &Node, to: &Node, wanted: NodeId, why: &str) {
@@ -20,7 +21,7 @@ async fn refused(from: &Node, to: &Node, wanted: NodeId, why: &str) {
         assert!(shown.contains(why), "{shown}");
     }
     assert!(from.traffic().refused > 0);
-    until("it is counted there, too", || to.traffic().refused > 0).await;
+    wait_until_async("it is counted there, too", || to.traffic().refused > 0).await;
     assert_eq!((from.traffic().connects, to.traffic().connects), (0, 0));
 }
 
@@ -109,7 +110,7 @@ async fn an_id_that_is_used_again_whoever_dials() {
     let error = one.call_at(2, &again.address, Lane::Control, "").await.unwrap_err();
     assert!(error.to_string().contains("id 2 belongs to another node"), "{error}");
     assert_eq!(error.kind(), ErrorKind::NotConnected);
-    until("it was told", || again.traffic().refused == 2).await;
+    wait_until_async("it was told", || again.traffic().refused == 2).await;
     // The first one is not disturbed.
     assert_eq!(two.call(&one, Lane::Control, "me").await.unwrap(), "Control 2 me");
     assert_eq!(one.peer(2).unwrap().seen, Some((4, 102)));

@@ -8,7 +8,7 @@ use std::{
 };
 
 use scribe_ledger::{types::Op, wire::FRAMES};
-use support::{Server, Setup, client::Client};
+use support::{Server, Setup, client::Client, wait::wait_until};
 
 use super::frames_of;
 
@@ -77,11 +77,9 @@ fn broken_bodies_store_nothing(server: &mut dyn Server) {
     }
     // What they began is over once nobody but the one who asks is connected.
     let mut client = server.client();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while client.get("/metrics").is(200).json()["network"]["connections_open"] != 1 {
-        assert!(Instant::now() < deadline, "connections that are gone end");
-        thread::sleep(Duration::from_millis(5));
-    }
+    wait_until("connections that are gone end", || {
+        client.get("/metrics").is(200).json()["network"]["connections_open"] == 1
+    });
     client.get("/k").is_problem(404, "not-found");
     assert_eq!(client.put("/first", "v").is(201).json()["seq"], 0);
     // What is not HTTP at all is told so, if it looks like HTTP/1, and ends the connection and nothing else.
@@ -155,11 +153,7 @@ fn slow_readers(server: &mut dyn Server) {
     raw.send(b"GET /large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
     let mut json = server.client();
     json.send(b"GET /api/v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while timed_out(server) < 2 {
-        assert!(Instant::now() < deadline, "they are waited for");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait_until("both readers are timed out", || timed_out(server) >= 2);
     // An HTTP/2 client that opens no window blocks no socket, and is as slow.
     let addr = server.addr();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -240,12 +234,10 @@ fn idle_connections(server: &mut dyn Server) {
     assert!(open as usize >= count, "{open}");
     idle.last_mut().unwrap().get("/k").is(200);
     drop(idle);
-    let deadline = Instant::now() + Duration::from_secs(20);
     let mut client = server.client();
-    while client.get("/metrics").is(200).json()["network"]["connections_open"].as_u64().unwrap() > 2 {
-        assert!(Instant::now() < deadline, "connections leak");
-        thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("closed connections are forgotten", || {
+        client.get("/metrics").is(200).json()["network"]["connections_open"].as_u64().unwrap() <= 2
+    });
 }
 
 fn too_many_connections(server: &mut dyn Server) {
@@ -258,16 +250,11 @@ fn too_many_connections(server: &mut dyn Server) {
     answer.is_problem(503, "overloaded");
     assert!(answer.header("retry-after").is_some());
     open.truncate(4);
-    let deadline = Instant::now() + Duration::from_secs(10);
-    loop {
+    wait_until("room comes back", || {
         let mut client = server.client();
         let _ = client.send(b"GET /livez HTTP/1.1\r\nHost: x\r\n\r\n");
-        if client.answer(false).is_ok_and(|answer| answer.status == 200) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "room comes back");
-        thread::sleep(Duration::from_millis(20));
-    }
+        client.answer(false).is_ok_and(|answer| answer.status == 200)
+    });
 }
 
 fn too_many_requests(server: &mut dyn Server) {
@@ -282,11 +269,7 @@ fn too_many_requests(server: &mut dyn Server) {
         client.get("/livez").is(200);
         client.get("/ui/dashboard/main.js").is(200);
     }
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while client.put("/later", "v").status == 429 {
-        assert!(Instant::now() < deadline, "the allowance comes back");
-        thread::sleep(Duration::from_millis(10));
-    }
+    wait_until("the allowance comes back", || client.put("/later", "v").status != 429);
 }
 
 fn http2_with_prior_knowledge(server: &mut dyn Server) {

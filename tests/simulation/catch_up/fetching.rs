@@ -27,8 +27,9 @@ use scribe_ledger::{
     types::{LogId, LogIndex},
     wal::{Driver, WalOptions},
 };
+use support::sim::{Cable, Spoiling};
 
-use super::group::{DATA, Spoiling, sealed};
+use super::{DATA, sealed};
 
 const SEGMENTS: usize = 4;
 
@@ -81,26 +82,20 @@ pub fn fetch(
         let leaders = open(from).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
         answer::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new(), Default::default());
-        let spoiling = Spoiling {
-            inner: Arc::new(cables.link(2)),
-            rng: SimRng::new(seed),
-            one_in: spoils_one_in,
-            spoiled: Arc::default(),
-            fetched: Arc::default(),
-        };
-        let spoiled = spoiling.spoiled.clone();
+        let spoiling = Arc::new(Spoiling { one_in: spoils_one_in.into(), ..Spoiling::default() });
+        let cable = Cable::new(cables.link(2), SimRng::new(seed), &spoiling);
         let mut installed = 0;
         let fetched = match open(to) {
             Ok(mine) => {
                 let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
-                let fetcher = Fetcher::new(Arc::new(spoiling), mine, log_reset, options);
+                let fetcher = Fetcher::new(Arc::new(cable), mine, log_reset, options);
                 let boundary = LogId { term: 1, index: LogIndex(1) };
                 let ahead = Ahead { leader: 1, address: String::new(), boundary };
                 fetcher.fetch_all(&ahead, &mut installed).await
             }
             Err(error) => Err(error),
         };
-        (installed, fetched, spoiled.load(Relaxed))
+        (installed, fetched, spoiling.spoiled.load(Relaxed))
     })
 }
 

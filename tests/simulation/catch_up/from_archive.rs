@@ -19,10 +19,12 @@ use scribe_ledger::{
     transfer::{fetch::Fetcher, from_archive::FromArchive, log_reset::LogReset},
     types::{LogId, LogIndex},
 };
+use support::sim::{Cable, Spoiling};
 
 use super::{
+    DATA,
     fetching::{SMALL_PARTS, leaders_disk, open},
-    group::{DATA, Spoiling, sealed},
+    sealed,
 };
 
 const LEDGER: LedgerId = LedgerId([3; 16]);
@@ -55,14 +57,8 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
         let leaders = open(leader).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
         answer::serve(&cables.link(1), &leaders, &vitals, Weak::new(), Default::default());
-        let network = Spoiling {
-            inner: Arc::new(cables.link(2)),
-            rng: SimRng::new(1),
-            one_in: 0,
-            spoiled: Arc::default(),
-            fetched: Arc::default(),
-        };
-        let asked = network.fetched.clone();
+        let counted = Arc::<Spoiling>::default();
+        let network = Cable::new(cables.link(2), SimRng::new(1), &counted);
         let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));
         let here = match open(to) {
             Ok(here) => here,
@@ -73,7 +69,7 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
         let boundary = LogId { term: 1, index: LogIndex(1) };
         let ahead = Ahead { leader: 1, address: String::new(), boundary };
         let fetched = fetcher.fetch_all(&ahead, &mut 0).await;
-        (fetched, asked.load(Relaxed))
+        (fetched, counted.fetched.load(Relaxed))
     })
 }
 

@@ -5,23 +5,73 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use scribe_ledger::{
     env::Rng,
     sim::{self, Failure, Fault, Op, SimRng},
+    state::batch::Draft,
 };
-use tokio::time::{Instant, sleep};
+use support::{
+    sim::{Cluster, for_each_seed},
+    wait::{STEP, holds_within},
+};
+use tokio::time::sleep;
 
-use super::group::Group;
+use super::sealed;
 
 const SEEDS: u64 = 30;
 
+/// Three members whose leader keeps so many bytes of log for followers.
+fn three(seed: u64, keep_bytes: u64) -> Cluster {
+    let cluster = Cluster::new(seed, 3).with(|machine| machine.keep_log_for_followers(keep_bytes));
+    Cluster { excuses: &["injected"], patience: Duration::from_secs(120), ..cluster }
+}
+
+async fn await_leader(cluster: &mut Cluster) -> usize {
+    cluster.tend_until("a member leads", |cluster| cluster.leader().is_some()).await;
+    cluster.leader().unwrap()
+}
+
+/// Begins writes, each an entry of its own, that nobody waits for.
+fn begin_writes(cluster: &Cluster, at: usize, tag: &str, count: u64) -> Vec<tokio::task::JoinHandle<()>> {
+    let node = &cluster[at];
+    let begin = |n: u64| {
+        let (ingest, value) = (node.ingest(), format!("{tag}-{n}"));
+        let pause = Duration::from_micros(n * 500);
+        tokio::spawn(async move {
+            sleep(pause).await;
+            let mut draft = Draft::new();
+            draft.put(b"key", value.as_bytes()).unwrap();
+            if let Ok(permit) = ingest.permit(0) {
+                let _ = permit.submit(draft).await;
+            }
+        })
+    };
+    (0..count).map(begin).collect()
+}
+
+/// The first entry in a member's log.
+fn log_begin(cluster: &Cluster, at: usize) -> u64 {
+    let info = cluster[at].info();
+    info.positions().proposed - info.wal().1.entries
+}
+
+/// Everything answered is everywhere, and all members hold the same ledger, in memory and in files.
+fn check(cluster: &Cluster) {
+    cluster.check();
+    let sealed: Vec<_> = cluster.machines.iter().map(|machine| sealed(&machine.disk).unwrap()).collect();
+    for other in &sealed[1..] {
+        let both = sealed[0].len().min(other.len());
+        assert_eq!(sealed[0][..both], other[..both], "members have different segments");
+    }
+}
+
 /// Cuts off a follower until the leader has given up the log that it would need; gives both.
-async fn leave_behind(group: &mut Group, tag: &str) -> (usize, usize) {
-    group.await_leader().await;
-    let follower = group.follower();
-    let end = group.nodes[follower].as_ref().unwrap().info().positions().proposed;
-    group.cut_off(follower);
+async fn leave_behind(cluster: &mut Cluster, tag: &str) -> (usize, usize) {
+    await_leader(cluster).await;
+    let follower = cluster.follower();
+    let end = cluster[follower].info().positions().proposed;
+    cluster.cut_off(follower);
     for round in 0..40 {
-        group.write(&format!("{tag}-{round}"), 40).await;
-        if let Some(leader) = group.leader().filter(|leader| *leader != follower)
-            && group.log_begin(leader) > end + 200
+        cluster.write(&format!("{tag}-{round}"), 40).await;
+        if let Some(leader) = cluster.leader().filter(|leader| *leader != follower)
+            && log_begin(cluster, leader) > end + 200
         {
             return (leader, follower);
         }
@@ -33,18 +83,18 @@ async fn leave_behind(group: &mut Group, tag: &str) -> (usize, usize) {
 fn a_member_that_is_too_far_behind_gets_segments() {
     for seed in 0..4 {
         sim::runtime(seed).block_on(async {
-            let mut group = Group::start(seed, 0, |_| ()).await;
-            group.write("before", 10).await;
-            let (leader, follower) = leave_behind(&mut group, "without").await;
-            group.network.heal();
-            group.settle().await;
-            group.write("after", 50).await;
-            group.settle().await;
-            group.check();
-            assert_eq!(group.restarts[follower], 1, "once is enough");
-            assert_eq!(group.restarts.iter().sum::<u64>(), 1, "and the others need none");
-            assert_eq!(group.leader(), Some(leader), "nobody was held up");
-            assert!(group.answered.len() > 60);
+            let mut cluster = three(seed, 0).start().await;
+            cluster.write("before", 10).await;
+            let (leader, follower) = leave_behind(&mut cluster, "without").await;
+            cluster.network.heal();
+            cluster.tend_until_settled().await;
+            cluster.write("after", 50).await;
+            cluster.tend_until_settled().await;
+            check(&cluster);
+            assert_eq!(cluster.restarts[follower], 1, "once is enough");
+            assert_eq!(cluster.restarts.iter().sum::<u64>(), 1, "and the others need none");
+            assert_eq!(cluster.leader(), Some(leader), "nobody was held up");
+            assert!(cluster.answered.len() > 60);
         });
     }
 }
@@ -58,28 +108,26 @@ fn a_leader_keeps_the_log_for_who_is_a_little_behind() {
         (1 << 20, Duration::from_secs(60), true),
     ] {
         sim::runtime(1).block_on(async {
-            let mut group = Group::start(1, 0, |group| group.keep_bytes_for_followers = keep_bytes).await;
-            group.await_leader().await;
-            let follower = group.follower();
-            group.settle().await;
-            group.cut_off(follower);
-            group.write("one", 300).await;
+            let mut cluster = three(1, keep_bytes).start().await;
+            await_leader(&mut cluster).await;
+            let follower = cluster.follower();
+            cluster.tend_until_settled().await;
+            cluster.cut_off(follower);
+            cluster.write("one", 300).await;
             sleep(away).await;
-            group.write("two", 100).await;
-            group.network.heal();
-            group.settle().await;
-            group.check();
-            let restarts = group.restarts[follower];
+            cluster.write("two", 100).await;
+            cluster.network.heal();
+            cluster.tend_until_settled().await;
+            check(&cluster);
+            let restarts = cluster.restarts[follower];
             assert_eq!(restarts > 0, needs_segments, "{keep_bytes} bytes, away for {away:?}");
             // When nobody needs it any more it is given up.
-            group.write("three", 100).await;
-            group.settle().await;
-            let kept = || group.leader().map(|at| group.nodes[at].as_ref().unwrap().info().wal().1.entries);
-            let give_up = Instant::now() + Duration::from_secs(10);
-            while kept().is_none_or(|kept| kept >= 100) {
-                assert!(Instant::now() < give_up, "{:?} entries are kept for nobody", kept());
-                sleep(Duration::from_millis(100)).await;
-            }
+            cluster.write("three", 100).await;
+            cluster.tend_until_settled().await;
+            let kept = || cluster.leader().map(|at| cluster[at].info().wal().1.entries);
+            let is_short =
+                holds_within(Duration::from_secs(10), STEP, || kept().is_some_and(|kept| kept < 100));
+            assert!(is_short.await, "{:?} entries are kept for nobody", kept());
         });
     }
 }
@@ -90,13 +138,14 @@ fn spoiled_parts_are_fetched_again() {
     let mut spoiled = 0;
     for seed in 0..8 {
         sim::runtime(seed).block_on(async {
-            let mut group = Group::start(seed, 0, |group| group.spoils_one_in = 3).await;
-            let (_, follower) = leave_behind(&mut group, "without").await;
-            group.network.heal();
-            group.settle().await;
-            group.check();
-            assert!(group.restarts[follower] > 0);
-            spoiled += group.spoiled.load(Relaxed);
+            let mut cluster = three(seed, 0).start().await;
+            cluster.spoiling.one_in.store(3, Relaxed);
+            let (_, follower) = leave_behind(&mut cluster, "without").await;
+            cluster.network.heal();
+            cluster.tend_until_settled().await;
+            check(&cluster);
+            assert!(cluster.restarts[follower] > 0);
+            spoiled += cluster.spoiling.spoiled.load(Relaxed);
         });
     }
     assert!(spoiled > 8, "{spoiled} parts were spoiled");
@@ -110,22 +159,22 @@ fn a_leader_that_lost_what_it_had_sent_does_not_write_others_in_its_place() {
     for seed in 0..40 {
         let rng = SimRng::new(seed);
         sim::runtime(rng.next_u64()).block_on(async {
-            let mut group = Group::start(rng.next_u64(), 0, |_| ()).await;
+            let mut cluster = three(rng.next_u64(), 0).start().await;
             for round in 0..4 {
-                let leader = group.await_leader().await;
+                let leader = await_leader(&mut cluster).await;
                 // One of the others hears nothing, so that there is no quorum without the other.
-                group.cut_off(group.follower());
-                group.write(&format!("{round}-before"), 3).await;
-                let writes = group.begin_writes(leader, &format!("{round}-lost"), 6);
+                cluster.cut_off(cluster.follower());
+                cluster.write(&format!("{round}-before"), 3).await;
+                let writes = begin_writes(&cluster, leader, &format!("{round}-lost"), 6);
                 sleep(Duration::from_micros(rng.below(6_000))).await;
-                group.power_cut(leader).await;
+                cluster.power_cut(leader).await;
                 drop(writes);
                 cuts += 1;
-                group.tend().await;
-                group.write(&format!("{round}-after"), 6).await;
-                group.network.heal();
-                group.settle().await;
-                group.check();
+                cluster.tend().await;
+                cluster.write(&format!("{round}-after"), 6).await;
+                cluster.network.heal();
+                cluster.tend_until_settled().await;
+                check(&cluster);
             }
         });
     }
@@ -133,21 +182,21 @@ fn a_leader_that_lost_what_it_had_sent_does_not_write_others_in_its_place() {
 }
 
 /// All kinds of accidents to who fetches and to who gives.
-async fn accident(group: &mut Group, rng: &SimRng, follower: usize, leader: usize) {
+async fn accident(cluster: &mut Cluster, rng: &SimRng, follower: usize, leader: usize) {
     sleep(Duration::from_micros(rng.below(400_000))).await;
     match rng.below(5) {
         0 => {
             let fault = Fault { op: Op::Any, nth: rng.below(60), failure: Failure::Crash };
-            group.disks[follower].arm(fault);
+            cluster.machines[follower].disk.arm(fault);
         }
         1 => {
             let op = [Op::Write, Op::Sync, Op::SyncDir, Op::Any][rng.below(4) as usize];
             let failure = if rng.one_in(2) { Failure::NotDone } else { Failure::Done };
-            group.disks[follower].arm(Fault { op, nth: rng.below(30), failure });
+            cluster.machines[follower].disk.arm(Fault { op, nth: rng.below(30), failure });
         }
-        2 => group.cut_off(leader),
-        3 => group.power_cut(leader).await,
-        _ => group.power_cut(follower).await,
+        2 => cluster.cut_off(leader),
+        3 => cluster.power_cut(leader).await,
+        _ => cluster.power_cut(follower).await,
     }
 }
 
@@ -156,42 +205,31 @@ fn play(seed: u64) -> (usize, u64, Vec<u64>) {
     let rng = SimRng::new(seed);
     sim::runtime(rng.next_u64()).block_on(async {
         let loses_one_in = [0, 60, 200][rng.below(3) as usize];
-        let mut group = Group::start(rng.next_u64(), loses_one_in, |group| {
-            group.spoils_one_in = [0, 0, 20][rng.below(3) as usize];
-        })
-        .await;
+        let mut cluster = three(rng.next_u64(), 0).losing_one_in(loses_one_in).start().await;
+        cluster.spoiling.one_in.store([0, 0, 20][rng.below(3) as usize], Relaxed);
         for round in 0..2 {
-            let (leader, follower) = leave_behind(&mut group, &format!("{round}")).await;
-            group.network.heal();
+            let (leader, follower) = leave_behind(&mut cluster, &format!("{round}")).await;
+            cluster.network.heal();
             for part in 0..2 {
-                accident(&mut group, &rng, follower, leader).await;
-                group.write(&format!("{round}-{part}"), 20).await;
+                accident(&mut cluster, &rng, follower, leader).await;
+                cluster.write(&format!("{round}-{part}"), 20).await;
             }
-            group.network.heal();
-            group.settle().await;
-            group.disks.iter().for_each(sim::SimIo::disarm);
-            group.check();
+            cluster.network.heal();
+            cluster.tend_until_settled().await;
+            cluster.machines.iter().for_each(|machine| machine.disk.disarm());
+            check(&cluster);
         }
-        let traces = group.disks.iter().map(sim::SimIo::trace).collect();
-        (group.answered.len(), group.fetched.load(Relaxed), traces)
+        (cluster.answered.len(), cluster.spoiling.fetched.load(Relaxed), cluster.traces())
     })
 }
 
 #[test]
 fn accidents_while_segments_are_fetched_lose_nothing() {
-    let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
-    let seeds = match number("SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("SIM_SEEDS").unwrap_or(SEEDS),
-    };
-    for seed in seeds {
-        let played = std::panic::catch_unwind(|| play(seed));
-        let (answered, fetched, _) = played.unwrap_or_else(|_| {
-            panic!("play it again: SIM_SEED={seed} cargo test --test simulation catch_up")
-        });
+    for_each_seed(SEEDS, |seed| {
+        let (answered, fetched, _) = play(seed);
         assert!(answered > 100, "seed {seed}: {answered} writes were answered");
         assert!(fetched > 3, "seed {seed}: nobody got segments");
-    }
+    });
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The same on the machine's own disk and clock, with threads: what a simulation cannot show is whether a node lets
 //! go of its files before it begins again in the same process.
 
-use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 use scribe_ledger::{
     config::Config,
@@ -13,9 +13,10 @@ use scribe_ledger::{
     types::NodeId,
     wal::{Driver, WalOptions},
 };
-use tokio::time::{Instant, sleep, timeout};
+use support::wait::{PATIENCE, wait_until_async};
+use tokio::time::timeout;
 
-use super::group::{MEMBERS, PATIENCE};
+const MEMBERS: [u64; 3] = [1, 2, 3];
 
 async fn start(id: NodeId, dir: &Path, network: &SimNetwork) -> Node {
     let members: BTreeMap<NodeId, Member> =
@@ -49,14 +50,6 @@ async fn write(node: &Node, records: u64) {
     }
 }
 
-async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds() {
-        assert!(Instant::now() < deadline, "not in time: {what}");
-        sleep(Duration::from_millis(10)).await;
-    }
-}
-
 #[test]
 fn a_node_begins_again_in_the_same_process() {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -66,7 +59,7 @@ fn a_node_begins_again_in_the_same_process() {
         let starts = MEMBERS.iter().zip(&dirs).map(|(id, dir)| start(*id, dir.path(), &network));
         let mut nodes = futures_util::future::join_all(starts).await;
         let leads = |nodes: &[Node]| nodes.iter().position(|node| node.info().positions().role == "leader");
-        until("a leader", || leads(&nodes).is_some()).await;
+        wait_until_async("a leader", || leads(&nodes).is_some()).await;
         let leader = leads(&nodes).unwrap();
         let follower = (leader + 1) % 3;
         for other in MEMBERS.into_iter().filter(|other| *other != MEMBERS[follower]) {
@@ -76,7 +69,8 @@ fn a_node_begins_again_in_the_same_process() {
         // Enough segments for several runs of the index.
         write(&nodes[leader], 20_000).await;
         let info = nodes[leader].info();
-        until("a short log", || info.wal().1.entries < 150 && info.sealed_sizes().segments > 20).await;
+        wait_until_async("a short log", || info.wal().1.entries < 150 && info.sealed_sizes().segments > 20)
+            .await;
         network.heal();
         let ended = timeout(PATIENCE, nodes[follower].ended()).await.expect("it gets segments");
         let Ended::Restart(why) = ended else { panic!("{ended:?}") };
@@ -87,7 +81,7 @@ fn a_node_begins_again_in_the_same_process() {
         let leader = leads(&nodes).unwrap();
         write(&nodes[leader], 1_000).await;
         let positions = |nodes: &[Node]| nodes.iter().map(|node| node.info().applied().0).collect::<Vec<_>>();
-        until("the same position", || positions(&nodes) == [21_000; 3]).await;
+        wait_until_async("the same position", || positions(&nodes) == [21_000; 3]).await;
         let digest = |node: &Node| node.info().state_digest().unwrap();
         assert_eq!(digest(&nodes[leader]), digest(&nodes[follower]));
         let newest = nodes[follower].reader().newest(b"key-199-99").unwrap().unwrap();

@@ -23,8 +23,9 @@ use scribe_ledger::{
 use tokio::time::sleep;
 
 use super::{
+    DATA,
     fetching::{FAILURES, SMALL_PARTS, fetch, leaders_disk, open},
-    group::{DATA, sealed},
+    sealed,
 };
 
 /// The segment that rots, and a record in it.

@@ -1,38 +1,27 @@
 //! Disks that are full: the leader's alone, and everyone's.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, time::Duration};
 
 use scribe_ledger::{
-    config::Config,
-    env::{Io, Rng},
+    env::Io,
     error::Code,
     node::Node,
     raft::Consistency,
-    sim::{self, SimIo, SimNetwork, SimRng},
+    sim::{self, SimIo},
     state::batch::Draft,
-    types::{NodeId, Seq},
+    types::Seq,
 };
+use support::{sim::Cluster, wait::PATIENCE};
 use tokio::time::{Instant, sleep, timeout};
-
-use super::{Answered, MEMBERS, PATIENCE, check, leader, settled, start_on};
 
 /// What is left of a full disk: more than is written here after writes are refused.
 const FREE_BYTES: u64 = 3 << 20;
 
-fn with_watermark(id: NodeId) -> Config {
-    let mut config = super::config(id);
-    config.wal.disk_free_bytes_min = FREE_BYTES + (1 << 20);
-    config
-}
+/// A watermark that a disk with [`FREE_BYTES`] left is below.
+const WATERMARK: u64 = FREE_BYTES + (1 << 20);
 
-async fn start(
-    disks: &[SimIo],
-    config: fn(NodeId) -> Config,
-    network: &SimNetwork,
-    rng: &SimRng,
-) -> Vec<Node> {
-    let disks: Vec<Arc<dyn Io>> = disks.iter().map(|disk| Arc::new(disk.clone()) as _).collect();
-    start_on(&disks, config, network, rng, 0).await
+async fn start(watermark: u64) -> Cluster {
+    Cluster::new(1, 3).with(|machine| machine.config.wal.disk_free_bytes_min = watermark).start().await
 }
 
 /// Leaves a member's disk with so many free bytes.
@@ -67,24 +56,21 @@ async fn wait_written(node: &Node, key: &str) -> Seq {
 #[test]
 fn a_leader_without_room_hands_over() {
     // Below the watermark, with room for what is on its way; and without a byte left.
-    for (config, free) in [(with_watermark as fn(NodeId) -> Config, FREE_BYTES), (super::config, 0)] {
+    for (watermark, free) in [(WATERMARK, FREE_BYTES), (0, 0)] {
         let runtime = sim::runtime(1);
         runtime.block_on(async {
-            let rng = SimRng::new(1);
-            let disks: Vec<SimIo> = MEMBERS.iter().map(|_| SimIo::new(rng.next_u64())).collect();
-            let network = SimNetwork::new(1, 0);
-            let nodes = start(&disks, config, &network, &rng).await;
-            settled(&nodes).await;
-            let old = leader(&nodes).unwrap();
+            let cluster = start(watermark).await;
+            cluster.wait_settled().await;
+            let old = cluster.leader().unwrap();
             let followers = [(old + 1) % 3, (old + 2) % 3];
-            for (n, node) in nodes.iter().enumerate() {
+            for (n, node) in cluster.running().enumerate() {
                 put_soon(node, &format!("before-{n}")).await.unwrap();
             }
-            leave_free(&disks[old], free);
+            leave_free(&cluster.machines[old].disk, free);
             let began = Instant::now();
             let mut n = 0;
-            while leader(&nodes[..]) == Some(old) {
-                let answer = put_soon(&nodes[followers[n % 2]], &format!("during-{n}")).await;
+            while cluster.leader() == Some(old) {
+                let answer = put_soon(&cluster[followers[n % 2]], &format!("during-{n}")).await;
                 assert!(
                     matches!(answer, Ok(_) | Err(Code::DiskFull | Code::OutcomeUnknown | Code::NoQuorum)),
                     "{answer:?}"
@@ -94,19 +80,19 @@ fn a_leader_without_room_hands_over() {
                 sleep(Duration::from_millis(20)).await;
             }
             for (n, at) in followers.into_iter().enumerate() {
-                wait_written(&nodes[at], &format!("after-{n}")).await;
+                wait_written(&cluster[at], &format!("after-{n}")).await;
             }
             if free > 0 {
-                wait_written(&nodes[old], "by the full one").await;
+                wait_written(&cluster[old], "by the full one").await;
                 assert_eq!(
-                    nodes[old].reader().barrier(Consistency::Linearizable).await.map_err(|e| e.code()),
+                    cluster[old].reader().barrier(Consistency::Linearizable).await.map_err(|e| e.code()),
                     Ok(())
                 );
             }
-            disks[old].set_capacity(None);
-            wait_written(&nodes[old], "freed").await;
-            settled(&nodes).await;
-            check(&nodes, &Answered::default());
+            cluster.machines[old].disk.set_capacity(None);
+            wait_written(&cluster[old], "freed").await;
+            cluster.wait_settled().await;
+            cluster.check();
         });
     }
 }
@@ -115,28 +101,25 @@ fn a_leader_without_room_hands_over() {
 fn where_nobody_has_room_leadership_stays_and_writes_go_on_when_there_is() {
     let runtime = sim::runtime(1);
     runtime.block_on(async {
-        let rng = SimRng::new(1);
-        let disks: Vec<SimIo> = MEMBERS.iter().map(|_| SimIo::new(rng.next_u64())).collect();
-        let network = SimNetwork::new(1, 0);
-        let nodes = start(&disks, with_watermark, &network, &rng).await;
-        settled(&nodes).await;
-        disks.iter().for_each(|disk| leave_free(disk, FREE_BYTES));
+        let cluster = start(WATERMARK).await;
+        cluster.wait_settled().await;
+        cluster.machines.iter().for_each(|machine| leave_free(&machine.disk, FREE_BYTES));
         // It is noticed once a second.
         sleep(Duration::from_secs(2)).await;
         let position = |node: &Node| (node.info().positions().leader_id, node.info().positions().term);
-        let before = position(&nodes[0]);
+        let before = position(&cluster[0]);
         for n in 0..60 {
-            for node in &nodes {
+            for node in cluster.running() {
                 assert_eq!(put_soon(node, &format!("refused-{n}")).await, Err(Code::DiskFull));
             }
             sleep(Duration::from_millis(500)).await;
         }
-        assert_eq!(position(&nodes[0]), before, "nobody can do better, so nobody else is asked to");
-        disks.iter().for_each(|disk| disk.set_capacity(None));
-        for (n, node) in nodes.iter().enumerate() {
+        assert_eq!(position(&cluster[0]), before, "nobody can do better, so nobody else is asked to");
+        cluster.machines.iter().for_each(|machine| machine.disk.set_capacity(None));
+        for (n, node) in cluster.running().enumerate() {
             wait_written(node, &format!("freed-{n}")).await;
         }
-        settled(&nodes).await;
-        check(&nodes, &Answered::default());
+        cluster.wait_settled().await;
+        cluster.check();
     });
 }

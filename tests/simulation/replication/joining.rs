@@ -32,12 +32,12 @@ use scribe_ledger::{
     wal::{Driver, WalOptions},
 };
 use support::{
-    sim_member::{self, MemberClock},
+    sim::MemberClock,
     way::{Behind, Call, Way},
 };
 use tokio::{
     sync::{Notify, watch},
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 /// Simulated time within which a node that is asked for votes and takes writes, whatever happens meanwhile.
@@ -89,7 +89,7 @@ type Handles = watch::Sender<Option<(Admin, Ingest, String)>>;
 
 /// How the founder and the joiner are started: with each other as peers, or as two that know of nobody.
 fn config(id: NodeId, has_peers: bool) -> Config {
-    let mut config = sim_member::config(id);
+    let mut config = support::sim::config(id);
     config.node.bootstrap = id == FOUNDER;
     if has_peers {
         config.cluster.peers = vec![format!("sim:{}", FOUNDER + JOINER - id)];
@@ -105,7 +105,7 @@ async fn process(
     (rng, handles): (SimRng, &Handles),
 ) -> Result<()> {
     let id = config.node.id;
-    let clock = MemberClock { started: Instant::now(), ahead_ms: 0 };
+    let clock = MemberClock::default();
     let env = Env {
         io,
         clock: Arc::new(clock),

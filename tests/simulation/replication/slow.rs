@@ -11,28 +11,34 @@ use std::{
 };
 
 use scribe_ledger::{
-    config::Config,
-    env::{Io, OpenMode, Rng},
+    env::{Io, OpenMode},
     node::Node,
-    sim::{self, SimIo, SimNetwork, SimRng},
+    sim::{self, SimIo},
     state::batch::Draft,
-    types::{NodeId, Seq},
+    types::Seq,
 };
-use support::way::{Behind, Call, Way};
-use tokio::time::{Instant, sleep};
-
-use super::{Answered, PATIENCE, check, leader, settled};
+use support::{
+    sim::Cluster,
+    way::{Behind, Call, Way},
+};
+use tokio::time::sleep;
 
 const UNSEALED_BYTES_MAX: u64 = 64 << 10;
 
 /// What apply may add while entries that were taken before are applied.
 const SLACK_BYTES: u64 = 64 << 10;
 
-fn config(id: NodeId) -> Config {
-    let mut config = super::config(id);
-    config.storage.unsealed_bytes_max = UNSEALED_BYTES_MAX;
-    config.wal.keep_bytes_for_followers = 64 << 20;
-    config
+/// Three members, and for each the switch that makes its disk refuse segments.
+async fn start(seed: u64) -> (Cluster, Vec<Arc<AtomicBool>>) {
+    let mut switches = Vec::new();
+    let cluster = Cluster::new(seed, 3).with(|machine| {
+        let full = Arc::<AtomicBool>::default();
+        switches.push(full.clone());
+        machine.io = Arc::new(Behind::new(Reluctant { disk: machine.disk.clone(), full }));
+        machine.config.storage.unsealed_bytes_max = UNSEALED_BYTES_MAX;
+        machine.config.wal.keep_bytes_for_followers = 64 << 20;
+    });
+    (cluster.start().await, switches)
 }
 
 /// A disk that takes no segments while `full`.
@@ -66,28 +72,20 @@ async fn put(node: &Node, value: String) -> Seq {
 
 #[test]
 fn a_follower_that_cannot_write_segments_stops_taking_entries_and_nobody_waits_for_it() {
-    let rng = SimRng::new(7);
-    let full: Vec<Arc<AtomicBool>> = (0..3).map(|_| Arc::default()).collect();
-    let disks = full.iter().map(|full| {
-        Arc::new(Behind::new(Reluctant { disk: SimIo::new(rng.next_u64()), full: full.clone() }))
-            as Arc<dyn Io>
-    });
-    let disks: Vec<_> = disks.collect();
     sim::runtime(1).block_on(async {
-        let network = SimNetwork::new(rng.next_u64(), 0);
-        let nodes = super::start_on(&disks, config, &network, &rng, 0).await;
-        let leads = leader(&nodes).unwrap();
-        let slow = (leads + 1) % nodes.len();
+        let (mut cluster, full) = start(7).await;
+        let leads = cluster.leader().unwrap();
+        let slow = (leads + 1) % 3;
         full[slow].store(true, Relaxed);
-        let unsealed = || nodes[slow].info().sizes().unsealed_bytes;
-        let answered = Answered::default();
+        let info = cluster[slow].info();
+        let unsealed = || info.sizes().unsealed_bytes;
         for n in 0..400 {
             let value = format!("value {n}");
-            let seq = put(&nodes[leads], value.clone()).await;
-            answered.lock().unwrap().insert(value, seq);
+            let seq = put(&cluster[leads], value.clone()).await;
+            cluster.answered.insert(value, seq);
             assert!(unsealed() < UNSEALED_BYTES_MAX + SLACK_BYTES, "{} bytes after {n} writes", unsealed());
         }
-        let position = |n: usize| nodes[n].info().positions();
+        let position = |n: usize| cluster[n].info().positions();
         assert!(unsealed() > UNSEALED_BYTES_MAX, "it was never full: {}", unsealed());
         assert!(position(slow).applied + 100 < position(leads).applied, "it stands where the others do");
         assert_eq!(
@@ -95,16 +93,14 @@ fn a_follower_that_cannot_write_segments_stops_taking_entries_and_nobody_waits_f
             position(leads).leader_id,
             "it heard of the leader all the time"
         );
-        assert_eq!(leader(&nodes), Some(leads), "and elected nobody else");
+        assert_eq!(cluster.leader(), Some(leads), "and elected nobody else");
 
         full[slow].store(false, Relaxed);
-        let deadline = Instant::now() + PATIENCE;
-        while position(slow).applied < position(leads).applied {
-            assert!(Instant::now() < deadline, "it does not come after: {:?}", position(slow));
-            sleep(Duration::from_millis(20)).await;
-        }
-        settled(&nodes).await;
-        check(&nodes, &answered);
+        cluster
+            .wait_until("the follower catches up", |_| position(slow).applied >= position(leads).applied)
+            .await;
+        cluster.wait_settled().await;
+        cluster.check();
     });
 }
 
@@ -112,31 +108,22 @@ fn a_follower_that_cannot_write_segments_stops_taking_entries_and_nobody_waits_f
 /// and ended it.
 #[test]
 fn a_follower_whose_room_comes_and_goes_takes_entries_in_order() {
-    let rng = SimRng::new(8);
-    let full: Vec<Arc<AtomicBool>> = (0..3).map(|_| Arc::default()).collect();
-    let disks = full.iter().map(|full| {
-        Arc::new(Behind::new(Reluctant { disk: SimIo::new(rng.next_u64()), full: full.clone() }))
-            as Arc<dyn Io>
-    });
-    let disks: Vec<_> = disks.collect();
     sim::runtime(1).block_on(async {
-        let network = SimNetwork::new(rng.next_u64(), 0);
-        let nodes = super::start_on(&disks, config, &network, &rng, 0).await;
-        let leads = leader(&nodes).unwrap();
-        let slow = (leads + 1) % nodes.len();
-        let answered = Answered::default();
+        let (mut cluster, full) = start(8).await;
+        let leads = cluster.leader().unwrap();
+        let slow = (leads + 1) % 3;
         for round in 0..40 {
             full[slow].store(round % 2 == 0, Relaxed);
             for n in 0..30 {
                 let value = format!("value {round} {n}");
-                let seq = put(&nodes[leads], value.clone()).await;
-                answered.lock().unwrap().insert(value, seq);
-                sleep(Duration::from_millis(rng.below(20))).await;
+                let seq = put(&cluster[leads], value.clone()).await;
+                cluster.answered.insert(value, seq);
+                sleep(Duration::from_millis(cluster.rng.below(20))).await;
             }
         }
         full[slow].store(false, Relaxed);
-        settled(&nodes).await;
-        assert_eq!(leader(&nodes), Some(leads));
-        check(&nodes, &answered);
+        cluster.wait_settled().await;
+        assert_eq!(cluster.leader(), Some(leads));
+        cluster.check();
     });
 }

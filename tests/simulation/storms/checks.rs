@@ -39,8 +39,8 @@ fn ensure(holds: bool, why: impl FnOnce() -> String) -> Checked<()> {
 
 /// Mends everything and waits until all members that are counted have applied and proven the same.
 pub async fn settled(world: &World) -> Checked<BTreeMap<NodeId, Running>> {
-    world.network.heal();
-    world.network.lose_one_in(0);
+    world.cluster.network.heal();
+    world.cluster.network.lose_one_in(0);
     world.ids().into_iter().for_each(|id| world.disk(id).disarm());
     let give_up = Instant::now() + PATIENCE;
     loop {

@@ -89,7 +89,7 @@ pub fn value_of(bytes: &[u8]) -> Value {
 
 /// Asks and writes until the world is over.
 pub async fn client(world: Arc<World>, journal: Shared, number: u64) {
-    let rng = world.rng.fork();
+    let rng = world.cluster.rng.fork();
     let pace_us = [10_000, 40_000, 160_000][rng.below(3) as usize];
     // Most clients stay with one member for a while, as real ones do.
     let mut at = pick(&world, &rng);

@@ -22,11 +22,10 @@ mod world;
 use std::{
     sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     thread,
-    time::Duration,
 };
 
 use scribe_ledger::sim::{self, SimRng};
-use tokio::time::{sleep, timeout};
+use support::wait::{STEP, holds_within};
 
 use self::{
     clients::{Shared, client},
@@ -50,14 +49,11 @@ struct Summary {
 
 async fn live(seed: u64, planted: Planted, scenario: Scenario) -> Result<Summary, String> {
     let world = World::start(seed, planted, scenario.founders());
-    let found = async {
-        while world.leader().is_none() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), found).await.map_err(|_| "the group does not form")?;
+    if !holds_within(world.cluster.patience, STEP, || world.leader().is_some()).await {
+        return Err("the group does not form".into());
+    }
     let journal = Shared::default();
-    let clients: Vec<_> = (0..2 + world.rng.below(5))
+    let clients: Vec<_> = (0..2 + world.cluster.rng.below(5))
         .map(|number| tokio::spawn(client(world.clone(), journal.clone(), number)))
         .collect();
     scenario.play(world.clone(), journal.clone()).await;
@@ -69,11 +65,11 @@ async fn live(seed: u64, planted: Planted, scenario: Scenario) -> Result<Summary
     let journal = journal.lock();
     checks::check(&world, &members, &journal)?;
     // What serves there holds the network, and would stay for ever: megabytes a seed.
-    world.ids().into_iter().for_each(|id| world.network.unplug(id));
+    world.ids().into_iter().for_each(|id| world.cluster.network.unplug(id));
     Ok(Summary {
         answered: journal.answered.len(),
         calls: journal.history.len(),
-        traces: world.ids().into_iter().map(|id| world.disk(id).trace()).collect(),
+        traces: world.cluster.traces(),
     })
 }
 
@@ -89,24 +85,9 @@ fn play(seed: u64, planted: Planted, scenario: Scenario) -> Result<Summary, Stri
     })
 }
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok()?.parse().ok()
-}
-
 #[test]
 fn storms_lose_nothing_and_confuse_nobody() {
-    let seeds = match number("SIM_SEED") {
-        Some(seed) => {
-            // What led there can be read with RUST_LOG.
-            let filter = tracing_subscriber::EnvFilter::from_default_env();
-            tracing_subscriber::fmt().without_time().with_env_filter(filter).init();
-            seed..seed + 1
-        }
-        None => {
-            let first = number("SIM_SEED_FIRST").unwrap_or(0);
-            first..first + number("SIM_SEEDS").unwrap_or(SEEDS)
-        }
-    };
+    let seeds = support::sim::seeds(SEEDS);
     let next = AtomicU64::new(seeds.start);
     let (answered, calls) = (AtomicUsize::new(0), AtomicUsize::new(0));
     let storms = || {

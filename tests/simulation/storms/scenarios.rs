@@ -11,7 +11,7 @@ use scribe_ledger::{
     sim::SimRng,
     types::NodeId,
 };
-use support::sim_member::address;
+use support::{sim::address, wait::holds_within};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -68,10 +68,10 @@ impl Scenario {
         if self == Self::Storm {
             return storm(world).await;
         }
-        let rng = world.rng.fork();
+        let rng = world.cluster.rng.fork();
         // Nothing else goes wrong.
-        world.network.lose_one_in(0);
-        world.network.repeat_one_in(0);
+        world.cluster.network.lose_one_in(0);
+        world.cluster.network.repeat_one_in(0);
         sleep(ms(200 + rng.below(300))).await;
         let Some((leader, node)) = world.leader() else { return };
         let mut others: Vec<NodeId> = (1..=world.founders).filter(|id| *id != leader).collect();
@@ -90,11 +90,8 @@ impl Scenario {
 }
 
 /// Waits until something is so, for as long as that is likely.
-async fn wait_until(is_so: impl Fn() -> bool) {
-    let until = Instant::now() + Duration::from_secs(3);
-    while !is_so() && Instant::now() < until {
-        sleep(Duration::from_micros(50)).await;
-    }
+async fn catch_moment(is_so: impl Fn() -> bool) {
+    holds_within(Duration::from_secs(3), Duration::from_micros(50), is_so).await;
 }
 
 /// A group with a leader, and the founders beside it in any order.
@@ -140,24 +137,24 @@ impl Scene {
         let few = BTreeSet::from([*leader, others[0], others[1]]);
         let all: BTreeSet<NodeId> = (1..=world.founders).collect();
         // Of the first change only the first step is made, and everybody has it.
-        world.network.silence(Lane::Append);
+        world.cluster.network.silence(Lane::Append);
         let changing = {
             let (node, few) = (node.clone(), few.clone());
             tokio::spawn(async move { node.info.consensus().change(Change::Replace(few)).await })
         };
-        wait_until(|| node.info.positions().is_joint).await;
+        catch_moment(|| node.info.positions().is_joint).await;
         changing.abort();
         let end = node.info.positions().proposed;
-        world.network.heal();
+        world.cluster.network.heal();
         let has_it = |node: &Running| {
             let positions = node.info.positions();
             positions.is_joint && positions.committed >= end
         };
         let mut founders = world.running();
         founders.retain(|id, _| all.contains(id));
-        wait_until(|| founders.values().all(has_it)).await;
+        catch_moment(|| founders.values().all(has_it)).await;
         // The second step is in one log.
-        world.network.silence(Lane::Append);
+        world.cluster.network.silence(Lane::Append);
         self.begin_change(node, Change::Replace(few.clone()), |positions| !positions.is_joint).await;
         cut_off(world, &[*leader]);
         let Some((second, next)) = self.next_leader(*leader).await else { return };
@@ -170,7 +167,7 @@ impl Scene {
         }
         // One of the few goes with the first leader: they are a majority of the few.
         let goes = few.into_iter().find(|id| ![*leader, second].contains(id)).expect("one of three");
-        world.network.heal();
+        world.cluster.network.heal();
         cut_off(world, &[*leader, goes]);
         let until = Instant::now() + Duration::from_secs(6);
         let is_answered = async |node: &Running| {
@@ -205,8 +202,8 @@ impl Scene {
         let Self { world, journal, rng, leader, node, others } = &self;
         let (apart, kept) = (others[0], others[1]);
         let cut = |id: NodeId| {
-            world.network.cut(*leader, id);
-            world.network.cut(id, *leader);
+            world.cluster.network.cut(*leader, id);
+            world.cluster.network.cut(id, *leader);
         };
         cut(apart);
         // It would stand for election by now, if the other one heard no leader either.
@@ -244,8 +241,8 @@ impl Scene {
         let [away, kept, apart @ ..] = &self.others[..] else { return };
         self.world.power_cut(*away, REPLACED_WITHIN + ms(1_000));
         for id in apart {
-            self.world.network.cut(self.leader, *id);
-            self.world.network.cut(*id, self.leader);
+            self.world.cluster.network.cut(self.leader, *id);
+            self.world.cluster.network.cut(*id, self.leader);
         }
         let cut = Instant::now();
         for id in [*kept, apart[0]] {

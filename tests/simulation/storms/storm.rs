@@ -7,7 +7,7 @@ use scribe_ledger::{
     sim::{Failure, Fault, Op, SimRng},
     types::NodeId,
 };
-use support::sim_member::address;
+use support::sim::address;
 use tokio::time::{sleep, timeout};
 
 use super::world::World;
@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Plays a number of faults, and mends what they cut.
 pub async fn storm(world: Arc<World>) {
-    let rng = world.rng.fork();
+    let rng = world.cluster.rng.fork();
     for _ in 0..4 + rng.below(3) {
         sleep(ms(rng.below(200))).await;
         for _ in 0..1 + rng.below(2) {
@@ -25,8 +25,8 @@ pub async fn storm(world: Arc<World>) {
         }
         world.note_checkpoints();
         sleep(ms(100 + rng.below(900))).await;
-        world.network.heal();
-        world.network.set_delay_max(2_000);
+        world.cluster.network.heal();
+        world.cluster.network.set_delay_max(2_000);
         world.note_checkpoints();
     }
 }
@@ -43,14 +43,14 @@ async fn strike(world: &Arc<World>, rng: &SimRng) {
     let victim = if rng.one_in(2) { leader } else { any() };
     match rng.below(12) {
         0 => cut_off(world, &[victim]),
-        1 => world.network.cut(victim, any()),
+        1 => world.cluster.network.cut(victim, any()),
         2 => {
             // A minority of the founders, with the leader or without.
             let count = (world.founders / 2) as usize;
             let others = ids.iter().copied().filter(|id| *id != victim).take(count - 1);
             cut_off(world, &others.chain([victim]).collect::<Vec<_>>());
         }
-        3 => world.network.pause(victim, ms(100 + rng.below(2_000))),
+        3 => world.cluster.network.pause(victim, ms(100 + rng.below(2_000))),
         4 => world.power_cut(victim, ms(rng.below(1_000))),
         5 => {
             // Everywhere at once, or almost.
@@ -71,7 +71,7 @@ async fn strike(world: &Arc<World>, rng: &SimRng) {
             }
         }
         8 => drop(tokio::spawn(change_members(world.clone(), rng.fork()))),
-        9 => world.network.set_delay_max(5_000 + rng.below(30_000)),
+        9 => world.cluster.network.set_delay_max(5_000 + rng.below(30_000)),
         10 => {
             // Power cuts while somebody is elected.
             world.power_cut(leader, ms(500));
@@ -89,8 +89,8 @@ pub fn cut_off(world: &World, inside: &[NodeId]) {
     let ids = world.ids();
     for outside in ids.into_iter().filter(|id| !inside.contains(id)) {
         for inside in inside {
-            world.network.cut(*inside, outside);
-            world.network.cut(outside, *inside);
+            world.cluster.network.cut(*inside, outside);
+            world.cluster.network.cut(outside, *inside);
         }
     }
 }
@@ -101,8 +101,8 @@ async fn lease_trap(world: &World, rng: &SimRng, leader: NodeId) {
     let others: Vec<NodeId> = (1..=world.founders).filter(|id| *id != leader).collect();
     let (left, right) = others.split_at(others.len() / 2);
     let cut = |id: NodeId| {
-        world.network.cut(leader, id);
-        world.network.cut(id, leader);
+        world.cluster.network.cut(leader, id);
+        world.cluster.network.cut(id, leader);
     };
     left.iter().for_each(|id| cut(*id));
     // The other half waits for a leader until it would elect one, if it could.

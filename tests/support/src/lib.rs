@@ -21,7 +21,7 @@ pub mod fake;
 #[cfg(feature = "s3")]
 pub mod s3;
 mod server;
-pub mod sim_member;
+pub mod sim;
 
 // Disks in trouble.
 pub mod careless;

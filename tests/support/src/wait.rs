@@ -8,7 +8,7 @@ use tokio::time::Instant;
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The pause between two looks.
-const STEP: Duration = Duration::from_millis(20);
+pub const STEP: Duration = Duration::from_millis(20);
 
 /// What `look` finds, as soon as it finds anything.
 #[track_caller]

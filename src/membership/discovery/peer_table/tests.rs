@@ -75,7 +75,7 @@ fn recorded_announcements_and_wrong_clocks_are_ignored() {
 }
 
 #[test]
-fn who_belongs_to_no_cluster_is_heard_and_who_belongs_to_another_is_not() {
+fn a_peer_of_no_cluster_is_heard_and_one_of_another_cluster_is_not() {
     let mut ear = Ear::new();
     let elsewhere = ear.hear(at(presence(2, "b"), NOW_MS));
     assert_eq!(elsewhere, Err(Ignored::OtherCluster { node_id: 2, cluster_id: "b".into() }));

@@ -1,0 +1,15 @@
+//! Real nodes in one process, on simulated disks, clocks and cables. A seed gives the same history every time.
+//!
+//! A test makes a [`Cluster`] inside `scribe_ledger::sim::runtime`, changes what it needs of its [`Machine`]s, and starts it.
+
+mod cable;
+mod cluster;
+mod machine;
+mod seeds;
+
+pub use self::{
+    cable::{Cable, MARK, Spoiling},
+    cluster::Cluster,
+    machine::{Machine, MemberClock, address, config},
+    seeds::{for_each_seed, seeds},
+};

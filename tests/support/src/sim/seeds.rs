@@ -1,0 +1,29 @@
+//! Which seeds a simulation plays.
+
+use std::{
+    ops::Range,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+/// `SIM_SEED` alone, with the log that `RUST_LOG` asks for; or `SIM_SEEDS`, by default `count`, from `SIM_SEED_FIRST` on.
+pub fn seeds(count: u64) -> Range<u64> {
+    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
+    if let Some(seed) = number("SIM_SEED") {
+        let filter = tracing_subscriber::EnvFilter::from_default_env();
+        // Another test of this program may have installed it.
+        let _ = tracing_subscriber::fmt().without_time().with_env_filter(filter).try_init();
+        return seed..seed + 1;
+    }
+    let first = number("SIM_SEED_FIRST").unwrap_or(0);
+    first..first + number("SIM_SEEDS").unwrap_or(count)
+}
+
+/// Plays each of [`seeds`], and says how to repeat the first that panics.
+pub fn for_each_seed(count: u64, mut play: impl FnMut(u64)) {
+    for seed in seeds(count) {
+        if catch_unwind(AssertUnwindSafe(|| play(seed))).is_err() {
+            let test = std::thread::current();
+            panic!("play it again: SIM_SEED={seed} cargo test {}", test.name().unwrap_or_default());
+        }
+    }
+}
