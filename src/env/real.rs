@@ -15,6 +15,7 @@ use crate::{
 
 mod descriptors;
 mod disk;
+mod lock;
 mod process;
 
 pub use self::{

@@ -220,7 +220,7 @@ impl Io for RealIo {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
         let file = read_write(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(file)),
+            Ok(()) => Ok(Box::new(super::lock::LockedFile(file))),
             Err(fs::TryLockError::WouldBlock) => Err(io::Error::new(
                 ErrorKind::WouldBlock,
                 format!("{} is held by another process", path.display()),
