@@ -13,7 +13,7 @@ use support::{
 
 use super::{
     asked::metric,
-    real::{RECORDS, wait_archived, write},
+    real::{BATCH, RECORDS, wait_archived, write},
 };
 
 const KEYS: u64 = 30_000;
@@ -107,8 +107,8 @@ fn watch_all(node: &Node) {
     }
 }
 
-/// A node with so many records, written `step` at a time, all of whose files have left but the newest.
-fn cold_node(home: &Path, records: u64, step: u64, segment_size: &str) -> Node {
+/// A node with so many records, all of whose files have left but the newest.
+fn cold_node(home: &Path, records: u64, segment_size: &str) -> Node {
     let settings = [
         ("STORAGE_SEGMENT_SIZE", segment_size),
         ("STORAGE_MAX_CACHE_SIZE", "8MiB"),
@@ -118,9 +118,7 @@ fn cold_node(home: &Path, records: u64, step: u64, segment_size: &str) -> Node {
         ("STORAGE_TIERING_CACHE_DISK_SIZE", "2MiB"),
     ];
     let node = Spec::new(home, 1).with(&settings).start_ready();
-    for first in (0..records).step_by(step as usize) {
-        write(&node, first..first + step);
-    }
+    write(&node, 0..records);
     wait_archived(&node, records);
     wait_cold(&node);
     node
@@ -128,7 +126,7 @@ fn cold_node(home: &Path, records: u64, step: u64, segment_size: &str) -> Node {
 
 /// A few small segments that have left, of which nothing is in memory.
 fn small_cold_node(home: &Path) -> Node {
-    let mut node = cold_node(home, 4_000, 200, "64KiB");
+    let mut node = cold_node(home, 3 * BATCH, "64KiB");
     node.kill();
     node.restart();
     node
@@ -137,7 +135,7 @@ fn small_cold_node(home: &Path) -> Node {
 #[test]
 fn a_ledger_larger_than_its_caches_is_read_back_when_its_files_have_left() {
     let home = tempfile::tempdir().unwrap();
-    let mut node = cold_node(home.path(), RECORDS, RECORDS, "1MiB");
+    let mut node = cold_node(home.path(), RECORDS, "1MiB");
     let tree = node.tree();
     let (all, local) =
         (metric(&node, "scribe_storage_segment_bytes"), metric(&node, "scribe_storage_local_bytes"));
