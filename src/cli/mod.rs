@@ -43,7 +43,7 @@ use self::{
     print::{Format, Looks, Printer},
 };
 use crate::{
-    client::{Client, TlsFiles, find_api_key, is_https},
+    client::{Client, TlsFiles, find_api_key, is_https, split_url},
     types::IDEMPOTENCY_KEY_BYTES_MAX,
 };
 
@@ -101,7 +101,21 @@ impl Asking {
         Ok(first.or_any_of(urls.map(|url| self.client_of_one(url)).collect::<Result<_, _>>()?))
     }
 
+    /// A client of a log that may be somebody else's. The key in the environment is meant for `--server` only.
+    fn client_of_log(&self, url: &str) -> Result<Client, Failure> {
+        let is_own = self.server.split(',').any(|own| split_url(own).0 == url);
+        if is_own || self.api_key_file.is_some() { self.client_of(url) } else { self.client_without_key(url) }
+    }
+
     fn client_of_one(&self, url: &str) -> Result<Client, Failure> {
+        let client = self.client_without_key(url)?;
+        Ok(match find_api_key(self.api_key_file.as_deref())? {
+            Some(key) => client.with_api_key(&key)?,
+            None => client,
+        })
+    }
+
+    fn client_without_key(&self, url: &str) -> Result<Client, Failure> {
         let mut client = Client::new(url)?.with_timeout(self.timeout);
         if is_https(url) {
             client = client.with_tls(&self.tls.load().map_err(certs::unusable)?)?;
@@ -109,10 +123,7 @@ impl Asking {
         if self.protocol == Protocol::Grpc {
             client = client.with_grpc()?;
         }
-        Ok(match find_api_key(self.api_key_file.as_deref())? {
-            Some(key) => client.with_api_key(&key)?,
-            None => client,
-        })
+        Ok(client)
     }
 
     /// These options, for a call that may take so long.

@@ -1,6 +1,6 @@
 //! TLS for the client port, for clients, and between members, all by rustls with the `ring` provider.
 //!
-//! This module reads certificates and builds configurations. This module does not own listeners (`api`), what a client
+//! This module reads certificates and builds configurations. It does not own listeners (`api`), what a client
 //! certificate is allowed to do (`access`), or how members authenticate each other inside a session
 //! (`cluster::transport`).
 

@@ -109,3 +109,18 @@ fn arguments_that_cannot_be_meant_are_refused() {
     exits_with(&scribe(&["monitor", "--quorum", "2"]), 2);
     exits_with(&scribe(&["monitor", "http://127.0.0.1:1", "--timeout", "1", "--state", "/nowhere/x"]), 4);
 }
+
+/// The key in the environment was sent to every log that was followed. A malformed one shows whether it is read at all.
+#[test]
+fn the_key_in_the_environment_is_only_for_ones_own_server() {
+    let follower = Follower::of(10);
+    let (url, key) = (follower.log.url(), signer().verifier_key().to_string());
+    let mut monitor = support::programs::scribe();
+    monitor
+        .env("SCRIBE_API_KEY", "not a key")
+        .args(["monitor", &url, "--key", &key, "--state"])
+        .arg(follower.state());
+    exits_with(&monitor.output().unwrap(), 0);
+    let of_own_server = monitor.args(["--server", &url]).output().unwrap();
+    assert!(stderr(&of_own_server).contains("SCRIBE_API_KEY"), "{}", stderr(&of_own_server));
+}

@@ -32,7 +32,7 @@ impl Source {
     pub fn new(urls: &[&str], asking: &Asking) -> Result<Self, Failure> {
         let server = |url: &&str| {
             let (server, prefix) = split_url(url);
-            Ok(Server { url: (*url).to_owned(), client: asking.client_of(&server)?, prefix })
+            Ok(Server { url: (*url).to_owned(), client: asking.client_of_log(&server)?, prefix })
         };
         Ok(Self { servers: urls.iter().map(server).collect::<Result<_, Failure>>()?, at: Cell::new(0) })
     }
