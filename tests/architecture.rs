@@ -267,3 +267,21 @@ fn tasks_and_threads_are_watched() {
     }
     assert!(unwatched.is_empty(), "start these through `env.tasks`, under a name: {unwatched:?}");
 }
+
+/// The dashboard's files were compiled into the program and left out of the context, so that no image could be built.
+#[test]
+fn the_docker_context_has_every_file_that_is_compiled_in() {
+    let ignore = fs::read_to_string(src().with_file_name(".dockerignore")).unwrap();
+    let context: Vec<_> = ignore.lines().filter_map(|line| line.strip_prefix('!')).collect();
+    for file in source_files(&src()).iter().filter(|file| !file.ends_with("tests.rs")) {
+        let text = fs::read_to_string(file).unwrap();
+        let code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        let included =
+            code.lines().filter(|line| line.contains("include_")).filter_map(|line| line.split('"').nth(1));
+        for outside in included.filter(|path| path.starts_with("../")) {
+            let path = outside.trim_start_matches("../");
+            let is_there = context.iter().any(|kept| path.starts_with(kept) || kept.starts_with(path));
+            assert!(is_there, "{} includes {path}, which .dockerignore leaves out", file.display());
+        }
+    }
+}
