@@ -66,7 +66,7 @@ impl Failover {
         mut headers: HeaderMap,
         body: Bytes,
     ) -> Result<Answer, ClientError> {
-        if super::writes_records(&method, path) && !headers.contains_key(&IDEMPOTENCY_KEY) {
+        if super::exchange::writes_records(&method, path) && !headers.contains_key(&IDEMPOTENCY_KEY) {
             let rng = real_env().rng;
             let name = format!("{:016x}{:016x}", rng.next_u64(), rng.next_u64());
             headers.extend(HeaderValue::try_from(name).ok().map(|name| (IDEMPOTENCY_KEY, name)));

@@ -20,26 +20,20 @@ mod answers;
 mod credentials;
 pub mod error;
 pub(crate) mod etcd;
+mod exchange;
 mod failover;
 mod grpc;
 mod path;
 mod watch;
 
-use std::{error::Error as _, future::Future, io::Read, ops::Range, time::Duration};
+use std::{io::Read, ops::Range, time::Duration};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
-    HeaderMap, Method, Request, Uri,
-    body::Incoming,
+    HeaderMap, Method, Uri,
     header::{self, HeaderName, HeaderValue},
     http::response,
-};
-use hyper_rustls::HttpsConnector;
-use hyper_util::{
-    client::legacy::{self, connect::HttpConnector},
-    rt::TokioExecutor,
 };
 use serde_json::Value as Json;
 
@@ -51,14 +45,14 @@ pub use self::{
     watch::Watch,
 };
 use self::{
-    error::{BAD_ANSWER, BAD_CALL, BROKEN, TIMED_OUT, UNREACHABLE},
+    error::{BAD_ANSWER, BAD_CALL},
+    exchange::{Pool, pool},
     failover::Failover,
 };
 pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
     read::Consistency,
     state::batch::Condition,
-    tls::{HTTP1, HTTP2, explain_to_client},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
 };
@@ -129,20 +123,6 @@ pub struct Client {
     failover: Option<Failover>,
     /// Whether the calls that `scribe.v1` has are made by gRPC.
     is_grpc: bool,
-}
-
-type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
-
-fn pool(tls: &ClientTls, is_http2: bool) -> Result<Pool, ClientError> {
-    let mut connector = HttpConnector::new();
-    connector.set_nodelay(true);
-    connector.enforce_http(false);
-    let config = tls
-        .config(&[if is_http2 { HTTP2 } else { HTTP1 }])
-        .map_err(|error| ClientError::local(BAD_CALL, error.message()))?;
-    Ok(legacy::Client::builder(TokioExecutor::new())
-        .http2_only(is_http2)
-        .build(HttpsConnector::from((connector, config))))
 }
 
 struct Answer {
@@ -627,127 +607,6 @@ impl Client {
         }
         path
     }
-
-    /// Sends, takes the whole answer, and turns everything but 2xx into an error.
-    async fn send(
-        &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Bytes,
-    ) -> Result<Answer, ClientError> {
-        match &self.failover {
-            None => self.send_alone(method, path, headers, body).await,
-            Some(servers) => servers.send(method, path, headers, body).await,
-        }
-    }
-
-    /// As [`Client::send`], to one server.
-    async fn send_alone(
-        &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Bytes,
-    ) -> Result<Answer, ClientError> {
-        let writes = writes_records(&method, path);
-        let request = self.request(method, path, headers, body)?;
-        let exchange = async {
-            let answer = self.http.request(request).await.map_err(|error| self.no_answer(&error, writes))?;
-            let (parts, body) = answer.into_parts();
-            Ok((parts, self.whole(body, ANSWER_BYTES_MAX).await?))
-        };
-        let (parts, body) = self.exchange(exchange, writes).await??;
-        if let Some(error) = ClientError::from_trailers(&parts.headers) {
-            return Err(error);
-        }
-        if parts.status.is_success() {
-            return Ok(Answer { headers: parts.headers, body });
-        }
-        let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
-        Err(ClientError::from_answer(parts.status.as_u16(), retry_after, &body))
-    }
-
-    fn request(
-        &self,
-        method: Method,
-        path: &str,
-        headers: HeaderMap,
-        body: Bytes,
-    ) -> Result<Request<Full<Bytes>>, ClientError> {
-        let uri = Uri::builder()
-            .scheme(self.scheme)
-            .authority(self.authority.as_str())
-            .path_and_query(path)
-            .build()
-            .map_err(|error| {
-                ClientError::local(BAD_CALL, format!("not a path that can be asked for: {error}"))
-            })?;
-        let mut request = Request::new(Full::new(body));
-        *request.method_mut() = method;
-        *request.uri_mut() = uri;
-        *request.headers_mut() = headers;
-        if let Some(authorization) = &self.authorization {
-            request.headers_mut().insert(header::AUTHORIZATION, authorization.clone());
-        }
-        Ok(request)
-    }
-
-    /// The whole body of an answer.
-    async fn whole(&self, body: Incoming, bytes_max: usize) -> Result<Bytes, ClientError> {
-        let body = Limited::new(body, bytes_max).collect().await.map_err(|error| {
-            ClientError::local(BROKEN, format!("the answer of {} broke off: {error}", self.authority))
-        })?;
-        Ok(body.to_bytes())
-    }
-
-    /// Waits for an answer as long as this client does; `writes` says whether it is one to a write.
-    async fn exchange<T>(&self, answer: impl Future<Output = T>, writes: bool) -> Result<T, ClientError> {
-        tokio::time::timeout(self.timeout, answer).await.map_err(|_| {
-            let then = match writes {
-                true => {
-                    "a write may or may not have happened; allow more time, or send it again with the same idempotency key"
-                }
-                false => "allow more time, or ask again",
-            };
-            let message = format!(
-                "no answer from {} within {} s: is the node overloaded or without a quorum? {then}",
-                self.authority,
-                self.timeout.as_secs_f64(),
-            );
-            ClientError::local(TIMED_OUT, message)
-        })
-    }
-
-    fn no_answer(&self, error: &legacy::Error, writes: bool) -> ClientError {
-        // The outermost error only says "client error (Connect)"; the innermost one says why.
-        let mut cause = String::new();
-        let mut source = error.source();
-        while let Some(inner) = source {
-            cause = inner.to_string();
-            source = inner.source();
-        }
-        let url = format!("{}://{}", self.scheme, self.authority);
-        if let Some(why) = explain_to_client(error) {
-            return ClientError::local(UNREACHABLE, format!("cannot connect to {url}: {why}"));
-        }
-        if error.is_connect() {
-            if cause.contains("InvalidContentType") {
-                cause = "the server does not speak TLS; try http://".to_owned();
-            }
-            let message = format!("cannot connect to {url} ({cause}): is scribe-node running at {url}?");
-            return ClientError::local(UNREACHABLE, message);
-        }
-        let then = if writes { "; a write may or may not have happened" } else { "" };
-        let message =
-            format!("the connection to {} broke before an answer came ({cause}){then}", self.authority);
-        ClientError::local(BROKEN, message)
-    }
-}
-
-/// Whether a call appends to the ledger, so that it is told apart whether it has happened.
-fn writes_records(method: &Method, path: &str) -> bool {
-    matches!(*method, Method::PUT | Method::DELETE) || path == "/api/v1/batch" || grpc::WRITES.contains(&path)
 }
 
 /// Its name in a query.

@@ -7,7 +7,10 @@ use tokio::{
     net::TcpListener,
 };
 
-use super::*;
+use super::{
+    error::{BROKEN, TIMED_OUT, UNREACHABLE},
+    *,
+};
 
 /// Serves one canned answer for each request, on one connection after another, and hands the requests out.
 async fn stub(answers: Vec<&'static str>) -> (Client, mpsc::Receiver<String>) {
