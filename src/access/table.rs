@@ -138,6 +138,9 @@ fn hash_of(key: &str) -> Result<KeyHash, String> {
     match key.strip_prefix(HASHED) {
         Some(hex) => key::parse_hash(hex)
             .ok_or_else(|| "accepted behind sha256: are the 64 digits of printf %s KEY | sha256sum".into()),
+        None if !key.is_empty() && HASHED.starts_with(key) => {
+            Err("the line ends inside sha256: and seems cut off".into())
+        }
         None => key::check(key).map(|()| key::hash(key.as_bytes())).map_err(Into::into),
     }
 }
@@ -151,6 +154,14 @@ mod tests {
 
     const CI: &str =
         "ci:append@builds/:sha256:ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+
+    /// What was left of `sha256:` was taken for a key, which anybody could guess.
+    #[test]
+    fn a_line_with_a_hash_is_refused_wherever_it_is_cut() {
+        for end in 1..CI.len() {
+            assert!(Table::default().add(&CI[..end]).is_err(), "{}", &CI[..end]);
+        }
+    }
 
     #[test]
     fn a_key_is_found_by_itself_and_by_its_hash() {

@@ -7,9 +7,9 @@ use std::{fmt, str::FromStr};
 
 use chrono::{DateTime, NaiveDateTime, SecondsFormat};
 
-use super::Failure;
+use super::{Failure, patience::within_rate_limit};
 use crate::{
-    client::{Client, ClientError, ScanQuery, error::BAD_ANSWER},
+    client::{Client, ClientError, error::BAD_ANSWER},
     env::real::real_env,
     types::{Seq, TimestampMs},
 };
@@ -89,16 +89,21 @@ impl Moment {
 }
 
 async fn first_from(client: &Client, time: TimestampMs) -> Result<Seq, ClientError> {
-    // A read that waits for all that was answered before: the server's own end is then no older.
-    client.scan(&ScanQuery { limit: Some(1), keys_only: true, ..ScanQuery::default() }).await?;
-    let status = client.status().await?;
+    let newest = within_rate_limit(|| client.get_json("/api/v1/records?limit=1&keys_only=true")).await;
+    let newest = newest.map_err(|error| match error.status() {
+        Some(403) => {
+            error.with_advice("a time is looked up among all records: with this key, give a position instead")
+        }
+        _ => error,
+    })?;
     let lacks =
         |what: &str| ClientError::local(BAD_ANSWER, format!("{} does not say {what}", client.authority()));
-    let end = status["records"]["applied"].as_u64().ok_or_else(|| lacks("how many records it has"))?;
+    let end = newest["next"].as_u64().ok_or_else(|| lacks("how many records it has"))?;
     let (mut from, mut to) = (0, end);
     while from < to {
         let middle = from + (to - from) / 2;
-        let record = client.get_json(&format!("/api/v1/records/{middle}")).await?;
+        let path = format!("/api/v1/records/{middle}");
+        let record = within_rate_limit(|| client.get_json(&path)).await?;
         let written = record["timestamp_ms"].as_u64().ok_or_else(|| lacks("when a record was written"))?;
         if written < time { from = middle + 1 } else { to = middle }
     }

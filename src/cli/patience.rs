@@ -36,3 +36,22 @@ pub(super) async fn until_answered<T>(
         sleep(error.retry_after().unwrap_or(PAUSE).min(PATIENCE)).await;
     }
 }
+
+/// Makes a call again for as long as a rate limit refuses it, up to [`PATIENCE`].
+///
+/// # Errors
+/// Any other failure, at once.
+pub(super) async fn within_rate_limit<T, F>(call: impl Fn() -> F) -> Result<T, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let give_up = Instant::now() + PATIENCE;
+    loop {
+        match call().await {
+            Err(error) if error.status() == Some(429) && Instant::now() < give_up => {
+                sleep(error.retry_after().unwrap_or(PAUSE).min(PATIENCE)).await;
+            }
+            answered => return answered,
+        }
+    }
+}

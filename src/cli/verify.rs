@@ -100,7 +100,9 @@ pub(super) fn run<W: Write>(
             super::runtime()?.block_on(server::verify(
                 &asking.client_of(url)?,
                 url,
-                (args, quorum.as_ref(), asking.timeout),
+                args,
+                quorum.as_ref(),
+                asking.timeout,
                 printer,
             ))
         }

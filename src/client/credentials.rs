@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::{ClientError, error::BAD_CALL};
-use crate::access::key;
+use crate::{access::key, wire::text::as_utf8};
 
 /// The variable that holds a key.
 pub const API_KEY_VARIABLE: &str = "SCRIBE_API_KEY";
@@ -19,7 +19,8 @@ pub fn find_api_key(file: Option<&Path>) -> Result<Option<String>, ClientError> 
     let (key, origin) = match file {
         Some(file) => {
             let origin = file.display().to_string();
-            let text = std::fs::read_to_string(file);
+            let text =
+                std::fs::read(file).map(|bytes| String::from_utf8_lossy(&as_utf8(&bytes)).into_owned());
             (text.map_err(|error| bad(format!("the key in {origin} cannot be read: {error}")))?, origin)
         }
         None => match std::env::var(API_KEY_VARIABLE) {
@@ -41,6 +42,10 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "correct-horse-battery\r\n").unwrap();
         assert_eq!(find_api_key(Some(file.path())).unwrap().as_deref(), Some("correct-horse-battery"));
+        for saved_by_windows in [&b"\xef\xbb\xbfkey\r\n"[..], b"\xff\xfek\0e\0y\0\r\0\n\0"] {
+            std::fs::write(file.path(), saved_by_windows).unwrap();
+            assert_eq!(find_api_key(Some(file.path())).unwrap().as_deref(), Some("key"));
+        }
         for (text, says) in [("", "no key"), ("a b", "no spaces"), ("scribe_short", "missing or mistyped")] {
             std::fs::write(file.path(), text).unwrap();
             let error = find_api_key(Some(file.path())).unwrap_err();

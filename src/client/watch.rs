@@ -194,7 +194,11 @@ fn read_event(event: &[u8]) -> Result<Event, ClientError> {
     }
     match (name, data) {
         ("put" | "delete", Some(data)) => answers::read_record(data.as_bytes()).map(Event::Record),
-        ("error", Some(data)) => Err(ClientError::from_answer(500, None, data.as_bytes())),
+        ("error", Some(data)) => {
+            let problem: serde_json::Value = serde_json::from_str(data).unwrap_or_default();
+            let status = problem["status"].as_u64().and_then(|status| u16::try_from(status).ok());
+            Err(ClientError::from_answer(status.unwrap_or(500), None, data.as_bytes()))
+        }
         _ => Ok(Event::Other),
     }
 }

@@ -5,9 +5,14 @@ use serde::Serialize;
 use super::{
     Settings,
     check::check,
+    layers::{Origin, invalid},
     schema::{Effect, KEYS},
 };
 use crate::error::Result;
+
+/// Settings whose default lets more clients in. A file that is emptied or half written must not open a running node.
+const PROTECTIONS: [&str; 3] =
+    ["security.auth.enabled", "security.tls.require_client_cert", "security.tls.crl_path"];
 
 /// The answer to a reload: names of settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -26,7 +31,8 @@ impl Settings {
     /// Takes the live settings of `fresh` and keeps the others.
     ///
     /// # Errors
-    /// `InvalidConfig` where the new values do not fit those that stay until a restart; nothing is changed then.
+    /// `InvalidConfig` where the new values do not fit those that stay until a restart, or a protection has vanished
+    /// from the file; nothing is changed then.
     pub fn reload_from(&mut self, fresh: &Self) -> Result<Reloaded> {
         let mut next = self.clone();
         let mut report = Reloaded { overridden: fresh.overridden.clone(), ..Reloaded::default() };
@@ -35,6 +41,12 @@ impl Settings {
         for (at, key) in KEYS.iter().enumerate() {
             if key.value_in(&self.config) == key.value_in(&fresh.config) {
                 continue;
+            }
+            if PROTECTIONS.contains(&key.name) && matches!(fresh.origin(key.name), Origin::Default) {
+                let (name, off) = (key.name, key.kind.write(&key.value_in(&fresh.config)));
+                return Err(invalid(format!(
+                    "{name} is in force and no longer set: is the file complete? To switch it off, write {name} = {off}"
+                )));
             }
             // A new key may be that of a new store, and the one in use would refuse it.
             let waits_for_store = is_other_store && key.section() == "storage.s3";

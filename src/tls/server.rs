@@ -39,6 +39,7 @@ impl Files {
         let Some(ca) = &self.ca else { return Ok(None) };
         let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(ca.roots()?), provider());
         if let Some(crl) = &self.crl {
+            check_issuer(crl, ca)?;
             // A missing or outdated list must not lock every client out.
             builder = builder
                 .with_crls(crl.revocation_lists()?)
@@ -67,6 +68,18 @@ impl Files {
             .extend(updates.map(|at| at.timestamp()).min().map(|at_secs| Expiry { file: "crl", at_secs }));
         Ok(expiries)
     }
+}
+
+/// Refuses a file with the lists of other CAs only: it would revoke nothing, and let revoked clients in again.
+fn check_issuer(crl: &PemFile, ca: &PemFile) -> Result<()> {
+    let (lists, cas) = (crl.revocation_lists()?, ca.certificates()?);
+    let cas: Vec<_> = cas.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok()).collect();
+    for (_, list) in lists.iter().filter_map(|der| x509_parser::parse_x509_crl(der).ok()) {
+        if cas.iter().any(|(_, ca)| ca.subject().as_raw() == list.issuer().as_raw()) {
+            return Ok(());
+        }
+    }
+    Err(crl.error("no list is issued by a CA of security.tls.ca_cert_path: add the CA that issued it, or use the right list"))
 }
 
 /// When the first certificate of a file expires, or a revocation list is due.

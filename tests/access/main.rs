@@ -6,6 +6,7 @@ mod ledger_keys;
 mod limits;
 mod reload;
 mod tokens;
+mod tools;
 
 use std::{
     fs,

@@ -76,3 +76,23 @@ fn a_reload_replaces_the_access_key_of_the_bucket() {
     assert_eq!(scribe_json(&node, "reload")["changed"], json!(["storage.s3.secret_access_key"]));
     wait_until("the record is archived", || node.status().unwrap()["records"]["archived"] == 1);
 }
+
+/// A reload of a file that an editor had just truncated switched authentication off.
+#[test]
+fn emptied_files_neither_open_a_node_nor_lock_its_clients_out() {
+    let home = tempfile::tempdir().unwrap();
+    let keys = home.path().join("api-keys");
+    std::fs::write(&keys, format!("root:admin:{ROOT}\n")).unwrap();
+    let closed = format!("[security.auth]\nenabled = true\napi_keys_path = {keys:?}\n");
+    let node = configured(home.path(), &closed).start_ready();
+    std::fs::write(&keys, "").unwrap();
+    for config in [&*closed, ""] {
+        write_config(home.path(), config);
+        call(&node, ROOT, "POST", "/api/v1/config/reload", "").is_problem(400, "invalid-config");
+        node.get("/k").is(401);
+        assert_eq!(me(&node, ROOT).json()["name"], "root");
+    }
+    write_config(home.path(), "security.auth.enabled = false");
+    scribe(&node, "reload", 0);
+    node.get("/k").is(404);
+}

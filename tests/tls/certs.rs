@@ -32,11 +32,13 @@ fn certs_makes_files_that_openssl_accepts_and_overwrites_none() {
 #[test]
 fn wrong_tls_settings_exit_with_two_and_name_the_cause() {
     let site = Site::new();
+    site.ok("scribe certs init other");
     let good = &site.settings;
     for (toml, says) in [
         ("[security.tls]\nenabled = true".to_owned(), "scribe certs init"),
         (good.replace("node.key", "client.key"), "does not belong"),
         (good.replace("node.pem", "absent.pem"), "cannot be read"),
+        (good.replace("certs/crl.pem", "other/crl.pem"), "no list is issued by a CA"),
         (good.replace("crl.pem", "ca.pem"), "BEGIN X509 CRL"),
         (good.replace("ca_cert_path", "require_client_cert = true #"), "needs security.tls.ca_cert_path"),
         ("[cluster]\nencryption = 'required'".to_owned(), "needs cluster.secret"),

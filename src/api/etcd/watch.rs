@@ -28,6 +28,7 @@ use crate::{
         problem::Problem,
         watch::stretch,
     },
+    audit::{AuditEvent, Event},
     error::Code,
     read::{Record, Stretch},
     types::{Op, Seq},
@@ -208,6 +209,9 @@ impl WatchStream {
             wants_progress: request.progress_notify,
         };
         if watcher.keys.allow_reading(&self.call.scope).is_err() {
+            // The stream itself goes on, so the guard sees no refusal.
+            let event = Event::new(AuditEvent::AuthzFailure, "POST").by(self.call.scope.name());
+            self.call.app.guard.audit().refusal(event.on("/etcdserverpb.Watch/Watch").failed());
             return Err("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
         }
         if watcher.keys.is_empty() {

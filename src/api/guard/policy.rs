@@ -7,7 +7,7 @@ use crate::{
     api::{cors::Cors, limit::Limiter, member_pass::MemberPass},
     config::{Config, networks::Network},
     env::Clock,
-    error::Result,
+    error::{Code, Error, Result},
     tls::ClusterSecrets,
 };
 
@@ -33,6 +33,12 @@ impl Policy {
         let (auth, limit) = (&config.security.auth, config.rate_limit());
         let is_public = |what: &str| auth.public.iter().any(|public| public == what);
         let (keys, tokens) = (auth.keys()?, auth.tokens()?);
+        // An emptied file would lock every client out, and have a new first admin made.
+        if auth.enabled && !auth.api_keys_path.is_empty() && keys.is_empty() && !before.keys.is_empty() {
+            let why = "security.auth.api_keys_path names a file without keys: is it complete? To do without such keys, \
+                       remove the setting and reload";
+            return Err(Error::new(Code::InvalidConfig, why));
+        }
         Ok(Self {
             asks: auth.enabled,
             needs_first_admin: auth.enabled && keys.is_empty() && tokens.is_none(),

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use super::{BackupArgs, failed};
 use crate::{
-    cli::{Failure, verify::keys_named_by},
+    cli::{Failure, patience::within_rate_limit, verify::keys_named_by},
     client::{Client, ClientError, error::TIMED_OUT},
     env::{Io, real::RealIo},
     error::{Code, Error},
@@ -60,7 +60,7 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
         return Ok(Ok(Seq(0)));
     }
     let ask = || async {
-        match client.seal().await {
+        match within_rate_limit(|| client.seal()).await {
             // Nobody knows how long that lasts, and what is sealed can be copied meanwhile.
             Err(error) if error.status().is_some() || error.slug() == TIMED_OUT => Ok(Err(error)),
             sealed => sealed.map(Ok),

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep};
 
 use super::ASK_EVERY;
 use crate::{
-    cli::{Asking, Failure},
+    cli::{Asking, Failure, patience::within_rate_limit},
     client::{Client, ClientError, split_url},
     proof::tile::{TILE_WIDTH, Tile, TilePath},
 };
@@ -61,7 +61,8 @@ impl Source {
         let mut asked = 1;
         loop {
             let server = self.server();
-            let answer = server.client.fetch(&format!("{}{path}", server.prefix), ANSWER_BYTES_MAX).await;
+            let path = format!("{}{path}", server.prefix);
+            let answer = within_rate_limit(|| server.client.fetch(&path, ANSWER_BYTES_MAX)).await;
             match answer {
                 Err(error) if error.is_retryable() && asked < self.count() => {
                     self.turn();

@@ -12,6 +12,7 @@ use super::VerifyArgs;
 use crate::{
     cli::{
         Failure, home,
+        patience::within_rate_limit,
         print::{Printer, Visited},
     },
     client::{Client, ClientError, error::BAD_ANSWER},
@@ -51,7 +52,9 @@ impl From<ProofError> for Trouble {
 
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
-        let refused = error.status().is_some_and(|status| (400..500).contains(&status));
+        // A missing key or grant says nothing about the ledger.
+        let refused =
+            error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));
         if error.slug() == BAD_ANSWER || (refused && !error.is_retryable()) {
             // The server has signed for what it was asked about.
             return Self::Distrust(Distrust(format!("it does not show what it has signed for: {error}")));
@@ -63,11 +66,13 @@ impl From<ClientError> for Trouble {
 pub(super) async fn verify<W: Write>(
     client: &Client,
     url: &str,
-    (args, quorum, patience): (&VerifyArgs, Option<&Quorum>, Duration),
+    args: &VerifyArgs,
+    quorum: Option<&Quorum>,
+    patience: Duration,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let env = real_env();
-    let note = client.get_bytes("/checkpoint").await.map_err(no_verdict)?;
+    let note = within_rate_limit(|| client.get_bytes("/checkpoint")).await.map_err(no_verdict)?;
     let origin = Visit::origin_of(&note).map_err(|why| distrusted(url, &why, None))?;
     let path = match &args.state {
         Some(path) => path.clone(),
@@ -124,19 +129,19 @@ async fn look(
 ) -> Result<(Visit, u64), Trouble> {
     let believed = match (&args.key[..], remembered) {
         ([], Some(remembered)) => remembered.keys().to_vec(),
-        ([], None) => keys(client.get_json("/api/v1/keys").await?)?,
+        ([], None) => keys(get(client, "/api/v1/keys").await?)?,
         (given, _) => given.to_vec(),
     };
     let visit = Visit::open(note, believed, remembered)?;
     if let Some((from, to)) = visit.growth() {
-        let answer = client.get_json(&format!("/api/v1/proofs/consistency?from={from}&to={to}")).await?;
+        let answer = get(client, &format!("/api/v1/proofs/consistency?from={from}&to={to}")).await?;
         visit.check_growth(&ConsistencyAnswer::read(answer)?)?;
     }
     let size = visit.checkpoint().size();
     let samples = visit.samples(args.samples, &*env.rng);
     for seq in &samples {
-        let proof = client.get_json(&format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
-        let record = client.get_json(&format!("/api/v1/records/{seq}")).await?;
+        let proof = get(client, &format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
+        let record = get(client, &format!("/api/v1/records/{seq}")).await?;
         visit.check_sample(*seq, &InclusionAnswer::read(proof)?, &RecordAnswer::read(record)?)?;
     }
     Ok((visit, samples.len() as u64))
@@ -152,7 +157,7 @@ async fn look_for_cosigned(
     let shown = visit.checkpoint().size();
     let deadline = Instant::now() + patience;
     loop {
-        let answer = client.get_json("/api/v1/checkpoints/cosigned").await?;
+        let answer = get(client, "/api/v1/checkpoints/cosigned").await?;
         let notes = answer["checkpoints"].as_array().into_iter().flatten().filter_map(Json::as_str);
         // The newest one that has enough of these witnesses; those before it have others.
         let mut why = Distrust("the server has no checkpoint that witnesses have cosigned".to_owned());
@@ -166,7 +171,7 @@ async fn look_for_cosigned(
                 let answer = match size > shown && shown > 0 {
                     true => {
                         let path = format!("/api/v1/proofs/consistency?from={shown}&to={size}");
-                        Some(ConsistencyAnswer::read(client.get_json(&path).await?)?)
+                        Some(ConsistencyAnswer::read(get(client, &path).await?)?)
                     }
                     false => None,
                 };
@@ -186,6 +191,10 @@ async fn look_for_cosigned(
         }
         sleep(LOOK_EVERY).await;
     }
+}
+
+async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
+    within_rate_limit(|| client.get_json(path)).await
 }
 
 /// A server that does not answer is no liar.
