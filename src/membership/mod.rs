@@ -538,7 +538,7 @@ fn presence_of(report: &Report) -> Presence {
     }
 }
 
-/// As [`look`], where a disk that takes its time holds up nobody else, not even the task that waits: it hears signals, too.
+/// As [`inspect`], where a disk that takes its time holds up nobody else, not even the task that waits: it hears signals, too.
 async fn inspect_in_background(env: &Env, data_dir: &Path) -> Result<Option<ExistingLedger>> {
     let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
     behind_others(move || inspect(&env, &data_dir)).await?

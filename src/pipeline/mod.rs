@@ -81,7 +81,7 @@ pub struct Gauges {
     prove: Arc<Gauge>,
     seal: Arc<Gauge>,
     index: Arc<Gauge>,
-    /// For [`archive::Archive`].
+    /// For the [archiver](crate::archiver).
     pub archive: Arc<Gauge>,
     /// When the stages worked on which records; off unless traces are on.
     pub timeline: Timeline,

@@ -30,7 +30,7 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 pub struct PeerArgs {
-    /// redis://HOST, postgres://[USER@]HOST[/DATABASE], nats://HOST, etcd://HOST or, for scribe-node, http://HOST, each
+    /// redis://HOST, `postgres://[USER@]HOST[/DATABASE]`, nats://HOST, etcd://HOST or, for scribe-node, http://HOST, each
     /// with its :PORT; of a cluster several members, over which connections are spread.
     ///
     /// Records are written there and stay: keys of 16 digits, in PostgreSQL a table and in NATS a stream with the name
