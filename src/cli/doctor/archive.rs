@@ -1,6 +1,6 @@
 //! The archive that the node will fill: whether it is there, whose it is, and whether it is a second copy at all.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::Path, sync::Arc};
 
 use super::Finding;
 #[cfg(feature = "s3")]
@@ -14,7 +14,8 @@ use crate::{
 const WHAT: &str = "archive";
 
 /// How long a store has for its answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+#[cfg(feature = "s3")]
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(10);
 
 pub(super) async fn examine(config: &Config) -> Vec<Finding> {
     let storage = &config.storage;

@@ -129,6 +129,8 @@ fn small_cold_node(home: &Path) -> Node {
     let mut node = cold_node(home, 3 * BATCH, "64KiB");
     node.kill();
     node.restart();
+    // The start writes into the archive to probe it: tests must not move it away meanwhile.
+    wait_until("the archive is probed", || node.status().unwrap()["archive"]["state"] == "ok");
     node
 }
 
@@ -174,8 +176,10 @@ fn without_its_archive_a_node_refuses_cold_reads_and_nothing_else() {
     node.get("/tile/0/005").is(200);
     node.get("/livez").is(200);
     node.get("/health").is(200);
-    fs::remove_dir_all(&archive).ok();
-    fs::rename(&away, &archive).unwrap();
+    wait_until("the archive is in its place", || {
+        fs::remove_dir_all(&archive).ok();
+        fs::rename(&away, &archive).is_ok()
+    });
     wait_until("it is back", || record(&node, 3).status == 200);
 }
 
@@ -215,8 +219,10 @@ fn a_backup_of_a_node_or_its_directory_has_the_files_that_have_left() {
     assert!(!output.status.success() && said.contains("--archive DIR"), "{said}");
     let (told, output) = copy("told", &["--data-dir", of, "--archive", away.to_str().unwrap()]);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    fs::remove_dir_all(&archive).ok();
-    fs::rename(&away, &archive).unwrap();
+    wait_until("the archive is in its place", || {
+        fs::remove_dir_all(&archive).ok();
+        fs::rename(&away, &archive).is_ok()
+    });
     for copy in [&asked, &beside, &told] {
         let verified = scribe(&["verify", copy.to_str().unwrap()]);
         let said = String::from_utf8_lossy(&verified.stdout).into_owned();
