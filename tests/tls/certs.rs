@@ -6,7 +6,7 @@ use crate::site::{Site, expired};
 
 #[test]
 fn certs_makes_files_that_openssl_accepts_and_overwrites_none() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.ok("scribe certs node certs db1 --host db1.example,192.0.2.1");
     let verify = "openssl verify -x509_strict -crl_check -CAfile certs/ca.pem -CRLfile certs/crl.pem";
     site.ok(&format!(
@@ -31,7 +31,7 @@ fn certs_makes_files_that_openssl_accepts_and_overwrites_none() {
 
 #[test]
 fn wrong_tls_settings_exit_with_two_and_name_the_cause() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.ok("scribe certs init other");
     let good = &site.settings;
     for (toml, says) in [
@@ -50,7 +50,7 @@ fn wrong_tls_settings_exit_with_two_and_name_the_cause() {
 
 #[test]
 fn doctor_finds_an_expired_certificate() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.issue("node", expired);
     site.configure(1, &format!("{}[network]\nclient_port = 0\nraft_tcp_port = 0", site.settings));
     site.says(

@@ -4,7 +4,7 @@ use crate::site::{AS_CLIENT, Site, https, scribe};
 
 #[test]
 fn large_values_pass_both_ways() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("");
     site.ok("head -c 9000001 /dev/urandom > value");
     site.ok(&scribe(&node, "put k --file value"));
@@ -14,7 +14,7 @@ fn large_values_pass_both_ways() {
 
 #[test]
 fn without_cacert_the_systems_roots_are_trusted() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("");
     for command in ["put k v", "verify", "monitor", "backup --to copy"] {
         site.ok(&format!("SSL_CERT_FILE=certs/ca.pem SCRIBE_SERVER={} scribe {command}", https(&node, "")));
@@ -23,13 +23,13 @@ fn without_cacert_the_systems_roots_are_trusted() {
 
 #[test]
 fn https_to_a_plain_node_is_explained() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.says(&scribe(&site.start_with(1, ""), "health"), 4, "does not speak TLS");
 }
 
 #[test]
 fn the_load_generator_speaks_mutual_tls() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("require_client_cert = true");
     let load = |what: &str| {
         format!("scribe-loadgen {what} --connections 2 --cacert certs/ca.pem --url {}", https(&node, ""))
@@ -44,7 +44,7 @@ fn the_load_generator_speaks_mutual_tls() {
 
 #[test]
 fn a_member_is_added_by_its_https_address() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let toml = format!(
         "{}require_client_cert = true\n[security.auth]\nenabled = true\ncertificates = ['CN=client:admin']\n\
          [cluster]\nsecret = 'of this test'\nencryption = 'required'",

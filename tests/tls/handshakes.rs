@@ -8,7 +8,7 @@ use crate::site::{AS_CLIENT, Site, expired, https, scribe};
 
 #[test]
 fn the_client_port_speaks_current_tls_and_both_versions_of_http() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("");
     let curl = format!("curl -sSi --cacert certs/ca.pem {}", https(&node, "/k"));
     site.ok(&scribe(&node, "put k hello"));
@@ -38,7 +38,7 @@ fn the_client_port_speaks_current_tls_and_both_versions_of_http() {
 
 #[test]
 fn plain_loopback_serves_local_clients_but_not_a_local_proxy() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("plain = 'loopback'");
     node.put("k", "v");
     node.call("GET", "/k", &[("X-Forwarded-For", "192.0.2.1")], b"").is_problem(400, "tls-required");
@@ -46,7 +46,7 @@ fn plain_loopback_serves_local_clients_but_not_a_local_proxy() {
 
 #[test]
 fn the_published_openssl_command_and_settings_start_a_node() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.ok("openssl req -x509 -newkey rsa:4096 -keyout key.pem -out cert.pem -days 365 -nodes -subj /CN=localhost");
     site.ok("cp certs/ca.pem .");
     let manual = include_str!("../golden/manuals/tls.toml");
@@ -61,7 +61,7 @@ fn the_published_openssl_command_and_settings_start_a_node() {
 
 #[test]
 fn clients_refuse_bad_server_certificates_and_say_why() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.issue("node", expired);
     let node = site.start("");
     node.wait_says("a certificate has expired at 2001");
@@ -84,7 +84,7 @@ fn clients_refuse_bad_server_certificates_and_say_why() {
 
 #[test]
 fn the_node_refuses_bad_client_certificates_and_logs_why() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.ok("scribe certs init foreign; scribe certs client certs gone; scribe certs revoke certs gone");
     site.issue("old", expired);
     site.issue("server", |params| {
@@ -111,7 +111,7 @@ fn the_node_refuses_bad_client_certificates_and_logs_why() {
 
 #[test]
 fn a_listed_certificate_is_an_identity_and_a_header_wins_over_it() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     site.ok("scribe certs client certs unlisted");
     let node = site.start(
         "[security.auth]\nenabled = true\ncertificates = ['CN=client:read-write']\napi_keys = ['ops:admin:correct-horse-battery']",
@@ -135,7 +135,7 @@ fn a_listed_certificate_is_an_identity_and_a_header_wins_over_it() {
 
 #[test]
 fn the_monitoring_port_serves_probes_and_metrics_only() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start(
         "require_client_cert = true\n[security.auth]\nenabled = true\ncertificates = ['CN=client:admin']\n\
          [network]\nmonitor_addr = '127.0.0.1:0'",
@@ -156,7 +156,7 @@ fn the_monitoring_port_serves_probes_and_metrics_only() {
 
 #[test]
 fn slow_handshakes_and_slow_heads_time_out() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("[limits]\nread_timeout = '1s'");
     let mut stalled = Client::connect(node.spec.http);
     stalled.send(&[0x16, 3, 1]).unwrap();
@@ -168,7 +168,7 @@ fn slow_handshakes_and_slow_heads_time_out() {
 
 #[test]
 fn a_stop_finishes_requests_and_ends_sessions_with_close_notify() {
-    let site = Site::new();
+    let Some(site) = Site::new() else { return };
     let node = site.start("");
     let (mut idle, mut busy) = (site.connect(&node, None), site.connect(&node, None));
     idle.ask("HEAD /livez");

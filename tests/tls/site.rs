@@ -25,14 +25,20 @@ pub struct Site {
 }
 
 impl Site {
-    pub fn empty() -> Self {
-        Self { home: tempfile::tempdir().unwrap(), settings: String::new() }
+    /// None on a machine without curl or openssl, where the test is skipped with a line that says so.
+    pub fn empty() -> Option<Self> {
+        let site = Self { home: tempfile::tempdir().unwrap(), settings: String::new() };
+        if !site.run("command -v curl; command -v openssl").status.success() {
+            writeln!(io::stderr(), "NOT CHECKED: this test needs curl and openssl").unwrap();
+            return None;
+        }
+        Some(site)
     }
 
-    pub fn new() -> Self {
-        let site = Self::empty();
+    pub fn new() -> Option<Self> {
+        let site = Self::empty()?;
         let settings = site.ok("scribe certs init certs");
-        Self { settings, ..site }
+        Some(Self { settings, ..site })
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
