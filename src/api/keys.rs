@@ -6,6 +6,7 @@
 
 use std::{
     future::ready,
+    pin::pin,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -61,21 +62,23 @@ where
         // Boxed: requests that are let through do not carry it.
         return Err(Box::pin(body.refuse(refusal(error, &parts.headers))).await);
     }
+    // Pinned, so that `timed` holds a reference and no second copy.
     match parts.method {
         Method::GET | Method::HEAD => {
-            let get = get(app, scope, &parts.method, &parts.uri, &parts.headers, key);
+            let get = pin!(get(app, scope, &parts.method, &parts.uri, &parts.headers, key));
             app.timed(Operation::Get, get).await
         }
         Method::PUT => {
             let body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
-            app.timed(Operation::Put, put(app, scope, &parts.uri, &parts.headers, key, body)).await
+            let put = pin!(put(app, scope, &parts.uri, &parts.headers, key, body));
+            app.timed(Operation::Put, put).await
         }
         Method::DELETE => {
-            let delete = async {
+            let delete = pin!(async {
                 let key = key_in_path(key)?;
                 Query::parse(parts.uri.query(), &[])?;
                 write::delete(app, scope, &key, WriteOptions::from_headers(&parts.headers)?).await
-            };
+            });
             app.timed(Operation::Delete, delete).await
         }
         _ => {

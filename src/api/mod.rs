@@ -14,7 +14,7 @@
 //! Takes an [`App`] and a listener. It owns HTTP and the shapes of API answers; it does not own admission (ingest
 //! refuses, this module passes the refusal on), freshness (the reader's barrier) or the node's state ([`NodeView`]).
 
-use std::{future::Future, net::IpAddr, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{future::Future, net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc, time::Duration};
 
 use axum::{Router, body::Body, response::IntoResponse};
 use futures_util::FutureExt;
@@ -188,10 +188,14 @@ impl<B: Backend> Server<B> {
         let traced = tracer.and_then(|tracer| tracer.sample(request.headers()));
         // Handlers share nothing that a panic can leave half done: drafts are their own, permits give
         // themselves back.
-        let answer = AssertUnwindSafe(self.dispatch(&mut caller, is_probe, is_key, request)).catch_unwind();
-        let (answered, steps) = match self.slow.is_on() || traced.is_some() {
-            true => noting(answer).await,
-            false => (answer.await, Steps::new()),
+        let (answered, steps) = {
+            // Pinned in place: every async wrapper that takes a future by value copies its kilobytes once more.
+            let dispatch = pin!(self.dispatch(&mut caller, is_probe, is_key, request));
+            let answer = AssertUnwindSafe(dispatch).catch_unwind();
+            match self.slow.is_on() || traced.is_some() {
+                true => noting(answer).await,
+                false => (answer.await, Steps::new()),
+            }
         };
         let mut response = match answered {
             Ok(response) => response,

@@ -310,13 +310,19 @@ impl Consensus {
     /// # Errors
     /// [`Code::NoQuorum`] when leadership cannot be confirmed.
     pub async fn read_barrier(&self, consistency: Consistency) -> Result<()> {
+        if consistency == Consistency::Stale || self.decides_alone() {
+            return Ok(());
+        }
+        // Boxed, so that reads which ask nobody do not carry this future.
+        Box::pin(self.confirm_read(consistency)).await
+    }
+
+    async fn confirm_read(&self, consistency: Consistency) -> Result<()> {
         let unconfirmed = |why: &dyn fmt::Display| {
             Error::new(Code::NoQuorum, format!("the read cannot be confirmed: {why}"))
                 .retry_after(Duration::from_millis(200))
         };
         let index = match consistency {
-            Consistency::Stale => return Ok(()),
-            _ if self.decides_alone() => return Ok(()),
             _ if self.sabotage.read_anywhere && !self.raft.is_leader() => return Ok(()),
             Consistency::Lease if self.sabotage.skip_lease && self.raft.is_leader() => return Ok(()),
             Consistency::Lease if self.raft.is_leader() => {
@@ -327,9 +333,7 @@ impl Consensus {
                     _ => self.reads.get().await.map_err(|why| unconfirmed(&why))?,
                 }
             }
-            Consistency::Lease | Consistency::Linearizable => {
-                self.reads.get().await.map_err(|why| unconfirmed(&why))?
-            }
+            _ => self.reads.get().await.map_err(|why| unconfirmed(&why))?,
         };
         if self.sabotage.skip_apply_wait {
             return Ok(());
