@@ -29,7 +29,8 @@ impl Site {
     pub fn empty() -> Option<Self> {
         let site = Self { home: tempfile::tempdir().unwrap(), settings: String::new() };
         if !site.run("command -v curl; command -v openssl").status.success() {
-            writeln!(io::stderr(), "NOT CHECKED: this test needs curl and openssl").unwrap();
+            // Past the capture of output, which would hide the line.
+            let _ = writeln!(io::stderr(), "NOT CHECKED: this test needs curl and openssl");
             return None;
         }
         Some(site)
