@@ -60,6 +60,7 @@ fn serve() -> (SocketAddr, tempfile::TempDir, tokio::runtime::Runtime) {
             proofs: node.proofs(),
             admin,
             repairs: node.repairs(),
+            leases: node.leases(),
         };
         let view = Arc::new(node.info());
         let app = App {

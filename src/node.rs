@@ -6,6 +6,7 @@
 mod backup;
 mod claim;
 mod consistency;
+mod expiry;
 mod info;
 mod key_store;
 mod last_backup;
@@ -36,7 +37,7 @@ pub use self::{
 pub use crate::data_dir::identity::Identity;
 use crate::{
     archiver::executor::ArchiveExecutor,
-    cluster::{answer::VitalsSource, cosigner::Cosigner},
+    cluster::{answer::VitalsSource, cosigner::Cosigner, leases::LeaseKeeper},
     config::Config,
     data_dir::{
         Lock,
@@ -116,6 +117,7 @@ pub struct Node {
     _vitals: Arc<VitalsSource>,
     /// Where other members have their checkpoints signed.
     _cosigner: Option<Arc<Cosigner>>,
+    leases: Arc<LeaseKeeper>,
     reader: Reader,
     proofs: Proofs,
     shutdown_timeout: Duration,
@@ -133,6 +135,12 @@ impl Node {
     #[must_use]
     pub fn reader(&self) -> Reader {
         self.reader.clone()
+    }
+
+    /// The deadlines of leases.
+    #[must_use]
+    pub fn leases(&self) -> Arc<LeaseKeeper> {
+        self.leases.clone()
     }
 
     /// What repairs segments that readers find damaged.

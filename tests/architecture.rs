@@ -191,6 +191,7 @@ fn formats_and_proofs_do_no_io() {
         "state/entry.rs",
         "state/settings.rs",
         "state/signers.rs",
+        "state/txn.rs",
         "wal/format.rs",
         "index/row.rs",
         "index/merge.rs",

@@ -11,6 +11,7 @@ use std::{
 use super::App;
 use crate::{
     access::{Act, ReadKind, Scope},
+    cluster::leases::LeaseKeeper,
     error::Result,
     membership::admin::Admin,
     pipeline::{
@@ -127,6 +128,8 @@ pub struct Live {
     pub admin: Admin,
     /// What repairs segments that reads find damaged.
     pub repairs: Repairs,
+    /// The deadlines of leases.
+    pub leases: Arc<LeaseKeeper>,
 }
 
 impl Backend for Live {

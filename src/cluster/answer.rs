@@ -1,4 +1,4 @@
-//! Answers the questions that members ask on [`Lane::Fetch`]: vitals, fingerprints, parts of segments, signatures.
+//! Answers the questions that members ask on [`Lane::Fetch`]: vitals, fingerprints, parts of segments, signatures, leases.
 //!
 //! Files are sent unchecked, since the member that fetches a segment verifies all of it. One part is read at a time, so that
 //! clients hardly notice.
@@ -13,7 +13,11 @@ use bytes::Bytes;
 use super::{
     attest::fingerprints,
     cosigner::Cosigner,
-    message::{LISTED_MAX, Listed, Question, encode_enrolled, encode_fingerprints, encode_list, encode_part},
+    leases::LeaseKeeper,
+    message::{
+        LISTED_MAX, Listed, Question, TimeToLive, encode_enrolled, encode_fingerprints, encode_list,
+        encode_part,
+    },
     vitals::Vitals,
 };
 use crate::{
@@ -35,10 +39,11 @@ pub fn serve(
     sealed: &Arc<Sealed>,
     vitals: &Arc<VitalsSource>,
     cosigner: Weak<Cosigner>,
+    leases: Weak<LeaseKeeper>,
     timeline: Timeline,
 ) {
     let (sealed, vitals) = (Arc::downgrade(sealed), Arc::downgrade(vitals));
-    let here = Here { sealed, vitals, cosigner, timeline, one_at_a_time: Arc::default() };
+    let here = Here { sealed, vitals, cosigner, leases, timeline, one_at_a_time: Arc::default() };
     let handler: PeerHandler = Arc::new(move |from, question| {
         let here = here.clone();
         Box::pin(async move { here.answer(from, &question).await.map_err(io::Error::other) })
@@ -52,6 +57,7 @@ struct Here {
     sealed: Weak<Sealed>,
     vitals: Weak<VitalsSource>,
     cosigner: Weak<Cosigner>,
+    leases: Weak<LeaseKeeper>,
     timeline: Timeline,
     one_at_a_time: Arc<tokio::sync::Mutex<()>>,
 }
@@ -72,6 +78,9 @@ impl Here {
                     without_blocking_others(bytes as usize, || part(sealed, id, offset, bytes))
                 };
                 self.read(read).await
+            }
+            Question::Lease { id, renews } => {
+                self.leases.upgrade().ok_or_else(stopping)?.answer(id, renews).await.map(TimeToLive::encode)
             }
             Question::Sign { size, root } => {
                 Cosigner::sign(&self.cosigner, from, size, root).await.map(|signature| signature.encode())

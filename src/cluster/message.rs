@@ -8,6 +8,7 @@
 //! sign    5 | size u64 | root 32 B                      will you sign for these records?
 //! enrol   6 | incarnation u64 | verifier key            this is what I sign with: put it into the log, if you lead
 //! timings 7 | one each: seq u64                         when did you work on these records? answered in JSON, see `timings`
+//! lease   8 | id i64 | renew: 1 or 0                    how long does this lease last? From feature level 5 on
 //!
 //! listed  1 | one each: file bytes u64 | digest 32 B    numbers follow each other from the first
 //! bytes   2 | the bytes
@@ -16,6 +17,7 @@
 //!         5 | 2 | size u64                              not yet: this is how far I am
 //!         5 | 3 | root 32 B                             never: this is my root of so many records
 //! enrol   6 | 1 or 0                                    it is in the log; it is not
+//! lease   8 | granted seconds u64 | seconds left u64    or 8 alone: there is no such lease
 //! ```
 //!
 //! All numbers are little-endian. All but lists and parts are asked for in ledgers of feature level 2. Nothing here
@@ -47,6 +49,7 @@ const VITALS: u8 = 4;
 const SIGN: u8 = 5;
 const ENROL: u8 = 6;
 const TIMINGS: u8 = 7;
+const LEASE: u8 = 8;
 
 const SIGNED: u8 = 1;
 const BEHIND: u8 = 2;
@@ -95,6 +98,40 @@ pub enum Question {
         /// The key.
         key: VerifierKey,
     },
+    /// How long does this lease last, if you lead?
+    Lease {
+        /// Its id.
+        id: i64,
+        /// Whether to renew the lease first.
+        renews: bool,
+    },
+}
+
+/// The answer to [`Question::Lease`] for a lease that exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TimeToLive {
+    /// The TTL that it was granted with.
+    pub granted_secs: u64,
+    /// Whole seconds until it expires.
+    pub left_secs: u64,
+}
+
+impl TimeToLive {
+    pub(super) fn encode(answer: Option<Self>) -> Bytes {
+        let words = answer.into_iter().flat_map(|time| [time.granted_secs, time.left_secs]);
+        std::iter::once(LEASE).chain(words.flat_map(u64::to_le_bytes)).collect()
+    }
+
+    pub(super) fn decode(message: &[u8]) -> Result<Option<Self>> {
+        match message.strip_prefix(&[LEASE]).map(<[u8]>::as_chunks::<8>) {
+            Some(([], [])) => Ok(None),
+            Some(([granted, left], [])) => Ok(Some(Self {
+                granted_secs: u64::from_le_bytes(*granted),
+                left_secs: u64::from_le_bytes(*left),
+            })),
+            _ => Err(malformed("the time of a lease was asked for")),
+        }
+    }
 }
 
 /// The answer to [`Question::Sign`].
@@ -141,6 +178,11 @@ impl Question {
                 out.extend_from_slice(&from.0.to_le_bytes());
             }
             Self::Vitals => out.push(VITALS),
+            Self::Lease { id, renews } => {
+                out.push(LEASE);
+                out.extend_from_slice(&id.to_le_bytes());
+                out.push((*renews).into());
+            }
             Self::Timings(records) => {
                 out.push(TIMINGS);
                 out.extend(records.iter().flat_map(|seq| seq.0.to_le_bytes()));
@@ -186,6 +228,9 @@ impl Question {
                 rest.is_empty().then_some(Self::Fingerprints(SegmentId(from)))
             }
             (&VITALS, []) => Some(Self::Vitals),
+            (&LEASE, [id @ .., renews @ (0 | 1)]) => {
+                Some(Self::Lease { id: i64::from_le_bytes(id.try_into().ok()?), renews: *renews == 1 })
+            }
             (&TIMINGS, rest) => {
                 let (words, rest) = rest.as_chunks();
                 let records = words.iter().map(|word| Seq(u64::from_le_bytes(*word)));
@@ -377,10 +422,14 @@ mod tests {
                 Question::Part { id, offset, bytes },
                 Question::Fingerprints(id),
                 Question::Vitals,Question::Timings(vec![size, Seq(0)]),
+                Question::Lease { id: offset.cast_signed(), renews: bytes % 2 == 0 },
                 Question::Sign { size, root },
                 Question::Enrol { incarnation: offset, key },
             ] {
                 prop_assert_eq!(Question::decode(&question.encode()).unwrap(), question);
+            }
+            for time in [None, Some(TimeToLive { granted_secs: offset, left_secs: size.0 })] {
+                prop_assert_eq!(TimeToLive::decode(&TimeToLive::encode(time)).unwrap(), time);
             }
             let listed: Vec<_> =
                 listed.into_iter().map(|(file_bytes, digest)| Listed { file_bytes, digest }).collect();

@@ -22,6 +22,7 @@ pub mod attest;
 pub mod cosign;
 pub mod cosigner;
 pub mod enrol;
+pub mod leases;
 pub mod level;
 pub mod message;
 pub mod peer;

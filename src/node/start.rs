@@ -24,6 +24,7 @@ use super::{
     Bootstrap, Identity, Node, NodeInfo, StartNote,
     claim::lock_and_identify,
     consistency::{self, CheckedFiles, check_files},
+    expiry::expire_leases,
     info::vitals,
     last_backup::LastBackup,
     options::{origin_of, state_options, wanted_settings},
@@ -38,6 +39,7 @@ use crate::{
         cosign::collect_signatures,
         cosigner::Cosigner,
         enrol::enrol_own_key,
+        leases::LeaseKeeper,
         level::raise_feature_level,
         vitals::{PeerVitals, keep_asking},
     },
@@ -207,6 +209,7 @@ struct Joined {
     repairs: Repairs,
     remote_blocks: RemoteBlocks,
     cosigner: Option<Arc<Cosigner>>,
+    leases: Arc<LeaseKeeper>,
     disputes: Arc<AtomicU64>,
     consensus: Consensus,
 }
@@ -328,7 +331,16 @@ impl Start<'_> {
         let serving = Arc::<OnceLock<NodeInfo>>::default();
         let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());
         let weak_cosigner = cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade);
-        answer::serve(&**network, sealed, &vitals, weak_cosigner, storage.gauges.timeline.clone());
+        let patience = self.config.consensus.leader_patience;
+        let leases = Arc::new(LeaseKeeper::new(self.env, consensus.clone(), storage.state.clone(), patience));
+        answer::serve(
+            &**network,
+            sealed,
+            &vitals,
+            weak_cosigner,
+            Arc::downgrade(&leases),
+            storage.gauges.timeline.clone(),
+        );
         let catch_up = CatchUp::start(fetcher, consensus.too_far_ahead(), tasks);
         // Asking the others shows them this member's address: a leader may still look for it at an older one.
         let (peers, cosigned) = (PeerVitals::default(), self.witnesses.cosigned.clone());
@@ -344,6 +356,7 @@ impl Start<'_> {
             repairs,
             remote_blocks,
             cosigner,
+            leases,
             disputes,
             consensus,
         }
@@ -453,6 +466,7 @@ impl Start<'_> {
             archiving: archiver.executor.clone(),
             _vitals: joined.vitals,
             _cosigner: joined.cosigner,
+            leases: joined.leases,
             reader: Reader::new(joined.consensus, state),
             proofs,
             shutdown_timeout: config.limits.shutdown_timeout,
@@ -499,13 +513,14 @@ impl Start<'_> {
     }
 
     fn start_tasks(&self, node: &mut Node, archiver: Archiver, signer: Option<Signer>) {
-        let Node { info, tasks, watch, background, proofs, .. } = node;
+        let Node { info, tasks, watch, background, proofs, leases, .. } = node;
         let consensus = || info.consensus.clone();
         let state = || info.state.clone();
         let network = || info.network.clone();
         let level = self.options.feature_level;
         tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
         tasks.push(watch.spawn("attest", attest_what_is_sealed(consensus(), state(), network())));
+        tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));
         if let Some(signer) = signer {
             let Identity { node_id, incarnation, .. } = self.identity;
             let key = signer.verifier_key().clone();

@@ -222,6 +222,7 @@ fn to_answer((outcome, replayed): (RequestOutcome, bool), proposed: Instant) -> 
         )
         .retry_after(Duration::from_secs(5))),
         Err(Why::Replayed(answer)) => to_answer((Ok(answer), true), proposed),
+        Err(Why::Expanded { .. }) => Err(Error::new(Code::Internal, "a transaction has no positions")),
         Err(Why::Forgotten) => Err(Error::new(
             Code::OutcomeUnknown,
             "the write came to two leaders, and what became of it is not known any more: retry it with the same \

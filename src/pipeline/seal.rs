@@ -104,6 +104,7 @@ impl Seal {
             }
             next = next.plus(span.len() as u64);
         }
+        writer.annotate(&closed.notes(), &closed.leases)?;
         let bytes = |hashes: &[crate::proof::Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
         writer.finish(FinishInfo {
             first_log: closed.first_log,

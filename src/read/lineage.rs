@@ -1,12 +1,18 @@
 //! What etcd's clients ask for and the ledger does not store: when a key was created, how often it was written since,
 //! and how many keys a range has. All of it is counted on demand. Records never change, so no cached count goes stale.
 
-use std::{ops::ControlFlow, sync::LazyLock};
+use std::{
+    ops::ControlFlow,
+    sync::{Arc, LazyLock},
+};
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 
-use super::Reader;
+use super::{
+    Reader,
+    small_ranges::{RANGES_CACHED, Remembered},
+};
 use crate::{
     error::Result,
     index::KeyRange,
@@ -38,11 +44,18 @@ pub struct RangeAt {
     pub position: Seq,
 }
 
+impl RangeAt {
+    pub(super) fn keys(&self) -> KeyRange {
+        self.end.iter().fold(KeyRange::all().from(&self.start), |keys, end| keys.before(end))
+    }
+}
+
 /// Takes no memory until it is used.
 #[derive(Debug)]
 pub(super) struct Caches {
     lineages: LazyLock<Cache<Seq, Lineage>>,
     counts: LazyLock<Cache<RangeAt, u64>>,
+    pub small_ranges: LazyLock<Cache<RangeAt, Arc<Remembered>>>,
 }
 
 impl Default for Caches {
@@ -50,6 +63,7 @@ impl Default for Caches {
         Self {
             lineages: LazyLock::new(|| Cache::new(LINEAGES_CACHED)),
             counts: LazyLock::new(|| Cache::new(COUNTS_CACHED)),
+            small_ranges: LazyLock::new(|| Cache::new(RANGES_CACHED)),
         }
     }
 }
@@ -101,8 +115,18 @@ impl Reader {
         if let Some(count) = self.caches.counts.get(range) {
             return Ok((count, None));
         }
-        let keys = range.end.iter().fold(KeyRange::all().from(&range.start), |keys, end| keys.before(end));
-        self.state.count_clients_keys(&keys, range.position)
+        self.state.count_clients_keys(&range.keys(), range.position, |_| ())
+    }
+
+    /// As [`Reader::count_some`], with the keys in place of their number.
+    ///
+    /// # Errors
+    /// As [`Reader::newest`].
+    pub fn list_some(&self, range: &RangeAt) -> Result<(Vec<Vec<u8>>, Option<Bytes>)> {
+        let mut keys = Vec::new();
+        let (_, last) =
+            self.state.count_clients_keys(&range.keys(), range.position, |key| keys.push(key.to_vec()))?;
+        Ok((keys, last))
     }
 
     /// Keeps the size of a range that will be asked for, such as the rest of a list behind one page.

@@ -7,10 +7,12 @@
 //! ```
 
 mod follow;
+mod leases;
 mod lineage;
 mod live_keys;
 mod proofs;
 mod retry;
+mod small_ranges;
 
 use std::sync::Arc;
 
@@ -20,6 +22,7 @@ pub use self::{
     live_keys::LiveKeys,
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},
     retry::retry_after_repair,
+    small_ranges::SmallRange,
 };
 use crate::{error::Result, raft::Consensus, state::State, types::Seq};
 pub use crate::{

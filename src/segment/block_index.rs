@@ -33,6 +33,8 @@ pub(super) struct BlockIndex {
     pub(super) records: Vec<u32>,
     pub(super) leaves: Vec<u32>,
     pub(super) keys: Vec<u32>,
+    pub(super) notes: Vec<u32>,
+    pub(super) leases: Option<u32>,
     pub(super) idempotency: u32,
     pub(super) key_index: u32,
     pub(super) filter: u32,
@@ -101,7 +103,15 @@ impl BlockIndex {
         if leaf != facts.records {
             return Err("the leaf blocks do not cover the records");
         }
+        let (notes, leases) = (numbers(Kind::Notes), numbers(Kind::Leases));
+        if leases.len() > 1
+            || !notes.is_sorted_by(|a, b| blocks[*a as usize].first < blocks[*b as usize].first)
+        {
+            return Err("the blocks of notes or leases are out of order");
+        }
         Ok(Self {
+            notes,
+            leases: leases.first().copied(),
             records,
             leaves,
             keys: numbers(Kind::Keys),

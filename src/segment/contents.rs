@@ -16,6 +16,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{
     BLOCK_BYTES, IDEMPOTENCY_BYTES_MAX, INLINE_VALUE_BYTES_MAX, KEY_BLOCK_BYTES, LEAF_HASH_BYTES,
     LEAVES_PER_BLOCK, RECORDS_MAX, SUBTREE_LEAVES, SegmentHead, SegmentSummary,
+    notes::{NOTE_BYTES, NOTES_PER_BLOCK},
 };
 use crate::types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
 
@@ -39,6 +40,10 @@ pub(super) enum Kind {
     Filter = 7,
     /// Roots of the complete subtrees of 256 leaves whose last leaf is here, 32 bytes each.
     Subtrees = 8,
+    /// Notes of records. From feature level 5 on, and only where there are any.
+    Notes = 9,
+    /// What the caller says of leases, opaque. From feature level 5 on, at most once.
+    Leases = 10,
 }
 
 impl Kind {
@@ -52,6 +57,8 @@ impl Kind {
             6 => Some(Self::KeyIndex),
             7 => Some(Self::Filter),
             8 => Some(Self::Subtrees),
+            9 => Some(Self::Notes),
+            10 => Some(Self::Leases),
             _ => None,
         }
     }
@@ -74,6 +81,9 @@ impl Kind {
             Self::Subtrees => (RECORDS_MAX as usize / SUBTREE_LEAVES as usize + 1) * LEAF_HASH_BYTES,
             // A filter of RECORDS_MAX keys, an index of 4 GiB of keys: both are below this.
             Self::KeyIndex | Self::Filter => 1 << 30,
+            Self::Notes => NOTES_PER_BLOCK * NOTE_BYTES,
+            // The most keys that leases may have, at their longest, take half of this.
+            Self::Leases => 1 << 30,
         }
     }
 }
@@ -141,7 +151,7 @@ impl From<LogPlace> for LogId {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlockSum {
     pub(super) kind: u8,
-    /// Of records and leaves: the first one's number within the segment. Else zero.
+    /// Of records, leaves and notes: the first one's number within the segment. Else zero.
     pub(super) first: u32,
     /// Its size, decoded.
     pub(super) bytes: u32,

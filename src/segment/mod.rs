@@ -7,8 +7,8 @@
 //!                 and the keys        │ pread            │
 //!                                     └─► hash checked ──┴─► BlockCache (bytes_max, shared by all segments)
 //!
-//!  header │ records  records  leaves  value  records … │ idempotency │ keys keys … │ key index │ filter │
-//!         subtrees │ contents │ places │ trailer
+//!  header │ records  records  leaves  value  records … │ notes … │ leases │ idempotency │ keys keys … │
+//!         key index │ filter │ subtrees │ contents │ places │ trailer
 //! ```
 //!
 //! Takes records by borrowed views and writes them under a temporary name; after sync and rename the file never
@@ -39,6 +39,7 @@ pub mod format;
 mod key_block;
 mod key_table;
 mod names;
+mod notes;
 mod pack;
 mod reader;
 mod record_block;
@@ -60,6 +61,7 @@ pub use names::{
     file_name, is_unfinished, parse_name, parse_stub_name, partial_name, remove, remove_unfinished,
     stub_name, unfinished,
 };
+pub use notes::Note;
 pub use reader::{Segment, StoredRecord};
 pub use scan::{KeyEntry, Keys, Records, Versions};
 pub use stub::StubObject;

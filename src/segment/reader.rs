@@ -24,6 +24,7 @@ use super::{
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::{KeyBlockView, KeyIndexView},
     names::{file_name, parse_name, parse_stub_name, stub_name},
+    notes,
     record_block::{RecordBlockView, Row, ValuePlace},
     scan::{Keys, Records, Versions},
     stub::StubObject,
@@ -342,7 +343,7 @@ impl Segment {
     }
 
     /// The number of a position within the segment.
-    fn number_of(&self, seq: Seq) -> Result<u32> {
+    pub(super) fn number_of(&self, seq: Seq) -> Result<u32> {
         let here = self.summary.head.first_seq <= seq && seq < self.summary.end_seq;
         if here { Ok((seq.0 - self.summary.head.first_seq.0) as u32) } else { Err(self.not_here(seq)) }
     }
@@ -399,7 +400,9 @@ impl Segment {
         match at.kind {
             Kind::Records => RecordBlockView::check(&block, self.block_index.records_in(number)).map(drop),
             Kind::Keys => KeyBlockView::check(&block).map(drop),
+            Kind::Notes => notes::check(&block, at.first, self.summary.head.first_seq..self.summary.end_seq),
             Kind::Value
+            | Kind::Leases
             | Kind::Leaves
             | Kind::Idempotency
             | Kind::KeyIndex

@@ -174,7 +174,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 self.leaves.push_back((at.offset, segment.load(number)?));
                 self.compare_leaves()?;
             }
-            Kind::Idempotency => drop(segment.load(number)?),
+            Kind::Idempotency | Kind::Notes | Kind::Leases => drop(segment.load(number)?),
             // Compared when all records have been seen.
             Kind::Keys | Kind::KeyIndex | Kind::Filter | Kind::Subtrees => {}
         }

@@ -21,6 +21,7 @@ use super::{
     key_block::PackedVersion,
     key_table::KeyTable,
     names::{remove, unfinished},
+    notes::{self, NOTES_PER_BLOCK, Note},
     record_block::RecordBlock,
     sink::Sink,
 };
@@ -185,18 +186,37 @@ impl SegmentWriter {
         Ok(())
     }
 
-    /// Writes what remains, makes the file durable and gives it its name.
-    ///
-    /// # Errors
-    /// [`Code::Io`] when the disk fails. Either the segment is not there or it is whole; a failed sync is
-    /// never tried again, and the caller has to stop as for the log.
-    pub fn finish(mut self, info: FinishInfo<'_>) -> Result<SegmentSummary> {
+    fn close_records(&mut self) -> Result<()> {
         if self.block.len() > 0 {
             self.close_block()?;
         }
         if !self.leaves.is_empty() {
             self.close_leaves()?;
         }
+        Ok(())
+    }
+
+    /// Writes the notes of the records, in their order, and the block of leases unless it is empty. Call it at most once,
+    /// after the last record.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::finish`].
+    pub fn annotate(&mut self, notes: &[Note], leases: &[u8]) -> Result<()> {
+        self.close_records()?;
+        for notes in notes.chunks(NOTES_PER_BLOCK) {
+            let first = (notes[0].seq.0 - self.head.first_seq.0) as u32;
+            self.sink.block(Kind::Notes, first, &notes::encode(notes))?;
+        }
+        if leases.is_empty() { Ok(()) } else { self.sink.block(Kind::Leases, 0, leases) }
+    }
+
+    /// Writes what remains, makes the file durable and gives it its name.
+    ///
+    /// # Errors
+    /// [`Code::Io`] when the disk fails. Either the segment is not there or it is whole; a failed sync is
+    /// never tried again, and the caller has to stop as for the log.
+    pub fn finish(mut self, info: FinishInfo<'_>) -> Result<SegmentSummary> {
+        self.close_records()?;
         if info.idempotency.len() > IDEMPOTENCY_BYTES_MAX {
             return Err(self.too_large("idempotency outcomes"));
         }

@@ -121,6 +121,7 @@ impl Supervisor<'_> {
             proofs: node.proofs(),
             admin,
             repairs: node.repairs(),
+            leases: node.leases(),
         };
         let keys = Arc::new(KeyStore::new(info.clone(), self.env.rng.clone()));
         self.http.guard.set_key_store(Some(keys.clone()));

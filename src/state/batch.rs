@@ -16,16 +16,16 @@
 //! so they are side tables that name the operation they belong to instead of a field in every head.
 
 use bytes::Bytes;
-use rkyv::{Archive, Serialize, rancor};
+use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use crate::{
     error::{Code, Error, Result},
     state::entry::{self, KIND_BATCH},
-    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, TimestampMs, VALUE_BYTES_MAX},
+    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, Seq, TimestampMs, VALUE_BYTES_MAX},
 };
 
 /// What must be true of the key's newest version, at apply, for a write to happen.
-#[derive(Archive, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// `If-None-Match: *`: never written, or deleted.
     Absent,
@@ -33,6 +33,17 @@ pub enum Condition {
     Present,
     /// `If-Match: "SEQ"`: its newest version is exactly this one, and not a tombstone.
     At(u64),
+}
+
+impl Condition {
+    /// Whether it holds for a key whose live version is at `newest`.
+    pub(super) fn holds(self, newest: Option<Seq>) -> bool {
+        match self {
+            Self::Absent => newest.is_none(),
+            Self::Present => newest.is_some(),
+            Self::At(seq) => newest == Some(Seq(seq)),
+        }
+    }
 }
 
 /// One operation's row. Everything else about it is found from here.
@@ -287,7 +298,7 @@ pub fn check_key(key: &[u8]) -> Result<()> {
 }
 
 /// Whether a client may write this key. What the ledger writes itself, anybody may read.
-fn check_client_key(key: &[u8]) -> Result<()> {
+pub(crate) fn check_client_key(key: &[u8]) -> Result<()> {
     check_key(key)?;
     if key.starts_with(RESERVED_KEY_PREFIX) {
         return Err(Error::new(Code::InvalidKey, "keys that begin with \\0scribe\\0 belong to the ledger"));

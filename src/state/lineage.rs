@@ -1,15 +1,26 @@
-//! Walks back through the versions of a key without reading their values, so nothing is fetched from the archive.
+//! A record's note, and the versions of its key before it. No value is read, so nothing is fetched from the archive.
 
 use std::ops::ControlFlow;
 
 use super::{State, record::Record, records::NO_SEQ};
 use crate::{
     error::Result,
-    segment::KeyHash,
+    segment::{KeyHash, Note},
     types::{Op, Seq},
 };
 
 impl State {
+    /// The note of an applied record.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn note(&self, seq: Seq) -> Result<Note> {
+        match self.view.load().memtables().find(|table| table.first_seq() <= seq) {
+            Some(table) => Ok(table.notes.get(seq)),
+            None => self.sealed.segment_of(seq).map_or(Ok(Note::plain(seq)), |segment| segment.note(seq)),
+        }
+    }
+
     /// Shows `visit` the versions of an applied record's key before that record, newest first, until it breaks.
     ///
     /// # Errors
@@ -37,6 +48,9 @@ impl State {
             }
             below = table.first_seq();
         }
+        // The index spares a new key the filters of all segments.
+        let Some((newest, _)) = self.sealed.newest(&record.key)? else { return Ok(()) };
+        let below = below.min(newest.plus(1));
         let (segments, hash) = (self.sealed.segments(), KeyHash::of(&record.key));
         let older = segments.partition_point(|segment| segment.summary().head.first_seq < below);
         for segment in segments[..older].iter().rev().filter(|segment| segment.may_contain(hash)) {

@@ -19,6 +19,7 @@ use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use super::{
     keys::{KeyOrder, Run},
     newest::Newest,
+    notes::Notes,
     record::{Record, Versions},
     records::{NO_SEQ, Records, Span},
 };
@@ -31,6 +32,7 @@ pub struct Memtable {
     records: RwLock<Records>,
     newest: Newest,
     keys: KeyOrder,
+    pub(super) notes: Notes,
 }
 
 impl Memtable {
@@ -41,6 +43,7 @@ impl Memtable {
             records: RwLock::new(Records::from(first_seq)),
             newest: Newest::new(hash_seed),
             keys: KeyOrder::default(),
+            notes: Notes::default(),
         }
     }
 

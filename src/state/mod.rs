@@ -26,16 +26,21 @@ pub mod forwarded;
 mod hidden;
 mod idempotency;
 mod keys;
+pub mod leases;
 mod lineage;
 mod memtable;
 mod newest;
+mod notes;
 pub mod outcome;
 pub mod record;
 mod records;
+mod run;
 mod scan;
 mod segment;
 pub mod settings;
 pub mod signers;
+mod since;
+pub mod txn;
 mod view;
 
 pub use crate::proof::link;
@@ -57,14 +62,16 @@ use self::{
     arrivals::Arrivals,
     attestation::{Attestation, Fingerprint},
     attested::Attested,
-    batch::{BatchView, Condition, OpCondition},
+    batch::BatchView,
     boundary::Boundary,
     forwarded::{Forwarded, Mark},
     hidden::Hidden,
     idempotency::{Lookup, Table},
-    memtable::{Appending, Memtable},
-    outcome::{Answer, Outcome, Skipped, Why},
+    leases::Leases,
+    memtable::Memtable,
+    outcome::{Outcome, Skipped, Why},
     record::{Page, Record, Scan, Versions},
+    run::Run,
     segment::{Filling, RECORD_OVERHEAD_BYTES},
     settings::Settings,
     signers::{Enrolment, encode_rows, enrol},
@@ -75,7 +82,8 @@ use crate::{
     error::Result,
     index::KeyRange,
     sealed::Sealed,
-    types::{LogId, Op, RESERVED_KEY_PREFIX, SegmentId, Seq, TimestampMs, is_hidden_key},
+    segment::Note,
+    types::{LogId, RESERVED_KEY_PREFIX, SegmentId, Seq, TimestampMs},
 };
 
 /// The state of one replica. Applying is for one caller at a time; reading is for anyone.
@@ -114,6 +122,9 @@ struct Writer {
     archived: Archived,
     signers: Arc<Vec<Enrolment>>,
     forwarded: Forwarded,
+    leases: Leases,
+    /// Of the last entry. A leader's first entry is blank, so this is also the term of a batch that is being applied.
+    term: u64,
     /// Planted.
     forgets_forwarded: bool,
 }
@@ -145,6 +156,8 @@ impl State {
             writer.archived = archived;
             writer.signers = Arc::new(signers);
             writer.forwarded = forwarded;
+            writer.leases = Leases::open(&sealed)?;
+            writer.term = newest.summary().last_log.term;
             let settings = settings.unwrap_or(Settings::BUILT_IN);
             writer.idempotency = remembered(&sealed, last_time_ms, &settings)?;
         }
@@ -290,7 +303,7 @@ impl State {
     /// more use: whoever guessed would build another ledger.
     pub fn apply(&self, batch: &BatchView) -> Result<Outcome> {
         let mut writer = self.writer.lock();
-        let Writer { settings, idempotency, last_time_ms, filling, .. } = &mut *writer;
+        let Writer { settings, idempotency, last_time_ms, filling, leases, term, .. } = &mut *writer;
         // A log whose first entry is not its settings was not written by a node; its batches still have
         // one meaning on every replica, so the built-in values stand in.
         let settings = settings.unwrap_or(Settings::BUILT_IN);
@@ -300,6 +313,7 @@ impl State {
 
         let view = self.view.load();
         let mut into = view.open.append();
+        let bytes_before = into.records().bytes();
         let mut run = Run {
             first_seq: into.next_seq(),
             batch_number: into.records().push_batch(now, batch.clone()),
@@ -307,6 +321,9 @@ impl State {
             view: &view,
             sealed: &self.sealed,
             hidden: &self.hidden,
+            leases,
+            term: *term,
+            now,
             batch,
             skipped: Vec::new(),
             record_bytes: 0,
@@ -337,9 +354,10 @@ impl State {
             // Nobody will ever point at its bytes: failing conditions must not fill the memory.
             into.records().pop_batch();
         } else {
-            bytes = batch.bytes() as u64 + (into.next_seq() - first_seq) * RECORD_OVERHEAD_BYTES;
+            bytes =
+                into.records().bytes() - bytes_before + (into.next_seq() - first_seq) * RECORD_OVERHEAD_BYTES;
+            filling.record_bytes += record_bytes;
         }
-        filling.record_bytes += record_bytes;
         self.unsealed_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.last_time_ms.store(now, Ordering::Relaxed);
         // From here on readers see the whole batch.
@@ -362,6 +380,7 @@ impl State {
     ) -> Result<bool> {
         let mut writer = self.writer.lock();
         writer.filling.note_entry(log, bytes);
+        writer.term = log.term;
         let records = self.applied().0 - self.view.load().open.first_seq().0;
         let settings = writer.settings.unwrap_or(Settings::BUILT_IN);
         if !writer.filling.is_full(records, &settings) {
@@ -406,6 +425,7 @@ impl State {
             settings: writer.settings.unwrap_or(Settings::BUILT_IN),
             boundary: boundary.encode()?,
             answers,
+            leases: writer.leases.end_segment(open)?,
             table: Arc::clone(open),
         };
         let closed = std::iter::once(Arc::new(full)).chain(closed.iter().cloned()).collect();
@@ -533,14 +553,18 @@ impl State {
         self.view.load().count_live(&self.sealed, &range, position, |_| true)
     }
 
-    /// As [`State::count_live`], within a range and without the ledger's own keys.
+    /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
     ///
     /// # Errors
     /// As [`State::newest`].
-    pub fn count_clients_keys(&self, range: &KeyRange, position: Seq) -> Result<(u64, Option<Bytes>)> {
-        self.view
-            .load()
-            .count_live(&self.sealed, range, position, |key| !key.starts_with(RESERVED_KEY_PREFIX))
+    pub fn count_clients_keys(
+        &self,
+        range: &KeyRange,
+        position: Seq,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<(u64, Option<Bytes>)> {
+        let counts = |key: &[u8]| (!key.starts_with(RESERVED_KEY_PREFIX)).then(|| visit(key)).is_some();
+        self.view.load().count_live(&self.sealed, range, position, counts)
     }
 
     /// The record at a position.
@@ -578,12 +602,15 @@ impl State {
             hasher.update(&record.timestamp_ms.to_le_bytes()).update(&[record.op as u8]);
             hasher.update(&(record.key.len() as u64).to_le_bytes()).update(&record.key);
             hasher.update(&(record.value.len() as u64).to_le_bytes()).update(&record.value);
+            let Note { before, after, lease, .. } = self.note(record.seq)?;
+            hasher.update([before.into(), after.into(), lease].map(i64::to_le_bytes).as_flattened());
         }
         hasher.update(format!("{:?} {}", writer.settings, writer.last_time_ms).as_bytes());
         hasher.update(&writer.attested.end().0.to_le_bytes());
         hasher.update(&writer.archived.to_bytes());
         hasher.update(&encode_rows(&writer.signers));
         hasher.update(&writer.forwarded.encode());
+        hasher.update(format!("{:?}", writer.leases).as_bytes());
         writer.idempotency.digest(&mut hasher);
         Ok(*hasher.finalize().as_bytes())
     }
@@ -604,76 +631,6 @@ fn remembered(sealed: &Sealed, now: TimestampMs, settings: &Settings) -> Result<
     }
     table.expire(now, settings);
     Ok(table)
-}
-
-/// Operations after which apply lets waiting readers in: about 200 microseconds.
-const OPS_BETWEEN_READERS: u32 = 1 << 10;
-
-/// One batch on its way into the state.
-struct Run<'a> {
-    into: Appending<'a>,
-    view: &'a View,
-    sealed: &'a Sealed,
-    hidden: &'a Hidden,
-    batch: &'a BatchView,
-    batch_number: u32,
-    first_seq: u64,
-    skipped: Vec<Skipped>,
-    /// Bytes of the keys and values it appended.
-    record_bytes: u64,
-}
-
-impl Run<'_> {
-    /// Appends a range of operations, each unless its condition fails; says what happened to them as one
-    /// request.
-    fn append(
-        &mut self,
-        ops: Range<u32>,
-        conditions: &mut std::iter::Peekable<impl Iterator<Item = OpCondition>>,
-    ) -> Result<Answer> {
-        let first_seq = self.into.next_seq();
-        let mut failed = None;
-        for number in ops {
-            if number % OPS_BETWEEN_READERS == OPS_BETWEEN_READERS - 1 {
-                // What they see of this batch is behind `applied`, so it is not there for them yet.
-                self.into.let_readers_in();
-            }
-            let op = self.batch.op(number as usize);
-            if let Some(OpCondition { condition, .. }) = conditions.next_if(|c| c.op == number) {
-                let newest = self.live_version(op.key)?;
-                let holds = match condition {
-                    Condition::Absent => newest.is_none(),
-                    Condition::Present => newest.is_some(),
-                    Condition::At(seq) => newest == Some(Seq(seq)),
-                };
-                if !holds {
-                    failed = Some(newest);
-                    let why = Why::PreconditionFailed { newest };
-                    self.skipped.push(Skipped { first_op: number, op_count: 1, why });
-                    continue;
-                }
-            }
-            if is_hidden_key(op.key) {
-                self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
-            }
-            self.into.push(self.batch_number, number, op.key);
-            self.record_bytes += (op.key.len() + op.value.len()) as u64;
-        }
-        let count = self.into.next_seq() - first_seq;
-        Ok(match failed {
-            Some(newest) if count == 0 => Answer::PreconditionFailed { newest },
-            _ => Answer::Written { first_seq: Seq(first_seq), count },
-        })
-    }
-
-    /// Position of the key's newest version unless that is a tombstone.
-    fn live_version(&self, key: &[u8]) -> Result<Option<Seq>> {
-        let newest = match self.into.newest(key).or_else(|| self.view.closed_newest(key)) {
-            None => self.sealed.newest(key)?,
-            newest => newest,
-        };
-        Ok(newest.filter(|(_, op)| *op == Op::Put).map(|(seq, _)| seq))
-    }
 }
 
 #[cfg(test)]

@@ -40,6 +40,11 @@ pub enum Why {
     IdempotencyFull,
     /// A copy of an entry that was applied before: what became of that is not known any more.
     Forgotten,
+    /// The operation is a [transaction](super::txn), and other than one record was appended in its place.
+    Expanded {
+        /// How many records, which may be none.
+        count: u64,
+    },
 }
 
 /// The first answer to a request with an idempotency key.
@@ -70,18 +75,23 @@ impl Outcome {
         requests: impl Iterator<Item = (u32, u32)> + 'a,
     ) -> impl Iterator<Item = (RequestOutcome, bool)> + 'a {
         let mut skipped = self.skipped.iter().peekable();
-        let mut skipped_before = 0;
+        let (mut skipped_before, mut expanded_before) = (0, 0);
         requests.map(move |(first_op, op_count)| {
             while let Some(behind) = skipped.next_if(|s| s.first_op + s.op_count <= first_op) {
                 skipped_before += u64::from(behind.op_count);
+                if let Why::Expanded { count } = behind.why {
+                    expanded_before += count;
+                }
             }
+            let written = |count| {
+                let first_seq = self.first_seq.plus(u64::from(first_op) - skipped_before + expanded_before);
+                (Ok(Answer::Written { first_seq, count }), false)
+            };
             match skipped.peek().filter(|s| s.first_op < first_op + op_count).map(|s| s.why) {
                 Some(Why::Replayed(answer)) => (Ok(answer), true),
+                Some(Why::Expanded { count }) => written(count),
                 Some(why) => (Err(why), false),
-                None => {
-                    let first_seq = self.first_seq.plus(u64::from(first_op) - skipped_before);
-                    (Ok(Answer::Written { first_seq, count: u64::from(op_count) }), false)
-                }
+                None => written(u64::from(op_count)),
             }
         })
     }
@@ -94,8 +104,8 @@ const NONE: u64 = u64::MAX;
 ///
 /// ```text
 /// outcome  first_seq u64 | skipped u32 | of each: first_op u32, op_count u32, why
-/// why      0 newest | 1 first_seq u64 count u64 | 2 newest | 3 | 4 | 5
-///          condition, replayed: written, replayed: condition, mismatch, full, forgotten
+/// why      0 newest | 1 first_seq u64 count u64 | 2 newest | 3 | 4 | 5 | 6 count u64
+///          condition, replayed: written, replayed: condition, mismatch, full, forgotten, expanded
 /// newest   u64, max = none
 /// ```
 impl Outcome {
@@ -128,6 +138,7 @@ impl Skipped {
             Why::IdempotencyMismatch => (3, Vec::new()),
             Why::IdempotencyFull => (4, Vec::new()),
             Why::Forgotten => (5, Vec::new()),
+            Why::Expanded { count } => (6, vec![count]),
         };
         out.put_u8(kind);
         words.into_iter().for_each(|word| out.put_u64_le(word));
@@ -144,6 +155,7 @@ impl Skipped {
             3 => Why::IdempotencyMismatch,
             4 => Why::IdempotencyFull,
             5 => Why::Forgotten,
+            6 => Why::Expanded { count: word(rest)? },
             _ => return None,
         };
         Some(Self { first_op, op_count, why })

@@ -131,6 +131,11 @@ impl Records {
         Self { first_seq: first_seq.0, batches: Chunks::default(), slots: Chunks::default(), bytes: 0 }
     }
 
+    /// The position of the first record.
+    pub fn first_seq(&self) -> u64 {
+        self.first_seq
+    }
+
     /// The position the next record will get.
     pub fn next_seq(&self) -> u64 {
         self.first_seq + self.slots.len() as u64

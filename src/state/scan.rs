@@ -68,7 +68,7 @@ impl View {
         sealed: &Sealed,
         range: &KeyRange,
         position: Seq,
-        counts: impl Fn(&[u8]) -> bool,
+        mut counts: impl FnMut(&[u8]) -> bool,
     ) -> Result<(u64, Option<Bytes>)> {
         let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();

@@ -6,7 +6,10 @@
 use std::sync::Arc;
 
 use super::{memtable::Memtable, records::Span, settings::Settings};
-use crate::types::{LogId, SegmentId, Seq};
+use crate::{
+    segment::Note,
+    types::{LogId, SegmentId, Seq},
+};
 
 /// Record bytes for every record that a segment may hold: tiny records fill it by their number.
 const BYTES_PER_RECORD_MIN: u64 = 64;
@@ -71,6 +74,8 @@ pub struct ClosedSegment {
     pub boundary: Vec<u8>,
     /// Answers to requests with idempotency keys that were given in it, encoded.
     pub answers: Vec<u8>,
+    /// Its block of leases; empty if no lease changed.
+    pub leases: Vec<u8>,
     /// Its records.
     pub(super) table: Arc<Memtable>,
 }
@@ -80,6 +85,12 @@ impl ClosedSegment {
     #[must_use]
     pub fn first_seq(&self) -> Seq {
         self.table.first_seq()
+    }
+
+    /// The notes of its records.
+    #[must_use]
+    pub fn notes(&self) -> Vec<Note> {
+        self.table.notes.to_vec()
     }
 
     /// About the memory the segment takes.

@@ -17,7 +17,11 @@ use crate::{
 /// | 2 | [`KIND_SEALED`](entry::KIND_SEALED), [`KIND_SIGNER`](entry::KIND_SIGNER) and [`KIND_ARCHIVED`](entry::KIND_ARCHIVED), and in segments' boundaries how far they are attested and archived and who signs |
 /// | 3 | [`KIND_FORWARDED`](entry::KIND_FORWARDED), and in segments' boundaries what became of those lately |
 /// | 4 | members talk by TLS only: [`LEVEL_MEMBER_TLS`] |
-pub const FEATURE_LEVEL: u32 = 4;
+/// | 5 | [transactions](super::txn) in batches, notes and leases in segments: [`LEVEL_TXN`] |
+pub const FEATURE_LEVEL: u32 = 5;
+
+/// From this level on a ledger takes transactions of several keys, and leases.
+pub const LEVEL_TXN: u32 = 5;
 
 /// Nodes of this level that have a secret talk to each other by TLS. A ledger of this level refuses clear text from anybody.
 pub const LEVEL_MEMBER_TLS: u32 = 4;

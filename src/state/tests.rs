@@ -5,14 +5,17 @@ use std::{collections::BTreeMap, path::Path};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{scan::SCAN_KEYS_MAX, *};
+use super::{run::OPS_BETWEEN_READERS, scan::SCAN_KEYS_MAX, *};
 use crate::{
     index::IndexOptions,
     sealed::SealedOptions,
     segment::{FinishInfo, RecordRef, SegmentHead, SegmentWriter, file_name},
     sim::SimIo,
-    state::batch::{Batch, Draft, OpView},
-    types::LogIndex,
+    state::{
+        batch::{Batch, Condition, Draft, OpView},
+        outcome::Answer,
+    },
+    types::{LogIndex, Op},
 };
 
 #[derive(Clone, Debug)]
@@ -75,7 +78,7 @@ fn any_log() -> impl Strategy<Value = Vec<(u64, Vec<Request>, Then)>> {
     prop::collection::vec((0u64..400, prop::collection::vec(any_request(), 1..5), then), 1..12)
 }
 
-fn sealed_on(io: &SimIo) -> Arc<Sealed> {
+pub(super) fn sealed_on(io: &SimIo) -> Arc<Sealed> {
     let index = IndexOptions { cache_bytes: 1 << 16, hash_seed: 7 };
     let options = SealedOptions {
         block_cache_bytes: 1 << 16,
@@ -100,7 +103,7 @@ fn close(state: &State) {
 }
 
 /// Writes the file of a closed segment of few records, without a tree.
-fn seal(state: &State, closed: &ClosedSegment, end: Seq) {
+pub(super) fn seal(state: &State, closed: &ClosedSegment, end: Seq) {
     let sealed = state.sealed();
     let (first_seq, ClosedSegment { id, settings, .. }) = (closed.first_seq(), closed);
     let Settings { feature_level, segment_bytes, .. } = *settings;
@@ -122,6 +125,7 @@ fn seal(state: &State, closed: &ClosedSegment, end: Seq) {
         idempotency: &closed.answers,
         boundary: &closed.boundary,
     };
+    writer.annotate(&closed.notes(), &closed.leases).unwrap();
     writer.finish(info).unwrap();
     sealed.install(*id).unwrap();
     state.release_oldest_closed();

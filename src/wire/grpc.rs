@@ -8,6 +8,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use hyper::header::HeaderName;
 pub use prost::Message;
 
+// Generated code refers to the package by its own name.
+use self::etcd as etcdserverpb;
 use crate::types::{Op, Record, Seq};
 
 /// The messages of `scribe.v1`; `proto/scribe/v1/scribe.proto` documents them.
@@ -22,13 +24,25 @@ pub mod etcd {
     include!("generated/etcdserverpb.rs");
 }
 
+/// The messages of etcd's lock service.
+#[allow(missing_docs, reason = "generated")]
+pub mod lock {
+    include!("generated/v3lockpb.rs");
+}
+
+/// The messages of etcd's election service.
+#[allow(missing_docs, reason = "generated")]
+pub mod election {
+    include!("generated/v3electionpb.rs");
+}
+
 /// The messages of `grpc.health.v1`.
 #[allow(missing_docs, reason = "generated")]
 pub mod health {
     include!("generated/grpc.health.v1.rs");
 }
 
-/// The encoded `FileDescriptorSet` of all three packages.
+/// The encoded `FileDescriptorSet` of all packages.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 /// Media type of a call and of its answer.
 pub const MEDIA_TYPE: &str = "application/grpc";

@@ -144,26 +144,6 @@ async fn progress_comes_after_all_events_of_all_watchers() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_atomic_is_refused_and_writes_nothing() {
-    let (_home, node) = start(&[]);
-    let channel = Channel::to(node.spec.http);
-    let write = |key| op(Request::RequestPut(put(key, "1")));
-    let delete = DeleteRangeRequest { key: "a".into(), range_end: "b".into(), prev_kv: false };
-    for (compare, success) in [
-        (vec![], vec![write("a"), write("b")]),
-        (vec![unchanged("b", 0)], vec![write("a")]),
-        (vec![], vec![op(Request::RequestDeleteRange(delete))]),
-    ] {
-        assert_eq!(
-            channel.refusal(TXN, TxnRequest { compare, success, failure: vec![] }).await.code(),
-            Code::Unimplemented
-        );
-    }
-    assert_eq!(channel.refusal("/etcdserverpb.Lease/LeaseGrant", ()).await.code(), Code::Unimplemented);
-    assert_eq!(node.status().unwrap()["records"]["applied"], 0);
-}
-
-#[tokio::test]
 async fn a_token_has_the_grants_of_its_key() {
     const LOGIN: &str = "/etcdserverpb.Auth/Authenticate";
     let (_home, node) = start(&WITH_KEYS);

@@ -4,8 +4,10 @@ mod channel;
 mod etcd;
 mod etcdctl;
 mod import;
+mod leases;
 mod real_etcd;
 mod scribe_v1;
+mod txns;
 
 use std::{
     io::{self, Write},

@@ -1,4 +1,4 @@
-//! Random histories, played to a real etcd and to the ledger.
+//! Random histories, played to a real etcd and to the ledger. Revisions are compared by their order.
 
 use std::{
     net::{SocketAddr, TcpStream},
@@ -13,9 +13,11 @@ use support::{process::free_port, wait::wait_until};
 use tonic::Code;
 
 use crate::{
-    channel::Channel,
-    etcd::{PUT, TXN, WATCH, events_until, op, put, watch},
-    is_installed, start,
+    channel::{Channel, Proto},
+    etcd::{TXN, WATCH, events_until, op, watch},
+    is_installed,
+    leases::{GRANT, REVOKE, TIME_TO_LIVE},
+    start,
 };
 
 /// An etcd process; killed when dropped.
@@ -108,23 +110,28 @@ impl Dice {
         })
     }
 
-    fn write(&mut self, key: Bytes) -> Request {
+    fn write(&mut self) -> Request {
+        let key = self.key();
         let (prev_kv, ignore_value) = (self.one_in(2), self.one_in(8));
         if self.one_in(4) {
-            return Request::RequestDeleteRange(DeleteRangeRequest { key, range_end: Bytes::new(), prev_kv });
+            // etcd's search for duplicate keys misreads ranges that are open or inverted.
+            let range_end = Some(self.range_end()).filter(|end| *end > key).unwrap_or_default();
+            return Request::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv });
         }
         let value = if ignore_value { Bytes::new() } else { self.roll(vec(any::<u8>(), 6)).into() };
+        let lease = self.roll(-3..4_i64).max(0);
         Request::RequestPut(PutRequest {
             key,
             value,
             prev_kv,
             ignore_value,
-            ignore_lease: self.one_in(8),
-            lease: 0,
+            ignore_lease: lease == 0 && self.one_in(8),
+            lease,
         })
     }
 
-    fn compare(&mut self, key: Bytes, range_end: Bytes) -> Compare {
+    fn compare(&mut self) -> Compare {
+        let (key, range_end) = (self.key(), self.range_end());
         let target = self.roll(0..5);
         let operand = match target {
             0 => TargetUnion::Version(self.roll(0..3_i64)),
@@ -136,87 +143,185 @@ impl Dice {
         Compare { result: self.roll(0..4), target, key, range_end, target_union: Some(operand) }
     }
 
-    fn branch(&mut self, written: Option<&Bytes>) -> Vec<RequestOp> {
-        let mut ops: Vec<_> = (0..self.roll(0..3)).map(|_| op(self.range())).collect();
-        let other = if self.one_in(8) {
-            Some(Request::RequestTxn(self.txn(written)))
-        } else {
-            written.map(|key| self.write(key.clone()))
-        };
-        if let Some(other) = other {
-            ops.insert(self.roll(0..=ops.len()), op(other));
+    fn branch(&mut self) -> Vec<RequestOp> {
+        let mut ops: Vec<_> = (0..self.roll(0..6))
+            .map(|_| op(if self.one_in(2) { self.range() } else { self.write() }))
+            .collect();
+        if self.one_in(8) {
+            ops.insert(self.roll(0..=ops.len()), op(Request::RequestTxn(self.txn())));
         }
         ops
     }
 
-    /// A transaction that writes this key, or nothing.
-    fn txn(&mut self, written: Option<&Bytes>) -> TxnRequest {
-        let compare = (0..self.roll(0..3)).map(|_| {
-            let (key, end) =
-                written.map_or_else(|| (self.key(), self.range_end()), |key| (key.clone(), Bytes::new()));
-            self.compare(key, end)
-        });
-        TxnRequest {
-            compare: compare.collect(),
-            success: self.branch(written),
-            failure: self.branch(written),
-        }
+    fn txn(&mut self) -> TxnRequest {
+        let compare = (0..self.roll(0..3)).map(|_| self.compare()).collect();
+        TxnRequest { compare, success: self.branch(), failure: self.branch() }
     }
 }
 
-/// Keeps only the revisions of headers, and nothing of those of nested transactions, which etcd leaves empty.
-fn strip(txn: &mut TxnResponse) {
-    let keep_revision = |header: &mut Option<ResponseHeader>| {
-        *header = header.map(|header| ResponseHeader { revision: header.revision, ..Default::default() });
-    };
-    keep_revision(&mut txn.header);
-    for op in &mut txn.responses {
-        match op.response.as_mut().unwrap() {
-            Response::ResponseRange(range) => keep_revision(&mut range.header),
-            Response::ResponsePut(put) => keep_revision(&mut put.header),
-            Response::ResponseDeleteRange(delete) => keep_revision(&mut delete.header),
-            Response::ResponseTxn(nested) => {
-                strip(nested);
-                nested.header = None;
+/// A server whose revisions are translated to their ranks, which are etcd's own numbers.
+struct Player {
+    channel: Channel,
+    /// All revisions that it has been at, behind a 0.
+    revisions: Vec<i64>,
+}
+
+type Played<T> = Result<T, (Code, String)>;
+
+impl Player {
+    fn new(address: SocketAddr) -> Self {
+        Self { channel: Channel::to(address), revisions: vec![0, 1] }
+    }
+
+    fn newest(&self) -> i64 {
+        *self.revisions.last().unwrap()
+    }
+
+    fn reach(&mut self, header: Option<ResponseHeader>) {
+        self.revisions.push(header.unwrap().revision);
+        self.revisions.dedup();
+    }
+
+    fn rank(&self, revision: i64) -> i64 {
+        self.revisions.binary_search(&revision).expect("no revision within a transaction shows") as i64
+    }
+
+    fn rank_kvs<'a>(&self, kvs: impl IntoIterator<Item = &'a mut KeyValue>) {
+        for kv in kvs {
+            (kv.create_revision, kv.mod_revision) =
+                (self.rank(kv.create_revision), self.rank(kv.mod_revision));
+        }
+    }
+
+    fn translate_request(&self, txn: &mut TxnRequest) {
+        // The rank after the newest is the transaction's own: just above the newest as a minimum, and far above otherwise.
+        let translate = |rank: &mut i64, ahead| {
+            *rank = self.revisions.get(*rank as usize).copied().unwrap_or(self.newest() + ahead)
+        };
+        for compare in &mut txn.compare {
+            if let Some(TargetUnion::CreateRevision(rank) | TargetUnion::ModRevision(rank)) =
+                &mut compare.target_union
+            {
+                translate(rank, 1);
+            }
+        }
+        for op in txn.success.iter_mut().chain(&mut txn.failure) {
+            match op.request.as_mut().unwrap() {
+                Request::RequestRange(range) => {
+                    translate(&mut range.revision, 1);
+                    translate(&mut range.min_mod_revision, 1);
+                    translate(&mut range.min_create_revision, 1);
+                    translate(&mut range.max_mod_revision, 100);
+                    translate(&mut range.max_create_revision, 100);
+                }
+                Request::RequestTxn(nested) => self.translate_request(nested),
+                _ => {}
             }
         }
     }
-}
 
-async fn play(channel: &Channel, request: &TxnRequest) -> Result<TxnResponse, (Code, String)> {
-    let mut response = channel
-        .call(TXN, request.clone())
-        .await
-        .map_err(|status| (status.code(), status.message().to_owned()))?;
-    strip(&mut response);
-    Ok(response)
+    /// Keeps only the revisions of headers, and nothing of those of nested transactions, which etcd leaves empty.
+    fn rank_response(&self, txn: &mut TxnResponse) {
+        let rank = |header: &mut Option<ResponseHeader>| {
+            *header = header
+                .map(|header| ResponseHeader { revision: self.rank(header.revision), ..Default::default() });
+        };
+        rank(&mut txn.header);
+        for op in &mut txn.responses {
+            match op.response.as_mut().unwrap() {
+                Response::ResponseRange(range) => {
+                    rank(&mut range.header);
+                    self.rank_kvs(&mut range.kvs);
+                }
+                Response::ResponsePut(put) => {
+                    rank(&mut put.header);
+                    self.rank_kvs(&mut put.prev_kv);
+                }
+                Response::ResponseDeleteRange(delete) => {
+                    rank(&mut delete.header);
+                    self.rank_kvs(&mut delete.prev_kvs);
+                }
+                Response::ResponseTxn(nested) => {
+                    self.rank_response(nested);
+                    nested.header = None;
+                }
+            }
+        }
+    }
+
+    async fn call<A: Proto>(&self, path: &str, request: impl Proto) -> Played<A> {
+        self.channel.call(path, request).await.map_err(|status| (status.code(), status.message().to_owned()))
+    }
+
+    async fn txn(&mut self, mut request: TxnRequest) -> Played<TxnResponse> {
+        self.translate_request(&mut request);
+        let mut response: TxnResponse = self.call(TXN, request).await?;
+        self.reach(response.header);
+        self.rank_response(&mut response);
+        Ok(response)
+    }
+
+    /// Revokes or grants a lease, and gives the revision after that.
+    async fn change_lease(&mut self, id: i64, revokes: bool) -> Played<i64> {
+        let header = match revokes {
+            true => self.call::<LeaseRevokeResponse>(REVOKE, LeaseRevokeRequest { id }).await?.header,
+            false => {
+                self.call::<LeaseGrantResponse>(GRANT, LeaseGrantRequest { id, ttl: 9_000 }).await?.header
+            }
+        };
+        self.reach(header);
+        Ok(self.rank(self.newest()))
+    }
+
+    async fn lease(&self, id: i64) -> LeaseTimeToLiveResponse {
+        let mut lease: LeaseTimeToLiveResponse =
+            self.call(TIME_TO_LIVE, LeaseTimeToLiveRequest { id, keys: true }).await.unwrap();
+        lease.keys.sort();
+        LeaseTimeToLiveResponse { header: None, ttl: lease.ttl.signum(), ..lease }
+    }
+
+    async fn watch(&self) -> tonic::Streaming<WatchResponse> {
+        self.channel.subscribe(WATCH, watch("", "\0", 1)).await.unwrap()
+    }
+
+    async fn events(&self, mut stream: tonic::Streaming<WatchResponse>) -> Vec<Event> {
+        let mut events = events_until(&mut stream, self.newest()).await;
+        self.rank_kvs(events.iter_mut().flat_map(|event| event.kv.iter_mut().chain(&mut event.prev_kv)));
+        events
+    }
 }
 
 #[tokio::test]
 async fn random_histories_get_the_answers_and_events_of_etcd() {
     let Some(etcd) = Etcd::start() else { return };
     let (_home, node) = start(&[]);
-    let (theirs, ours) = (Channel::to(etcd.address), Channel::to(node.spec.http));
+    let (mut theirs, mut ours) = (Player::new(etcd.address), Player::new(node.spec.http));
     let mut dice = Dice { runner: TestRunner::deterministic(), revision: 1 };
-    let mut live = ours.subscribe(WATCH, watch("", "\0", 1)).await.unwrap();
-    let steps = std::env::var("ETCD_STEPS").map_or(1_000, |steps| steps.parse().unwrap());
+    let live = ours.watch().await;
+    let steps = std::env::var("ETCD_STEPS").map_or(1_500, |steps| steps.parse().unwrap());
     for step in 0..steps {
-        let written = dice.one_in(2).then(|| dice.key());
-        let request = dice.txn(written.as_ref());
-        let expected = play(&theirs, &request).await;
-        assert_eq!(play(&ours, &request).await, expected, "step {step}: {request:?}");
-        dice.revision = expected.map_or(dice.revision, |response| response.header.unwrap().revision);
+        if dice.one_in(6) {
+            let (id, revokes) = (dice.roll(1..4_i64), dice.one_in(4));
+            assert_eq!(ours.lease(id).await, theirs.lease(id).await, "step {step}");
+            assert_eq!(
+                ours.change_lease(id, revokes).await,
+                theirs.change_lease(id, revokes).await,
+                "step {step}"
+            );
+        }
+        dice.revision = theirs.newest();
+        let request = dice.txn();
+        assert_eq!(
+            ours.txn(request.clone()).await,
+            theirs.txn(request.clone()).await,
+            "step {step}: {request:?}"
+        );
         if step % 150 == 149 {
             node.post("/api/v1/seal", &json!({})).is(200);
         }
     }
-    let mut histories = Vec::new();
-    for channel in [&theirs, &ours] {
-        channel.call::<()>(PUT, put("end", "")).await.unwrap();
-        let mut replay = channel.subscribe(WATCH, watch("", "\0", 1)).await.unwrap();
-        histories.push(events_until(&mut replay, dice.revision + 1).await);
-    }
-    assert!(histories[0].len() > steps / 4);
-    assert_eq!(histories[1], histories[0]);
-    assert_eq!(events_until(&mut live, dice.revision + 1).await, histories[0]);
+    assert!(ours.newest() > theirs.newest() + steps / 20, "many transactions have several writes");
+    let history = theirs.events(theirs.watch().await).await;
+    assert_eq!(ours.events(ours.watch().await).await, history);
+    assert_eq!(ours.events(live).await, history);
 }

@@ -4,6 +4,7 @@ mod attest;
 mod catch_up;
 mod full_disk;
 mod history_checker;
+mod leases;
 mod replication;
 mod single_node;
 mod storms;

@@ -4,7 +4,13 @@ use std::{error::Error, fs, path::Path};
 
 use prost::Message;
 
-const FILES: [&str; 3] = ["scribe/v1/scribe.proto", "etcd/rpc.proto", "grpc/health/v1/health.proto"];
+const FILES: [&str; 5] = [
+    "scribe/v1/scribe.proto",
+    "etcd/rpc.proto",
+    "etcd/lock.proto",
+    "etcd/election.proto",
+    "grpc/health/v1/health.proto",
+];
 
 fn main() -> Result<(), Box<dyn Error>> {
     let out = Path::new("src/wire/generated");

@@ -3,9 +3,15 @@
 use hyper::StatusCode;
 use tonic::{Code, Status};
 
-use crate::api::{grpc::status::Failure, problem::Problem};
+use crate::{
+    api::{grpc::status::Failure, problem::Problem},
+    error,
+    state::leases::{LEASE_KEYS_MAX, LEASED_KEYS_MAX, LEASES_MAX, LeaseRefusal},
+};
 
 const FUTURE_REVISION: &str = "future-revision";
+const TTL_TOO_LARGE: &str = "ttl-too-large";
+const ELECTION: &str = "election";
 /// The slugs that `auth` gives a 401, which etcd spells in three ways.
 pub(super) const NO_TOKEN: &str = "no-token";
 pub(super) const BAD_PASSWORD: &str = "bad-password";
@@ -15,11 +21,46 @@ pub(super) fn future_revision() -> Problem {
     Problem::http(FUTURE_REVISION, "The revision is not written yet", StatusCode::BAD_REQUEST, detail.into())
 }
 
+pub(super) fn ttl_too_large() -> Problem {
+    Problem::http(
+        TTL_TOO_LARGE,
+        "The TTL is too large",
+        StatusCode::BAD_REQUEST,
+        "too large lease TTL".into(),
+    )
+}
+
+/// An error of the election service, which in etcd has neither a code nor the usual prefix.
+pub(super) fn election(text: &str) -> Problem {
+    Problem::http(ELECTION, "The election is in another state", StatusCode::CONFLICT, text.into())
+}
+
+/// A limit that etcd does not have, so the text is ours.
+pub(super) fn over_limit(detail: String) -> Problem {
+    Problem::http("over-limit", "A limit is reached", StatusCode::PAYLOAD_TOO_LARGE, detail)
+}
+
+impl From<LeaseRefusal> for Problem {
+    fn from(refusal: LeaseRefusal) -> Self {
+        match refusal {
+            LeaseRefusal::NotFound => Self::new(error::Code::NotFound, "requested lease not found"),
+            LeaseRefusal::Exists => Self::new(error::Code::Conflict, "lease already exists"),
+            LeaseRefusal::TooManyLeases => {
+                over_limit(format!("there are {LEASES_MAX} leases: revoke some, or let keys share one"))
+            }
+            LeaseRefusal::TooManyKeys => over_limit(format!(
+                "a lease has at most {LEASE_KEYS_MAX} keys, and all together {LEASED_KEYS_MAX}: delete some"
+            )),
+        }
+    }
+}
+
 /// A failure as etcd's clients know it. Details that this module writes are etcd's texts already.
 pub fn to_status(failure: &Failure) -> Status {
     let ours = failure.to_status();
     let (code, text) = match failure.slug.as_str() {
-        FUTURE_REVISION => (Code::OutOfRange, ours.message()),
+        ELECTION => return Status::unknown(ours.message()),
+        FUTURE_REVISION | TTL_TOO_LARGE => (Code::OutOfRange, ours.message()),
         NO_TOKEN => (Code::InvalidArgument, "user name is empty"),
         BAD_PASSWORD => (Code::InvalidArgument, "authentication failed, invalid user ID or password"),
         "unauthorized" => (Code::Unauthenticated, "invalid auth token"),
@@ -38,9 +79,7 @@ pub fn to_status(failure: &Failure) -> Status {
 pub fn unimplemented(path: &str) -> Problem {
     let name = path.to_ascii_lowercase();
     let is_about = |words: &[&str]| words.iter().any(|word| name.contains(word));
-    let advice = if is_about(&["lease", "lock", "election"]) {
-        "the ledger has no leases, and so no locks or elections"
-    } else if is_about(&["snapshot"]) {
+    let advice = if is_about(&["snapshot"]) {
         "use `scribe backup`"
     } else if is_about(&["member"]) {
         "use `scribe member`, or POST /api/v1/cluster/nodes"

@@ -12,10 +12,10 @@ use crate::{
     wire::grpc::Message,
 };
 
-/// One answer ends behind this many bytes.
-const ANSWER_BYTES: usize = 512 << 10;
+/// An answer ends with the revision that brings it to this many bytes.
+pub const ANSWER_BYTES: usize = 512 << 10;
 
-/// The events of the first few records, for one answer.
+/// The events of the first few records.
 pub struct Events {
     pub events: Vec<pb::Event>,
     /// How many records they stand for.
@@ -40,7 +40,7 @@ pub fn events_of(reader: &Reader, records: &[Record], with_prev_kv: bool) -> Res
             Op::Delete => {
                 let kv = pb::KeyValue {
                     key: record.key.clone(),
-                    mod_revision: revision_of(record.seq),
+                    mod_revision: revision_of(reader, record.seq)?,
                     ..Default::default()
                 };
                 (EventType::Delete, kv)
@@ -51,4 +51,44 @@ pub fn events_of(reader: &Reader, records: &[Record], with_prev_kv: bool) -> Res
         answer.events.push(event);
     }
     Ok(answer)
+}
+
+fn revision(event: &pb::Event) -> i64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+/// Cuts a watcher's events into answers, between revisions where it can.
+pub struct Answers {
+    /// The answer that is being filled.
+    open: pb::WatchResponse,
+    bytes: usize,
+    /// Behind this many bytes an answer ends even within a revision, as a fragment.
+    fragment_bytes: usize,
+}
+
+impl Answers {
+    /// Answers with the header and the id of `empty`.
+    pub fn new(empty: pb::WatchResponse, fragment_bytes: usize) -> Self {
+        Self { open: empty, bytes: 0, fragment_bytes }
+    }
+
+    /// Adds an event, and gives the answer before it if that is full.
+    pub fn push(&mut self, event: pb::Event) -> Option<pb::WatchResponse> {
+        let fragment = self.open.events.last().map(revision) == Some(revision(&event));
+        let bytes_max = if fragment { self.fragment_bytes } else { ANSWER_BYTES };
+        let full = if self.bytes >= bytes_max { self.take() } else { None };
+        self.bytes += event.encoded_len();
+        self.open.events.push(event);
+        full.map(|answer| pb::WatchResponse { fragment, ..answer })
+    }
+
+    /// The events so far, if there are any.
+    pub fn take(&mut self) -> Option<pb::WatchResponse> {
+        let events = std::mem::take(&mut self.open.events);
+        self.bytes = 0;
+        // Some clients resume from the header's revision, so it is never beyond what was sent.
+        let revision = revision(events.last()?);
+        let header = self.open.header.map(|header| pb::ResponseHeader { revision, ..header });
+        Some(pb::WatchResponse { header, events, ..self.open.clone() })
+    }
 }

@@ -2,7 +2,12 @@
 
 use bytes::Bytes;
 
-use crate::{access::Scope, error::Result, types::RESERVED_KEY_PREFIX};
+use crate::{
+    access::Scope,
+    error::Result,
+    state::txn::Bounds,
+    types::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX},
+};
 
 /// A half-open range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,12 +33,18 @@ pub fn common_len(a: &[u8], b: &[u8]) -> usize {
 
 impl Keys {
     pub fn new(key: &[u8], range_end: &[u8]) -> Self {
+        // Further bytes change no comparison with a stored key, and the index takes no keys of any length.
+        let [key, range_end] = [key, range_end].map(|bound| &bound[..bound.len().min(KEY_BYTES_MAX + 1)]);
         let end = match range_end {
             [] => Some(successor(key).into()),
             [0] => None,
             end => Some(Bytes::copy_from_slice(end)),
         };
         Self { start: Bytes::copy_from_slice(key), end }
+    }
+
+    pub fn bounds(&self) -> Bounds {
+        Bounds { start: self.start.to_vec(), end: self.end.as_deref().map(Vec::from) }
     }
 
     pub fn is_single(&self) -> bool {

@@ -1,21 +1,35 @@
 //! etcd's v3 API on the ledger's records: `revision = seq + 2`, because an empty etcd is at 1 and 0 means "now".
 //!
-//! Nothing is stored for it. What would need more than one conditional record (leases, locks, transactions of several
-//! writes, deletes of ranges) is refused as `Unimplemented`. `grpc/methods.rs` lists the handlers.
+//! All records of a transaction have the revision of its last one. `grpc/methods.rs` lists the handlers.
 
 pub(super) mod auth;
+mod check;
 pub(super) mod cluster;
+mod commit;
+mod compare;
+pub(super) mod election;
 pub(super) mod errors;
 mod events;
 pub(super) mod gateway;
 mod keys;
+pub(super) mod lease;
+pub(super) mod lock;
+mod pages;
 pub(super) mod paths;
+mod plan;
 pub(super) mod range;
 pub(super) mod txn;
 pub(super) mod watch;
 
-use super::{App, Backend, grpc::Result};
+use std::{ops::Range, sync::Arc};
+
+use super::{
+    App, Backend,
+    blocking::blocking,
+    grpc::{Call, Result},
+};
 use crate::{
+    audit::{AuditEvent, Event},
     read::{Lineage, Reader, Record},
     types::Seq,
     wire::grpc::etcd as pb,
@@ -30,8 +44,27 @@ fn revision_at(position: Seq) -> i64 {
 }
 
 /// The revision that a record has made.
-fn revision_of(seq: Seq) -> i64 {
-    revision_at(seq.plus(1))
+fn revision_of(reader: &Reader, seq: Seq) -> crate::error::Result<i64> {
+    Ok(revision_at(reader.note(seq)?.txn().end))
+}
+
+/// Runs a read that may wait for the disk. The caller has checked the grants.
+async fn read<T: Send + 'static>(
+    app: &Arc<App>,
+    read: impl Fn(&Reader) -> crate::error::Result<T> + Clone + Send + 'static,
+) -> Result<T> {
+    let reading = Arc::clone(app);
+    Ok(blocking(&app.backend, move || read(&reading.backend.reader)).await?)
+}
+
+/// The nearest positions at or around `position` that split no transaction. It must not be beyond the ledger's end.
+async fn boundaries(app: &Arc<App>, position: Seq) -> Result<Range<Seq>> {
+    let note = if app.backend.is_sealed(position) {
+        read(app, move |reader| reader.note(position)).await?
+    } else {
+        app.backend.reader.note(position)?
+    };
+    Ok(if note.before == 0 { position..position } else { note.txn() })
 }
 
 /// The position that a request's revision stands for in a ledger that ends at `end`.
@@ -59,18 +92,25 @@ fn current_header(app: &App) -> Option<pb::ResponseHeader> {
     header(app, app.backend.next_seq())
 }
 
+/// Audits a missing grant within a stream, where the guard does not see it.
+fn audit_refusal(call: &Call) {
+    let event = Event::new(AuditEvent::AuthzFailure, "POST").by(call.scope.name());
+    call.app.guard.audit().refusal(event.on(call.parts.uri.path()).failed());
+}
+
 /// A put as etcd shows it. May read the disk.
 fn key_value(reader: &Reader, put: Record) -> crate::error::Result<pb::KeyValue> {
     let Lineage { created, version } = reader.lineage(&put)?;
+    let note = reader.note(put.seq)?;
     // A few bytes that wait for a slow client must not keep their whole block or batch in memory.
     let [key, value] =
         [put.key, put.value].map(|bytes| if bytes.len() < 1 << 20 { bytes.to_vec().into() } else { bytes });
     Ok(pb::KeyValue {
         key,
-        create_revision: revision_of(created),
-        mod_revision: revision_of(put.seq),
+        create_revision: revision_of(reader, created)?,
+        mod_revision: revision_at(note.txn().end),
         version: version.cast_signed(),
         value,
-        lease: 0,
+        lease: note.lease,
     })
 }

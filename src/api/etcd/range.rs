@@ -1,32 +1,27 @@
 //! `Range` and `Compact`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use hyper::StatusCode;
 
 use super::{
-    Backend, Result, current_header, header, key_value,
-    keys::{Keys, is_reserved, successor},
+    Backend, Result, boundaries, current_header, header,
+    keys::{Keys, successor},
+    pages::Pages,
     pb::{
         self,
         range_request::{SortOrder, SortTarget},
     },
-    position_of,
+    position_of, read,
 };
 use crate::{
     api::{
-        blocking::blocking,
         grpc::{Call, malformed},
         problem::Problem,
     },
-    read::{Consistency, Page, RangeAt, Scan},
+    read::{Consistency, RangeAt},
     runtime::without_blocking_others,
-    types::{Op, Seq},
+    types::Seq,
 };
-
-const PAGE_KEYS: usize = 2_000;
-const PAGE_BYTES: usize = 1 << 20;
 
 pub(in crate::api) async fn range(call: &Call, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
     check(call, &request)?;
@@ -62,53 +57,12 @@ pub(super) fn check(call: &Call, request: &pb::RangeRequest) -> Result<()> {
 }
 
 /// The ledger at one position, as one call reads it.
+#[derive(Clone)]
 pub(super) struct Snapshot<'a> {
     pub call: &'a Call,
     pub position: Seq,
     /// What the call's answer may still grow by.
     bytes_left: usize,
-}
-
-/// Goes through the live keys of a range a page at a time, so that the work ends when a client hangs up.
-pub(super) struct Pages<'a> {
-    call: &'a Call,
-    /// The keys that are not read yet.
-    rest: Option<Keys>,
-    position: Seq,
-}
-
-impl Pages<'_> {
-    /// Up to `limit` more keys; none at the end.
-    pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<pb::KeyValue>>> {
-        let Some(keys) = self.rest.take().filter(|keys| !keys.is_empty() && self.position > Seq(0)) else {
-            return Ok(None);
-        };
-        let (app, scope, position) = (Arc::clone(&self.call.app), self.call.scope.clone(), self.position);
-        let read = move || {
-            let page = if keys.is_single() {
-                let record = app.backend.as_of(&scope, &keys.start, Seq(position.0 - 1))?;
-                Page { records: Vec::from_iter(record), next: None, position }
-            } else {
-                let scan = Scan {
-                    prefix: keys.prefix(),
-                    start: Some(keys.start.clone()),
-                    end: keys.end.clone(),
-                    after: None,
-                    position: Some(position),
-                    limit: limit.min(PAGE_KEYS),
-                    bytes_max: PAGE_BYTES,
-                };
-                app.backend.scan(&scope, &scan)?
-            };
-            let live =
-                page.records.into_iter().filter(|record| record.op == Op::Put && !is_reserved(&record.key));
-            let kvs = live.map(|put| key_value(&app.backend.reader, put)).collect::<Result<Vec<_>, _>>()?;
-            Ok((kvs, page.next.map(|last| Keys { start: successor(&last).into(), end: keys.end.clone() })))
-        };
-        let (kvs, rest) = blocking(&self.call.app.backend, read).await?;
-        self.rest = rest;
-        Ok(Some(kvs))
-    }
 }
 
 impl<'a> Snapshot<'a> {
@@ -121,7 +75,7 @@ impl<'a> Snapshot<'a> {
     }
 
     pub fn pages(&self, keys: Keys) -> Pages<'a> {
-        Pages { call: self.call, rest: Some(keys), position: self.position }
+        Pages::new(self.call, keys, self.position)
     }
 
     pub async fn get(&self, key: &[u8]) -> Result<Option<pb::KeyValue>> {
@@ -131,7 +85,10 @@ impl<'a> Snapshot<'a> {
     /// Answers a request that has passed [`check`].
     pub async fn range(&mut self, request: &pb::RangeRequest) -> Result<pb::RangeResponse> {
         let keys = Keys::new(&request.key, &request.range_end);
-        let position = position_of(request.revision, self.position)?;
+        let position = match request.revision {
+            ..=0 => self.position,
+            revision => boundaries(&self.call.app, position_of(revision, self.position)?).await?.start,
+        };
         let from = |start: &[u8]| RangeAt {
             start: start.to_vec(),
             end: keys.end.as_deref().map(Vec::from),
@@ -144,7 +101,7 @@ impl<'a> Snapshot<'a> {
             return Ok(response);
         }
         let mut selection = Selection::new(request);
-        let mut pages = Pages { position, ..self.pages(keys.clone()) };
+        let mut pages = Pages::new(self.call, keys.clone(), position);
         let mut count = 0;
         while selection.wanted() > 0
             && let Some(page) = pages.next(selection.wanted()).await?
@@ -163,7 +120,7 @@ impl<'a> Snapshot<'a> {
         }
         let is_plain = selection.kvs.len() as u64 == count;
         selection.cut();
-        if pages.rest.is_some() {
+        if pages.has_more() {
             count = self.count(from(&keys.start)).await?;
             // Otherwise each page of a list would count all that follows it.
             if let Some(last) = selection.kvs.last().filter(|_| is_plain) {
@@ -186,9 +143,8 @@ impl<'a> Snapshot<'a> {
     async fn count(&self, mut rest: RangeAt) -> Result<u64> {
         let mut count = 0;
         loop {
-            let (app, range) = (Arc::clone(&self.call.app), rest.clone());
-            let (some, last) =
-                blocking(&self.call.app.backend, move || app.backend.reader.count_some(&range)).await?;
+            let range = rest.clone();
+            let (some, last) = read(&self.call.app, move |reader| reader.count_some(&range)).await?;
             count += some;
             let Some(last) = last else { return Ok(count) };
             rest.start = successor(&last);

@@ -10,16 +10,16 @@ use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::{
-    Backend, Result,
-    events::{Events, events_of},
+    Backend, Result, audit_refusal, boundaries,
+    events::{ANSWER_BYTES, Answers, Events, events_of},
     header,
     keys::{Keys, common_len, is_reserved},
     pb::{self, watch_create_request::FilterType, watch_request::RequestUnion},
+    read,
 };
 use crate::{
     access::{Need, ReadKind, Scope},
     api::{
-        blocking::blocking,
         grpc::{
             Call,
             messages::{Messages, Room, decode},
@@ -28,7 +28,6 @@ use crate::{
         problem::Problem,
         watch::stretch,
     },
-    audit::{AuditEvent, Event},
     error::Code,
     read::{Record, Stretch},
     types::{Op, Seq},
@@ -39,7 +38,7 @@ const NO_WATCHER: i64 = -1;
 /// The memory that the watchers of one stream may take.
 const WATCHERS_BYTES_MAX: usize = 4 << 20;
 /// How often a stream looks at its caller's key and for a leader.
-const TICK: Duration = Duration::from_secs(1);
+pub(super) const TICK: Duration = Duration::from_secs(1);
 const TICKS_BETWEEN_PROGRESS: u64 = 5;
 const TICKS_WITHOUT_LEADER_MAX: u64 = 3;
 
@@ -47,6 +46,9 @@ struct Watcher {
     keys: Keys,
     /// The first record that the watcher has not been served.
     next: Seq,
+    /// False while `next` is as the client asked for it, which may be within a transaction.
+    is_aligned: bool,
+    wants_fragments: bool,
     wants_puts: bool,
     wants_deletes: bool,
     wants_prev_kv: bool,
@@ -81,7 +83,7 @@ struct WatchStream {
     /// The position that a progress request waits for. No later event is sent first: clients resume from the answer.
     progress_at: Option<Seq>,
     ticks: u64,
-    ticks_without_leader: u64,
+    pulse: Pulse,
 }
 
 /// Whether the client wants to be sent away by a member that has no leader, and this one has none.
@@ -92,6 +94,22 @@ fn misses_leader(call: &Call) -> bool {
 
 fn no_leader() -> Problem {
     Problem::new(Code::NoQuorum, "no leader is known")
+}
+
+/// Ends a call that waits for records once its key is revoked, or the leader that it asks for is gone.
+#[derive(Default)]
+pub(super) struct Pulse {
+    ticks_without_leader: u64,
+}
+
+impl Pulse {
+    /// To be called every [`TICK`].
+    pub fn tick(&mut self, call: &mut Call) -> Result<()> {
+        call.renew();
+        call.scope.admit(Need::Read)?;
+        self.ticks_without_leader = if misses_leader(call) { self.ticks_without_leader + 1 } else { 0 };
+        if self.ticks_without_leader > TICKS_WITHOUT_LEADER_MAX { Err(no_leader()) } else { Ok(()) }
+    }
 }
 
 pub(in crate::api) async fn watch(call: Call, messages: Messages) -> Result<Answer> {
@@ -108,7 +126,7 @@ pub(in crate::api) async fn watch(call: Call, messages: Messages) -> Result<Answ
             turn: Seq(0),
             progress_at: None,
             ticks: 0,
-            ticks_without_leader: 0,
+            pulse: Pulse::default(),
         };
         stream.run(messages)
     }))
@@ -151,16 +169,13 @@ impl WatchStream {
     }
 
     async fn tick(&mut self) -> Result<()> {
-        self.call.renew();
-        self.call.scope.admit(Need::Read)?;
+        self.pulse.tick(&mut self.call)?;
         self.ticks += 1;
-        self.ticks_without_leader = if misses_leader(&self.call) { self.ticks_without_leader + 1 } else { 0 };
-        if self.ticks_without_leader > TICKS_WITHOUT_LEADER_MAX {
-            return Err(no_leader());
-        }
         if self.ticks.is_multiple_of(TICKS_BETWEEN_PROGRESS) {
             for (id, watcher) in &self.watchers {
-                if watcher.wants_progress && watcher.next <= self.call.app.backend.next_seq() {
+                if watcher.wants_progress
+                    && (watcher.is_aligned || watcher.next == self.call.app.backend.next_seq())
+                {
                     self.client.send(&self.answer(*id, watcher.next)).await;
                 }
             }
@@ -205,13 +220,13 @@ impl WatchStream {
             },
             wants_puts: !request.filters().any(|filter| filter == FilterType::Noput),
             wants_deletes: !request.filters().any(|filter| filter == FilterType::Nodelete),
+            is_aligned: request.start_revision == 0,
+            wants_fragments: request.fragment,
             wants_prev_kv: request.prev_kv,
             wants_progress: request.progress_notify,
         };
         if watcher.keys.allow_reading(&self.call.scope).is_err() {
-            // The stream itself goes on, so the guard sees no refusal.
-            let event = Event::new(AuditEvent::AuthzFailure, "POST").by(self.call.scope.name());
-            self.call.app.guard.audit().refusal(event.on("/etcdserverpb.Watch/Watch").failed());
+            audit_refusal(&self.call);
             return Err("rpc error: code = PermissionDenied desc = etcdserver: permission denied");
         }
         if watcher.keys.is_empty() {
@@ -238,14 +253,24 @@ impl WatchStream {
     /// Reads one stretch, and sends its events to every watcher whose position is in it.
     async fn serve(&mut self) -> Result<()> {
         let end = self.progress_at.unwrap_or_else(|| self.call.app.backend.next_seq());
+        for watcher in self.watchers.values_mut().filter(|watcher| !watcher.is_aligned && watcher.next < end)
+        {
+            watcher.next = boundaries(&self.call.app, watcher.next).await?.start;
+            watcher.is_aligned = true;
+        }
         let behind = self.watchers.values().map(|watcher| watcher.next).filter(|next| *next < end);
         let Some(from) = behind.min_by_key(|next| (*next <= self.turn, *next)) else { return Ok(()) };
         let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
         let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
         // The watchers may be under different grants, so each is checked by itself below.
-        let Stretch { mut records, next } = stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
-        self.turn = next.min(end);
-        records.retain(|record| record.seq < end && !is_reserved(&record.key));
+        let Stretch { mut records, mut next } = stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
+        self.turn = boundaries(&self.call.app, next.min(end)).await?.end;
+        while next < self.turn {
+            let rest = stretch(&self.call.app, &Scope::Open, next, &prefix).await?;
+            records.extend(rest.records);
+            next = rest.next;
+        }
+        records.retain(|record| record.seq < self.turn && !is_reserved(&record.key));
         records.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         self.call.renew();
         let served = from..self.turn;
@@ -267,18 +292,22 @@ impl WatchStream {
         watcher.keys.allow_reading(&self.call.scope)?;
         self.call.scope.count_read(ReadKind::Watch);
         let (records, mut sent) = (Arc::new(records), 0);
+        let fragment_bytes =
+            if watcher.wants_fragments { 0 } else { self.call.app.limits.max_batch_request_bytes() };
+        let mut answers = Answers::new(self.answer(id, watcher.next), fragment_bytes.max(ANSWER_BYTES));
         while sent < records.len() {
-            let (app, all, with_prev_kv) =
-                (Arc::clone(&self.call.app), Arc::clone(&records), watcher.wants_prev_kv);
-            let read = move || events_of(&app.backend.reader, &all[sent..], with_prev_kv);
-            let Events { events, taken } = blocking(&self.call.app.backend, read).await?;
+            let (all, with_prev_kv) = (Arc::clone(&records), watcher.wants_prev_kv);
+            let Events { events, taken } =
+                read(&self.call.app, move |reader| events_of(reader, &all[sent..], with_prev_kv)).await?;
             sent += taken;
-            if !events.is_empty() {
-                // Some clients resume from the header's revision, so it is never beyond what was sent.
-                self.client
-                    .send(&pb::WatchResponse { events, ..self.answer(id, records[sent - 1].seq.plus(1)) })
-                    .await;
+            for event in events {
+                if let Some(answer) = answers.push(event) {
+                    self.client.send(&answer).await;
+                }
             }
+        }
+        if let Some(answer) = answers.take() {
+            self.client.send(&answer).await;
         }
         Ok(())
     }

@@ -35,6 +35,8 @@ struct Method {
     path: &'static str,
     /// Its path in etcd's JSON gateway.
     json_path: Option<&'static str>,
+    /// A second path there.
+    json_alias: Option<&'static str>,
     need: Need,
     handler: Handler,
     /// Under which name the metrics time it.
@@ -44,12 +46,24 @@ struct Method {
 }
 
 const fn method(path: &'static str, need: Need, handler: Handler) -> Method {
-    Method { path, json_path: None, need, handler, operation: None, bytes_max: Some(SMALL_BYTES_MAX) }
+    Method {
+        path,
+        json_path: None,
+        json_alias: None,
+        need,
+        handler,
+        operation: None,
+        bytes_max: Some(SMALL_BYTES_MAX),
+    }
 }
 
 impl Method {
     const fn json(self, path: &'static str) -> Self {
         Self { json_path: Some(path), ..self }
+    }
+
+    const fn json_alias(self, path: &'static str) -> Self {
+        Self { json_alias: Some(path), ..self }
     }
 
     const fn timed(self, operation: Operation) -> Self {
@@ -136,6 +150,33 @@ static METHODS: &[Method] = &[
         .up_to(ONE_TXN),
     method("/etcdserverpb.KV/Compact", Need::Change, unary!(etcd::range::compact)).json("/v3/kv/compaction"),
     method("/etcdserverpb.Watch/Watch", Need::Read, raw!(etcd::watch::watch)).json("/v3/watch"),
+    method("/etcdserverpb.Lease/LeaseGrant", Need::Write, writing!(etcd::lease::grant))
+        .json("/v3/lease/grant")
+        .json_alias("/v3/kv/lease/grant"),
+    method("/etcdserverpb.Lease/LeaseRevoke", Need::Delete, writing!(etcd::lease::revoke))
+        .json("/v3/lease/revoke")
+        .json_alias("/v3/kv/lease/revoke"),
+    method("/etcdserverpb.Lease/LeaseKeepAlive", Need::Write, raw!(etcd::lease::keep_alive))
+        .json("/v3/lease/keepalive")
+        .json_alias("/v3/kv/lease/keepalive"),
+    method("/etcdserverpb.Lease/LeaseTimeToLive", Need::Read, unary!(etcd::lease::time_to_live))
+        .json("/v3/lease/timetolive")
+        .json_alias("/v3/kv/lease/timetolive"),
+    method("/etcdserverpb.Lease/LeaseLeases", Need::Everything, unary!(etcd::lease::list))
+        .json("/v3/lease/leases")
+        .json_alias("/v3/kv/lease/leases"),
+    method("/v3lockpb.Lock/Lock", Need::Write, unary!(etcd::lock::lock)).json("/v3/lock/lock"),
+    method("/v3lockpb.Lock/Unlock", Need::Delete, unary!(etcd::lock::unlock)).json("/v3/lock/unlock"),
+    method("/v3electionpb.Election/Campaign", Need::Write, unary!(etcd::election::campaign))
+        .json("/v3/election/campaign"),
+    method("/v3electionpb.Election/Proclaim", Need::Write, unary!(etcd::election::proclaim))
+        .json("/v3/election/proclaim"),
+    method("/v3electionpb.Election/Leader", Need::Read, unary!(etcd::election::leader))
+        .json("/v3/election/leader"),
+    method("/v3electionpb.Election/Observe", Need::Read, raw!(etcd::election::observe))
+        .json("/v3/election/observe"),
+    method("/v3electionpb.Election/Resign", Need::Delete, unary!(etcd::election::resign))
+        .json("/v3/election/resign"),
     method("/etcdserverpb.Maintenance/Status", Need::Metrics, unary!(etcd::cluster::status))
         .json("/v3/maintenance/status"),
     method("/etcdserverpb.Maintenance/Alarm", Need::Metrics, unary!(etcd::cluster::alarm))
@@ -175,7 +216,13 @@ pub(in crate::api) fn rows<B: Backend>() -> Vec<Row<B>> {
             }
         };
         rows.push(row(method.path).post(method.need, handler));
-        rows.extend(method.json_path.map(|path| row(path).post(method.need, handler)));
+        rows.extend(
+            method
+                .json_path
+                .into_iter()
+                .chain(method.json_alias)
+                .map(|path| row(path).post(method.need, handler)),
+        );
     }
     rows
 }

@@ -81,6 +81,7 @@ pub(super) fn is_grpc(headers: &HeaderMap) -> bool {
 }
 
 /// One call that the guard has let through.
+#[derive(Clone)]
 pub(super) struct Call {
     pub app: Arc<App>,
     pub scope: Scope,
@@ -94,13 +95,13 @@ impl Call {
     }
 
     /// Counts one more message of a stream against the caller's limits.
-    fn charge(&self) -> Result<()> {
+    pub fn charge(&self) -> Result<()> {
         let peer = self.parts.extensions.get::<IpAddr>();
         peer.map_or(Ok(()), |peer| self.app.guard.charge(&self.scope, *peer, &self.parts.headers))
     }
 
     /// Resolves when the node begins to stop.
-    async fn stopping(&self) {
+    pub async fn stopping(&self) {
         match self.parts.extensions.get::<Arc<Signs>>() {
             Some(signs) => signs.stopped().await,
             None => std::future::pending().await,
@@ -166,7 +167,7 @@ pub(super) fn known<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E> {
     E::try_from(number).map_err(|_| malformed(format!("{field} has no value {number}")))
 }
 
-fn stopped() -> Problem {
+pub(super) fn stopped() -> Problem {
     Problem::new(Code::Unavailable, "the node is stopping; go on at another member, or here later")
 }
 

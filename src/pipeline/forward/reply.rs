@@ -138,6 +138,7 @@ mod tests {
             Just(Why::IdempotencyMismatch),
             Just(Why::IdempotencyFull),
             Just(Why::Forgotten),
+            any::<u64>().prop_map(|count| Why::Expanded { count }),
         ]
     }
 

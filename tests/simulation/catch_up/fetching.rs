@@ -81,7 +81,14 @@ pub fn fetch(
         let cables = SimNetwork::new(seed, 0);
         let leaders = open(from).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
-        answer::serve(&cables.link(1), &leaders, &vitals, std::sync::Weak::new(), Default::default());
+        answer::serve(
+            &cables.link(1),
+            &leaders,
+            &vitals,
+            std::sync::Weak::new(),
+            Default::default(),
+            Default::default(),
+        );
         let spoiling = Arc::new(Spoiling { one_in: spoils_one_in.into(), ..Spoiling::default() });
         let cable = Cable::new(cables.link(2), SimRng::new(seed), &spoiling);
         let mut installed = 0;

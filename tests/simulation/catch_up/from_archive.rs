@@ -56,7 +56,14 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
         let cables = SimNetwork::new(1, 0);
         let leaders = open(leader).unwrap();
         let vitals: Arc<VitalsSource> = Arc::new(Vitals::default);
-        answer::serve(&cables.link(1), &leaders, &vitals, Weak::new(), Default::default());
+        answer::serve(
+            &cables.link(1),
+            &leaders,
+            &vitals,
+            Weak::new(),
+            Default::default(),
+            Default::default(),
+        );
         let counted = Arc::<Spoiling>::default();
         let network = Cable::new(cables.link(2), SimRng::new(1), &counted);
         let log_reset = LogReset::new(Arc::new(to.clone()), Path::new(DATA));

@@ -1,0 +1,141 @@
+//! The `Lease` service. A lease has no owner: what a caller may do to it follows from its grants for the lease's keys.
+
+use super::{
+    Backend, Result,
+    commit::{Attempts, commit, require_level},
+    current_header,
+    errors::ttl_too_large,
+    header, pb, read,
+};
+use crate::{
+    access::{Act, Need, ReadKind},
+    api::grpc::{
+        Call,
+        messages::{Messages, Room, decode},
+        response::Answer,
+    },
+    read::Consistency,
+    state::{
+        leases::LeaseRefusal,
+        txn::{Action, Guard, Txn},
+    },
+};
+
+/// A shorter TTL is raised to this, as in etcd.
+const TTL_SECS_MIN: i64 = 2;
+const TTL_SECS_MAX: i64 = 9_000_000_000;
+
+pub(in crate::api) async fn grant(
+    call: &Call,
+    request: pb::LeaseGrantRequest,
+    mut room: Room,
+) -> Result<pb::LeaseGrantResponse> {
+    if request.ttl > TTL_SECS_MAX {
+        return Err(ttl_too_large());
+    }
+    let (backend, ttl) = (&call.app.backend, request.ttl.max(TTL_SECS_MIN));
+    let mut attempts = Attempts::default();
+    loop {
+        let is_fresh = attempts.next(call).await?;
+        let lease = backend.leases.new_lease(request.id, ttl.cast_unsigned());
+        match backend.reader.with_leases(|leases| leases.admit_grant(lease.id)) {
+            Err(_) if !is_fresh => continue,
+            admitted => admitted?,
+        }
+        let txn = Txn { position: 0, guards: Vec::new(), action: Action::Grant(lease) };
+        if let Some(written) = commit(call, &mut room, txn, is_fresh).await? {
+            return Ok(pb::LeaseGrantResponse { header: header(&call.app, written.end), id: lease.id, ttl });
+        }
+    }
+}
+
+pub(in crate::api) async fn revoke(
+    call: &Call,
+    pb::LeaseRevokeRequest { id }: pb::LeaseRevokeRequest,
+    mut room: Room,
+) -> Result<pb::LeaseRevokeResponse> {
+    require_level(call).await?;
+    let mut attempts = Attempts::default();
+    loop {
+        let is_fresh = attempts.next(call).await?;
+        let txn = match plan_revoke(call, id).await {
+            Err(_) if !is_fresh => continue,
+            txn => txn?,
+        };
+        if let Some(written) = commit(call, &mut room, txn, is_fresh).await? {
+            return Ok(pb::LeaseRevokeResponse { header: header(&call.app, written.end) });
+        }
+    }
+}
+
+async fn plan_revoke(call: &Call, id: i64) -> Result<Txn> {
+    let backend = &call.app.backend;
+    // The position is taken before the keys are, so the guard covers every key that is not checked here.
+    let mut txn = Txn { position: backend.next_seq().0, guards: Vec::new(), action: Action::Revoke(id) };
+    backend.reader.with_leases(|leases| leases.get(id)).ok_or(LeaseRefusal::NotFound)?;
+    if !call.scope.allows(Act::Delete, b"") {
+        allowed_keys(call, Act::Delete, id).await?;
+        txn.guards.push(Guard::NoNewKeys(id));
+    }
+    Ok(txn)
+}
+
+/// The keys of a lease, if the caller may do this to all of them.
+async fn allowed_keys(call: &Call, act: Act, id: i64) -> Result<Vec<bytes::Bytes>> {
+    let keys = read(&call.app, move |reader| Ok(reader.leased_keys(id))).await?;
+    keys.iter().try_for_each(|key| call.scope.allow(act, key))?;
+    Ok(keys)
+}
+
+pub(in crate::api) async fn keep_alive(mut call: Call, mut messages: Messages) -> Result<Answer> {
+    require_level(&call).await?;
+    Ok(Answer::stream(|client| async move {
+        // The guard has counted the first message as the request.
+        let mut is_first = true;
+        while messages.has_more().await? {
+            let pb::LeaseKeepAliveRequest { id } = decode(messages.read(&mut Room::default()).await?)?;
+            call.renew();
+            call.scope.admit(Need::Write)?;
+            if !std::mem::take(&mut is_first) {
+                call.charge()?;
+            }
+            if !call.scope.allows(Act::Write, b"") {
+                allowed_keys(&call, Act::Write, id).await.inspect_err(|_| super::audit_refusal(&call))?;
+            }
+            let time = call.app.backend.leases.time_to_live(id, true).await?;
+            let ttl = time.map_or(0, |time| time.left_secs.cast_signed());
+            client.send(&pb::LeaseKeepAliveResponse { header: current_header(&call.app), id, ttl }).await;
+        }
+        Ok(())
+    }))
+}
+
+pub(in crate::api) async fn time_to_live(
+    call: &Call,
+    request: pb::LeaseTimeToLiveRequest,
+) -> Result<pb::LeaseTimeToLiveResponse> {
+    require_level(call).await?;
+    let (backend, id) = (&call.app.backend, request.id);
+    let mut keys = Vec::new();
+    if request.keys {
+        backend.barrier(Consistency::Linearizable).await?;
+        keys = allowed_keys(call, Act::Read, id).await?;
+        call.scope.count_read(ReadKind::Scan);
+    }
+    let (time, header) = (backend.leases.time_to_live(id, false).await?, current_header(&call.app));
+    Ok(match time {
+        Some(time) => {
+            let (ttl, granted_ttl) = (time.left_secs.cast_signed(), time.granted_secs.cast_signed());
+            pb::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys }
+        }
+        None => pb::LeaseTimeToLiveResponse { header, id, ttl: -1, ..Default::default() },
+    })
+}
+
+pub(in crate::api) async fn list(call: &Call, _: pb::LeaseLeasesRequest) -> Result<pb::LeaseLeasesResponse> {
+    require_level(call).await?;
+    call.app.backend.barrier(Consistency::Linearizable).await?;
+    let leases = call.app.backend.reader.with_leases(|leases| leases.all());
+    let leases = leases.iter().map(|lease| pb::LeaseStatus { id: lease.id }).collect();
+    Ok(pb::LeaseLeasesResponse { header: current_header(&call.app), leases })
+}

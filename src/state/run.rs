@@ -1,0 +1,100 @@
+//! Appends the operations of one batch to the open memtable, and decides their conditions.
+
+use std::ops::Range;
+
+use super::{
+    batch::{BatchView, OpCondition},
+    hidden::Hidden,
+    leases::Leases,
+    memtable::Appending,
+    outcome::{Answer, Skipped, Why},
+    txn::TXN_KEY,
+    view::View,
+};
+use crate::{
+    error::Result,
+    sealed::Sealed,
+    types::{Op, Seq, TimestampMs, is_hidden_key},
+};
+
+/// Operations after which apply lets waiting readers in: about 200 microseconds.
+pub(super) const OPS_BETWEEN_READERS: u32 = 1 << 10;
+
+/// One batch on its way into the state.
+pub(super) struct Run<'a> {
+    pub into: Appending<'a>,
+    pub view: &'a View,
+    pub sealed: &'a Sealed,
+    pub hidden: &'a Hidden,
+    pub leases: &'a mut Leases,
+    /// The entry's Raft term.
+    pub term: u64,
+    pub now: TimestampMs,
+    pub batch: &'a BatchView,
+    pub batch_number: u32,
+    pub first_seq: u64,
+    pub skipped: Vec<Skipped>,
+    /// Bytes of the keys and values it appended, and of its transactions.
+    pub record_bytes: u64,
+}
+
+impl Run<'_> {
+    /// Appends a range of operations, each unless its condition fails; says what happened to them as one
+    /// request.
+    pub fn append(
+        &mut self,
+        ops: Range<u32>,
+        conditions: &mut std::iter::Peekable<impl Iterator<Item = OpCondition>>,
+    ) -> Result<Answer> {
+        let first_seq = self.into.next_seq();
+        let mut failed = None;
+        for number in ops {
+            self.let_readers_in_at(number);
+            let op = self.batch.op(number as usize);
+            if let Some(OpCondition { condition, .. }) = conditions.next_if(|c| c.op == number) {
+                let newest = self.live_version(op.key)?;
+                if !condition.holds(newest) {
+                    failed = Some(newest);
+                    let why = Why::PreconditionFailed { newest };
+                    self.skipped.push(Skipped { first_op: number, op_count: 1, why });
+                    continue;
+                }
+            }
+            // The ledger's own keys begin with a zero.
+            if op.key.first() == Some(&0) {
+                if op.key == TXN_KEY {
+                    self.apply_txn(number, op.value)?;
+                    continue;
+                }
+                if is_hidden_key(op.key) {
+                    self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
+                }
+            }
+            self.into.push(self.batch_number, number, op.key);
+            self.record_bytes += (op.key.len() + op.value.len()) as u64;
+        }
+        let count = self.into.next_seq() - first_seq;
+        Ok(match failed {
+            Some(newest) if count == 0 => Answer::PreconditionFailed { newest },
+            _ => Answer::Written { first_seq: Seq(first_seq), count },
+        })
+    }
+
+    /// Lets waiting readers in before some of the operations.
+    #[inline]
+    pub fn let_readers_in_at(&mut self, number: u32) {
+        if number % OPS_BETWEEN_READERS == OPS_BETWEEN_READERS - 1 {
+            // What they see of this batch is behind `applied`, so it is not there for them yet.
+            self.into.let_readers_in();
+        }
+    }
+
+    /// Position of the key's newest version unless that is a tombstone.
+    pub fn live_version(&self, key: &[u8]) -> Result<Option<Seq>> {
+        let newest = match self.into.newest(key).or_else(|| self.view.closed_newest(key)) {
+            None => self.sealed.newest(key)?,
+            newest => newest,
+        };
+        Ok(newest.filter(|(_, op)| *op == Op::Put).map(|(seq, _)| seq))
+    }
+}

@@ -1,0 +1,182 @@
+//! Applies a transaction: decides everything first, then appends all of its records or none.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{Action, Bounds, Guard, TXN_DELETES_MAX, Txn, Write};
+use crate::{
+    error::Result,
+    segment::Note,
+    state::{
+        Run,
+        batch::{Batch, BatchView, Draft, check_client_key},
+        outcome::{Skipped, Why},
+    },
+    types::{Op, Seq},
+};
+
+/// The most records that apply goes through for all ranges of one transaction: some milliseconds.
+const RECORDS_SINCE_MAX: u64 = 1 << 20;
+
+/// The records that a transaction comes to.
+#[derive(Default)]
+struct Effects {
+    draft: Draft,
+    /// The lease of each operation; 0 for none.
+    leases: Vec<i64>,
+}
+
+impl Effects {
+    fn put(&mut self, key: &[u8], value: &[u8], lease: i64) -> Result<()> {
+        self.leases.push(lease);
+        self.draft.put(key, value)
+    }
+
+    fn delete(&mut self, key: &[u8]) -> Result<()> {
+        self.leases.push(0);
+        self.draft.delete(key)
+    }
+}
+
+impl Txn {
+    fn ranges(&self) -> u64 {
+        let writes = if let Action::Write(writes) = &self.action { &writes[..] } else { &[] };
+        let deleted = writes.iter().filter(|write| matches!(write, Write::DeleteRange { .. })).count();
+        (deleted + self.guards.iter().filter(|guard| matches!(guard, Guard::Quiet(_))).count()) as u64
+    }
+}
+
+impl Run<'_> {
+    /// Applies the transaction that operation `number` carries. Every member refuses an unreadable one alike.
+    #[cold]
+    pub(in crate::state) fn apply_txn(&mut self, number: u32, value: &[u8]) -> Result<()> {
+        // The memtable holds these bytes and the records, so both count towards the end of the segment.
+        self.record_bytes += value.len() as u64;
+        let effects = match Txn::decode(value) {
+            Some(txn) if self.guards_hold(&txn)? => self.act(txn)?,
+            _ => None,
+        };
+        let why = match effects.map(|effects| self.append_effects(effects)).transpose()? {
+            Some(1) => return Ok(()),
+            Some(count) => Why::Expanded { count },
+            None => Why::PreconditionFailed { newest: None },
+        };
+        self.skipped.push(Skipped { first_op: number, op_count: 1, why });
+        Ok(())
+    }
+
+    fn guards_hold(&mut self, txn: &Txn) -> Result<bool> {
+        let since = self.into.next_seq().checked_sub(txn.position);
+        if since.is_none_or(|since| since.saturating_mul(txn.ranges()) > RECORDS_SINCE_MAX) {
+            return Ok(false);
+        }
+        for guard in &txn.guards {
+            let holds = match guard {
+                Guard::Key(key, condition) => condition.holds(self.live_client_version(key)?),
+                Guard::Quiet(bounds) => {
+                    let mut is_quiet = true;
+                    self.visit_since(txn.position, bounds, |_, _| is_quiet = false)?;
+                    is_quiet
+                }
+                Guard::NoNewKeys(id) => self.leases.keys(*id).all(|(_, seq)| seq.0 < txn.position),
+                Guard::Granted(lease) => self.leases.get(lease.id) == Some(*lease),
+                Guard::Term(term) => self.term == *term,
+            };
+            if !holds {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Grants or revokes a lease, and gives the records to append; none if the action is refused.
+    fn act(&mut self, txn: Txn) -> Result<Option<Effects>> {
+        let mut effects = Effects::default();
+        match txn.action {
+            Action::Write(writes) => return self.expand(writes, txn.position),
+            Action::Grant(lease) if self.leases.admit_grant(lease.id).is_ok() => self.leases.grant(lease),
+            Action::Revoke(id) if self.leases.get(id).is_some() => {
+                for (key, seq) in self.leases.keys(id) {
+                    if self.into.newest(key).is_none_or(|(newest, _)| newest == seq) {
+                        effects.delete(key)?;
+                    }
+                }
+                self.leases.revoke(id);
+            }
+            Action::Grant(_) | Action::Revoke(_) => return Ok(None),
+        }
+        Ok(Some(effects))
+    }
+
+    fn expand(&mut self, writes: Vec<Write>, position: u64) -> Result<Option<Effects>> {
+        if self.leases.admit_writes(&writes).is_err() {
+            return Ok(None);
+        }
+        let (mut effects, mut deleted) = (Effects::default(), BTreeSet::new());
+        for write in writes {
+            let keys: BTreeSet<Bytes> = match write {
+                Write::Put { key, value, lease } => match effects.put(&key, &value, lease) {
+                    Ok(()) => continue,
+                    Err(_) => return Ok(None),
+                },
+                Write::Delete(key) => {
+                    self.live_client_version(&key)?.map(|_| key.into()).into_iter().collect()
+                }
+                Write::DeleteRange { bounds, live } => {
+                    let mut live: BTreeSet<_> = live.into_iter().map(Bytes::from).collect();
+                    self.visit_since(position, &bounds, |key, op| {
+                        match op {
+                            Op::Put => live.insert(Bytes::copy_from_slice(key)),
+                            Op::Delete => live.remove(key),
+                        };
+                    })?;
+                    live
+                }
+            };
+            for key in keys {
+                if deleted.insert(key.clone())
+                    && (deleted.len() > TXN_DELETES_MAX || effects.delete(&key).is_err())
+                {
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(effects))
+    }
+
+    /// Appends the records as a batch of their own, and gives their number.
+    fn append_effects(&mut self, Effects { draft, leases }: Effects) -> Result<u64> {
+        let Some(last) = (draft.len() as u32).checked_sub(1) else { return Ok(0) };
+        let mut batch = Batch::default();
+        batch.append(draft);
+        // The copy has no spare capacity, which the memtable would hold without counting it.
+        let batch = BatchView::open(Bytes::copy_from_slice(&batch.encode(self.now)?))?;
+        let batch_number = self.into.records().push_batch(self.now, batch.clone());
+        for ((number, op), lease) in (0..).zip(batch.ops()).zip(leases) {
+            self.let_readers_in_at(number);
+            let seq = Seq(self.into.next_seq());
+            self.into.push(batch_number, number, op.key);
+            self.view.open.notes.push(Note { seq, before: number, after: last - number, lease });
+            self.leases.attach(op.key, seq, lease);
+        }
+        self.record_bytes += batch.bytes() as u64;
+        Ok(batch.len() as u64)
+    }
+
+    fn live_client_version(&self, key: &[u8]) -> Result<Option<Seq>> {
+        check_client_key(key).map_or(Ok(None), |()| self.live_version(key))
+    }
+
+    fn visit_since(
+        &mut self,
+        position: u64,
+        bounds: &Bounds,
+        mut visit: impl FnMut(&[u8], Op),
+    ) -> Result<()> {
+        let range = bounds.to_range();
+        self.view.visit_ended_since(self.sealed, Seq(position), &range, &mut visit)?;
+        self.into.records().visit_since(Seq(position), &range, &mut visit);
+        Ok(())
+    }
+}
