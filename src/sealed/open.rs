@@ -77,6 +77,12 @@ impl Sealed {
 }
 
 impl ExistingSegments {
+    /// All segments, in order.
+    #[must_use]
+    pub fn all(&self) -> &[Arc<Segment>] {
+        &self.segments
+    }
+
     /// The newest segment.
     #[must_use]
     pub fn newest(&self) -> Option<&SegmentSummary> {

@@ -6,7 +6,7 @@
 //! A segment in which the table changed has a block of leases, an rkyv archive: the changes, or the whole table once the
 //! changes since the last whole one outnumber its rows. So a start reads about twice the table, however old the ledger is.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
@@ -14,7 +14,7 @@ use rkyv::{Archive, Deserialize, Serialize, rancor};
 use super::{State, memtable::Memtable, txn::Write};
 use crate::{
     error::{Code, Error, Result},
-    sealed::Sealed,
+    segment::Segment,
     types::Seq,
 };
 
@@ -87,9 +87,9 @@ pub struct Leases {
 
 impl Leases {
     /// The table at the end of the newest sealed segment.
-    pub(super) fn open(sealed: &Sealed) -> Result<Self> {
+    pub(crate) fn open(segments: &[Arc<Segment>]) -> Result<Self> {
         let mut blocks: Vec<Block> = Vec::new();
-        for segment in sealed.segments().iter().rev() {
+        for segment in segments.iter().rev() {
             if blocks.last().is_some_and(|block| block.is_whole) {
                 break;
             }

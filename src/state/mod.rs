@@ -156,7 +156,7 @@ impl State {
             writer.archived = archived;
             writer.signers = Arc::new(signers);
             writer.forwarded = forwarded;
-            writer.leases = Leases::open(&sealed)?;
+            writer.leases = Leases::open(&sealed.segments())?;
             writer.term = newest.summary().last_log.term;
             let settings = settings.unwrap_or(Settings::BUILT_IN);
             writer.idempotency = remembered(&sealed, last_time_ms, &settings)?;

@@ -2,7 +2,11 @@
 
 use std::time::Duration;
 
-use scribe_ledger::wire::grpc::{election::*, etcd::*, lock::*};
+use scribe_ledger::{
+    segment::file_name,
+    types::SegmentId,
+    wire::grpc::{election::*, etcd::*, lock::*},
+};
 use serde_json::json;
 use support::{
     process::{Node, Spec},
@@ -103,6 +107,8 @@ async fn waiters_leave_the_queue_when_they_give_up_or_lose_their_lease() {
         wait_status(&node, &format!("/m/{id}"), 200);
     }
     waiters.remove(0).abort();
+    wait_status(&node, "/m/1", 404);
+    node.call("POST", "/v3/lock/lock", &[("Grpc-Timeout", "1S")], br#"{"name":"bQ==","lease":1}"#).is(503);
     wait_status(&node, "/m/1", 404);
     channel.call::<()>(REVOKE, LeaseRevokeRequest { id: 2 }).await.unwrap();
     assert_error(&waiters.remove(0).await.unwrap().unwrap_err(), Code::NotFound, "requested lease not found");
@@ -313,4 +319,19 @@ async fn a_member_that_catches_up_by_segments_gets_leases_and_revisions() {
     trio.wait_same_trees();
     check_and_revoke_leased(&trio.nodes[away]).await;
     trio.wait_same_trees();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_block_of_leases_is_repaired_at_the_start() {
+    let (_home, node) = start(&[("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1")]);
+    write_leased(&node).await;
+    wait_until("the segment is archived", || node.status().unwrap()["records"]["archived"] == 3);
+    node.stop();
+    let path = node.spec.dir.join("segments").join(file_name(SegmentId(0)));
+    let mut bytes = std::fs::read(&path).unwrap();
+    let id_and_ttl = [7, 600].map(u64::to_le_bytes).concat();
+    let at = bytes.windows(id_and_ttl.len()).position(|window| window == id_and_ttl).unwrap();
+    bytes[at] ^= 1;
+    std::fs::write(&path, bytes).unwrap();
+    check_and_revoke_leased(&node.spec.start_ready()).await;
 }

@@ -28,9 +28,11 @@ use crate::{
     access::Act,
     api::{
         grpc::{Call, messages::Room, stopped},
+        slow::CLIENT,
         watch::stretch,
     },
     read::{Consistency, Record},
+    runtime::steps::waiting,
     types::{Op, Seq},
     wire::grpc::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse},
 };
@@ -162,7 +164,8 @@ impl Queue {
                     let has_left = |record: &Record| {
                         record.op == Op::Delete && (record.key == ahead.key || record.key == put.key)
                     };
-                    self.wait_for(position, has_left).await?;
+                    // The time that another client holds the lock does not make this a slow request.
+                    waiting(CLIENT, self.wait_for(position, has_left)).await?;
                 }
                 Some(Place { position, own, ahead: None }) => {
                     let unchanged = vec![created_at(&own.key, own.create_revision)];
