@@ -1,5 +1,5 @@
 //! What a release has promised: what its programs stored opens whole, and what was written against it still works.
-//! `make` says how the data was written.
+//! `make` and `make-txns` say how the data was written.
 
 mod library;
 mod stored;

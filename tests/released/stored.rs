@@ -3,10 +3,11 @@
 use std::path::Path;
 
 use scribe_ledger::{Ledger, types::Op};
+use serde_json::json;
 use support::{
     process::{Node, Spec},
     programs,
-    unpacked::{checkpoint, unpack},
+    unpacked::{checkpoint, unpack, unpack_of},
     wait::{wait_for, wait_until},
 };
 
@@ -136,4 +137,30 @@ fn an_embedded_ledger_opens_whole() {
     ledger.close().unwrap();
     let node = Spec { dir, ..Spec::new(home.path(), 1) }.flags(&["--adopt-embedded"]).start_ready();
     assert_eq!(node.get("/written").is(200).body, b"today");
+}
+
+#[test]
+fn transactions_and_leases_of_feature_level_5_open_whole() {
+    let home = tempfile::tempdir().unwrap();
+    let dir = unpack_of("711cdf5", "txns", home.path());
+    scribe(&["verify", text(&dir)]);
+    let node = node_on(&dir, home.path());
+    // Each key's revision and lease, in key order.
+    let at = |revision: u64| {
+        let all = json!({ "key": "AA==", "range_end": "AA==", "revision": revision });
+        let kvs = node.post("/v3/kv/range", &all).is(200).json()["kvs"].take();
+        let row = |kv: &serde_json::Value| {
+            ["mod_revision", "lease"].map(|field| kv[field].as_str().unwrap_or("0")).join("/")
+        };
+        kvs.as_array().unwrap().iter().map(row).collect::<Vec<_>>()
+    };
+    assert_eq!(at(7), ["6/1", "6/1", "6/2", "6/0", "6/0"]);
+    assert_eq!(at(10), ["6/1", "8/0", "6/2", "8/1", "6/0", "6/0"]);
+    assert_eq!(at(0), ["6/1", "8/0", "8/1", "11/4"]);
+    assert_eq!(
+        node.post("/v3/lease/leases", &json!({})).json()["leases"],
+        json!([{ "ID": "1" }, { "ID": "4" }])
+    );
+    node.post("/v3/lease/revoke", &json!({ "ID": 1 })).is(200);
+    assert_eq!(at(0), ["8/0", "11/4"]);
 }
