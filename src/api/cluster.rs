@@ -41,6 +41,9 @@ pub struct MemberView {
     pub disk_free_bytes: Option<u64>,
     /// Whether it asks clients for credentials; `None` when that is not known here.
     pub authentication: Option<bool>,
+    /// Its second port on the host of `http_addr`, for etcd's `MemberList`; `None` when none is known here.
+    #[serde(skip)]
+    pub grpc_port: Option<u16>,
 }
 
 /// `GET /cluster/status` and its other names.

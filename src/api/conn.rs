@@ -150,6 +150,7 @@ async fn answer<B: Backend>(
     let chunk_bytes_max = if is_http2 { HTTP2_SEND_BYTES_MAX } else { usize::MAX };
     if port == Port::Grpc {
         etcd::paths::rewrite(request.uri_mut());
+        request.extensions_mut().insert(port);
     }
     let admitted = channel.admit(&shared.server.app.tls, peer, &mut request);
     // The rarer ways are boxed: plain requests do not carry them.

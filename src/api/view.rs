@@ -114,6 +114,7 @@ impl NodeView for NodeInfo {
                 false => self.consensus().clocks().ahead_of_own_ms(*id),
             },
             authentication: self.authenticates(*id),
+            grpc_port: self.grpc_port(*id),
             disk_free_bytes: match *id == self.identity.node_id {
                 true => self.disk().map(|disk| disk.free),
                 false => self.others().newest(*id).and_then(|vitals| vitals.disk_free_bytes),

@@ -80,6 +80,8 @@ pub struct Vitals {
     pub authentication: Option<bool>,
     /// One past the last record that it has applied; 0 while it starts.
     pub records: u64,
+    /// The member's second port for clients; nothing without one, while it starts, and from a version that does not tell.
+    pub grpc_port: Option<u16>,
 }
 
 impl Vitals {
@@ -136,6 +138,12 @@ impl PeerVitals {
     #[must_use]
     pub fn authenticates(&self, id: NodeId) -> Option<bool> {
         self.0.lock().get(&id)?.vitals.as_ref()?.authentication
+    }
+
+    /// The second port that a member named when it last spoke, however long ago.
+    #[must_use]
+    pub fn grpc_port(&self, id: NodeId) -> Option<u16> {
+        self.0.lock().get(&id)?.vitals.as_ref()?.grpc_port
     }
 
     /// How many entries a member lacked when it was last heard of, unless that was long ago: of those that this member
@@ -227,7 +235,7 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
-                authentication: Some(true), records: applied,
+                authentication: Some(true), records: applied, grpc_port: Some(2379),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));
             let _ = Vitals::decode(&bytes);

@@ -502,6 +502,13 @@ impl NetworkConfig {
         is_second.then(|| value::format_host_port(&self.listen_addr, self.grpc_port))
     }
 
+    /// The second port, unless `advertise_http_addr` shows that clients come through a mapping to other port numbers.
+    pub(crate) fn grpc_port_advertised(&self) -> Option<u16> {
+        let advertised = value::parse_host(&self.advertise_http_addr).and_then(|(_, port)| port);
+        let is_mapped = advertised.is_some_and(|port| port != self.client_port);
+        (self.grpc_bind().is_some() && !is_mapped).then_some(self.grpc_port)
+    }
+
     /// What clients and members are told to use, once the server is bound to `bound`. One that listens everywhere is told
     /// by the host that members are told; without any it says so, and whoever tells clients puts in what they used.
     #[must_use]

@@ -79,6 +79,7 @@ pub struct NodeInfo {
     pub(super) last_backup: Arc<LastBackup>,
     pub(super) started: Instant,
     pub(super) authentication: Arc<AtomicBool>,
+    pub(super) grpc_port: Option<u16>,
 }
 
 /// Whether a node can do its work, reads at least.
@@ -365,6 +366,12 @@ impl NodeInfo {
         }
     }
 
+    /// The second port of a member, this one or another; `None` when it has none or that is not known here.
+    #[must_use]
+    pub fn grpc_port(&self, id: NodeId) -> Option<u16> {
+        if id == self.identity.node_id { self.grpc_port } else { self.others.grpc_port(id) }
+    }
+
     /// Sets what this member tells the others about asking clients for credentials.
     pub fn set_authentication(&self, is_on: bool) {
         self.authentication.store(is_on, Relaxed);
@@ -458,6 +465,7 @@ pub(super) fn vitals(
             cosigned,
             authentication,
             records,
+            grpc_port: serving.get().and_then(|node| node.grpc_port),
         }
     })
 }

@@ -5,6 +5,7 @@ mod etcd;
 mod etcdctl;
 mod import;
 mod leases;
+mod members;
 mod real_etcd;
 mod scribe_v1;
 mod txns;

@@ -9,9 +9,11 @@ use crate::{
     api::{
         cluster::{MemberView, members_as_seen},
         grpc::{self, Call, known},
+        listeners::Port,
         problem::Problem,
         proofs::prove_consistency,
     },
+    config::value::{format_host_port, parse_host},
     error::Code,
     read::Consistency,
     wire::grpc::scribe::{RemoveNodeRequest, TransferLeaderRequest},
@@ -85,14 +87,24 @@ pub(in crate::api) async fn move_leader(
     Ok(pb::MoveLeaderResponse { header: current_header(&call.app) })
 }
 
-fn members(call: &Call) -> Vec<pb::Member> {
+/// Clients replace their endpoints by these URLs, so a client of the second port is told second ports. The HTTP port stands
+/// in for one that is not known: it serves all of etcd's API except the paths outside `/v3/`.
+fn client_url(call: &Call, http_addr: String, grpc_port: Option<u16>) -> String {
     let scheme = if call.app.tls.server().is_some() { "https" } else { "http" };
-    let member = |MemberView { node_id, role, http_addr, raft_addr, .. }| pb::Member {
+    let address = match (call.parts.extensions.get(), parse_host(&http_addr), grpc_port) {
+        (Some(Port::Grpc), Some((host, _)), Some(port)) => format_host_port(&host, port),
+        _ => http_addr,
+    };
+    format!("{scheme}://{address}")
+}
+
+fn members(call: &Call) -> Vec<pb::Member> {
+    let member = |MemberView { node_id, role, http_addr, raft_addr, grpc_port, .. }| pb::Member {
         id: node_id,
         // Clients take a member without a name for one that has not started.
         name: format!("node{node_id}"),
         peer_ur_ls: Vec::from_iter((!raft_addr.is_empty()).then(|| format!("tcp://{raft_addr}"))),
-        client_ur_ls: vec![format!("{scheme}://{http_addr}")],
+        client_ur_ls: vec![client_url(call, http_addr, grpc_port)],
         is_learner: role == "learner",
     };
     members_as_seen(&call.app, &call.parts).into_iter().map(member).collect()
