@@ -125,6 +125,7 @@ async fn append_keeps_order_and_says_how_far_it_came() {
     let error = channel.send_all::<()>(APPEND, batches).await.unwrap_err();
     assert_problem(&error, Code::InvalidArgument, "invalid-key");
     assert_eq!(error.metadata().get("scribe-batches").unwrap(), "10");
+    assert_eq!(error.metadata().get("grpc-retry-pushback-ms").unwrap(), "-1");
     let all: ScanResponse = channel.call(SCAN, ()).await.unwrap();
     assert!(all.items.iter().map(|item| item.seq).eq(0..10));
 }

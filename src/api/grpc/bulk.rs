@@ -2,16 +2,13 @@
 
 use std::{pin::pin, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::{Either, select};
-use prost::{
-    DecodeError, Message,
-    encoding::{DecodeContext, decode_key},
-};
+use hyper::header::{HeaderName, HeaderValue};
 use tokio::time::Instant;
 
 use super::{
-    Call, Problem, Result, known,
+    Call, Problem, Result,
+    batch_decoder::BatchDecoder,
     kv::write_options,
     malformed,
     messages::{Messages, Room},
@@ -20,12 +17,10 @@ use super::{
 };
 use crate::{
     api::{
-        decode::frames::Frames,
         headers::WriteOptions,
         receipt::Receipts,
         write::{self, Done},
     },
-    error::Error,
     metrics::Operation,
     pipeline::ingest::Permit,
     runtime::without_blocking_others,
@@ -36,8 +31,8 @@ use crate::{
     },
 };
 
-/// What a record is guessed to take, to make room for the heads of all at once.
-const RECORD_BYTES_GUESS: usize = 100;
+/// Trailer that sets the pause before a client's automatic retry; a negative one forbids the retry.
+const RETRY_PUSHBACK: HeaderName = HeaderName::from_static("grpc-retry-pushback-ms");
 
 /// A decoded batch with its room in the pipeline.
 struct Admitted {
@@ -46,35 +41,15 @@ struct Admitted {
     options: WriteOptions,
 }
 
-/// Moves the operations of a `BatchRequest` into a draft, and gives its other fields. It goes field by field, because a
-/// decoded list of tiny operations would take many times the size of the message.
-fn decode_into(mut message: Bytes, draft: &mut Draft) -> Result<pb::BatchRequest> {
-    let bad = |error: DecodeError| malformed(error.to_string());
-    let mut request = pb::BatchRequest::default();
-    while !message.is_empty() {
-        let (tag, wire_type) = decode_key(&mut message).map_err(bad)?;
-        request.merge_field(tag, wire_type, &mut message, DecodeContext::default()).map_err(bad)?;
-        let Some(pb::Operation { op, key, value }) = request.operations.pop() else { continue };
-        let number = draft.len();
-        let pushed = match known("op", op)? {
-            pb::Op::Put => draft.put(&key, &value),
-            pb::Op::Delete if value.is_empty() => draft.delete(&key),
-            pb::Op::Delete => return Err(malformed(format!("operation {number}: a delete has no value"))),
-        };
-        pushed.map_err(|error| Error::new(error.code(), format!("operation {number}: {error}")))?;
+/// Reads the message that has begun to arrive.
+async fn admit(call: &Call, messages: &mut Messages, mut room: Room) -> Result<Admitted> {
+    let mut pieces = messages.read_in_pieces(&mut room).await?;
+    let mut decoder = BatchDecoder::new(pieces.remaining());
+    while let Some(piece) = pieces.next().await? {
+        without_blocking_others(piece.len(), || decoder.push(&piece))?;
+        room.cover(decoder.held_bytes()).await?;
     }
-    if draft.is_empty() == request.frames.is_empty() {
-        return Err(malformed("a batch has either frames or operations"));
-    }
-    let mut frames = Frames::default();
-    frames.push(&std::mem::take(&mut request.frames), draft)?;
-    frames.finish()?;
-    Ok(request)
-}
-
-async fn admit(call: &Call, message: Bytes, mut room: Room) -> Result<Admitted> {
-    let mut draft = Draft::with_capacity(message.len() / RECORD_BYTES_GUESS, message.len());
-    let request = without_blocking_others(message.len(), || decode_into(message, &mut draft))?;
+    let (draft, request) = decoder.finish()?;
     let options = write_options(call, None, request.idempotency_key, request.receipt)?;
     if options.condition.is_some() {
         return Err(malformed("a batch takes no condition"));
@@ -99,10 +74,17 @@ async fn commit(call: &Call, Admitted { draft, permit, options }: Admitted) -> R
     Ok(response)
 }
 
-pub(super) async fn batch(call: Call, messages: Messages) -> Result<Answer> {
-    let mut room = Room::new(&call.app, Duration::ZERO);
-    let message = messages.only(&mut room).await?;
-    Ok(Answer::one(&commit(&call, admit(&call, message, room).await?).await?))
+pub(super) async fn batch(call: Call, mut messages: Messages) -> Result<Answer> {
+    messages.expect_message().await?;
+    let batch = admit(&call, &mut messages, Room::new(&call.app, Duration::ZERO)).await?;
+    messages.expect_end().await?;
+    Ok(Answer::one(&commit(&call, batch).await?))
+}
+
+/// Says how many batches of a failed stream are durable. A client's retry policy would write those a second time.
+fn with_progress(problem: Problem, durable: u64) -> Problem {
+    let problem = problem.with_header((SCRIBE_BATCHES, durable.into()));
+    if durable == 0 { problem } else { problem.with_header((RETRY_PUSHBACK, HeaderValue::from_static("-1"))) }
 }
 
 /// The next batch of a stream. While the pipeline is full nothing more is read, which slows the client down.
@@ -115,9 +97,7 @@ async fn next_batch(call: &Call, messages: &mut Messages) -> Result<Option<Admit
     if !has_more {
         return Ok(None);
     }
-    let mut room = Room::new(&call.app, call.app.limits.write_timeout());
-    let message = messages.read(&mut room).await?;
-    let batch = admit(call, message, room).await?;
+    let batch = admit(call, messages, Room::new(&call.app, call.app.limits.write_timeout())).await?;
     if batch.options.receipt.is_some() {
         return Err(malformed("Append gives no receipts: use Batch, or InclusionProof afterwards"));
     }
@@ -134,7 +114,7 @@ pub(super) async fn append(mut call: Call, mut messages: Messages) -> Result<Ans
     let mut durable = 0_u64;
     let mut next = next_batch(&call, &mut messages).await;
     loop {
-        let failed = move |problem: Problem| problem.with_header((SCRIBE_BATCHES, durable.into()));
+        let failed = move |problem| with_progress(problem, durable);
         let Some(batch) = next.map_err(failed)? else { return Ok(Answer::one(&total)) };
         call.renew();
         if durable > 0 {

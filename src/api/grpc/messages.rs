@@ -66,6 +66,9 @@ impl Room {
             self.permit = Some(self.take_permit(bytes).await?);
             return Ok(());
         }
+        if self.buffered.as_ref().is_some_and(|held| held.num_permits() >= bytes) {
+            return Ok(());
+        }
         self.buffered = None;
         let full =
             |_| Problem::new(Code::Overloaded, "too many batches of streams are waiting: use fewer streams");
@@ -114,15 +117,29 @@ impl Messages {
 
     /// The only message of a call.
     pub async fn only(mut self, room: &mut Room) -> Result<Bytes> {
-        let late = |_| Problem::new(Code::Timeout, "the call's message and its end did not arrive in time");
-        if !timeout(self.read_timeout, self.has_more()).await.map_err(late)?? {
-            return Err(malformed("the call has no message"));
-        }
+        self.expect_message().await?;
         let message = self.read(room).await?;
-        if timeout(self.read_timeout, self.has_more()).await.map_err(late)?? {
-            return Err(malformed("this method takes one message, not several"));
-        }
+        self.expect_end().await?;
         Ok(message)
+    }
+
+    /// Waits for the first byte of a call's only message.
+    pub async fn expect_message(&mut self) -> Result<()> {
+        if self.has_more_soon().await? { Ok(()) } else { Err(malformed("the call has no message")) }
+    }
+
+    /// Waits for the end behind a call's only message.
+    pub async fn expect_end(&mut self) -> Result<()> {
+        if self.has_more_soon().await? {
+            Err(malformed("this method takes one message, not several"))
+        } else {
+            Ok(())
+        }
+    }
+
+    async fn has_more_soon(&mut self) -> Result<bool> {
+        let late = |_| Problem::new(Code::Timeout, "the call's message and its end did not arrive in time");
+        timeout(self.read_timeout, self.has_more()).await.map_err(late)?
     }
 
     /// Waits for the first byte of another message, for any time; false at the end. Safe to cancel.
@@ -140,20 +157,28 @@ impl Messages {
 
     /// Reads the message that [`Messages::has_more`] has announced.
     pub async fn read(&mut self, room: &mut Room) -> Result<Bytes> {
-        let prefix = self.take(PREFIX_BYTES, room).await?;
+        self.read_in_pieces(room).await?.whole(room).await
+    }
+
+    /// As [`Messages::read`], for a caller that decodes the message while it arrives.
+    pub async fn read_in_pieces(&mut self, room: &mut Room) -> Result<Pieces<'_>> {
+        let prefix = self.pieces(PREFIX_BYTES).whole(room).await?;
         let len = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         self.check_len(len)?;
 
-        let message = self.take(len, room).await?;
         match (prefix[0], self.coding) {
-            (0, _) => Ok(message),
+            (0, _) => Ok(self.pieces(len)),
             (1, None) => {
                 Err(Problem::unimplemented("grpc-encoding is gzip, zstd or identity").with_header((
                     HeaderName::from_static("grpc-accept-encoding"),
                     HeaderValue::from_static("gzip,zstd,identity"),
                 )))
             }
-            (1, Some(coding)) if coding != Coding::Identity => self.decompress(coding, message, room).await,
+            (1, Some(coding)) if coding != Coding::Identity => {
+                let compressed = self.pieces(len).whole(room).await?;
+                let arrived = self.decompress(coding, compressed, room).await?;
+                Ok(Pieces { arrived, ..self.pieces(0) })
+            }
             _ => Err(malformed("the message's compression flag does not fit the call's grpc-encoding")),
         }
     }
@@ -168,25 +193,11 @@ impl Messages {
         Ok(())
     }
 
-    /// The next `len` bytes, which are copied only if they span chunks.
-    async fn take(&mut self, len: usize, room: &mut Room) -> Result<Bytes> {
-        if self.rest.len() >= len {
-            return Ok(self.rest.split_to(len));
-        }
-        let mut body = RequestBody::new(&mut self.body, &HeaderMap::new(), self.read_timeout);
-        let mut whole = Vec::new();
-        loop {
-            let part = self.rest.split_to(self.rest.len().min(len - whole.len()));
-            if let Some(capacity) = grown(whole.capacity(), whole.len() + part.len(), Some(len)) {
-                room.cover(capacity).await?;
-                whole.reserve_exact(capacity - whole.len());
-            }
-            whole.extend_from_slice(&part);
-            if whole.len() == len {
-                return Ok(whole.into());
-            }
-            self.rest = body.next().await?.ok_or_else(|| malformed("the call ends inside a message"))?;
-        }
+    /// The next `len` bytes of the body.
+    fn pieces(&mut self, len: usize) -> Pieces<'_> {
+        let arrived = self.rest.split_to(self.rest.len().min(len));
+        let body = RequestBody::new(&mut self.body, &HeaderMap::new(), self.read_timeout);
+        Pieces { missing: len - arrived.len(), arrived, body, rest: &mut self.rest }
     }
 
     async fn decompress(&mut self, coding: Coding, message: Bytes, room: &mut Room) -> Result<Bytes> {
@@ -200,6 +211,51 @@ impl Messages {
         }
         decoder.finish()?;
         Ok(plain.freeze())
+    }
+}
+
+/// The bytes of one message, in the chunks in which they arrive.
+pub struct Pieces<'a> {
+    /// Bytes of the message that were received and not yet given.
+    arrived: Bytes,
+    /// How many bytes of the message are still to be received.
+    missing: usize,
+    body: RequestBody<&'a mut Body>,
+    /// Takes what a chunk holds of later messages.
+    rest: &'a mut Bytes,
+}
+
+impl Pieces<'_> {
+    /// How many bytes are still to be given.
+    pub fn remaining(&self) -> usize {
+        self.arrived.len() + self.missing
+    }
+
+    /// The next piece, which is not empty; none at the message's end.
+    pub async fn next(&mut self) -> Result<Option<Bytes>> {
+        while self.arrived.is_empty() && self.missing > 0 {
+            *self.rest =
+                self.body.next().await?.ok_or_else(|| malformed("the call ends inside a message"))?;
+            self.arrived = self.rest.split_to(self.rest.len().min(self.missing));
+            self.missing -= self.arrived.len();
+        }
+        Ok(Some(std::mem::take(&mut self.arrived)).filter(|piece| !piece.is_empty()))
+    }
+
+    /// All bytes, which are copied only if they span chunks.
+    async fn whole(mut self, room: &mut Room) -> Result<Bytes> {
+        let (len, mut whole) = (self.remaining(), Vec::new());
+        while let Some(piece) = self.next().await? {
+            if piece.len() == len {
+                return Ok(piece);
+            }
+            if let Some(capacity) = grown(whole.capacity(), whole.len() + piece.len(), Some(len)) {
+                room.cover(capacity).await?;
+                whole.reserve_exact(capacity - whole.len());
+            }
+            whole.extend_from_slice(&piece);
+        }
+        Ok(whole.into())
     }
 }
 

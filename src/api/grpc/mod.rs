@@ -8,6 +8,7 @@
 //!
 //! Handlers run on a live node only, so they are compiled once and not for each [`Backend`].
 
+mod batch_decoder;
 mod bulk;
 pub(super) mod cluster;
 mod health;
