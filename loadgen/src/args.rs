@@ -263,6 +263,10 @@ pub struct BulkArgs {
     /// Records in one request.
     #[arg(long, default_value_t = 4096, value_parser = clap::value_parser!(u32).range(1..))]
     pub batch: u32,
+    /// With --protocol grpc: make each request an Append stream of this many batches, instead of one Batch.
+    #[arg(long, value_name = "BATCHES", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(conflicts_with_all = ["file", "verify", "journal"])]
+    pub append: Option<u16>,
     /// How requests are written [default: binary].
     #[arg(long, value_enum)]
     pub format: Option<Format>,

@@ -126,6 +126,14 @@ fn bulk(args: &BulkArgs) -> Result<Task, String> {
     }
     let mut task =
         task(common, &Parts { name: "bulk", workload, values, reads: None, truthful, fill: false })?;
+    if let Some(batches) = args.append {
+        if common.protocol != Protocol::Grpc {
+            return Err("--append needs --protocol grpc".to_owned());
+        }
+        task.plan.workload = Workload::Bulk { records: records * u64::from(batches), format: Format::Binary };
+        task.plan.append_batch = Some(records);
+        task.about.insert("append".to_owned(), batches.into());
+    }
     if let Some(file) = &args.file {
         task.plan.file = Some(file.clone());
         task.plan.limit = common.length.duration.map_or(Limit::File, Limit::Time);
@@ -177,6 +185,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         workload,
         peer: None,
         protocol: common.protocol,
+        append_batch: None,
         targets,
         leader_aware: common.leader_aware,
         connections: usize::from(common.connections.unwrap_or(if batch { 4 } else { 64 })),

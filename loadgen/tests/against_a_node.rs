@@ -108,6 +108,18 @@ async fn a_server_that_asks_for_keys_is_loaded_with_one() {
     }
 }
 
+#[tokio::test]
+async fn append_streams_write_each_record_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start_node(dir.path(), &[]);
+    let line = format!("bulk --protocol grpc --append 4 --batch 1000 --count 9500 --url {}", node.url());
+    let ended = loadgen(&line.split(' ').collect::<Vec<_>>()).await;
+    assert_eq!(ended.status.code(), Some(0), "{}{}", stdout(&ended), stderr(&ended));
+    assert_eq!(node.status().unwrap()["records"]["applied"], 9_500);
+    let keys = node.get("/api/v1/kv?keys_only=true&limit=10000").json();
+    assert_eq!(keys["items"].as_array().unwrap().len(), 9_500);
+}
+
 /// What the load generator of a release has noted is looked for in the ledger that it wrote to.
 #[tokio::test]
 async fn a_journal_of_a_release_is_read_back() {

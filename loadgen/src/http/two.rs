@@ -1,9 +1,9 @@
 //! HTTP/2: a connection, and one exchange on it. Frames and flow control are the `h2` crate's.
 
-use std::io;
+use std::{future::poll_fn, io};
 
 use bytes::Bytes;
-use h2::client::{Connection, SendRequest};
+use h2::client::{Connection, ResponseFuture, SendRequest};
 use http::{HeaderMap, Request, response::Parts};
 use scribe_ledger::tls::Stream;
 
@@ -65,6 +65,34 @@ pub async fn exchange(
     {
         return Err(Failure::of(&error, false));
     }
+    receive(answer).await
+}
+
+/// As [`exchange`], with a body whose parts are made only as fast as flow control lets them go.
+pub async fn exchange_streaming(
+    sender: SendRequest<Bytes>,
+    request: Request<()>,
+    parts: impl Iterator<Item = Bytes>,
+) -> Result<Answer, Failure> {
+    let mut sender = sender.ready().await.map_err(|error| Failure::of(&error, true))?;
+    let (answer, mut stream) =
+        sender.send_request(request, false).map_err(|error| Failure::of(&error, true))?;
+    let send = async {
+        for part in parts {
+            stream.send_data(part, false).ok()?;
+            stream.reserve_capacity(1);
+            while stream.capacity() == 0 {
+                poll_fn(|context| stream.poll_capacity(context)).await?.ok()?;
+            }
+        }
+        stream.send_data(Bytes::new(), true).ok()
+    };
+    // When the server ends the stream early, its answer says why.
+    send.await;
+    receive(answer).await
+}
+
+async fn receive(answer: ResponseFuture) -> Result<Answer, Failure> {
     let failed = |error| Failure::of(&error, false);
     let (parts, mut incoming) = answer.await.map_err(failed)?.into_parts();
     let (mut body, mut body_bytes) = (Vec::new(), 0);

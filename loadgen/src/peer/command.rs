@@ -159,6 +159,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         file: None,
         read_query: String::new(),
         protocol: Protocol::Http,
+        append_batch: None,
         seed,
         server_pid: None,
         keep: false,

@@ -49,7 +49,7 @@ const fn varint_bytes(number: usize) -> usize {
 }
 
 /// The head of a field that is bytes, text or a message; `bytes` of it follow.
-fn sized(field: u64, bytes: usize, out: &mut Vec<u8>) {
+pub fn sized(field: u64, bytes: usize, out: &mut Vec<u8>) {
     varint(field << FIELD_SHIFT | SIZED, out);
     varint(bytes as u64, out);
 }

@@ -15,12 +15,14 @@ use super::{Plan, feed::Work};
 use crate::{
     credentials,
     http::{Head, two::Answer},
-    peer::etcd::fields,
+    peer::etcd::{fields, sized},
     workload::requests::{self, Condition, Format},
 };
 
 /// The field of `Record` that holds its seq.
 const RECORD_SEQ: u64 = 1;
+/// The field of `BatchRequest` that holds its frames.
+const BATCH_FRAMES: u64 = 2;
 
 /// The request, its body, and the size of the body.
 pub fn request(
@@ -34,8 +36,6 @@ pub fn request(
         plan.records.keys.append(key, &mut bytes);
         Bytes::from(bytes)
     };
-    let batch =
-        |frames: Vec<u8>| ("Batch", frame(&pb::BatchRequest { frames: frames.into(), ..Default::default() }));
     let (method, body) = match *work {
         Work::Read { key } => {
             let name = plan.read_query.trim_start_matches("?consistency=").to_ascii_uppercase();
@@ -61,14 +61,35 @@ pub fn request(
                 }),
             )
         }
-        Work::Bulk { first, count } => {
-            let mut frames =
-                Vec::with_capacity(requests::batch_bytes(&plan.records, Format::Binary, first, count));
-            requests::batch(&plan.records, Format::Binary, first, count, &mut frames);
-            batch(frames)
-        }
-        Work::Piece(ref piece) => batch(piece.chunk.bytes.clone()),
+        Work::Bulk { first, count } => ("Batch", batch(plan, first, count)),
+        Work::Piece(ref piece) => (
+            "Batch",
+            frame(&pb::BatchRequest { frames: piece.chunk.bytes.clone().into(), ..Default::default() }),
+        ),
     };
+    let bytes = body.len() as u64;
+    Ok((head(method, scheme, authority)?, body, bytes))
+}
+
+/// A framed `BatchRequest`. The records are written in place, so that they cost no more than an HTTP body.
+pub fn batch(plan: &Plan, first: u64, count: u64) -> Bytes {
+    const HEAD_BYTES_MAX: usize = PREFIX_BYTES + 1 + 10;
+    let mut body = Vec::with_capacity(
+        HEAD_BYTES_MAX + requests::batch_bytes(&plan.records, Format::Binary, first, count),
+    );
+    body.resize(HEAD_BYTES_MAX, 0);
+    requests::batch(&plan.records, Format::Binary, first, count, &mut body);
+    let frames_bytes = body.len() - HEAD_BYTES_MAX;
+    let mut field = Vec::new();
+    sized(BATCH_FRAMES, frames_bytes, &mut field);
+    let head = [&[0][..], &((field.len() + frames_bytes) as u32).to_be_bytes(), &field].concat();
+    let start = HEAD_BYTES_MAX - head.len();
+    body[start..HEAD_BYTES_MAX].copy_from_slice(&head);
+    Bytes::from(body).slice(start..)
+}
+
+/// The head of a call of `scribe.v1.Kv`.
+pub fn head(method: &str, scheme: &str, authority: &str) -> Result<Request<()>, http::Error> {
     let mut request = Request::post(format!("{scheme}://{authority}/scribe.v1.Kv/{method}"))
         .version(http::Version::HTTP_2)
         .header("content-type", MEDIA_TYPE)
@@ -76,8 +97,7 @@ pub fn request(
     if let Some(key) = credentials::header() {
         request = request.header("authorization", key);
     }
-    let bytes = body.len() as u64;
-    Ok((request.body(())?, body, bytes))
+    request.body(())
 }
 
 /// Completes `head` as HTTP would have answered, and gives that answer's body.

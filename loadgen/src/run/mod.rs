@@ -130,6 +130,8 @@ pub struct Plan {
     pub threads: usize,
     pub http: Http,
     pub protocol: Protocol,
+    /// A bulk request is an `Append` stream, with this many records in each message.
+    pub append_batch: Option<u64>,
     /// An open loop; without it, a closed one.
     pub pace: Option<Pace>,
     pub limit: Limit,

@@ -210,6 +210,17 @@ async fn exchange(
     flight: &mut Option<Flight>,
 ) -> Result<Said, Failure> {
     let plan = &desk.shared.plan;
+    if let (Some(batch), &Work::Bulk { first, count }) = (plan.append_batch, &turn.work) {
+        let request = grpc::head("Append", live.scheme, &live.authority).map_err(not_built)?;
+        let since = turn.due.unwrap_or_else(Instant::now);
+        let flight = flight.insert(Flight { asked: Asked::of(&turn.work), since, bytes: 0 });
+        let batches = (0..count)
+            .step_by(batch as usize)
+            .map(|sent| grpc::batch(plan, first + sent, batch.min(count - sent)))
+            .inspect(|message| flight.bytes += message.len() as u64);
+        let answer = two::exchange_streaming(live.sender, request, batches).await?;
+        return Ok(ours(plan.protocol, &turn.work, answer));
+    }
     let ask = plan.peer.is_some().then(|| Ask::from(&turn.work));
     let (request, body, bytes) = match ask {
         None if plan.protocol == Protocol::Grpc => {
@@ -221,22 +232,31 @@ async fn exchange(
             (request, body, bytes)
         }),
     }
-    .map_err(|error| Failure { kind: format!("http2: {error}"), never_begun: true })?;
+    .map_err(not_built)?;
     let since = turn.due.unwrap_or_else(Instant::now);
     *flight = Some(Flight { asked: Asked::of(&turn.work), since, bytes });
     let answer = two::exchange(live.sender, request, body).await?;
     if let Some(ask) = ask {
         return Ok(Said::Peers(etcd::reply(ask, &answer)));
     }
+    Ok(ours(plan.protocol, &turn.work, answer))
+}
+
+fn not_built(error: http::Error) -> Failure {
+    Failure { kind: format!("http2: {error}"), never_begun: true }
+}
+
+/// A ledger's answer in the terms of HTTP.
+fn ours(protocol: Protocol, work: &Work, answer: two::Answer) -> Said {
     let mut head = Head {
         body_bytes: answer.body_bytes,
         ..head_of(answer.parts.status.as_u16(), &answer.parts.headers)
     };
-    let body = match plan.protocol {
+    let body = match protocol {
         Protocol::Http => answer.body,
-        Protocol::Grpc => grpc::translate(&turn.work, &answer, &mut head),
+        Protocol::Grpc => grpc::translate(work, &answer, &mut head),
     };
-    Ok(Said::Ours(head, body))
+    Said::Ours(head, body)
 }
 
 /// The request, its body, and how many bytes they are before heads are compressed.
