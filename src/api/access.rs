@@ -28,12 +28,17 @@ const OVERLAP_SECS_DEFAULT: u64 = 3_600;
 /// The problem to answer with.
 pub async fn me<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts: Parts) -> Reply {
     no_query(&parts)?;
-    let (name, grants) = match &scope {
-        Scope::Of(identity) => (Some(&*identity.name), identity.grants.to_string()),
+    json::ok(
+        &json_value!({ "authentication": app.guard.asks(), "name": scope.name(), "grants": grants_of(&scope) }),
+    )
+}
+
+pub(super) fn grants_of(scope: &Scope) -> String {
+    match scope {
+        Scope::Of(identity) => identity.grants.to_string(),
         // Without authentication every client may do everything.
-        _ => (None, "admin".to_owned()),
-    };
-    json::ok(&json_value!({ "authentication": app.guard.asks(), "name": name, "grants": grants }))
+        _ => "admin".to_owned(),
+    }
 }
 
 /// `GET /api/v1/access/keys`
@@ -66,11 +71,22 @@ pub async fn create<B: Backend>(
         lifetime_secs: fields.seconds("expires_in_secs", 1)?,
         by: scope.name().unwrap_or_default().into(),
     };
+    created(create_key(&app, &scope, spec).await?)
+}
+
+/// A new key, and the position of its record.
+pub(super) struct Created {
+    pub key: NewKey,
+    pub seq: Seq,
+}
+
+pub(super) async fn create_key<B: Backend>(app: &App<B>, scope: &Scope, spec: KeySpec) -> Result<Created> {
     let store = app.guard.key_store()?;
     let key = store.draw(spec, None)?;
     let event =
-        change(&scope, "create", key.id).saying(format!("{} with {}", key.record.name, key.record.grants));
-    created(&key, app.guard.audited(event, store.create(&key)).await?)
+        change(scope, "create", key.id).saying(format!("{} with {}", key.record.name, key.record.grants));
+    let seq = app.guard.audited(event, store.create(&key)).await?;
+    Ok(Created { key, seq })
 }
 
 /// `POST /api/v1/access/keys/{id}/rotate`
@@ -88,15 +104,26 @@ pub async fn rotate<B: Backend>(
         true => Ok(None),
         false => Object::read(body, &["overlap_secs"])?.seconds("overlap_secs", 0),
     };
-    let overlap_secs = read(&app, &parts, body, parse).await?.unwrap_or(OVERLAP_SECS_DEFAULT);
-    let (id, store) = (id_in_path(&parts)?, app.guard.key_store()?);
+    let overlap_secs = read(&app, &parts, body, parse).await?;
+    created(rotate_key(&app, &scope, id_in_path(&parts)?, overlap_secs).await?)
+}
+
+pub(super) async fn rotate_key<B: Backend>(
+    app: &App<B>,
+    scope: &Scope,
+    id: KeyId,
+    overlap_secs: Option<u64>,
+) -> Result<Created> {
+    let overlap_secs = overlap_secs.unwrap_or(OVERLAP_SECS_DEFAULT);
+    let store = app.guard.key_store()?;
     let old = store.current().await?.get(id).ok_or_else(|| KeyStore::not_found(id))?;
     let KeyRecord { name, grants, lifetime_secs, .. } = old.record.clone();
     let by = scope.name().unwrap_or_default().into();
     let key = store.draw(KeySpec { name, grants, lifetime_secs, by }, None)?;
     let event =
-        change(&scope, "rotate", id).saying(format!("to {}, with {overlap_secs} s of overlap", key.id));
-    created(&key, app.guard.audited(event, store.rotate(&old, &key, overlap_secs)).await?)
+        change(scope, "rotate", id).saying(format!("to {}, with {overlap_secs} s of overlap", key.id));
+    let seq = app.guard.audited(event, store.rotate(&old, &key, overlap_secs)).await?;
+    Ok(Created { key, seq })
 }
 
 /// `DELETE /api/v1/access/keys/{id}`. It may be repeated, to see whether all members have the revocation by now.
@@ -120,13 +147,16 @@ pub async fn revoke<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, pa
 }
 
 fn id_in_path(parts: &Parts) -> Result<KeyId> {
-    let id = parts.uri.path().trim_start_matches("/api/v1/access/keys/").trim_end_matches("/rotate");
+    parse_id(parts.uri.path().trim_start_matches("/api/v1/access/keys/").trim_end_matches("/rotate"))
+}
+
+pub(super) fn parse_id(id: &str) -> Result<KeyId> {
     KeyId::parse(id.as_bytes()).ok_or_else(|| {
         Error::new(Code::Malformed, "the id of a key is the 8 letters and digits behind scribe_")
     })
 }
 
-fn change(scope: &Scope, action: &str, id: KeyId) -> Event {
+pub(super) fn change(scope: &Scope, action: &str, id: KeyId) -> Event {
     Event::new(AuditEvent::KeyChange, action).by(scope.name()).on(id)
 }
 
@@ -135,7 +165,7 @@ fn describe(id: KeyId, seq: Seq, KeyRecord { name, grants, expires_ms, by, .. }:
 }
 
 /// The one answer that holds the key itself.
-fn created(key: &NewKey, seq: Seq) -> Reply {
+fn created(Created { key, seq }: Created) -> Reply {
     let mut answer = describe(key.id, seq, &key.record);
     answer["key"] = key.secret.as_str().into();
     let mut response = json::reply(StatusCode::CREATED, answer.to_string());

@@ -13,6 +13,9 @@ use crate::{
     wire::text::as_utf8,
 };
 
+/// The longest time that a call may name.
+pub(super) const SECONDS_MAX: u64 = 100 * 365 * 86_400;
+
 /// Shown of a value that is wrong.
 const SHOWN_CHARS_MAX: usize = 60;
 
@@ -104,10 +107,10 @@ impl Object {
     /// # Errors
     /// 400 when it is something else.
     pub fn seconds(&self, name: &str, min: u64) -> Result<Option<u64>, Problem> {
-        const MAX: u64 = 100 * 365 * 86_400;
         let Some(value) = self.field(name) else { return Ok(None) };
-        let secs = value.as_u64().filter(|secs| (min..=MAX).contains(secs));
-        secs.map(Some).ok_or_else(|| wrong(name, value, &format!("it is a whole number from {min} to {MAX}")))
+        let secs = value.as_u64().filter(|secs| (min..=SECONDS_MAX).contains(secs));
+        secs.map(Some)
+            .ok_or_else(|| wrong(name, value, &format!("it is a whole number from {min} to {SECONDS_MAX}")))
     }
 
     /// A string.

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use axum::extract::State;
 use bytes::Bytes;
 use hyper::http::request::Parts;
-use serde_json::{Value, json as json_value};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::{
     App, Reply,
@@ -25,7 +26,7 @@ use crate::{
     access::Scope,
     audit::{AuditEvent, record_key},
     error::Code,
-    read::{Record, Scan},
+    read::{Consistency, Record, Scan},
     types::{AUDIT_KEY_PREFIX, Seq},
 };
 
@@ -46,15 +47,47 @@ struct Page {
 /// The problem to answer with.
 pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["since_ms", "who", "event", "cursor", "consistency"])?;
-    let since_ms = query.number("since_ms")?.unwrap_or(0);
-    if query.bytes("event").is_some_and(|kind| !AuditEvent::NAMES.iter().any(|name| name.as_bytes() == kind))
-    {
+    let wanted = Wanted {
+        since_ms: query.number("since_ms")?.unwrap_or(0),
+        who: query.bytes("who"),
+        kind: query.bytes("event"),
+        cursor: query.bytes("cursor"),
+        consistency: query.consistency()?,
+    };
+    json::ok(&read_events(&app, scope, wanted).await?)
+}
+
+/// Which events a page is to have.
+pub(super) struct Wanted<'a> {
+    pub since_ms: u64,
+    pub who: Option<&'a [u8]>,
+    pub kind: Option<&'a [u8]>,
+    pub cursor: Option<&'a [u8]>,
+    pub consistency: Consistency,
+}
+
+/// A page of events.
+#[derive(Serialize)]
+pub(super) struct Events {
+    pub events: Vec<Value>,
+    pub next_cursor: String,
+    pub more: bool,
+    pub recording: bool,
+}
+
+pub(super) async fn read_events<B: Backend>(
+    app: &Arc<App<B>>,
+    scope: Scope,
+    wanted: Wanted<'_>,
+) -> Result<Events, Problem> {
+    let Wanted { since_ms, who, kind, cursor, consistency } = wanted;
+    if kind.is_some_and(|kind| !AuditEvent::NAMES.iter().any(|name| name.as_bytes() == kind)) {
         return Err(Problem::new(
             Code::Malformed,
             format!("event is one of {}", AuditEvent::NAMES.join(", ")),
         ));
     }
-    app.backend.barrier(query.consistency()?).await?;
+    app.backend.barrier(consistency).await?;
     let mut scan = Scan {
         prefix: Bytes::from_static(AUDIT_KEY_PREFIX),
         start: Some(record_key(since_ms, 0).into()),
@@ -62,7 +95,7 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         bytes_max: PAGE_BYTES_MAX,
         ..Scan::default()
     };
-    if let Some(cursor) = query.bytes("cursor").filter(|cursor| !cursor.is_empty()) {
+    if let Some(cursor) = cursor.filter(|cursor| !cursor.is_empty()) {
         let mut halves = cursor.splitn(2, |byte| *byte == b'.');
         let position =
             halves.next().and_then(parse_digits).map(Seq).filter(|at| *at <= app.backend.next_seq());
@@ -71,11 +104,11 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         scan.after = halves.next().map(|name| [AUDIT_KEY_PREFIX, name].concat().into());
     }
     let page = match scan.position.filter(|_| scan.after.is_none()) {
-        Some(position) => as_written(&app, &scope, position).await?,
-        None => by_key(&app, scope, scan).await?,
+        Some(position) => as_written(app, &scope, position).await?,
+        None => by_key(app, scope, scan).await?,
     };
-    let fits = |field: &Value, parameter| {
-        query.bytes(parameter).is_none_or(|wanted| field.as_str().map(str::as_bytes) == Some(wanted))
+    let fits = |field: &Value, wanted: Option<&[u8]>| {
+        wanted.is_none_or(|wanted| field.as_str().map(str::as_bytes) == Some(wanted))
     };
     let mut events = Vec::new();
     for record in &page.records {
@@ -84,20 +117,20 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         })?;
         for mut event in stored {
             if event["time_ms"].as_u64() >= Some(since_ms)
-                && fits(&event["user"], "who")
-                && fits(&event["event"], "event")
+                && fits(&event["user"], who)
+                && fits(&event["event"], kind)
             {
                 event["seq"] = record.seq.0.into();
                 events.push(event);
             }
         }
     }
-    json::ok(&json_value!({
-        "events": events,
-        "next_cursor": page.next_cursor,
-        "more": page.has_more,
-        "recording": app.guard.audit().goes_to_ledger(),
-    }))
+    Ok(Events {
+        events,
+        next_cursor: page.next_cursor,
+        more: page.has_more,
+        recording: app.guard.audit().goes_to_ledger(),
+    })
 }
 
 async fn by_key<B: Backend>(app: &Arc<App<B>>, scope: Scope, scan: Scan) -> Result<Page, Problem> {

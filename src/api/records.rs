@@ -21,7 +21,7 @@ use crate::{
     access::Scope,
     error::Code,
     metrics::Operation,
-    read::Record,
+    read::{Consistency, Record},
     runtime::without_blocking_others,
     types::{Op, Seq},
 };
@@ -48,8 +48,30 @@ async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Repl
     let prefix: Bytes = query.text_or_b64("prefix")?.unwrap_or_default().into();
     let limit = kv::limit(&query, LIMIT_DEFAULT, LIMIT_MAX)?;
     let from = query.number("from")?.map(Seq);
+    let wanted = Wanted { from, prefix, limit, bytes_max: PAGE_BYTES_MAX, consistency: query.consistency()? };
+    let (records, next) = read_page(app, &scope, wanted).await?;
+    Ok(document::reply(Page { records, next, keys_only, written: 0, open: false }, 1 << 10))
+}
+
+/// Which records a page is to have.
+pub(super) struct Wanted {
+    pub from: Option<Seq>,
+    pub prefix: Bytes,
+    pub limit: usize,
+    /// No further stretch is read behind this many bytes.
+    pub bytes_max: usize,
+    pub consistency: Consistency,
+}
+
+/// The records of a page, and where the next page begins.
+pub(super) async fn read_page<B: Backend>(
+    app: &Arc<App<B>>,
+    scope: &Scope,
+    wanted: Wanted,
+) -> Result<(Vec<Record>, Seq), Problem> {
+    let Wanted { from, prefix, limit, bytes_max, consistency } = wanted;
     scope.allow_below(&prefix)?;
-    app.backend.barrier(query.consistency()?).await?;
+    app.backend.barrier(consistency).await?;
     let end = app.backend.next_seq();
     let mut next = from.unwrap_or(Seq(end.0.saturating_sub(limit as u64)));
     if next > end {
@@ -58,10 +80,10 @@ async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Repl
     }
     let (mut records, mut bytes): (Vec<Record>, usize) = (Vec::new(), 0);
     for _ in 0..STRETCHES_MAX {
-        if next >= end || records.len() >= limit || bytes >= PAGE_BYTES_MAX {
+        if next >= end || records.len() >= limit || bytes >= bytes_max {
             break;
         }
-        let stretch = watch::stretch(app, &scope, next, &prefix).await?;
+        let stretch = watch::stretch(app, scope, next, &prefix).await?;
         next = stretch.next;
         bytes += stretch.records.iter().map(|record| record.key.len() + record.value.len()).sum::<usize>();
         records.extend(stretch.records);
@@ -70,7 +92,7 @@ async fn run<B: Backend>(app: &Arc<App<B>>, scope: Scope, parts: &Parts) -> Repl
         next = beyond.seq;
         records.truncate(limit);
     }
-    Ok(document::reply(Page { records, next, keys_only, written: 0, open: false }, 1 << 10))
+    Ok((records, next))
 }
 
 /// The answer while it is being written.

@@ -11,13 +11,12 @@ use super::{
     administer::{json_or_nothing, read},
     backend::Backend,
     json,
-    problem::Problem,
     query::no_query,
 };
 use crate::{
     access::Scope,
     config::Reloaded,
-    error::{Code, Result},
+    error::{Code, Error, Result},
 };
 
 /// A client's request for a reload.
@@ -41,9 +40,13 @@ pub async fn post<B: Backend>(
 ) -> Reply {
     no_query(&parts)?;
     read(&app, &parts, body, json_or_nothing).await?;
-    let unavailable = || Problem::new(Code::Unavailable, "this server does not reload its configuration now");
+    json::ok(&reload(&app, &scope).await?)
+}
+
+pub(super) async fn reload<B: Backend>(app: &App<B>, scope: &Scope) -> Result<Reloaded> {
+    let unavailable = || Error::new(Code::Unavailable, "this server does not reload its configuration now");
     let (reply, outcome) = oneshot::channel();
     let request = ReloadRequest { by: scope.name().map(Into::into), reply };
     app.reloads.as_ref().ok_or_else(unavailable)?.send(request).await.map_err(|_| unavailable())?;
-    json::ok(&outcome.await.map_err(|_| unavailable())??)
+    outcome.await.map_err(|_| unavailable())?
 }

@@ -20,8 +20,11 @@ use crate::{
     error::Code,
     metrics::Operation,
     proof::leaf::Leaf,
-    read::{Record, retry_after_repair},
+    read::{Consistency, Inclusion, Record, retry_after_repair},
+    tree::Signed,
 };
+
+pub(super) const CONTRADICTION: &str = "the record, the tree and the checkpoint contradict each other";
 
 /// `GET /verify/{key}`
 ///
@@ -32,27 +35,11 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         let key = key_in_path(parts.uri.path().strip_prefix("/verify/").unwrap_or_default())?.into_owned();
         scope.allow(Act::Read, &key)?;
         let query = Query::parse(parts.uri.query(), &["consistency"])?;
-        let proofs = app.backend.proofs()?.clone();
-        app.backend.barrier(query.consistency()?).await?;
-        let newest =
-            retry_after_repair(app.backend.repairs(), || ready(app.backend.newest(&scope, &key))).await?;
-        let record = newest.ok_or_else(|| Problem::new(Code::NotFound, "this key was never written"))?;
-        let Some(checkpoint) = proofs.covering(record.seq.plus(1), PATIENCE).await else {
-            let why = format!("no checkpoint covers record {} yet: ask again", record.seq);
-            return Ok(reply(&record, &[("error", why.into())]));
+        let record = newest(&app, &scope, &key, query.consistency()?).await?;
+        let Some(Proven { of_tree, checkpoint, fits }) = prove(&app, record.clone()).await? else {
+            return Ok(reply(&record, &[("error", not_covered(&record).into())]));
         };
-        let seq = record.seq;
-        let read = record.clone();
-        let (size, root) = (checkpoint.size, checkpoint.root);
-        let check = blocking(&app.backend, move || {
-            let of_tree = proofs.inclusion(seq, size)?;
-            // The tree's word about its leaf, against what a read of the key gives.
-            let leaf = Leaf::of(read.op, seq, read.timestamp_ms, &key, &read.value);
-            let fits = of_tree.leaf == leaf && of_tree.root == root;
-            Ok((of_tree, fits))
-        });
-        let (of_tree, fits) = check.await?;
-        let why = (!fits).then_some("the record, the tree and the checkpoint contradict each other");
+        let why = (!fits).then_some(CONTRADICTION);
         Ok(reply(
             &record,
             &[
@@ -72,6 +59,43 @@ pub async fn get<B: Backend>(State(app): State<Arc<App<B>>>, scope: Scope, parts
         ))
     };
     app.timed(Operation::Proof, read).await
+}
+
+/// The newest record of a key, also a tombstone.
+pub(super) async fn newest<B: Backend>(
+    app: &App<B>,
+    scope: &Scope,
+    key: &[u8],
+    consistency: Consistency,
+) -> Result<Record, Problem> {
+    app.backend.barrier(consistency).await?;
+    let newest = retry_after_repair(app.backend.repairs(), || ready(app.backend.newest(scope, key))).await?;
+    newest.ok_or_else(|| Problem::new(Code::NotFound, "this key was never written"))
+}
+
+/// A record's place under a checkpoint.
+pub(super) struct Proven {
+    pub of_tree: Inclusion,
+    pub checkpoint: Arc<Signed>,
+    /// Whether the tree's leaf is that of the record, and its root that of the checkpoint.
+    pub fits: bool,
+}
+
+/// None while no checkpoint covers the record.
+pub(super) async fn prove<B: Backend>(app: &App<B>, record: Record) -> Result<Option<Proven>, Problem> {
+    let proofs = app.backend.proofs()?.clone();
+    let Some(checkpoint) = proofs.covering(record.seq.plus(1), PATIENCE).await else { return Ok(None) };
+    let check = blocking(&app.backend, move || {
+        let of_tree = proofs.inclusion(record.seq, checkpoint.size)?;
+        let leaf = Leaf::of(record.op, record.seq, record.timestamp_ms, &record.key, &record.value);
+        let fits = of_tree.leaf == leaf && of_tree.root == checkpoint.root;
+        Ok(Proven { of_tree, checkpoint: Arc::clone(&checkpoint), fits })
+    });
+    Ok(Some(check.await?))
+}
+
+pub(super) fn not_covered(record: &Record) -> String {
+    format!("no checkpoint covers record {} yet: ask again", record.seq)
 }
 
 /// The answer, with what is known beyond the record.

@@ -1,5 +1,6 @@
 //! gRPC against the real binary.
 
+mod access;
 mod channel;
 mod etcd;
 mod etcdctl;

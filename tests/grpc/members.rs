@@ -10,7 +10,7 @@ use support::{
 use crate::start;
 
 fn client_urls(port: u16) -> Vec<Value> {
-    let answer = call(([127, 0, 0, 1], port).into(), "POST", "/v3/cluster/member/list", &[], b"{}", PATIENCE);
+    let answer = call(([127, 0, 0, 1], port).into(), PATIENCE, "POST", "/v3/cluster/member/list", &[], b"{}");
     let list = answer.unwrap().is(200).json();
     list["members"].as_array().unwrap().iter().map(|member| member["clientURLs"][0].clone()).collect()
 }

@@ -113,6 +113,25 @@ async fn proofs_and_segments_equal_those_of_http() {
     assert_eq!(manifest.segments[0].root, format!("{:x}", proof.to_root));
     let request = GetRecordRequest { seq: 4, consistency: 0 };
     assert_eq!(channel.call::<Record>("/scribe.v1.Ledger/GetRecord", request).await.unwrap().key, "k");
+    assert_eq!(signed.origin, node.get("/api/v1/keys").json()["origin"]);
+    let request = VerifyRequest { key: "k".into(), consistency: 0 };
+    let verified: VerifyResponse = channel.call("/scribe.v1.Ledger/Verify", request).await.unwrap();
+    assert_eq!((verified.record.unwrap().seq, verified.checkpoint), (4, signed.checkpoint));
+    assert_eq!(hexes(&verified.proof.unwrap().siblings), node.get("/verify/k").json()["proof"]["siblings"]);
+}
+
+#[tokio::test]
+async fn pages_of_records_stay_below_the_limit_of_clients() {
+    let (_home, node) = start(&[]);
+    let channel = Channel::to(node.spec.http);
+    channel.send_all::<()>(APPEND, vec![batch("k", 300_000); 20]).await.unwrap();
+    let mut from = 0;
+    while from < 20 {
+        let request = RecordsRequest { from: Some(from), ..Default::default() };
+        let page: RecordsResponse = channel.call("/scribe.v1.Ledger/Records", request).await.unwrap();
+        assert!(page.next > from && page.records.iter().map(|record| record.seq).eq(from..page.next));
+        from = page.next;
+    }
 }
 
 #[tokio::test]

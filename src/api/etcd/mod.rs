@@ -95,6 +95,7 @@ fn current_header(app: &App) -> Option<pb::ResponseHeader> {
 /// Audits a missing grant within a stream, where the guard does not see it.
 fn audit_refusal(call: &Call) {
     let event = Event::new(AuditEvent::AuthzFailure, "POST").by(call.scope.name());
+    let event = Event { address: call.client_address(), ..event };
     call.app.guard.audit().refusal(event.on(call.parts.uri.path()).failed());
 }
 

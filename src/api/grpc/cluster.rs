@@ -6,6 +6,7 @@ use crate::{
         admin_body::is_address,
         administer::{add_member, change, check_role},
         cluster::{MemberView, members_as_seen},
+        reload::reload,
         status::{Status, status_of},
     },
     error::Code,
@@ -74,4 +75,18 @@ pub(in crate::api) async fn transfer_leader(
     let event = change(&call.scope, "transfer_leader").on(id);
     call.app.guard.audited(event, admin.fulfil(ChangeRequest::Lead(id))).await?;
     Ok(pb::ChangeResponse { changed, members: members(call) })
+}
+
+pub(super) async fn reload_config(
+    call: &Call,
+    _: pb::ReloadConfigRequest,
+) -> Result<pb::ReloadConfigResponse> {
+    let reloaded = reload(&call.app, &call.scope).await?;
+    let names = |names: Vec<&str>| names.into_iter().map(String::from).collect();
+    Ok(pb::ReloadConfigResponse {
+        changed: names(reloaded.changed),
+        after_restart: names(reloaded.after_restart),
+        overridden: names(reloaded.overridden),
+        fixed_by_ledger: names(reloaded.fixed_by_ledger),
+    })
 }

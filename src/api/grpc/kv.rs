@@ -30,7 +30,7 @@ use crate::{
 const LIMIT_DEFAULT: usize = 1_000;
 const LIMIT_MAX: usize = 10_000;
 /// A page ends behind this many bytes, well below the 4 MiB that clients accept by default.
-const PAGE_BYTES_MAX: usize = 1 << 20;
+pub(super) const PAGE_BYTES_MAX: usize = 1 << 20;
 const HEARTBEAT: Duration = Duration::from_secs(4);
 
 pub(super) fn consistency(number: i32) -> Result<Consistency> {
@@ -41,7 +41,7 @@ pub(super) fn consistency(number: i32) -> Result<Consistency> {
     })
 }
 
-fn limit(asked: u32) -> Result<usize> {
+pub(super) fn limit(asked: u32) -> Result<usize> {
     match asked as usize {
         0 => Ok(LIMIT_DEFAULT),
         limit @ 1..=LIMIT_MAX => Ok(limit),
@@ -120,7 +120,7 @@ pub(super) async fn get(call: &Call, request: pb::GetRequest) -> Result<pb::Reco
     Ok(keys::find(&call.app, &call.scope, &request.key, consistency, request.at.map(Seq)).await?.into())
 }
 
-fn to_messages(records: Vec<Record>, keys_only: bool) -> Vec<pb::Record> {
+pub(super) fn to_messages(records: Vec<Record>, keys_only: bool) -> Vec<pb::Record> {
     let to_message = |mut record: Record| {
         if keys_only {
             record.value.clear();

@@ -6,13 +6,17 @@ use bytes::Bytes;
 
 use super::{Backend, Call, Problem, Result, kv};
 use crate::{
+    access::Act,
     api::{
         proofs::{newest_checkpoint, prove_consistency, prove_inclusion},
+        records::{Wanted, read_page},
         segments::{Row, rows},
+        verify::{self, Proven},
     },
     error::Code,
     proof::Hash,
-    read::retry_after_repair,
+    read::{Inclusion, retry_after_repair},
+    state::batch::check_key,
     types::Seq,
     wire::grpc::scribe as pb,
 };
@@ -28,10 +32,44 @@ pub(super) async fn record(call: &Call, request: pb::GetRecordRequest) -> Result
     record.map(Into::into).ok_or_else(|| Problem::new(Code::NotFound, format!("there is no record {seq}")))
 }
 
+pub(super) async fn records(call: &Call, request: pb::RecordsRequest) -> Result<pb::RecordsResponse> {
+    let wanted = Wanted {
+        from: request.from.map(Seq),
+        prefix: request.prefix,
+        limit: kv::limit(request.limit)?,
+        bytes_max: kv::PAGE_BYTES_MAX,
+        consistency: kv::consistency(request.consistency)?,
+    };
+    let (records, next) = read_page(&call.app, &call.scope, wanted).await?;
+    Ok(pb::RecordsResponse { records: kv::to_messages(records, request.keys_only), next: next.0 })
+}
+
+pub(super) async fn verify(call: &Call, request: pb::VerifyRequest) -> Result<pb::VerifyResponse> {
+    check_key(&request.key)?;
+    call.scope.allow(Act::Read, &request.key)?;
+    let record =
+        verify::newest(&call.app, &call.scope, &request.key, kv::consistency(request.consistency)?).await?;
+    match verify::prove(&call.app, record.clone()).await? {
+        None => Err(Problem::new(Code::Unavailable, verify::not_covered(&record))),
+        Some(Proven { fits: false, .. }) => Err(Problem::new(Code::Corrupt, verify::CONTRADICTION)),
+        Some(Proven { of_tree, checkpoint, .. }) => Ok(pb::VerifyResponse {
+            record: Some(record.into()),
+            proof: Some(inclusion_message(&of_tree)),
+            checkpoint: checkpoint.note.clone(),
+        }),
+    }
+}
+
 pub(super) async fn checkpoint(call: &Call, _: pb::CheckpointRequest) -> Result<pb::CheckpointResponse> {
     let signed = newest_checkpoint(&call.app).await?;
-    let keys = call.app.backend.proofs.keys().iter().map(ToString::to_string).collect();
-    Ok(pb::CheckpointResponse { checkpoint: signed.note.clone(), tree_size: signed.size.0, keys })
+    let proofs = &call.app.backend.proofs;
+    Ok(pb::CheckpointResponse {
+        checkpoint: signed.note.clone(),
+        tree_size: signed.size.0,
+        keys: proofs.keys().iter().map(ToString::to_string).collect(),
+        origin: proofs.origin().unwrap_or_default().into(),
+        cosigned: proofs.cosigned().all().iter().map(|each| each.signed.note.clone()).collect(),
+    })
 }
 
 pub(super) async fn inclusion(
@@ -39,14 +77,18 @@ pub(super) async fn inclusion(
     request: pb::InclusionProofRequest,
 ) -> Result<pb::InclusionProofResponse> {
     let proof = prove_inclusion(&call.app, Seq(request.seq), request.size.map(Seq)).await?;
-    Ok(pb::InclusionProofResponse {
+    Ok(inclusion_message(&proof))
+}
+
+fn inclusion_message(proof: &Inclusion) -> pb::InclusionProofResponse {
+    pb::InclusionProofResponse {
         leaf_index: proof.leaf.seq.0,
         tree_size: proof.tree_size.0,
         leaf: Bytes::copy_from_slice(&proof.leaf.encode()),
         leaf_hash: bytes_of(&proof.leaf.hash()),
         root_hash: bytes_of(&proof.root),
         siblings: proof.siblings.iter().map(bytes_of).collect(),
-    })
+    }
 }
 
 pub(super) async fn consistency(

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use futures_util::future::BoxFuture;
 
 use super::{
-    App, Backend, Call, Dialect, HEALTH_CHECK, Problem, Result, bulk, cluster, deadline,
+    App, Backend, Call, Dialect, HEALTH_CHECK, Problem, Result, access, bulk, cluster, deadline,
     etcd::{
         self,
         auth::{AUTHENTICATE, AUTHENTICATE_JSON},
@@ -121,6 +121,8 @@ static METHODS: &[Method] = &[
     method("/scribe.v1.Kv/Append", Need::Change, raw!(bulk::append)).up_to(None),
     method("/scribe.v1.Kv/Watch", Need::Read, raw!(kv::watch)),
     method("/scribe.v1.Ledger/GetRecord", Need::Read, unary!(ledger::record)).timed(Operation::Record),
+    method("/scribe.v1.Ledger/Records", Need::Read, unary!(ledger::records)).timed(Operation::Record),
+    method("/scribe.v1.Ledger/Verify", Need::Read, unary!(ledger::verify)).timed(Operation::Proof),
     method("/scribe.v1.Ledger/Checkpoint", Need::Proofs, unary!(ledger::checkpoint)).timed(Operation::Proof),
     method("/scribe.v1.Ledger/InclusionProof", Need::Proofs, unary!(ledger::inclusion))
         .timed(Operation::Proof),
@@ -132,6 +134,13 @@ static METHODS: &[Method] = &[
     method("/scribe.v1.Cluster/AddNode", Need::Administer, unary!(cluster::add_node)),
     method("/scribe.v1.Cluster/RemoveNode", Need::Administer, unary!(cluster::remove_node)),
     method("/scribe.v1.Cluster/TransferLeader", Need::Administer, unary!(cluster::transfer_leader)),
+    method("/scribe.v1.Cluster/ReloadConfig", Need::Administer, unary!(cluster::reload_config)),
+    method("/scribe.v1.Access/Me", Need::Identity, unary!(access::me)),
+    method("/scribe.v1.Access/ListKeys", Need::Administer, unary!(access::list_keys)),
+    method("/scribe.v1.Access/CreateKey", Need::Administer, unary!(access::create_key)),
+    method("/scribe.v1.Access/RotateKey", Need::Administer, unary!(access::rotate_key)),
+    method("/scribe.v1.Access/RevokeKey", Need::Administer, unary!(access::revoke_key)),
+    method("/scribe.v1.Access/Audit", Need::Administer, unary!(access::audit)),
     method(HEALTH_CHECK, Need::Nothing, unary!(health::check)),
     method("/grpc.health.v1.Health/Watch", Need::Nothing, raw!(health::watch)),
     method("/etcdserverpb.KV/Range", Need::Read, unary!(etcd::range::range))

@@ -8,6 +8,7 @@
 //!
 //! Handlers run on a live node only, so they are compiled once and not for each [`Backend`].
 
+mod access;
 mod batch_decoder;
 mod bulk;
 pub(super) mod cluster;
@@ -93,6 +94,11 @@ impl Call {
     /// Looks the caller up again: a key may be revoked while its stream is open.
     pub fn renew(&mut self) {
         self.app.guard.renew(&mut self.scope);
+    }
+
+    /// The client's address, for the audit.
+    pub fn client_address(&self) -> Option<IpAddr> {
+        Some(self.app.guard.client_address(*self.parts.extensions.get()?, &self.parts.headers))
     }
 
     /// Counts one more message of a stream against the caller's limits.

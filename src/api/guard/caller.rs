@@ -112,6 +112,11 @@ impl Guard {
         Ok(allowance.map_or(Ok(()), |allowance| allowance.take(scope))?)
     }
 
+    /// The client's address, also behind a trusted proxy.
+    pub(in crate::api) fn client_address(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
+        client_of(peer, headers, &self.0.policy.load().proxies)
+    }
+
     /// Audits a refusal, and gives an answer the headers that depend on its caller.
     pub(in crate::api) fn finish(&self, caller: &Caller, asked: Asked, response: &mut Response) {
         self.audit_refusal(caller, asked, response.status());
