@@ -2,6 +2,7 @@
 # What start-cluster.sh, stop-cluster.sh and test-cluster.sh share; they source it from the root of the checkout.
 #
 #   PORT_BASE    HTTP is on PORT_BASE+N, node traffic on PORT_BASE+1000+N (default 8000, as in configs/)
+#   GRPC_BASE    if set, node N has a second port, GRPC_BASE+N
 #   CLUSTER_DIR  where data/, pids/ and logs/ are (default: the checkout)
 #   BIN          directory of the binaries; without it they are built here
 #   PROFILE      cargo profile to build with (default release)

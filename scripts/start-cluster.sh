@@ -28,6 +28,7 @@ flags_of() {
     printf '%s\n' --http-port "$(http_port "$1")" --raft-addr "127.0.0.1:$(raft_port "$1")" \
       --peers "$(IFS=,; echo "${peers[*]}")"
   fi
+  if [[ -n ${GRPC_BASE:-} ]]; then printf '%s\n' --grpc-port $((GRPC_BASE + $1)); fi
   if [[ $CLUSTER_DIR != . ]]; then printf '%s\n' --data-dir "$CLUSTER_DIR/data/node$1"; fi
 }
 

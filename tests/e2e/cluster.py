@@ -22,6 +22,7 @@ T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parents[2]
 PATIENCE_SECONDS = 30
+GRPC_OFFSET = 5
 
 
 class Answer(NamedTuple):
@@ -99,7 +100,7 @@ class Cluster:
         self.urls: List[str] = [url.strip() for url in given.split(",") if url.strip()]
         self.is_own = not self.urls
         if self.is_own:
-            base = _free_ports()
+            base = free_ports()
             self._home = Path(tempfile.mkdtemp(prefix="scribe-e2e-"))
             programs = Path(os.environ.get("BIN", ROOT / "target" / "debug")).resolve()
             self._environment = {
@@ -107,6 +108,7 @@ class Cluster:
                 "BIN": str(programs),
                 "CLUSTER_DIR": str(self._home),
                 "PORT_BASE": str(base),
+                "GRPC_BASE": str(base + GRPC_OFFSET),
                 "WAIT_SECS": str(PATIENCE_SECONDS),
             }
             self.urls = [f"http://127.0.0.1:{base + node}" for node in (1, 2, 3)]
@@ -119,6 +121,12 @@ class Cluster:
     def start(self) -> None:
         """Starts whichever of its own nodes does not run, and waits for a leader."""
         self._script("start")
+
+    def etcd_endpoints(self) -> str:
+        """The second ports of its own nodes, as HOST:PORT with commas between them; the leader's is the last."""
+        leader = self.leader()
+        urls = sorted(self.urls, key=lambda url: url == leader)
+        return ",".join(f"127.0.0.1:{int(url.rsplit(':', 1)[1]) + GRPC_OFFSET}" for url in urls)
 
     def kill(self, url: str) -> None:
         """Ends one of its own nodes as a power cut would."""
@@ -153,21 +161,21 @@ class Cluster:
             raise AssertionError(f"{script.name}: {done.stdout}{done.stderr}")
 
 
-def wait_for(answer: Callable[[], Optional[T]]) -> T:
+def wait_for(answer: Callable[[], Optional[T]], seconds: int = PATIENCE_SECONDS) -> T:
     """Asks until there is an answer that is not nothing."""
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         found = answer()
         if found:
             return found
         time.sleep(0.05)
-    raise AssertionError(f"not within {PATIENCE_SECONDS} s")
+    raise AssertionError(f"not within {seconds} s")
 
 
-def _free_ports() -> int:
+def free_ports() -> int:
     """A base above which the ports of three nodes are free, below those that systems give out by themselves."""
     for base in range(12_000 + os.getpid() % 900 * 20, 31_000, 10):
-        ports = [base + offset + node for offset in (0, 1000) for node in (1, 2, 3)]
+        ports = [base + offset + node for offset in (0, GRPC_OFFSET, 1000) for node in (1, 2, 3)]
         sockets = []
         try:
             for port in ports:
