@@ -2,16 +2,21 @@
 //!
 //! ```text
 //! all keys at the oldest revision ─► every event up to the newest ─► leased keys deleted ─► both sides compared
+//!   ─► leases granted, and their keys put again
 //! ```
 
-use std::{collections::VecDeque, io::Write, path::PathBuf};
+use std::{
+    collections::{BTreeMap, VecDeque, btree_map::Entry},
+    io::Write,
+    path::PathBuf,
+};
 
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 
 use super::{
-    Asking, Failure, certs,
+    Asking, Failure, bar, certs,
     patience::until_answered,
     print::{Format, Printer, printable},
     runtime,
@@ -55,8 +60,19 @@ pub(super) struct ImportEtcdArgs {
     etcd_key: Option<PathBuf>,
 }
 
+/// The client's advice names the ledger and its flags; here it has to name etcd's.
 fn unread(error: ClientError) -> Failure {
-    Failure::Undecided(format!("reading etcd: {}", error.detail().replace("scribe-node", "etcd")))
+    let mut detail =
+        error.detail().replace("user name is empty", "it asks for a login: name one with --etcd-user");
+    for (ours, theirs) in [
+        ("scribe-node", "etcd"),
+        ("--cacert or SCRIBE_CACERT", "--etcd-cacert"),
+        ("--cert-key", "--etcd-key"),
+        ("--cert", "--etcd-cert"),
+    ] {
+        detail = detail.replace(ours, theirs);
+    }
+    Failure::Undecided(format!("reading etcd: {detail}"))
 }
 
 pub(super) fn run<W: Write>(
@@ -81,12 +97,15 @@ pub(super) fn run<W: Write>(
         let replayed = copy_events(&etcd, &mut copied, revision, &mut ledger).await;
         replayed.map_err(|failure| failure.and(&format!("--since {copied} goes on, while etcd keeps that revision")))?;
         let leased = delete_leased(&etcd, revision, &mut ledger).await?;
-        let (keys, records) = (compare(&etcd, revision, &ledger.client).await?, ledger.records);
+        let keys = compare(&etcd, revision, &ledger.client).await?;
+        let carried = carry_leases(&etcd, leased, &Etcd::new(asking.client()?.with_grpc()?)).await;
+        let Carried { leases, keys: leased } = carried.map_err(|failure| failure.and(&format!("--since {revision} tries the leases again")))?;
+        let records = ledger.records + leased;
         match printer.format() {
-            Format::Json => printer.document(&json!({ "from": from, "revision": revision, "records": records, "keys": keys, "leased": leased }))?,
+            Format::Json => printer.document(&json!({ "from": from, "revision": revision, "records": records, "keys": keys, "leased": leased, "leases": leases }))?,
             Format::Table => printer.text(&format!(
                 "{records} records written for revisions {from} to {revision}; {keys} keys are equal in both, and {leased} \
-                 with a lease are deleted in the ledger\n--since {revision} adds what changes from now on\n"
+                 more belong to {leases} leases, which expire unless clients renew them in the ledger\n--since {revision} adds what changes from now on\n"
             ))?,
         }
         Ok(())
@@ -155,17 +174,56 @@ async fn copy_events(etcd: &Etcd, copied: &mut i64, until: i64, ledger: &mut Wri
     Ok(())
 }
 
-/// The ledger has no leases: a lock that was copied would be held for ever.
-async fn delete_leased(etcd: &Etcd, revision: i64, ledger: &mut Writer) -> Result<u64, Failure> {
-    let (mut keys, mut leased) = (EtcdKeys::new(etcd, revision), 0);
+/// Batches have written these keys without their leases, so a lock among them would be held for ever.
+async fn delete_leased(etcd: &Etcd, revision: i64, ledger: &mut Writer) -> Result<Vec<KeyValue>, Failure> {
+    let (mut keys, mut leased) = (EtcdKeys::new(etcd, revision), Vec::new());
     while let Some(kv) = keys.next().await? {
         if kv.lease != 0 {
-            leased += 1;
             ledger.add(&kv.key, None)?;
             ledger.flush_beyond(BATCH_BYTES).await?;
+            // Copies, so that one key does not keep its whole page in memory.
+            leased.push(KeyValue { key: kv.key.to_vec().into(), value: kv.value.to_vec().into(), ..kv });
         }
     }
     ledger.flush_beyond(0).await.map(|()| leased)
+}
+
+/// How many leases, and keys under them, have arrived in the ledger.
+#[derive(Default)]
+struct Carried {
+    leases: u64,
+    keys: u64,
+}
+
+/// Gives the ledger etcd's leases, with their ids and whole TTLs. This comes last, because their time runs from here on.
+async fn carry_leases(etcd: &Etcd, mut keys: Vec<KeyValue>, ledger: &Etcd) -> Result<Carried, Failure> {
+    // Locks and elections queue their clients by create revision.
+    keys.sort_by_key(|kv| kv.create_revision);
+    let with_keys = keys.iter().map(|kv| (kv.lease, Some(kv)));
+    let listed = etcd.leases().await.map_err(unread)?.into_iter().map(|id| (id, None));
+    let (mut carried, mut is_granted) = (Carried::default(), BTreeMap::new());
+    for (id, kv) in with_keys.chain(listed) {
+        if let Entry::Vacant(entry) = is_granted.entry(id) {
+            let ttl = etcd.granted_ttl(id).await.map_err(unread)?;
+            entry.insert(ttl.is_some());
+            let Some(ttl) = ttl else { continue };
+            match until_answered(async || ledger.grant_or_renew(id, ttl).await).await {
+                Err(error) if error.status() == Some(501) || error.detail().ends_with("not capable") => {
+                    let count = keys.len();
+                    bar::say(&format!(
+                        "{count} keys with a lease are left out: upgrade all members of the ledger"
+                    ));
+                    break;
+                }
+                granted => granted?,
+            }
+            carried.leases += 1;
+        }
+        if let Some(kv) = kv.filter(|_| is_granted[&id]) {
+            carried.keys += u64::from(until_answered(async || ledger.put_leased(kv).await).await?);
+        }
+    }
+    Ok(carried)
 }
 
 /// Gives the number of keys, if both sides have the same ones with the same values.

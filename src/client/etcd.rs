@@ -1,4 +1,4 @@
-//! Reads a real etcd, for `scribe import-etcd`.
+//! etcd's API for `scribe import-etcd`: reads a real etcd, and makes leases in the ledger.
 
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -11,7 +11,7 @@ use super::{
     grpc,
 };
 use crate::wire::grpc::{
-    Message,
+    Message, SCRIBE_STATUS,
     etcd::{self as pb, watch_request::RequestUnion},
     frame, take_message,
 };
@@ -21,7 +21,7 @@ const REFUSED: &str = "etcd-refused";
 /// etcd's spelling of the first key, and of a range without an end.
 pub const ALL_KEYS: Bytes = Bytes::from_static(b"\0");
 
-/// One member of an etcd cluster.
+/// One member of an etcd cluster, or a node of the ledger.
 pub struct Etcd {
     client: Client,
     token: Option<HeaderValue>,
@@ -35,6 +35,9 @@ pub struct Answers<'a> {
 }
 
 fn check(trailers: &HeaderMap) -> Result<(), ClientError> {
+    if trailers.contains_key(SCRIBE_STATUS) {
+        return ClientError::from_trailers(trailers).map_or(Ok(()), Err);
+    }
     let refusal = Status::from_header_map(trailers).filter(|status| status.code() != Code::Ok);
     refusal.map_or(Ok(()), |status| Err(ClientError::local(REFUSED, status.message())))
 }
@@ -88,6 +91,49 @@ impl Etcd {
         };
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         self.call("/etcdserverpb.Watch/Watch", &request).await
+    }
+
+    /// The ids of all leases.
+    pub async fn leases(&self) -> Result<Vec<i64>, ClientError> {
+        let answer: pb::LeaseLeasesResponse =
+            self.call("/etcdserverpb.Lease/LeaseLeases", &()).await?.next().await?;
+        Ok(answer.leases.iter().map(|lease| lease.id).collect())
+    }
+
+    /// The seconds that a lease was granted for; none once it has ended.
+    pub async fn granted_ttl(&self, id: i64) -> Result<Option<i64>, ClientError> {
+        let request = pb::LeaseTimeToLiveRequest { id, keys: false };
+        let answer: pb::LeaseTimeToLiveResponse =
+            self.call("/etcdserverpb.Lease/LeaseTimeToLive", &request).await?.next().await?;
+        Ok((answer.ttl >= 0).then_some(answer.granted_ttl))
+    }
+
+    /// Grants a lease, or renews the one that has this id.
+    pub async fn grant_or_renew(&self, id: i64, ttl: i64) -> Result<(), ClientError> {
+        let mut granted =
+            self.command("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { ttl, id }).await;
+        if granted.as_ref().is_err_and(|error| error.detail().ends_with("lease already exists")) {
+            granted =
+                self.command("/etcdserverpb.Lease/LeaseKeepAlive", &pb::LeaseKeepAliveRequest { id }).await;
+        }
+        granted
+    }
+
+    /// Puts a key under its lease; false if the lease has ended.
+    pub async fn put_leased(&self, kv: &pb::KeyValue) -> Result<bool, ClientError> {
+        let pb::KeyValue { key, value, lease, .. } = kv.clone();
+        match self
+            .command("/etcdserverpb.KV/Put", &pb::PutRequest { key, value, lease, ..Default::default() })
+            .await
+        {
+            Err(error) if error.detail().ends_with("lease not found") => Ok(false),
+            put => put.map(|()| true),
+        }
+    }
+
+    /// A call of which only success counts.
+    async fn command(&self, path: &str, request: &impl Message) -> Result<(), ClientError> {
+        self.call(path, request).await?.next().await
     }
 
     async fn call(&self, path: &str, request: &impl Message) -> Result<Answers<'_>, ClientError> {

@@ -50,7 +50,7 @@ async fn only_an_admin_creates_rotates_and_revokes_keys() {
     assert_eq!(with(&old.key).refusal(ME, ()).await.code(), Code::Unauthenticated);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_denied_etcd_watch_is_audited_without_its_key() {
     let (_home, mut node) = start(&[WITH_KEYS[0], WITH_KEYS[1], ("SECURITY_AUDIT_LEDGER", "true")]);
     let app = Channel::to(node.spec.http).with("token", APP_KEY);
@@ -59,13 +59,9 @@ async fn a_denied_etcd_watch_is_audited_without_its_key() {
     wait_until("the refusal is logged", || node.said().contains("authz_failure"));
     assert!(!node.said().contains("private-key"));
 
-    // A stop writes the events that are still queued. It waits for the connection, which this thread drives.
-    let restart = move || {
-        node.stop();
-        node.restart();
-        node
-    };
-    let node = tokio::task::spawn_blocking(restart).await.unwrap();
+    // A stop writes the events that are still queued.
+    node.stop();
+    node.restart();
     let request =
         AuditRequest { who: Some("app".into()), event: Some("authz_failure".into()), ..Default::default() };
     let page: AuditResponse =

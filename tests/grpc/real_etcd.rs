@@ -29,16 +29,21 @@ pub struct Etcd {
 
 impl Etcd {
     pub fn start() -> Option<Self> {
+        Self::start_with("http", &[])
+    }
+
+    pub fn start_with(scheme: &str, flags: &[String]) -> Option<Self> {
         if !is_installed("etcd") {
             return None;
         }
         let (dir, address) = (tempfile::tempdir().unwrap(), SocketAddr::from(([127, 0, 0, 1], free_port())));
-        let (clients, peers) = (format!("http://{address}"), format!("http://127.0.0.1:{}", free_port()));
+        let (clients, peers) = (format!("{scheme}://{address}"), format!("http://127.0.0.1:{}", free_port()));
         let process = Command::new("etcd")
             .current_dir(&dir)
             .args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients])
             .args(["--listen-peer-urls", &peers, "--initial-advertise-peer-urls", &peers])
             .args(["--initial-cluster", &format!("default={peers}")])
+            .args(flags)
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
