@@ -468,6 +468,7 @@ impl BatchView {
 
     /// The operation with this number; panics beyond [`BatchView::len`].
     #[must_use]
+    #[inline]
     pub fn op(&self, number: usize) -> OpView<'_> {
         let batch = self.archived();
         let head = &batch.ops[number];
@@ -479,6 +480,22 @@ impl BatchView {
             key: &batch.blob[key_at..value_at],
             value: &batch.blob[value_at..end],
         }
+    }
+
+    /// Where an operation's key lies in the blob.
+    #[inline]
+    pub(super) fn key_offset(&self, number: usize) -> u32 {
+        self.archived().ops[number].offset.into()
+    }
+
+    /// Begins to load an operation's head and its key, if there are such.
+    #[inline]
+    pub(super) fn prefetch(&self, number: usize, key_offset: usize) {
+        let batch = self.archived();
+        std::hint::black_box((
+            batch.ops.get(number).map(|head| head.op),
+            batch.blob.get(key_offset).copied(),
+        ));
     }
 
     /// Shares a part of the entry that [`BatchView::op`] showed, without copying it.

@@ -38,7 +38,6 @@ impl State {
                 _ => table.version_below(&record.key, below).map_or(NO_SEQ, |version| version.seq.0),
             };
             while seq != NO_SEQ {
-                // One lock for each version: a long history must not hold up apply.
                 let records = table.records();
                 let slot = records.slot(seq);
                 if visit(Seq(seq), records.op(slot).op).is_break() {

@@ -10,26 +10,25 @@
 //! One caller at a time appends ([`Memtable::append`]); anyone reads. It knows nothing of older records: who
 //! finds a key missing here looks on in the layer below ([`View`](super::view::View)).
 //!
-//! Locks are taken in the order records, shard of `newest`; whoever needs only one of them lets go of it
-//! before asking for the next.
+//! Readers take no lock. They may find records of an entry that is half applied, and pass over them by their position.
 
 use bytes::Bytes;
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::{
+    batch::BatchView,
     keys::{KeyOrder, Run},
-    newest::Newest,
+    newest::{Newest, NewestWriter},
     notes::Notes,
     record::{Record, Versions},
     records::{NO_SEQ, Records, Span},
 };
-use crate::types::{Op, Seq};
+use crate::types::{Op, Seq, TimestampMs};
 
 /// The records of one segment in memory, by position and by key.
 #[derive(Debug)]
 pub struct Memtable {
     first_seq: Seq,
-    records: RwLock<Records>,
+    records: Records,
     newest: Newest,
     keys: KeyOrder,
     pub(super) notes: Notes,
@@ -40,7 +39,7 @@ impl Memtable {
     pub fn new(first_seq: Seq, hash_seed: u64) -> Self {
         Self {
             first_seq,
-            records: RwLock::new(Records::from(first_seq)),
+            records: Records::from(first_seq),
             newest: Newest::new(hash_seed),
             keys: KeyOrder::default(),
             notes: Notes::default(),
@@ -52,68 +51,60 @@ impl Memtable {
         self.first_seq
     }
 
-    /// At most `count_max` records from `from` on, sharing their entries' bytes: to go through without a lock.
+    /// At most `count_max` records from `from` on, sharing their entries' bytes.
     pub fn span(&self, from: Seq, count_max: usize) -> Span {
-        self.records.read().span(from, count_max)
+        self.records.span(from, count_max)
     }
 
     /// Its records, to look at.
-    pub fn records(&self) -> RwLockReadGuard<'_, Records> {
-        self.records.read()
+    pub fn records(&self) -> &Records {
+        &self.records
     }
 
-    /// Begins to append; readers wait meanwhile, except at [`Appending::let_readers_in`].
+    /// Begins to append. The caller holds the state's writer lock.
     pub fn append(&self) -> Appending<'_> {
-        let records = self.records.write();
-        Appending { table: self, first_seq: records.next_seq(), records, first_versions: Vec::new() }
+        let newest = self.newest.writer();
+        Appending { table: self, newest, first_versions: Vec::new() }
     }
 
     /// Position of the newest version of a key below `position`, tombstones included.
-    fn seq_below(&self, records: &Records, key: &[u8], candidates: &[u64], position: Seq) -> Option<u64> {
-        let mut seq = candidates.iter().copied().find(|&seq| records.op(records.slot(seq)).key == key)?;
+    #[inline]
+    fn seq_below(&self, key: &[u8], position: Seq) -> Option<u64> {
+        let is_key = |number, hint| {
+            self.records.prefetch(hint);
+            self.records.has_key(number, key)
+        };
+        let mut seq = self.records.seq(self.newest.get(key, is_key)?);
         while seq >= position.0 {
-            seq = older(records, seq)?;
+            seq = older(&self.records, seq)?;
         }
         Some(seq)
     }
 
     /// The newest version of a key below `position`, tombstones included.
     pub fn version_below(&self, key: &[u8], position: Seq) -> Option<Record> {
-        // Candidates first, records after: holding a shard while waiting for the records would lock out
-        // who appends, which takes them in the other order.
-        let candidates = self.newest.candidates(self.newest.hash(key));
-        if candidates.is_empty() {
-            return None;
-        }
-        let records = self.records.read();
-        self.seq_below(&records, key, &candidates, position).map(|seq| records.record(seq))
+        self.seq_below(key, position).map(|seq| self.records.record(seq))
     }
 
     /// Adds a key's versions below `position` to `versions`, newest first, until it is full.
     pub fn versions_below(&self, key: &[u8], position: Seq, versions: &mut Versions) {
-        let candidates = self.newest.candidates(self.newest.hash(key));
-        let mut next = {
-            let records = self.records.read();
-            self.seq_below(&records, key, &candidates, position)
-        };
+        let mut next = self.seq_below(key, position);
         while let Some(seq) = next
             && !versions.is_full()
         {
-            // A lock each: a long history must not hold up who appends.
-            let records = self.records.read();
-            versions.push(records.record(seq));
-            next = older(&records, seq);
+            versions.push(self.records.record(seq));
+            next = older(&self.records, seq);
         }
     }
 
     /// The record at a position that is here.
     pub fn record(&self, seq: Seq) -> Record {
-        self.records.read().record(seq.0)
+        self.records.record(seq.0)
     }
 
     /// The key at a position that is here.
     pub fn key(&self, seq: u64) -> Bytes {
-        self.records.read().record(seq).key
+        self.records.record(seq).key
     }
 
     /// Positions in the order of their keys, in runs that together hold every key of this memtable once.
@@ -127,59 +118,101 @@ fn older(records: &Records, seq: u64) -> Option<u64> {
     Some(records.slot(seq).prev).filter(|&prev| prev != NO_SEQ)
 }
 
+/// A batch whose operations become records. A memtable keeps it from its first record on: failing conditions must not fill
+/// the memory.
+pub struct Source<'a> {
+    pub batch: &'a BatchView,
+    pub timestamp_ms: TimestampMs,
+    /// Its number in the memtable, once it is kept.
+    number: Option<u32>,
+}
+
+impl<'a> Source<'a> {
+    pub fn new(batch: &'a BatchView, timestamp_ms: TimestampMs) -> Self {
+        Self { batch, timestamp_ms, number: None }
+    }
+}
+
 /// Records on their way into a memtable.
 pub struct Appending<'a> {
     table: &'a Memtable,
-    records: RwLockWriteGuard<'a, Records>,
-    first_seq: u64,
+    newest: NewestWriter<'a>,
     first_versions: Vec<u64>,
 }
 
 impl Appending<'_> {
-    /// Its records, with those appended so far.
-    pub fn records(&mut self) -> &mut Records {
-        &mut self.records
-    }
-
     /// The position the next record will get.
     pub fn next_seq(&self) -> u64 {
-        self.records.next_seq()
-    }
-
-    /// Whether anything was appended.
-    pub fn is_empty(&self) -> bool {
-        self.next_seq() == self.first_seq
-    }
-
-    /// Lets waiting readers look at what is there, which is half of an entry.
-    pub fn let_readers_in(&mut self) {
-        RwLockWriteGuard::bump(&mut self.records);
+        self.table.records.next_seq()
     }
 
     /// The newest version of a key in here: its position, and what it did.
     pub fn newest(&self, key: &[u8]) -> Option<(Seq, Op)> {
-        let candidates = self.table.newest.candidates(self.table.newest.hash(key));
-        candidates.into_iter().find_map(|seq| {
-            let op = self.records.op(self.records.slot(seq));
-            (op.key == key).then_some((Seq(seq), op.op))
-        })
+        let (seq, records) = (self.table.seq_below(key, Seq(u64::MAX))?, &self.table.records);
+        Some((Seq(seq), records.op(records.slot(seq)).op))
     }
 
-    /// Appends operation `op` of batch `batch`, which writes `key`.
-    pub fn push(&mut self, batch: u32, op: u32, key: &[u8]) {
-        let seq = self.records.next_seq();
-        let records = &*self.records;
-        let same_key = |other: u64| other < seq && records.op(records.slot(other)).key == key;
-        let prev = self.table.newest.replace(self.table.newest.hash(key), seq, same_key);
-        if prev.is_none() {
-            self.first_versions.push(seq);
+    /// Appends operation `op` of a batch, which writes `key`.
+    pub fn push(&mut self, source: &mut Source<'_>, op: u32, key: &[u8]) {
+        const PREFETCHED_OPS: usize = 128;
+        let (view, records) = (source.batch, &self.table.records);
+        if (op as usize).is_multiple_of(PREFETCHED_OPS) {
+            let next = (op as usize + 1..view.len()).take(PREFETCHED_OPS);
+            self.newest.prefetch(next.map(|op| view.op(op).key));
         }
-        self.records.push(batch, op, prev.unwrap_or(NO_SEQ));
+        let batch =
+            *source.number.get_or_insert_with(|| records.push_batch(source.timestamp_ms, view.clone()));
+        let append = |prev: Option<u32>| {
+            let number = records.push(batch, op, prev);
+            if prev.is_none() {
+                self.first_versions.push(records.seq(number));
+            }
+            number
+        };
+        let hint = Records::hint(batch, op, view.key_offset(op as usize));
+        self.newest.replace(key, hint, |number| records.has_key(number, key), append);
     }
 
     /// Ends it; gives the position the next record will get.
     pub fn finish(self) -> Seq {
         self.table.keys.note(&self.first_versions);
-        Seq(self.records.next_seq())
+        Seq(self.next_seq())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use super::*;
+    use crate::state::batch::{Batch, Draft};
+
+    #[test]
+    fn a_reader_beside_the_writer_finds_exactly_what_is_below_its_position() {
+        const KEYS: u64 = 20_011;
+        const END: u64 = 100_000;
+        let (table, applied) = (Memtable::new(Seq(0), 7), AtomicU64::new(0));
+        let key = |seq: u64| (seq % KEYS).to_be_bytes();
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                for first in (0..END).step_by(500) {
+                    let (mut batch, mut draft) = (Batch::default(), Draft::new());
+                    (first..first + 500).for_each(|seq| draft.put(&key(seq), &seq.to_be_bytes()).unwrap());
+                    batch.append(draft);
+                    let batch = BatchView::open(batch.encode(1).unwrap()).unwrap();
+                    let (mut into, mut source) = (table.append(), Source::new(&batch, 1));
+                    (0..).zip(batch.ops()).for_each(|(number, op)| into.push(&mut source, number, op.key));
+                    applied.store(into.finish().0, Ordering::Release);
+                }
+            });
+            for turn in (0..).take_while(|&turn| turn < KEYS || !writer.is_finished()) {
+                let position = applied.load(Ordering::Acquire);
+                // The keys that are being written, and all others.
+                let next = position + if turn % 2 == 0 { turn % 500 } else { turn % KEYS };
+                let found = table.version_below(&key(next), Seq(position));
+                let expected = next.checked_sub(KEYS).map(|seq| (Seq(seq), seq.to_be_bytes().to_vec()));
+                assert_eq!(found.map(|record| (record.seq, record.value.to_vec())), expected);
+            }
+        });
     }
 }

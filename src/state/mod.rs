@@ -13,7 +13,7 @@
 //! order, no local configuration decides an outcome. This module does not own durability (the log does) nor waiting
 //! (the pipeline does).
 //!
-//! Locks are taken in the order writer, then a memtable's.
+//! Apply holds the writer's lock; reads of records take none.
 
 pub mod archived;
 mod arrivals;
@@ -68,7 +68,7 @@ use self::{
     hidden::Hidden,
     idempotency::{Lookup, Table},
     leases::Leases,
-    memtable::Memtable,
+    memtable::{Memtable, Source},
     outcome::{Outcome, Skipped, Why},
     record::{Page, Record, Scan, Versions},
     run::Run,
@@ -312,19 +312,17 @@ impl State {
         idempotency.expire(now, &settings);
 
         let view = self.view.load();
-        let mut into = view.open.append();
-        let bytes_before = into.records().bytes();
+        let into = view.open.append();
+        let bytes_before = view.open.records().bytes();
         let mut run = Run {
             first_seq: into.next_seq(),
-            batch_number: into.records().push_batch(now, batch.clone()),
+            source: Source::new(batch, now),
             into,
             view: &view,
             sealed: &self.sealed,
             hidden: &self.hidden,
             leases,
             term: *term,
-            now,
-            batch,
             skipped: Vec::new(),
             record_bytes: 0,
         };
@@ -348,14 +346,11 @@ impl State {
         }
         run.append(next_op..batch.len() as u32, &mut conditions)?;
 
-        let Run { first_seq, mut into, skipped, record_bytes, .. } = run;
+        let Run { first_seq, into, skipped, record_bytes, .. } = run;
         let mut bytes = 0;
-        if into.is_empty() {
-            // Nobody will ever point at its bytes: failing conditions must not fill the memory.
-            into.records().pop_batch();
-        } else {
-            bytes =
-                into.records().bytes() - bytes_before + (into.next_seq() - first_seq) * RECORD_OVERHEAD_BYTES;
+        if into.next_seq() > first_seq {
+            bytes = view.open.records().bytes() - bytes_before
+                + (into.next_seq() - first_seq) * RECORD_OVERHEAD_BYTES;
             filling.record_bytes += record_bytes;
         }
         self.unsealed_bytes.fetch_add(bytes, Ordering::Relaxed);

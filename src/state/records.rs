@@ -1,6 +1,16 @@
 //! The records of one memtable by their position, sharing the bytes of the entries they came in.
 //!
 //! Nothing is ever removed or changed here: older versions are reached by following [`Slot::prev`] from a newer one.
+//! So one writer and any number of readers need no lock. A reader asks only for records that were published to it: by the
+//! applied position, or by a cell of `newest`.
+
+use std::sync::{
+    OnceLock,
+    atomic::{
+        AtomicU32, AtomicU64,
+        Ordering::{Acquire, Relaxed, Release},
+    },
+};
 
 use crate::{
     state::{
@@ -13,54 +23,33 @@ use crate::{
 /// "No older version" in a slot.
 pub const NO_SEQ: u64 = u64::MAX;
 
-/// Items a chunk holds.
-const CHUNK_LEN: usize = 1 << 16;
+/// The first chunk holds 2 to the power of this many items; each further one twice as many as the one before.
+const FIRST_CHUNK_BITS: u32 = 6;
 
-/// A list that grows without moving what is in it: readers never wait for a copy.
-#[derive(Debug)]
-struct Chunks<T>(Vec<Vec<T>>);
+/// An array that grows without moving its items.
+#[derive(Debug, Default)]
+struct Chunks<T>([OnceLock<Box<[T]>>; (u32::BITS - FIRST_CHUNK_BITS + 1) as usize]);
 
-impl<T> Default for Chunks<T> {
-    fn default() -> Self {
-        Self(Vec::new())
+impl<T: Default> Chunks<T> {
+    #[inline]
+    fn at(&self, number: u32) -> &T {
+        let shifted = u64::from(number) + (1 << FIRST_CHUNK_BITS);
+        let (chunk, len) = (shifted.ilog2() - FIRST_CHUNK_BITS, 1u64 << shifted.ilog2());
+        let items = self.0[chunk as usize].get_or_init(|| (0..len).map(|_| T::default()).collect());
+        &items[(shifted - len) as usize]
     }
 }
 
-impl<T> Chunks<T> {
-    fn len(&self) -> usize {
-        self.0.last().map_or(0, |last| (self.0.len() - 1) * CHUNK_LEN + last.len())
-    }
-
-    fn push(&mut self, item: T) {
-        match self.0.last_mut() {
-            Some(last) if last.len() < CHUNK_LEN => last.push(item),
-            _ => {
-                let mut chunk = Vec::with_capacity(CHUNK_LEN);
-                chunk.push(item);
-                self.0.push(chunk);
-            }
-        }
-    }
-
-    fn pop(&mut self) -> Option<T> {
-        let last = self.0.last_mut()?;
-        let item = last.pop();
-        if last.is_empty() {
-            self.0.pop();
-        }
-        item
-    }
+/// A [`Slot`] as it is kept: written once, before it is published.
+#[derive(Debug, Default)]
+struct StoredSlot {
+    batch: AtomicU32,
+    op: AtomicU32,
+    /// The record number of the version before, plus one; 0 for none.
+    prev: AtomicU32,
 }
 
-impl<T> std::ops::Index<usize> for Chunks<T> {
-    type Output = T;
-
-    fn index(&self, at: usize) -> &T {
-        &self.0[at / CHUNK_LEN][at % CHUNK_LEN]
-    }
-}
-
-/// Where one record is: 16 bytes.
+/// Where one record is.
 #[derive(Clone, Copy, Debug)]
 pub struct Slot {
     batch: u32,
@@ -116,19 +105,33 @@ impl Span {
     }
 }
 
-/// The records from some position on.
-#[derive(Debug)]
+/// What the writer changes with every record, apart from what readers keep in their caches.
+#[derive(Debug, Default)]
+#[repr(align(64))]
+struct Counts {
+    records: AtomicU32,
+    batches: AtomicU32,
+    bytes: AtomicU64,
+}
+
+/// The records from some position on. A segment ends long before their numbers outgrow 32 bits.
+#[derive(Debug, Default)]
 pub struct Records {
     first_seq: u64,
-    batches: Chunks<Applied>,
-    slots: Chunks<Slot>,
-    bytes: u64,
+    batches: Chunks<OnceLock<Applied>>,
+    slots: Chunks<StoredSlot>,
+    counts: Counts,
 }
 
 impl Records {
     /// None yet; the first will be at `first_seq`.
     pub fn from(first_seq: Seq) -> Self {
-        Self { first_seq: first_seq.0, batches: Chunks::default(), slots: Chunks::default(), bytes: 0 }
+        Self { first_seq: first_seq.0, ..Self::default() }
+    }
+
+    /// The position of the record with this number.
+    pub fn seq(&self, number: u32) -> u64 {
+        self.first_seq + u64::from(number)
     }
 
     /// The position of the first record.
@@ -138,45 +141,73 @@ impl Records {
 
     /// The position the next record will get.
     pub fn next_seq(&self) -> u64 {
-        self.first_seq + self.slots.len() as u64
+        self.seq(self.counts.records.load(Acquire))
     }
 
     /// Bytes of the entries held in memory.
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.counts.bytes.load(Relaxed)
     }
 
-    /// Adds a batch whose operations will be appended with [`Records::push`].
-    ///
-    /// # Panics
-    /// After 2^32 batches in memory.
-    pub fn push_batch(&mut self, timestamp_ms: TimestampMs, view: BatchView) -> u32 {
-        self.bytes += view.bytes() as u64;
-        let number = u32::try_from(self.batches.len()).expect("fewer than 2^32 batches fit into memory");
-        self.batches.push(Applied { timestamp_ms, view });
+    /// Adds a batch whose operations will be appended with [`Records::push`]; gives its number.
+    pub fn push_batch(&self, timestamp_ms: TimestampMs, view: BatchView) -> u32 {
+        self.counts.bytes.fetch_add(view.bytes() as u64, Relaxed);
+        let number = self.counts.batches.fetch_add(1, Relaxed);
+        self.batches.at(number).get_or_init(|| Applied { timestamp_ms, view });
         number
     }
 
-    /// Takes the last batch back, of which nothing was appended.
-    pub fn pop_batch(&mut self) {
-        if let Some(applied) = self.batches.pop() {
-            self.bytes -= applied.view.bytes() as u64;
-        }
-    }
-
-    /// Appends operation `op` of batch `batch` as the next record.
-    pub fn push(&mut self, batch: u32, op: u32, prev: u64) {
-        self.slots.push(Slot { batch, op, prev });
+    /// Appends operation `op` of batch `batch` as the next record; gives its number. For the one writer.
+    #[inline]
+    pub fn push(&self, batch: u32, op: u32, prev: Option<u32>) -> u32 {
+        let number = self.counts.records.load(Relaxed);
+        let slot = self.slots.at(number);
+        slot.batch.store(batch, Relaxed);
+        slot.op.store(op, Relaxed);
+        slot.prev.store(prev.map_or(0, |prev| prev + 1), Relaxed);
+        self.counts.records.store(number + 1, Release);
+        number
     }
 
     /// The slot at a position that is here: from the first one, below [`Records::next_seq`].
+    #[inline]
     pub fn slot(&self, seq: u64) -> Slot {
-        self.slots[(seq - self.first_seq) as usize]
+        debug_assert!(seq < self.next_seq());
+        let slot = self.slots.at((seq - self.first_seq) as u32);
+        let prev = slot.prev.load(Relaxed).checked_sub(1).map_or(NO_SEQ, |prev| self.seq(prev));
+        Slot { batch: slot.batch.load(Relaxed), op: slot.op.load(Relaxed), prev }
+    }
+
+    #[inline]
+    fn batch(&self, slot: Slot) -> &Applied {
+        self.batches.at(slot.batch).get().expect("a batch is stored before its records")
     }
 
     /// The operation recorded in a slot.
+    #[inline]
     pub fn op(&self, slot: Slot) -> OpView<'_> {
-        self.batches[slot.batch as usize].view.op(slot.op as usize)
+        self.batch(slot).view.op(slot.op as usize)
+    }
+
+    /// Where a record's bytes lie, for [`Records::prefetch`]: 20 bits of its batch, 18 of its operation, 26 of its key's offset.
+    /// What does not fit only makes the hint useless.
+    #[inline]
+    pub fn hint(batch: u32, op: u32, key_offset: u32) -> u64 {
+        u64::from(batch) << 44 | u64::from(op % (1 << 18)) << 26 | u64::from(key_offset % (1 << 26))
+    }
+
+    /// Begins to load the bytes that a hint names.
+    #[inline]
+    pub fn prefetch(&self, hint: u64) {
+        if let Some(applied) = self.batches.at((hint >> 44) as u32).get() {
+            applied.view.prefetch((hint >> 26) as usize % (1 << 18), hint as usize % (1 << 26));
+        }
+    }
+
+    /// Whether the record with this number has this key.
+    #[inline]
+    pub fn has_key(&self, number: u32, key: &[u8]) -> bool {
+        self.op(self.slot(self.seq(number))).key == key
     }
 
     /// At most `count_max` records from `from` on.
@@ -188,7 +219,7 @@ impl Records {
             let slot = self.slot(seq);
             if last_batch != Some(slot.batch) {
                 last_batch = Some(slot.batch);
-                let Applied { timestamp_ms, view } = &self.batches[slot.batch as usize];
+                let Applied { timestamp_ms, view } = self.batch(slot);
                 span.batches.push((*timestamp_ms, view.clone()));
             }
             span.slots.push((span.batches.len() as u32 - 1, slot.op));
@@ -199,7 +230,7 @@ impl Records {
     /// The whole record at a position, sharing its entry's bytes.
     pub fn record(&self, seq: u64) -> Record {
         let slot = self.slot(seq);
-        let applied = &self.batches[slot.batch as usize];
+        let applied = self.batch(slot);
         let op = applied.view.op(slot.op as usize);
         Record {
             seq: Seq(seq),

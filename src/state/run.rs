@@ -3,10 +3,10 @@
 use std::ops::Range;
 
 use super::{
-    batch::{BatchView, OpCondition},
+    batch::OpCondition,
     hidden::Hidden,
     leases::Leases,
-    memtable::Appending,
+    memtable::{Appending, Source},
     outcome::{Answer, Skipped, Why},
     txn::TXN_KEY,
     view::View,
@@ -14,11 +14,8 @@ use super::{
 use crate::{
     error::Result,
     sealed::Sealed,
-    types::{Op, Seq, TimestampMs, is_hidden_key},
+    types::{Op, Seq, is_hidden_key},
 };
-
-/// Operations after which apply lets waiting readers in: about 200 microseconds.
-pub(super) const OPS_BETWEEN_READERS: u32 = 1 << 10;
 
 /// One batch on its way into the state.
 pub(super) struct Run<'a> {
@@ -29,9 +26,7 @@ pub(super) struct Run<'a> {
     pub leases: &'a mut Leases,
     /// The entry's Raft term.
     pub term: u64,
-    pub now: TimestampMs,
-    pub batch: &'a BatchView,
-    pub batch_number: u32,
+    pub source: Source<'a>,
     pub first_seq: u64,
     pub skipped: Vec<Skipped>,
     /// Bytes of the keys and values it appended, and of its transactions.
@@ -49,8 +44,7 @@ impl Run<'_> {
         let first_seq = self.into.next_seq();
         let mut failed = None;
         for number in ops {
-            self.let_readers_in_at(number);
-            let op = self.batch.op(number as usize);
+            let op = self.source.batch.op(number as usize);
             if let Some(OpCondition { condition, .. }) = conditions.next_if(|c| c.op == number) {
                 let newest = self.live_version(op.key)?;
                 if !condition.holds(newest) {
@@ -70,7 +64,7 @@ impl Run<'_> {
                     self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
                 }
             }
-            self.into.push(self.batch_number, number, op.key);
+            self.into.push(&mut self.source, number, op.key);
             self.record_bytes += (op.key.len() + op.value.len()) as u64;
         }
         let count = self.into.next_seq() - first_seq;
@@ -78,15 +72,6 @@ impl Run<'_> {
             Some(newest) if count == 0 => Answer::PreconditionFailed { newest },
             _ => Answer::Written { first_seq: Seq(first_seq), count },
         })
-    }
-
-    /// Lets waiting readers in before some of the operations.
-    #[inline]
-    pub fn let_readers_in_at(&mut self, number: u32) {
-        if number % OPS_BETWEEN_READERS == OPS_BETWEEN_READERS - 1 {
-            // What they see of this batch is behind `applied`, so it is not there for them yet.
-            self.into.let_readers_in();
-        }
     }
 
     /// Position of the key's newest version unless that is a tombstone.

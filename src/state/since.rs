@@ -11,9 +11,6 @@ use crate::{
     types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
 
-/// Records that a reader takes out of the open memtable at a time, while apply waits.
-const SPAN_RECORDS: usize = 4_096;
-
 fn is_within(range: &KeyRange, key: &[u8]) -> bool {
     range.first() <= key && range.ends_after(key) && !key.starts_with(RESERVED_KEY_PREFIX)
 }
@@ -70,12 +67,9 @@ impl State {
         range: &KeyRange,
         mut visit: impl FnMut(&[u8], Op),
     ) -> Result<()> {
-        let (end, view) = (self.applied(), self.view.load_full());
+        let view = self.view.load_full();
         view.visit_ended_since(&self.sealed, position, range, &mut visit)?;
-        for from in (position.max(view.open.first_seq()).0..end.0).step_by(SPAN_RECORDS) {
-            let span = view.open.span(Seq(from), SPAN_RECORDS);
-            span.iter().filter(|(.., op)| is_within(range, op.key)).for_each(|(.., op)| visit(op.key, op.op));
-        }
+        view.open.records().visit_since(position, range, &mut visit);
         Ok(())
     }
 }

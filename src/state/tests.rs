@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use bytes::Bytes;
 use proptest::prelude::*;
 
-use super::{run::OPS_BETWEEN_READERS, scan::SCAN_KEYS_MAX, *};
+use super::{scan::SCAN_KEYS_MAX, *};
 use crate::{
     index::IndexOptions,
     sealed::SealedOptions,
@@ -310,8 +310,8 @@ proptest! {
 
 #[test]
 fn readers_never_see_half_a_batch() {
-    // So large that apply lets readers in between.
-    let keys = 3 * OPS_BETWEEN_READERS;
+    // So large that readers come while it is applied.
+    let keys = 3_072u32;
     let state = std::sync::Arc::new(new_state(1));
     let writer = state.clone();
     let rounds = 60u64;

@@ -11,6 +11,7 @@ use crate::{
     state::{
         Run,
         batch::{Batch, BatchView, Draft, check_client_key},
+        memtable::Source,
         outcome::{Skipped, Why},
     },
     types::{Op, Seq},
@@ -151,12 +152,11 @@ impl Run<'_> {
         let mut batch = Batch::default();
         batch.append(draft);
         // The copy has no spare capacity, which the memtable would hold without counting it.
-        let batch = BatchView::open(Bytes::copy_from_slice(&batch.encode(self.now)?))?;
-        let batch_number = self.into.records().push_batch(self.now, batch.clone());
+        let batch = BatchView::open(Bytes::copy_from_slice(&batch.encode(self.source.timestamp_ms)?))?;
+        let mut source = Source::new(&batch, self.source.timestamp_ms);
         for ((number, op), lease) in (0..).zip(batch.ops()).zip(leases) {
-            self.let_readers_in_at(number);
             let seq = Seq(self.into.next_seq());
-            self.into.push(batch_number, number, op.key);
+            self.into.push(&mut source, number, op.key);
             self.view.open.notes.push(Note { seq, before: number, after: last - number, lease });
             self.leases.attach(op.key, seq, lease);
         }
@@ -176,7 +176,7 @@ impl Run<'_> {
     ) -> Result<()> {
         let range = bounds.to_range();
         self.view.visit_ended_since(self.sealed, Seq(position), &range, &mut visit)?;
-        self.into.records().visit_since(Seq(position), &range, &mut visit);
+        self.view.open.records().visit_since(Seq(position), &range, &mut visit);
         Ok(())
     }
 }
