@@ -18,13 +18,19 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf::Leaf},
+    proof::{
+        Hash,
+        checkpoint::Checkpoint,
+        key::Signer,
+        leaf::{Leaf, NO_VALUE, leaf_hash_pair},
+        sha256_pair::sha256_pair,
+    },
     runtime::Priority,
     segment::COMMITMENT_BYTES_MIN,
-    state::State,
+    state::{Span, State},
     trace::Timeline,
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Signed, Tree},
-    types::Seq,
+    types::{Op, Seq},
 };
 
 /// Records hashed at a time: about a millisecond.
@@ -173,6 +179,35 @@ impl Prove {
     }
 }
 
+/// The leaf hashes of records, two at a time, and the commitments of large values among them.
+fn hash_records(span: &Span) -> (Vec<Hash>, Vec<(Seq, Hash)>) {
+    let (mut hashes, mut commitments) = (Vec::with_capacity(span.len()), Vec::new());
+    let mut note = |leaf: &Leaf, value: &[u8]| {
+        if value.len() >= COMMITMENT_BYTES_MIN {
+            commitments.push((leaf.seq, leaf.value_commit));
+        }
+    };
+    let mut records = span.iter();
+    while let Some(first @ (seq, timestamp_ms, op)) = records.next() {
+        let Some(second @ (_, _, next)) = records.next() else {
+            let leaf = Leaf::of(op.op, seq, timestamp_ms, op.key, op.value);
+            note(&leaf, op.value);
+            hashes.push(leaf.hash());
+            break;
+        };
+        let (keys, values) = (sha256_pair([op.key, next.key]), sha256_pair([op.value, next.value]));
+        let leaves = std::array::from_fn(|n| {
+            let (seq, timestamp_ms, op) = [first, second][n];
+            let value_commit = if op.op == Op::Put { values[n] } else { NO_VALUE };
+            Leaf { op: op.op, seq, timestamp_ms, key_commit: keys[n], value_commit }
+        });
+        note(&leaves[0], op.value);
+        note(&leaves[1], next.value);
+        hashes.extend(leaf_hash_pair(&leaves));
+    }
+    (hashes, commitments)
+}
+
 impl Worker for Prove {
     const NAME: &'static str = "prove";
     // What is written one by one is hashed some at a time: waking for each costs more than hashing it.
@@ -193,17 +228,7 @@ impl Worker for Prove {
         }
         let _stay = self.gauge.enter(span.len() as u64, 0);
         let timer = self.timeline.start();
-        let mut commitments = Vec::new();
-        let leaves: Vec<Hash> = span
-            .iter()
-            .map(|(seq, timestamp_ms, op)| {
-                let leaf = Leaf::of(op.op, seq, timestamp_ms, op.key, op.value);
-                if op.value.len() >= COMMITMENT_BYTES_MIN {
-                    commitments.push((seq, leaf.value_commit));
-                }
-                leaf.hash()
-            })
-            .collect();
+        let (leaves, commitments) = hash_records(&span);
         self.tree.extend(&leaves, commitments);
         if let Some(timer) = timer {
             timer.proven(first..self.tree.size());

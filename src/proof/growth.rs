@@ -8,7 +8,12 @@
 //!
 //! Whoever keeps those roots can build any hash of the tree from one short run of them at each level.
 
-use super::{frontier::Frontier, hash::Hash, tile::TILE_HEIGHT, tree::fold_peaks};
+use super::{
+    frontier::Frontier,
+    hash::{Hash, subtree_root},
+    tile::TILE_HEIGHT,
+    tree::fold_peaks,
+};
 
 /// Entries of a full tile.
 const WIDTH: u64 = 1 << TILE_HEIGHT;
@@ -60,10 +65,28 @@ impl Growth {
 
     /// Adds one leaf, by its hash. `closed` gets the tile level and the hash of every entry that a full tile
     /// makes in the level above it, the lowest first.
-    pub fn append(&mut self, leaf_hash: Hash, mut closed: impl FnMut(u8, Hash)) {
-        let mut entry = leaf_hash;
-        for level in 0.. {
-            if level == self.edges.len() {
+    pub fn append(&mut self, leaf_hash: Hash, closed: impl FnMut(u8, Hash)) {
+        self.append_at(0, leaf_hash, closed);
+    }
+
+    /// As [`Growth::append`] for each leaf; whole tiles are hashed faster.
+    pub(crate) fn extend(&mut self, leaves: &[Hash], mut closed: impl FnMut(u8, Hash)) {
+        let to_next_tile = (self.size().wrapping_neg() % WIDTH) as usize;
+        let (before, rest) = leaves.split_at(to_next_tile.min(leaves.len()));
+        let (tiles, after) = rest.as_chunks::<{ WIDTH as usize }>();
+        before.iter().for_each(|leaf| self.append(*leaf, &mut closed));
+        for mut tile in tiles.iter().copied() {
+            let root = subtree_root(&mut tile);
+            closed(1, root);
+            self.append_at(1, root, &mut closed);
+        }
+        after.iter().for_each(|leaf| self.append(*leaf, &mut closed));
+    }
+
+    /// Adds an entry to a tile level; the levels below it are at the start of a tile.
+    fn append_at(&mut self, lowest: usize, mut entry: Hash, mut closed: impl FnMut(u8, Hash)) {
+        for level in lowest.. {
+            while level >= self.edges.len() {
                 self.edges.push(Frontier::default());
             }
             let edge = &mut self.edges[level];
@@ -107,6 +130,18 @@ mod tests {
                 let roots = leaves.chunks_exact(width).skip(start as usize / width).map(complete_root);
                 prop_assert!(closed.iter().copied().eq(roots), "level {level}");
             }
+        }
+    }
+
+    #[test]
+    fn leaves_in_runs_make_the_same_tree_as_one_by_one() {
+        let (mut by_one, mut by_run) = (Growth::default(), Growth::default());
+        for count in [512, 0, 1, 254, 1, 256, 3, 1_000, 66_000, 255] {
+            let leaves: Vec<_> = (0..count).map(|n| Hash::of(&(by_one.size() + n).to_be_bytes())).collect();
+            let (mut expected, mut closed) = (Vec::new(), Vec::new());
+            leaves.iter().for_each(|leaf| by_one.append(*leaf, |level, root| expected.push((level, root))));
+            by_run.extend(&leaves, |level, root| closed.push((level, root)));
+            assert_eq!((by_run.size(), by_run.peaks(), closed), (by_one.size(), by_one.peaks(), expected));
         }
     }
 }

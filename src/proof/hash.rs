@@ -12,6 +12,7 @@ use super::{
     encoding::{from_base64, shortened, to_base64},
     error::ProofError,
     sha256::sha256_two_blocks,
+    sha256_pair::sha256_pair,
 };
 
 /// Size of a hash, in bytes.
@@ -73,10 +74,28 @@ pub fn leaf_hash(data: &[u8]) -> Hash {
 /// The hash of an inner node: SHA-256(0x01 ‖ left ‖ right).
 #[must_use]
 pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
+    Hash(sha256_two_blocks(&node_message(left, right)))
+}
+
+/// The root of a complete subtree, from a power of two of hashes at one height. They are overwritten.
+pub(super) fn subtree_root(mut hashes: &mut [Hash]) -> Hash {
+    while hashes.len() > 2 {
+        let half = hashes.len() / 2;
+        for at in (0..half).step_by(2) {
+            let node = |at: usize| node_message(&hashes[2 * at], &hashes[2 * at + 1]);
+            [hashes[at], hashes[at + 1]] = sha256_pair([&node(at), &node(at + 1)]);
+        }
+        hashes = &mut hashes[..half];
+    }
+    hashes.get(1).map_or(hashes[0], |right| node_hash(&hashes[0], right))
+}
+
+#[inline]
+fn node_message(left: &Hash, right: &Hash) -> [u8; 1 + 2 * HASH_BYTES] {
     let mut message = [NODE_PREFIX; 1 + 2 * HASH_BYTES];
     message[1..=HASH_BYTES].copy_from_slice(&left.0);
     message[1 + HASH_BYTES..].copy_from_slice(&right.0);
-    Hash(sha256_two_blocks(&message))
+    message
 }
 
 impl fmt::Display for Hash {

@@ -18,6 +18,7 @@ use super::{
     error::ProofError,
     hash::{HASH_BYTES, Hash, LEAF_PREFIX},
     sha256::sha256_two_blocks,
+    sha256_pair::sha256_pair,
 };
 use crate::types::{Op, Seq, TimestampMs};
 
@@ -120,9 +121,19 @@ pub fn leaf(op: Op, seq: Seq, timestamp_ms: TimestampMs, key: &[u8], value: &[u8
 /// The RFC 6962 hash of a leaf: SHA-256(0x00 ‖ leaf).
 #[must_use]
 pub fn leaf_hash(leaf: &[u8; LEAF_BYTES]) -> Hash {
+    Hash(sha256_two_blocks(&leaf_message(leaf)))
+}
+
+/// The hashes of two leaves, in little more than the time of one.
+pub(crate) fn leaf_hash_pair(leaves: &[Leaf; 2]) -> [Hash; 2] {
+    sha256_pair([&leaf_message(&leaves[0].encode()), &leaf_message(&leaves[1].encode())])
+}
+
+#[inline]
+fn leaf_message(leaf: &[u8; LEAF_BYTES]) -> [u8; 1 + LEAF_BYTES] {
     let mut message = [LEAF_PREFIX; 1 + LEAF_BYTES];
     message[1..].copy_from_slice(leaf);
-    Hash(sha256_two_blocks(&message))
+    message
 }
 
 #[cfg(test)]

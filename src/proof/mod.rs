@@ -34,6 +34,7 @@ pub mod merkle_map;
 pub mod note;
 pub mod receipt;
 mod sha256;
+pub(crate) mod sha256_pair;
 pub mod submission;
 #[cfg(test)]
 mod tests;

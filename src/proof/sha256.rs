@@ -13,7 +13,7 @@
 use sha2::block_api::compress256;
 
 /// The chaining value before the first block: FIPS 180-4, section 5.3.3.
-const INITIAL: [u32; 8] =
+pub(super) const INITIAL: [u32; 8] =
     [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
 
 /// SHA-256 of a message whose padding ends with the second block: 56 to 119 bytes.

@@ -56,8 +56,8 @@ impl Edge {
     }
 
     pub(super) fn extend(&mut self, leaves: &[Hash], commitments: Vec<ValueCommitment>) {
-        for leaf in leaves {
-            let within = (self.growth.size() % CHUNK_LEAVES) as usize;
+        for (seq, leaf) in (self.growth.size()..).zip(leaves) {
+            let within = (seq % CHUNK_LEAVES) as usize;
             match self.chunks.back_mut() {
                 Some(chunk) if within > 0 => chunk.push(*leaf),
                 _ => {
@@ -68,13 +68,13 @@ impl Edge {
                     self.chunks.push_back(chunk);
                 }
             }
-            let Self { growth, subtrees, high, .. } = self;
-            growth.append(*leaf, |level, root| match level {
-                1 => subtrees.push_back(root),
-                2 => high.push(root),
-                _ => {}
-            });
         }
+        let Self { growth, subtrees, high, .. } = self;
+        growth.extend(leaves, |level, root| match level {
+            1 => subtrees.push_back(root),
+            2 => high.push(root),
+            _ => {}
+        });
         self.commitments.extend(commitments);
     }
 
