@@ -84,6 +84,7 @@ impl Seal {
         let commitments = self.tree.commitments(first, end);
         let mut commitments = commitments.iter().peekable();
         let mut writer = SegmentWriter::create(Arc::clone(sealed.io()), &path, head)?;
+        writer.reserve(leaves.len());
         let mut leaves = leaves.iter();
         let mut next = first;
         while next < end {

@@ -3,7 +3,7 @@
 //! Takes every record's key, holds them until the segment ends (48 bytes and the key each), sorts, and gives the blocks
 //! one after the other. A verifier makes the table anew in the same way and compares bytes.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, hint::black_box};
 
 use rkyv::rancor;
 
@@ -15,6 +15,7 @@ use crate::error::{Code, Error, Result};
 
 /// Bytes of a key that are compared without looking for the key itself.
 const PREFIX_BYTES: usize = 16;
+const PREFETCHED_KEYS: usize = 128;
 
 #[derive(Clone, Copy, Debug)]
 struct KeyVersion {
@@ -42,6 +43,12 @@ pub(super) struct KeyTableEnd {
 }
 
 impl KeyTable {
+    /// Makes room for so many records.
+    pub(super) fn reserve(&mut self, records: usize) {
+        self.held.reserve_exact(records);
+        self.arena.reserve(records * PREFIX_BYTES);
+    }
+
     /// Whether one more key of this many bytes can be held.
     pub(super) fn has_room(&self, key_bytes: usize) -> bool {
         self.arena.len() + key_bytes <= u32::MAX as usize
@@ -67,11 +74,20 @@ impl KeyTable {
     /// Those of `take`; [`Code::Internal`] when an archive cannot be built.
     pub(super) fn write(mut self, mut take: impl FnMut(&[u8]) -> Result<()>) -> Result<KeyTableEnd> {
         let arena = &self.arena;
-        self.held.sort_unstable_by(|a, b| compare(arena, a, b).then(a.version.cmp(&b.version)));
-        let (mut block, mut index, mut hashes) = (KeyBlock::default(), KeyIndex::default(), Vec::new());
+        self.held.sort_unstable_by(|a, b| match a.prefix == b.prefix {
+            true => compare(arena, a, b).then(a.version.cmp(&b.version)),
+            false => a.prefix.cmp(&b.prefix),
+        });
+        let (mut block, mut index, mut hashes) =
+            (KeyBlock::default(), KeyIndex::default(), Vec::with_capacity(self.held.len()));
         let mut archive = Vec::new();
         let mut last: Option<&KeyVersion> = None;
-        for held in &self.held {
+        for (number, held) in self.held.iter().enumerate() {
+            if number.is_multiple_of(PREFETCHED_KEYS) {
+                // Sorted keys lie all over the arena: loaded together, their waits for memory overlap.
+                let next = self.held[number..].iter().take(PREFETCHED_KEYS);
+                black_box(next.fold(0, |sum, held| sum ^ arena.get(held.at as usize).unwrap_or(&0)));
+            }
             let key = key_of(arena, held);
             let is_same_key = last.is_some_and(|last| compare(arena, last, held) == Ordering::Equal);
             if !is_same_key {

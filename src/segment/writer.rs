@@ -111,6 +111,11 @@ impl SegmentWriter {
         })
     }
 
+    /// Makes room for the keys of so many records, so that they are not moved as they come.
+    pub fn reserve(&mut self, records: usize) {
+        self.keys.reserve(records);
+    }
+
     /// Appends the next record with its leaf hash.
     ///
     /// # Errors
