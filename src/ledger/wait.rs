@@ -18,8 +18,8 @@ impl Wake for Unpark {
     }
 }
 
-/// Parks this thread until the future is done. The future must not need a runtime's timers or sockets, only be
-/// woken.
+/// Parks this thread until the future is done. A future that sets timers needs a runtime entered that other threads
+/// drive.
 pub fn wait<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));

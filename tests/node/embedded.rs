@@ -236,6 +236,20 @@ fn settings_are_those_of_a_server() {
 }
 
 #[test]
+fn a_writer_that_outruns_sealing_waits_on_a_thread_without_a_runtime() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut config = Config::default();
+    config.node.data_dir = dir.path().to_path_buf();
+    (config.storage.segment_size, config.storage.unsealed_bytes_max) = (64 << 10, 1 << 20);
+    let ledger = Ledger::open_with(&config).unwrap();
+    // Each is beyond the bound by itself, so the next finds no room.
+    let value = vec![7; 2 << 20];
+    for seq in 0..8 {
+        assert_eq!(ledger.put("large", &value).unwrap().0, seq);
+    }
+}
+
+#[test]
 fn proofs_are_of_what_is_there_now() {
     let ledger = Ledger::temp().unwrap();
     let none: [(&str, &str); 0] = [];
