@@ -6,6 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tokio::time::Instant;
+
 use super::{
     gauge::Gauge,
     worker::{Next, Notifier, Worker},
@@ -28,8 +30,24 @@ pub struct FeedIndex {
     seal: Notifier,
     merge: Notifier,
     gauge: Arc<Gauge>,
+    arrivals: Arrivals,
+}
+
+/// Tells a load from a quiet ledger.
+struct Arrivals {
     /// How many segments there were at the last look.
     segments: usize,
+    /// When that number last changed.
+    changed: Option<Instant>,
+}
+
+impl Arrivals {
+    fn is_load(&mut self, segments: usize, now: Instant) -> bool {
+        if std::mem::replace(&mut self.segments, segments) != segments {
+            self.changed = Some(now);
+        }
+        self.changed.is_some_and(|changed| now < changed + QUIET)
+    }
 }
 
 impl FeedIndex {
@@ -37,7 +55,7 @@ impl FeedIndex {
     #[must_use]
     pub fn new(sealed: Arc<Sealed>, seal: Notifier, merge: Notifier, gauge: Arc<Gauge>) -> Self {
         let segments = sealed.segments().len();
-        Self { sealed, seal, merge, gauge, segments }
+        Self { sealed, seal, merge, gauge, arrivals: Arrivals { segments, changed: None } }
     }
 }
 
@@ -52,7 +70,7 @@ impl Worker for FeedIndex {
         let _stay = self.gauge.enter(unindexed as u64, 0);
         budget::set_urgent(unindexed >= URGENT_SEGMENTS);
         let segments = self.sealed.segments().len();
-        let is_load = std::mem::replace(&mut self.segments, segments) != segments;
+        let is_load = self.arrivals.is_load(segments, Instant::now());
         if !self.sealed.feed_index(is_load)? {
             if self.sealed.index_trouble().is_none() {
                 return Ok(if is_load { Next::In(QUIET) } else { Next::Notified });
@@ -86,5 +104,19 @@ impl Worker for MergeIndex {
 
     fn work(&mut self) -> Result<Next> {
         Ok(if self.0.merge_index() { Next::Now } else { Next::Notified })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_look_between_two_segments_does_not_end_a_load() {
+        let (mut arrivals, now) = (Arrivals { segments: 3, changed: None }, Instant::now());
+        assert!(!arrivals.is_load(3, now));
+        assert!(arrivals.is_load(4, now));
+        assert!(arrivals.is_load(4, now + QUIET / 2));
+        assert!(!arrivals.is_load(4, now + QUIET));
     }
 }
