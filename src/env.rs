@@ -29,7 +29,7 @@ mod small_file;
 pub use self::{
     aligned::AlignedBuffer,
     appender::Appender,
-    read_ahead::ReadAhead,
+    read_ahead::{ReadAhead, read_past_cache},
     small_file::{make_private, read_small, replace_secret, replace_small},
 };
 

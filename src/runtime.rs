@@ -5,6 +5,7 @@
 pub mod budget;
 pub mod steps;
 mod tasks;
+mod write_behind;
 
 use std::time::Duration;
 
@@ -13,7 +14,10 @@ use tokio::{
     sync::oneshot,
 };
 
-pub use self::tasks::{Panicked, Task, Tasks, panic_text};
+pub use self::{
+    tasks::{Panicked, Task, Tasks, panic_text},
+    write_behind::write_behind,
+};
 use crate::error::{Code, Error, Result};
 
 /// Bytes of work above which other tasks of the thread should not have to wait for it: most of a millisecond.
@@ -29,6 +33,12 @@ pub fn without_blocking_others<T>(bytes: usize, work: impl FnOnce() -> T) -> T {
     } else {
         work()
     }
+}
+
+/// As [`without_blocking_others`], for encoding or applying an entry, which is little more than a copy: handing the thread's
+/// tasks on would cost more than a usual entry does.
+pub fn entry_work<T>(entry_bytes: usize, work: impl FnOnce() -> T) -> T {
+    without_blocking_others(entry_bytes / 4, work)
 }
 
 /// Runs work on a thread of its own, before which those go that serve somebody: for long work that nobody waits for. A

@@ -105,10 +105,10 @@ impl<Bd: Body<Data = Bytes> + Unpin> RequestBody<Bd> {
             return Err(Problem::transfer_coding());
         }
         loop {
-            // What is there already costs no timer.
+            // What is there already costs no timer, nor room for one in the future.
             let frame = match self.body.frame().now_or_never() {
                 Some(frame) => frame,
-                None => waiting(CLIENT, self.wait()).await?,
+                None => Box::pin(waiting(CLIENT, self.wait())).await?,
             };
             match frame {
                 None => {

@@ -74,7 +74,7 @@ where
             app.timed(Operation::Put, put).await
         }
         Method::DELETE => {
-            let delete = pin!(async {
+            let delete = Box::pin(async {
                 let key = key_in_path(key)?;
                 Query::parse(parts.uri.query(), &[])?;
                 write::delete(app, scope, &key, WriteOptions::from_headers(&parts.headers)?).await
@@ -123,7 +123,7 @@ where
     };
     let (key, options, permit, draft) = match read.await {
         Ok(read) => read,
-        Err(problem) => return Err(body.refuse(problem).await),
+        Err(problem) => return Err(Box::pin(body.refuse(problem)).await),
     };
     let done = write::submit(app, scope, permit, draft, options).await?;
     Ok(write::answer(StatusCode::CREATED, &key, &done))

@@ -37,7 +37,7 @@ use super::{
     },
 };
 use crate::{
-    env::{AlignedBuffer, BLOCK_BYTES, File, Io, OpenMode, refuses_direct},
+    env::{File, Io, OpenMode, read_past_cache},
     runtime::{HEAVY_BYTES, without_blocking_others},
 };
 
@@ -193,26 +193,15 @@ impl DirectoryStore {
             let what = format!("{name} in {} has {size} bytes, not {bytes} at {offset}", self.place);
             return Err(StoreError::new(Trouble::Broken, what));
         }
-        let read = if bytes >= PAST_CACHE_BYTES_MIN && offset.is_multiple_of(BLOCK_BYTES as u64) {
-            self.read_past_cache(name, &*file, offset, bytes as usize)
+        let read = if bytes >= PAST_CACHE_BYTES_MIN {
+            // What was written is read back from the disk itself, and not what the page cache has of it.
+            read_past_cache(&*self.io, &self.path(name), &*file, offset, bytes as usize)
+                .map(Bytes::from_owner)
         } else {
             let mut out = vec![0; bytes as usize];
             file.read_at(&mut out, offset).map(|()| out.into())
         };
         read.map_err(|error| self.failed("reading", name, &error))
-    }
-
-    /// What was written is read back from the disk itself, and not what the page cache has of it.
-    fn read_past_cache(&self, name: &Name, file: &dyn File, offset: u64, bytes: usize) -> io::Result<Bytes> {
-        let mut out = AlignedBuffer::default();
-        let (blocks, last) = out.space(bytes).split_at_mut(bytes - bytes % BLOCK_BYTES);
-        let direct = self.io.open(&self.path(name), OpenMode::ReadDirect);
-        match direct.and_then(|direct| direct.read_at(blocks, offset)) {
-            Err(error) if refuses_direct(&error) => file.read_at(blocks, offset)?,
-            read => read?,
-        }
-        file.read_at(last, offset + blocks.len() as u64)?;
-        Ok(Bytes::from_owner(out))
     }
 
     /// What others decide by. Blocks.

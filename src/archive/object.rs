@@ -33,7 +33,7 @@ use super::{
 use crate::{
     env::{File, Io, OpenMode, ReadAhead},
     error::{Code, Error, Result},
-    runtime::{budget, without_blocking_others},
+    runtime::{budget, without_blocking_others, write_behind},
     segment::{
         Packing, Segment, SegmentSummary,
         format::{HEADER_BYTES, TRAILER_BYTES},
@@ -114,10 +114,11 @@ impl Staged {
         // From here on the file goes with this, whole or not.
         let mut staged = Self { object, digest: summary.digest, file, io, path: path.to_path_buf() };
         let mut writer = Writer::past_cache(past_cache, staged.file.clone());
-        match ahead(&*staged.io, segment) {
-            Some(file) => segment.pack_from(&file, packing, &mut writer)?,
-            None => segment.pack(packing, &mut writer)?,
-        }
+        let packed = write_behind(&mut writer, |mut out| match ahead(&*staged.io, segment) {
+            Some(file) => segment.pack_from(&file, packing, &mut out),
+            None => segment.pack(packing, &mut out),
+        });
+        packed.map_err(failed)??;
         (staged.object.bytes, staged.object.hash) = writer.finish().map_err(failed)?;
         Ok(staged)
     }

@@ -21,7 +21,7 @@ use super::{
     vitals::Vitals,
 };
 use crate::{
-    env::{Lane, Network, OpenMode, PeerHandler},
+    env::{Lane, Network, OpenMode, PeerHandler, read_past_cache},
     error::{Code, Error, Result},
     runtime::without_blocking_others,
     sealed::Sealed,
@@ -127,6 +127,13 @@ fn part(sealed: &Sealed, id: SegmentId, offset: u64, bytes: u32) -> Result<Bytes
     }
     let path = sealed.dir().join(file_name(id));
     let file = sealed.io().open(&path, OpenMode::Read);
-    let part = file.and_then(|file| encode_part(bytes, |out| file.read_at(out, offset)));
+    let part = file.and_then(|file| {
+        encode_part(bytes, |out| {
+            // The whole ledger passes here once, and must not displace what clients read.
+            let read = read_past_cache(&**sealed.io(), &path, &*file, offset, out.len())?;
+            out.copy_from_slice(read.bytes());
+            Ok(())
+        })
+    });
     part.map_err(|error| Error::io(format!("reading {}", path.display()), &error))
 }

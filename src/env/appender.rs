@@ -7,9 +7,23 @@
 use std::{io, sync::Arc};
 
 use super::{AlignedBuffer, BLOCK_BYTES, File, refuses_direct};
+use crate::runtime::budget;
 
 /// Written together. Each direct write that grows a file costs the file system a commit.
 const WRITE_BYTES: usize = 4 << 20;
+
+/// Writes at once or, while many clients wait, in small pieces that each reach the disk before the next.
+fn write_in_pieces(file: &dyn File, bytes: &[u8], offset: u64) -> io::Result<()> {
+    let piece_bytes = budget::disk_piece(bytes.len());
+    if piece_bytes == bytes.len() {
+        return file.write_at(bytes, offset);
+    }
+    for (piece, at) in bytes.chunks(piece_bytes).zip((offset..).step_by(piece_bytes)) {
+        file.write_at(piece, at)?;
+        file.sync()?;
+    }
+    Ok(())
+}
 
 /// Appends to a file through a buffer.
 #[derive(Debug)]
@@ -88,7 +102,7 @@ impl Appender {
             && self.written.is_multiple_of(BLOCK_BYTES as u64)
         {
             let (blocks, last) = rest.split_at(self.held - self.held % BLOCK_BYTES);
-            match direct.write_at(blocks, self.written) {
+            match write_in_pieces(&**direct, blocks, self.written) {
                 Ok(()) => {
                     self.written += blocks.len() as u64;
                     rest = last;
@@ -98,7 +112,7 @@ impl Appender {
             }
         }
         if !rest.is_empty() {
-            self.file.write_at(rest, self.written)?;
+            write_in_pieces(&*self.file, rest, self.written)?;
         }
         self.written += rest.len() as u64;
         self.held = 0;

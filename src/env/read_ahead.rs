@@ -3,20 +3,51 @@
 
 use std::{
     io::{self, ErrorKind},
+    path::Path,
     sync::Arc,
 };
 
 use parking_lot::Mutex;
 
-use super::{AlignedBuffer, BLOCK_BYTES, File, refuses_direct};
+use super::{AlignedBuffer, BLOCK_BYTES, File, Io, OpenMode, refuses_direct};
+use crate::runtime::budget;
 
-/// Read together.
-const READ_BYTES: usize = 2 << 20;
+/// Read together. A busy disk serves its users in turn, so this decides the archive's share beside a bulk load.
+const READ_BYTES: usize = 8 << 20;
+
+/// Reads one range of the file at `path`, which is open as `file`, past the page cache as far as it consists of whole blocks.
+///
+/// # Errors
+/// The file's.
+pub fn read_past_cache(
+    io: &dyn Io,
+    path: &Path,
+    file: &dyn File,
+    offset: u64,
+    bytes: usize,
+) -> io::Result<AlignedBuffer> {
+    let mut out = AlignedBuffer::default();
+    let whole = if offset.is_multiple_of(BLOCK_BYTES as u64) { bytes - bytes % BLOCK_BYTES } else { 0 };
+    let (blocks, last) = out.space(bytes).split_at_mut(whole);
+    let piece_bytes = budget::disk_piece(whole).max(BLOCK_BYTES);
+    let read = io.open(path, OpenMode::ReadDirect).and_then(|direct| {
+        blocks.chunks_mut(piece_bytes).enumerate().try_for_each(|(number, piece)| {
+            budget::pause();
+            direct.read_at(piece, offset + (number * piece_bytes) as u64)
+        })
+    });
+    match read {
+        Err(error) if refuses_direct(&error) => file.read_at(blocks, offset)?,
+        read => read?,
+    }
+    file.read_at(last, offset + whole as u64)?;
+    Ok(out)
+}
 
 /// See the head of this file. Reads that go on where the last one ended are cheap; others cost a piece each.
 #[derive(Debug)]
 pub struct ReadAhead {
-    /// Open as [`OpenMode::ReadDirect`](super::OpenMode::ReadDirect).
+    /// Open as [`OpenMode::ReadDirect`].
     direct: Arc<dyn File>,
     /// The file opened without direct I/O: for its last bytes, and on file systems that have none.
     file: Arc<dyn File>,
@@ -43,7 +74,7 @@ impl ReadAhead {
     /// Reads the piece that a byte is in.
     fn read_piece(&self, piece: &mut Piece, at: u64) -> io::Result<()> {
         piece.offset = at - at % BLOCK_BYTES as u64;
-        let bytes = (self.len - piece.offset).min(READ_BYTES as u64) as usize;
+        let bytes = (self.len - piece.offset).min(budget::disk_piece(READ_BYTES) as u64) as usize;
         let offset = piece.offset;
         let (blocks, last) = piece.bytes.space(bytes).split_at_mut(bytes - bytes % BLOCK_BYTES);
         let read = match self.direct.read_at(blocks, offset) {

@@ -11,7 +11,7 @@ use super::{backpressure::is_full, gauge::Gauge, worker::Notifier};
 use crate::{
     error::{Code, Error, Result},
     raft::Replica,
-    runtime::without_blocking_others,
+    runtime::entry_work,
     state::{
         State,
         archived::Archived,
@@ -62,14 +62,10 @@ impl Apply {
 
     fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
         match entry.first() {
-            Some(&KIND_BATCH) => {
-                without_blocking_others(entry.len(), || self.state.apply(&BatchView::open(entry)?))
-            }
+            Some(&KIND_BATCH) => entry_work(entry.len(), || self.state.apply(&BatchView::open(entry)?)),
             Some(&KIND_FORWARDED) if self.feature_level >= FORWARDED_LEVEL => {
                 let (mark, batch) = Mark::split(&entry)?;
-                without_blocking_others(entry.len(), || {
-                    self.state.apply_forwarded(&mark, &BatchView::open(batch)?)
-                })
+                entry_work(entry.len(), || self.state.apply_forwarded(&mark, &BatchView::open(batch)?))
             }
             Some(&KIND_SETTINGS) => {
                 let settings = Settings::decode(&entry)?;

@@ -85,15 +85,19 @@ impl Backpressure {
             Size::Small => self.bytes_max + self.bytes_max / KEPT_FOR_SMALL,
             Size::Large => self.bytes_max,
         };
-        let is_full = || is_full(&self.state, bytes_max);
-        if !is_full() {
+        if !is_full(&self.state, bytes_max) {
             return Ok(());
         }
+        // Boxed: a write that finds room does not carry it.
+        Box::pin(self.wait_below(bytes_max)).await
+    }
+
+    async fn wait_below(&self, bytes_max: u64) -> Result<()> {
         let mut sealed = self.sealed.clone();
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             sealed.mark_unchanged();
-            if !is_full() {
+            if !is_full(&self.state, bytes_max) {
                 return Ok(());
             }
             match timeout(LOOK_EVERY, sealed.changed()).await {

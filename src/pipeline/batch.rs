@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::{
     gathering::{Bounds, Gathering},
     gauge::Gauge,
+    lone_writer::LoneWriter,
     message::ToBatch,
     replicate::Replicate,
     stage::Stage,
@@ -22,13 +23,20 @@ pub struct BatchStage {
     next: Replicate,
     /// Whether those who wait for the entries in flight were told not to, and none was settled since.
     given_up: bool,
+    lone_writer: Option<LoneWriter>,
     gauge: Arc<Gauge>,
 }
 
 impl BatchStage {
     /// A stage that gives its entries to `next`.
     pub fn new(bounds: Bounds, next: Replicate, gauge: Arc<Gauge>) -> Self {
-        Self { gathering: Gathering::new(bounds), next, given_up: false, gauge }
+        Self {
+            gathering: Gathering::new(bounds),
+            next,
+            given_up: false,
+            lone_writer: LoneWriter::where_it_pays(),
+            gauge,
+        }
     }
 }
 
@@ -37,17 +45,26 @@ impl Stage for BatchStage {
     const NAME: &'static str = "batch";
 
     fn take(&mut self, message: ToBatch) {
+        let now = Instant::now();
         match message {
             ToBatch::Settled(size) => {
-                self.gathering.settled(size);
+                self.gathering.settled(size, now);
                 self.given_up = false;
+                if let Some(lone) = self.lone_writer.as_mut().filter(|_| !self.gathering.gathers()) {
+                    lone.note_answer(now);
+                }
             }
             ToBatch::GiveUp { refused, unknown } => {
                 self.gathering.refuse_all(&refused);
                 self.next.answer_unknown(&unknown);
                 self.given_up = true;
             }
-            ToBatch::Write(write) => self.gathering.add(write, &self.gauge, Instant::now()),
+            ToBatch::Write(write) => {
+                self.gathering.add(write, &self.gauge, now);
+                if let Some(lone) = &mut self.lone_writer {
+                    lone.note_write(now);
+                }
+            }
         }
     }
 
@@ -59,6 +76,10 @@ impl Stage for BatchStage {
 
     fn wake_at(&self) -> Option<Instant> {
         self.gathering.wake_at()
+    }
+
+    fn awake_until(&self) -> Option<Instant> {
+        self.lone_writer.as_ref()?.expected_by()
     }
 
     fn is_empty(&self) -> bool {

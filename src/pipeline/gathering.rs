@@ -7,6 +7,9 @@
 //!
 //! Small requests and large ones gather apart. In one entry each record of its own would wait for thousands of others,
 //! and in one queue for as many entries of these as may be in flight.
+//!
+//! Most of what a large entry costs comes after its answer: hashing, sealing, indexing, archiving. So while many small requests
+//! wait, large entries keep a distance from each other, which leaves the small ones about half of the machine.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -22,6 +25,13 @@ use crate::{
     error::{Error, Result},
     state::batch::{Batch, Draft},
 };
+
+/// Small requests in one entry that are a crowd: fewer get their part of the distance.
+const CROWD: u32 = 16;
+/// Beside a crowd, the distance after a large entry is so many times as long as that entry took.
+const DISTANCE_FACTOR: u32 = 3;
+/// An entry that takes longer waits for a far quorum or a stalled disk, which no distance helps.
+const TOOK_MAX: Duration = Duration::from_millis(5);
 
 /// When an entry closes.
 #[derive(Clone, Copy, Debug)]
@@ -110,13 +120,26 @@ pub struct Gathering {
     bounds: Bounds,
     small: Lane,
     large: Lane,
+    /// When the last large entry closed.
+    large_closed: Option<Instant>,
+    /// The most requests in one small entry of late: halved by each large one.
+    crowd: usize,
+    /// No large entry closes before this.
+    large_from: Option<Instant>,
 }
 
 impl Gathering {
     /// Nothing gathers yet.
     #[must_use]
     pub fn new(bounds: Bounds) -> Self {
-        Self { bounds, small: Lane::default(), large: Lane::default() }
+        Self {
+            bounds,
+            small: Lane::default(),
+            large: Lane::default(),
+            large_closed: None,
+            crowd: 0,
+            large_from: None,
+        }
     }
 
     /// Takes a request in.
@@ -135,32 +158,43 @@ impl Gathering {
 
     /// Takes the next entry out if it is time for it.
     pub fn close(&mut self, now: Instant) -> Option<Closed> {
-        let Self { bounds, small, large } = self;
+        let has_small = self.has_small();
+        self.large_from.take_if(|from| *from <= now);
+        let Self { bounds, small, large, .. } = self;
         let inflight = small.inflight + large.inflight;
         if inflight >= bounds.inflight_max {
             return None;
         }
-        let (small_max, large_max) = match (small.is_in_use(), large.is_in_use()) {
+        let (small_max, large_max) = match (has_small, large.is_in_use()) {
             (true, true) => (bounds.inflight_max - 1, 1),
             _ => (bounds.inflight_max, bounds.inflight_max),
         };
         let (lane, size) = if small.is_due(bounds, small_max, now) {
             (small, Size::Small)
-        } else if large.is_due(bounds, large_max, now) {
+        } else if self.large_from.is_none() && large.is_due(bounds, large_max, now) {
             (large, Size::Large)
         } else {
             return None;
         };
         let (batch, waiting) = lane.take(bounds);
+        match size {
+            Size::Small => self.crowd = self.crowd.max(waiting.len()),
+            Size::Large => (self.large_closed, self.crowd) = (Some(now), self.crowd / 2),
+        }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
         Some(Closed { batch, waiting, alone, size })
     }
 
     /// An entry in flight has been answered.
-    pub fn settled(&mut self, size: Size) {
+    pub fn settled(&mut self, size: Size, now: Instant) {
         match size {
             Size::Small => self.small.inflight -= 1,
-            Size::Large => self.large.inflight -= 1,
+            Size::Large => {
+                self.large.inflight -= 1;
+                let took = self.large_closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
+                let distance = took * DISTANCE_FACTOR * self.crowd.min(CROWD as usize) as u32 / CROWD;
+                self.large_from = (self.crowd > 1).then(|| now + distance);
+            }
         }
     }
 
@@ -175,12 +209,22 @@ impl Gathering {
         }
     }
 
-    /// When the oldest request has lingered long enough.
+    /// When the oldest request has lingered long enough, or large ones have kept their distance.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
-        let Self { bounds, small, large } = self;
-        let since = [small, large].into_iter().filter_map(|lane| Some(lane.backlog.front()?.since)).min()?;
-        (!bounds.linger.is_zero() && self.inflight() < bounds.inflight_max).then(|| since + bounds.linger)
+        let Self { bounds, small, large, large_from, .. } = self;
+        let lingers = !bounds.linger.is_zero() && self.inflight() < bounds.inflight_max;
+        let lingered =
+            |lane: &Lane| lane.backlog.front().filter(|_| lingers).map(|first| first.since + bounds.linger);
+        // A large entry in flight beside small ones wakes the stage when it is settled.
+        let is_held = large.inflight > 0 && self.has_small();
+        let large = large_from.or(lingered(large)).filter(|_| !large.backlog.is_empty() && !is_held);
+        lingered(small).into_iter().chain(large).min()
+    }
+
+    /// Whether small requests are there, or several were a moment ago and are likely to come back.
+    const fn has_small(&self) -> bool {
+        self.small.is_in_use() || self.crowd > 1
     }
 
     /// Entries that are proposed and not answered.
@@ -238,7 +282,7 @@ mod tests {
         );
         gathering.add(write(9), &gauge, now);
         assert_eq!(closed_ops(gathering.close(now)), None, "two in flight: waits although full");
-        gathering.settled(Size::Small);
+        gathering.settled(Size::Small, now);
         assert_eq!(closed_ops(gathering.close(now)), Some(vec![(0, 9)]), "one request is never split");
         assert!(!gathering.gathers() && gathering.inflight() == 2);
         assert_eq!((gauge.read().depth, gauge.read().passed), (0, 14));
@@ -285,13 +329,13 @@ mod tests {
         assert_eq!(sizes(&mut gathering), [Size::Large; 4], "they have it all for themselves");
         (0..3).for_each(|_| gathering.add(write(1), &gauge, now));
         assert_eq!(sizes(&mut gathering), []);
-        gathering.settled(Size::Large);
+        gathering.settled(Size::Large, now);
         assert_eq!(sizes(&mut gathering), [Size::Small], "all three");
-        (0..2).for_each(|_| gathering.settled(Size::Large));
+        (0..2).for_each(|_| gathering.settled(Size::Large, now));
         assert_eq!(sizes(&mut gathering), [], "one large one beside them is enough");
-        gathering.settled(Size::Large);
+        gathering.settled(Size::Large, now);
         assert_eq!(sizes(&mut gathering), [Size::Large]);
-        gathering.settled(Size::Small);
+        gathering.settled(Size::Small, now);
         assert_eq!(sizes(&mut gathering), [Size::Large], "nobody else is there any more");
     }
 
@@ -307,10 +351,31 @@ mod tests {
             let turns = (0..9).find(|_| {
                 gathering.add(write(1), &gauge, now);
                 let size = if gathering.small.inflight > 0 { Size::Small } else { Size::Large };
-                gathering.settled(size);
+                gathering.settled(size, now);
                 gathering.close(now).is_some_and(|closed| closed.batch.bytes() > Size::SMALL_BYTES_MAX)
             });
             assert!(turns.is_some(), "{inflight_max}");
         }
+    }
+
+    #[test]
+    fn large_entries_keep_a_distance_while_a_crowd_writes_and_no_longer() {
+        let bounds = Bounds { ops_max: 100, bytes_max: Size::SMALL_BYTES_MAX, inflight_max: 4, ..BOUNDS };
+        let (mut gathering, gauge, mut now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
+        let took = Duration::from_millis(2);
+        (0..2 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
+        (0..20).for_each(|_| gathering.add(write_of(1, &[0; Size::SMALL_BYTES_MAX]), &gauge, now));
+        assert_eq!(gathering.close(now).unwrap().size, Size::Small);
+        gathering.settled(Size::Small, now);
+        for part in [1, 2, 4, 8] {
+            assert_eq!(gathering.close(now).unwrap().size, Size::Large);
+            assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "one at a time");
+            now += took;
+            gathering.settled(Size::Large, now);
+            assert!(gathering.close(now).is_none());
+            now += took * DISTANCE_FACTOR / part;
+            assert_eq!(gathering.wake_at(), Some(now));
+        }
+        assert_eq!(std::iter::from_fn(|| gathering.close(now)).count(), 4, "the crowd is forgotten");
     }
 }

@@ -35,6 +35,7 @@ pub mod gauge;
 mod hand_over;
 pub mod index;
 pub mod ingest;
+mod lone_writer;
 pub mod message;
 mod no_quorum;
 pub mod prove;

@@ -20,7 +20,7 @@ use super::{
 use crate::{
     error::{Error, Result},
     raft::{Consensus, Proposal, Refusal},
-    runtime::{Tasks, without_blocking_others},
+    runtime::{Tasks, entry_work},
     state::{State, outcome::Outcome},
 };
 
@@ -68,7 +68,7 @@ impl Replicate {
         let leads = consensus.can_commit();
         // The leader sets the time.
         let time = if leads { clock.stamp(state.last_time_ms()) } else { 0 };
-        let entry = match without_blocking_others(bytes, || batch.encode(time)) {
+        let entry = match entry_work(bytes, || batch.encode(time)) {
             Ok(entry) => entry,
             Err(error) => {
                 refuse(waiting, &error);

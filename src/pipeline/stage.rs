@@ -34,6 +34,11 @@ pub trait Stage: Send + 'static {
     /// When it has to act again although no message comes.
     fn wake_at(&self) -> Option<Instant>;
 
+    /// Until when a message is so likely that the thread should not go to sleep.
+    fn awake_until(&self) -> Option<Instant> {
+        None
+    }
+
     /// Whether nothing is left in it. A closed stage runs until this holds.
     fn is_empty(&self) -> bool;
 }
@@ -115,6 +120,10 @@ async fn drive<S: Stage>(
     let mut taken = Vec::with_capacity(TAKE_MAX);
     let mut closing = *close.borrow();
     while !(closing && queue.is_empty() && stage.is_empty()) {
+        while stage.awake_until().is_some_and(|until| queue.is_empty() && Instant::now() < until) {
+            // The runtime polls its sockets before it comes back here.
+            tokio::task::yield_now().await;
+        }
         let wake_at = stage.wake_at();
         tokio::select! {
             // Messages before ticks before closing, always in this order: a simulated run must not toss coins.

@@ -23,6 +23,7 @@ use tokio::sync::oneshot;
 use super::{Entry, LogId, Sabotage, TypeConfig, Vote, codec};
 use crate::{
     error::Error,
+    runtime::budget,
     trace::Timeline,
     types::NodeId,
     wal::{self, Wal, WalState},
@@ -187,6 +188,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in entries {
             end = entry.log_id.index + 1;
             alone &= matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.alone);
+            if let EntryPayload::Normal(proposal) = &entry.payload {
+                budget::note_entry(proposal.bytes.len());
+            }
             if let EntryPayload::Membership(membership) = &entry.payload {
                 self.note_voters(membership.voter_ids());
             }

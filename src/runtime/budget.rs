@@ -20,6 +20,9 @@ const SLICE: Duration = Duration::from_millis(2);
 
 /// Single requests a second from which on clients are many.
 const MANY_PER_SEC: u64 = 1_000;
+/// The same in entries of at most [`SMALL_ENTRY_BYTES`].
+const MANY_ENTRIES_PER_SEC: u64 = 100;
+const SMALL_ENTRY_BYTES: usize = 32 << 10;
 
 /// For each part of the time that it works, a thread rests so many parts beside many clients.
 const REST_PARTS: u32 = 7;
@@ -32,6 +35,10 @@ const LOAD_PER_SEC: u64 = 10;
 
 /// Work that counts at most: a thread that had to wait for a core or the disk has given way already.
 const WORKED_MAX: Duration = Duration::from_millis(4);
+/// Read or written at once beside many clients: about a millisecond of a slow SSD.
+const DISK_PIECE_BYTES: usize = 512 << 10;
+/// Longer than a large write, during which nobody is answered although many wait.
+const DISK_LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// Single requests that this process has answered, to whichever of its nodes they came.
 static ANSWERED: AtomicU64 = AtomicU64::new(0);
@@ -39,9 +46,22 @@ static ANSWERED: AtomicU64 = AtomicU64::new(0);
 /// Bulk requests that it has answered.
 static ANSWERED_IN_BULK: AtomicU64 = AtomicU64::new(0);
 
+/// Small entries that went into its logs: all that a follower sees of clients who wait.
+static SMALL_ENTRIES: AtomicU64 = AtomicU64::new(0);
+
 thread_local! {
     /// Of a thread that stands behind others: when it began the slice that it is in.
     static SLICE_BEGAN: Cell<Option<Begin>> = const { Cell::new(None) };
+    /// Of such a thread: what [`disk_piece`] saw last.
+    static DISK_LOOK: Cell<Option<DiskLook>> = const { Cell::new(None) };
+}
+
+#[derive(Clone, Copy, Debug)]
+struct DiskLook {
+    at: Instant,
+    answers: Answers,
+    small_entries: u64,
+    clients_wait: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -79,10 +99,26 @@ pub fn note_answer(is_bulk: bool) {
     answered.fetch_add(1, Relaxed);
 }
 
+/// An entry goes into a log.
+pub fn note_entry(bytes: usize) {
+    SMALL_ENTRIES.fetch_add(u64::from(bytes <= SMALL_ENTRY_BYTES), Relaxed);
+}
+
+/// Whether the calling thread stands behind others; in a simulation none does.
+pub(super) fn is_behind_others() -> bool {
+    SLICE_BEGAN.get().is_some()
+}
+
 /// The calling thread stands behind others from now on; behind all of them, if it `is_last`.
 pub(super) fn begin(is_last: bool) {
     let now = Instant::now();
     SLICE_BEGAN.set(Some(Begin { at: now, looked: (now, Answers::now()), is_last, is_urgent: false }));
+    DISK_LOOK.set(Some(DiskLook {
+        at: now,
+        answers: Answers::now(),
+        small_entries: SMALL_ENTRIES.load(Relaxed),
+        clients_wait: false,
+    }));
 }
 
 /// Says of the calling thread's work whether so much has gathered that clients will soon have to wait for it: then it does
@@ -106,14 +142,31 @@ pub fn pause() {
     SLICE_BEGAN.set(Some(Begin { at: Instant::now(), looked: (now, answered), ..begin }));
 }
 
+/// How many of `bytes` the calling thread should read or write at once: few while many clients wait, because a commit queues
+/// behind whatever the disk is at. Whole blocks, unless it is all of them.
+#[must_use]
+pub fn disk_piece(bytes: usize) -> usize {
+    let Some(mut look) = DISK_LOOK.get() else { return bytes };
+    let now = Instant::now();
+    if now - look.at >= DISK_LOOK_EVERY {
+        let (answers, small_entries) = (Answers::now(), SMALL_ENTRIES.load(Relaxed));
+        let clients_wait = is_above(answers.since(look.answers).single, now - look.at, MANY_PER_SEC)
+            || is_above(small_entries.wrapping_sub(look.small_entries), now - look.at, MANY_ENTRIES_PER_SEC);
+        look = DiskLook { at: now, answers, small_entries, clients_wait };
+        DISK_LOOK.set(Some(look));
+    }
+    if look.clients_wait { bytes.min(DISK_PIECE_BYTES) } else { bytes }
+}
+
+fn is_above(answers: u64, within: Duration, per_sec: u64) -> bool {
+    u128::from(answers) * 1_000_000 > u128::from(per_sec) * within.as_micros()
+}
+
 /// How long to rest after some work, when so many requests were answered within a time.
 fn rest_after(worked: Duration, answers: Answers, within: Duration, is_last: bool) -> Duration {
-    let is_above = |answers: u64, per_sec: u64| {
-        u128::from(answers) * 1_000_000 > u128::from(per_sec) * within.as_micros()
-    };
-    let parts = if is_above(answers.single, MANY_PER_SEC) {
+    let parts = if is_above(answers.single, within, MANY_PER_SEC) {
         REST_PARTS
-    } else if is_last && is_above(answers.bulk, LOAD_PER_SEC) {
+    } else if is_last && is_above(answers.bulk, within, LOAD_PER_SEC) {
         REST_PARTS_BESIDE_LOAD
     } else {
         0

@@ -144,6 +144,26 @@ impl AsyncRead for Stream {
     }
 }
 
+/// `send` is cheaper than `writev`, which passes through the file layer: worth a copy of a short answer.
+fn send_vectored(
+    socket: &mut TcpStream,
+    cx: &mut Context<'_>,
+    bufs: &[IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
+    const JOINED_BYTES_MAX: usize = 768;
+    let socket = Pin::new(socket);
+    match bufs {
+        [only] => socket.poll_write(cx, only),
+        [head, body] if head.len() + body.len() <= JOINED_BYTES_MAX => {
+            let joined = &mut [0; JOINED_BYTES_MAX][..head.len() + body.len()];
+            joined[..head.len()].copy_from_slice(head);
+            joined[head.len()..].copy_from_slice(body);
+            socket.poll_write(cx, joined)
+        }
+        _ => socket.poll_write_vectored(cx, bufs),
+    }
+}
+
 impl AsyncWrite for Stream {
     #[inline]
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
@@ -160,7 +180,7 @@ impl AsyncWrite for Stream {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match self.get_mut() {
-            Self::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, bufs),
+            Self::Plain(socket) => send_vectored(socket, cx, bufs),
             Self::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, bufs),
         }
     }
@@ -241,11 +261,7 @@ impl AsyncWrite for ReadAhead {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        match bufs {
-            // `send` is cheaper than `writev`, which passes through the file layer.
-            [record] => self.poll_write(cx, record),
-            _ => Pin::new(&mut self.socket).poll_write_vectored(cx, bufs),
-        }
+        send_vectored(&mut self.socket, cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -20,7 +20,10 @@ use crossbeam_channel::Sender;
 use parking_lot::{Condvar, Mutex};
 
 use super::files::{LogDir, is_no_space};
-use crate::env::{AlignedBuffer, File};
+use crate::{
+    env::{AlignedBuffer, File},
+    runtime::{Priority, budget, give_way_to_others},
+};
 
 /// Freed files kept for reuse. A burst that purges more gives the rest back to the file system.
 const SPARES_MAX: usize = 4;
@@ -74,7 +77,10 @@ impl FilePool {
         }
         let (requests, requested) = crossbeam_channel::unbounded::<()>();
         let of_helper = filler.clone();
-        let work = move || requested.iter().for_each(|()| of_helper.fill_ahead());
+        let work = move || {
+            give_way_to_others(Priority::Equal);
+            requested.iter().for_each(|()| of_helper.fill_ahead());
+        };
         let thread = std::thread::Builder::new().name("wal-files".into()).spawn(work)?;
         Ok(Self { filler, helper: Some((requests, thread)) })
     }
@@ -195,7 +201,7 @@ fn fill(file: &dyn File, bytes: u64) -> io::Result<()> {
     let zeros = AlignedBuffer::zeros(piece);
     let mut at = 0;
     while at < bytes {
-        let count = (bytes - at).min(piece as u64);
+        let count = (bytes - at).min(budget::disk_piece(piece) as u64);
         file.write_at(&zeros.bytes()[..count as usize], at)?;
         at += count;
     }
