@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{backpressure::is_full, gauge::Gauge, worker::Notifier};
+use super::{gauge::Gauge, worker::Notifier};
 use crate::{
     error::{Code, Error, Result},
     raft::Replica,
@@ -121,6 +121,6 @@ impl Replica for Apply {
     }
 
     fn is_full(&self) -> bool {
-        is_full(&self.state, self.unsealed_bytes_max)
+        self.state.is_full(self.unsealed_bytes_max)
     }
 }

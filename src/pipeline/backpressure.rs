@@ -27,19 +27,8 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 /// How long it waits before it looks whether the disk is full: then nobody knows how long that takes.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
-/// Segments that the bound leaves room for, whatever is configured: one fills while others are written.
-const SEGMENTS_MIN: u64 = 4;
-
 /// Beyond the bound, one part in so many is left for small requests.
 const KEPT_FOR_SMALL: u64 = 8;
-
-/// Whether more than `bytes_max` of `state` are not sealed.
-pub(super) fn is_full(state: &State, bytes_max: u64) -> bool {
-    let bytes = state.unsealed_bytes();
-    // The cluster's segments may be larger than this node's configuration thinks.
-    bytes > bytes_max
-        && state.settings().is_none_or(|settings| bytes > settings.segment_bytes.saturating_mul(SEGMENTS_MIN))
-}
 
 /// The bound. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -60,7 +49,7 @@ impl Backpressure {
     }
 
     fn is_full(&self) -> bool {
-        is_full(&self.state, self.bytes_max)
+        self.state.is_full(self.bytes_max)
     }
 
     /// Whether there is room, or soon will be.
@@ -85,7 +74,7 @@ impl Backpressure {
             Size::Small => self.bytes_max + self.bytes_max / KEPT_FOR_SMALL,
             Size::Large => self.bytes_max,
         };
-        if !is_full(&self.state, bytes_max) {
+        if !self.state.is_full(bytes_max) {
             return Ok(());
         }
         // Boxed: a write that finds room does not carry it.
@@ -97,7 +86,7 @@ impl Backpressure {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
             sealed.mark_unchanged();
-            if !is_full(&self.state, bytes_max) {
+            if !self.state.is_full(bytes_max) {
                 return Ok(());
             }
             match timeout(LOOK_EVERY, sealed.changed()).await {

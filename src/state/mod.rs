@@ -495,6 +495,19 @@ impl State {
         self.unsealed_bytes.load(Ordering::Relaxed)
     }
 
+    /// Whether writers should wait for sealing: more than `bytes_max` are not sealed.
+    #[must_use]
+    pub fn is_full(&self, bytes_max: u64) -> bool {
+        /// Segments that there is room for, whatever is configured: one fills while others are written.
+        const SEGMENTS_MIN: u64 = 4;
+        let bytes = self.unsealed_bytes();
+        // The cluster's segments may be larger than this node's configuration thinks.
+        bytes > bytes_max
+            && self.settings().is_none_or(|settings| bytes > settings.segment_bytes.saturating_mul(SEGMENTS_MIN))
+            // Only more writes end the open segment: waiting for it would never end.
+            && self.oldest_closed().is_some()
+    }
+
     /// Sizes, gathered without stopping anyone for long.
     #[must_use]
     pub fn sizes(&self) -> Sizes {

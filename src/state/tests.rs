@@ -309,6 +309,30 @@ proptest! {
 }
 
 #[test]
+fn writers_never_wait_for_a_segment_that_failed_conditions_keep_open() {
+    let state = new_state(1);
+    state.apply_settings(Settings { segment_bytes: 1 << 14, ..Settings::BUILT_IN });
+    for index in 0.. {
+        assert!(!state.is_full(0), "nothing can be sealed");
+        let (mut batch, mut written, mut refused) = (Batch::default(), Draft::new(), Draft::new());
+        written.put(b"a", b"").unwrap();
+        refused.put(b"a", &[0; 500]).unwrap();
+        refused.set_condition(Condition::Absent);
+        batch.append(written);
+        batch.append(refused);
+        let batch = BatchView::open(batch.encode(1).unwrap()).unwrap();
+        state.apply(&batch).unwrap();
+        if state
+            .end_entry(LogId { term: 1, index: LogIndex(index) }, batch.bytes() as u64, || Ok(Vec::new()))
+            .unwrap()
+        {
+            break;
+        }
+    }
+    assert!(state.is_full(0));
+}
+
+#[test]
 fn readers_never_see_half_a_batch() {
     // So large that readers come while it is applied.
     let keys = 3_072u32;
