@@ -121,6 +121,14 @@ impl Leases {
         self.by_id.values().map(|row| row.lease).collect()
     }
 
+    /// The longest prefix of all keys that are listed for a lease; none if it has no keys.
+    #[must_use]
+    pub fn common_prefix(&self, id: i64) -> Option<Bytes> {
+        let keys = &self.by_id.get(&id)?.keys;
+        let (first, last) = (keys.first_key_value()?.0, keys.last_key_value()?.0);
+        Some(first.slice(..first.iter().zip(last.iter()).take_while(|(a, b)| a == b).count()))
+    }
+
     /// Whether a key takes room in the table.
     #[must_use]
     pub fn lists(&self, key: &[u8]) -> bool {

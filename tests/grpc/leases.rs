@@ -196,6 +196,8 @@ async fn no_lease_or_transaction_touches_keys_beyond_the_callers_grants() {
         app.refusal("/etcdserverpb.Lease/LeaseLeases", ()).await,
         app.refusal(DELETE, delete("app/", "\0")).await,
         app.refusal(LOCK, lock(1)).await,
+        app.refusal(PUT, leased("app/c", 1)).await,
+        app.refusal(LOCK, LockRequest { name: "app/m".into(), lease: 1 }).await,
         writer.refusal(PUT, leased("app/a", 1)).await,
         log.refusal(TXN, puts([put("app/a", ""), put("new", "")])).await,
         log.refusal(PUT, put("app/a", "")).await,

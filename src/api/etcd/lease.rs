@@ -80,6 +80,16 @@ async fn plan_revoke(call: &Call, id: i64) -> Result<Txn> {
     Ok(txn)
 }
 
+/// Refuses a caller that may not write all keys of a lease. A foreign key on a lease would keep its holder from renewing it.
+pub(super) async fn allow_use(call: &Call, id: i64) -> Result<()> {
+    // One grant usually covers them all, and then their number costs nothing.
+    let prefix = call.app.backend.reader.with_leases(|leases| leases.common_prefix(id));
+    if prefix.is_some_and(|prefix| !call.scope.allows(Act::Write, &prefix)) {
+        allowed_keys(call, Act::Write, id).await?;
+    }
+    Ok(())
+}
+
 /// The keys of a lease, if the caller may do this to all of them.
 async fn allowed_keys(call: &Call, act: Act, id: i64) -> Result<Vec<bytes::Bytes>> {
     let keys = read(&call.app, move |reader| Ok(reader.leased_keys(id))).await?;
@@ -99,9 +109,7 @@ pub(in crate::api) async fn keep_alive(mut call: Call, mut messages: Messages) -
             if !std::mem::take(&mut is_first) {
                 call.charge()?;
             }
-            if !call.scope.allows(Act::Write, b"") {
-                allowed_keys(&call, Act::Write, id).await.inspect_err(|_| super::audit_refusal(&call))?;
-            }
+            allow_use(&call, id).await.inspect_err(|_| super::audit_refusal(&call))?;
             let time = call.app.backend.leases.time_to_live(id, true).await?;
             let ttl = time.map_or(0, |time| time.left_secs.cast_signed());
             client.send(&pb::LeaseKeepAliveResponse { header: current_header(&call.app), id, ttl }).await;

@@ -9,6 +9,7 @@ use super::{
     compare::{holds_for_all, tests_existence},
     errors::over_limit,
     keys::{Keys, successor},
+    lease::allow_use,
     pb::{self, request_op::Request},
     position_of,
     range::Snapshot,
@@ -153,6 +154,9 @@ impl Planner<'_> {
         }
         if lease != 0 {
             app.backend.reader.with_leases(|leases| leases.get(lease)).ok_or(LeaseRefusal::NotFound)?;
+        }
+        if put.lease != 0 {
+            allow_use(self.snapshot.call, put.lease).await?;
         }
         Ok(Write::Put { key: put.key.to_vec(), value: value.to_vec(), lease })
     }
