@@ -111,12 +111,16 @@ fn a_restore_that_breaks_off_anywhere_is_gone_on_with() {
 #[test]
 fn what_is_in_place_is_verified_again_and_mended() {
     let (store, ledger) = archived();
-    let disk = SimIo::new(3);
-    // It breaks off when all segments are in place.
-    disk.arm(Fault { op: Op::Sync, nth: 5, failure: Failure::NotDone });
-    restore(store.clone(), &disk, &ledger).unwrap_err();
-    disk.disarm();
     let path = Path::new(DATA).join("segments").join(file_name(SegmentId(0)));
+    // It breaks off once the first segment is in place. Two threads write, so the number of that sync varies.
+    let broken_off = |nth| {
+        let disk = SimIo::new(3);
+        disk.arm(Fault { op: Op::Sync, nth, failure: Failure::NotDone });
+        restore(store.clone(), &disk, &ledger).unwrap_err();
+        disk.disarm();
+        disk.open(&path, OpenMode::Read).is_ok().then_some(disk)
+    };
+    let disk = (5..20).find_map(broken_off).unwrap();
     disk.flip_bit(&path, 5_000, 3).unwrap();
     restore(store, &disk, &ledger).unwrap();
     is_restored(&disk, &ledger);
