@@ -10,7 +10,7 @@
 //! The name has the BLAKE3 of the object's bytes.
 //!
 //! Takes open segments, gives objects in a [`Store`]; takes an object's name, gives blocks and whole files, of which
-//! every byte was checked. Memory is some megabytes, whatever the segment's size, unless one block is larger.
+//! every byte was checked. Memory is tens of megabytes, whatever the segment's size, unless one block is larger.
 
 use std::{
     fmt,

@@ -20,7 +20,7 @@
 //! Whatever fails is tried again, later and later; nothing waits for it. Now and then a leader reads the whole manifest
 //! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost can be put
 //! back while its segment's file is still here, an entry while that or its object is, the newest checkpoint always.
-//! Memory is some megabytes. This module does not own objects, names and their order in the store ([`crate::archive`]),
+//! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`crate::archive`]),
 //! nor when files leave ([`super::tier`]).
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};

@@ -1,7 +1,6 @@
 //! Where the work of archiving is done: packing, hashing, and waiting for the store.
 //!
-//! In a node on a thread of its own that stands behind all others, so that it takes what processor time is left and a
-//! tenth of a core where none is; in a simulation where the caller is.
+//! In a node on a thread of its own, which rests while many clients wait; in a simulation where the caller is.
 
 use std::{future::Future, thread::JoinHandle, time::Duration};
 
