@@ -334,7 +334,11 @@ impl Inner {
     async fn fetch(&self, store: &dyn Store, run: &Run) -> Result<Vec<Bytes>> {
         let name = object_ref(run).name();
         let stored = match read_soon(store, &name, &run.range).await {
-            Err(error) if error.code() == Code::NotFound => return Err(lost_or_away(store, error).await),
+            Err(error) if error.code() == Code::NotFound => {
+                check_archive_is_there(store, &error).await?;
+                // The archive may have come back between the two requests.
+                read_soon(store, &name, &run.range).await?
+            }
             read => read?,
         };
         self.downloads.fetch_add(1, Relaxed);
@@ -394,14 +398,14 @@ async fn read_soon(store: &dyn Store, name: &Name, range: &Range<u64>) -> Result
 }
 
 /// An object is missing, or the archive that has it: a directory where nothing is mounted any more has neither.
-async fn lost_or_away(store: &dyn Store, error: Error) -> Error {
+async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<()> {
     match store.get(&layout::marker()).await {
-        Ok(_) => error,
+        Ok(_) => Ok(()),
         Err(gone) if gone.trouble() == Trouble::NotFound => {
             let what = format!("{error}, nor is the archive's marker there: is it mounted, and the same?");
-            Error::new(Code::Io, what)
+            Err(Error::new(Code::Io, what))
         }
-        Err(away) => away.into(),
+        Err(away) => Err(away.into()),
     }
 }
 

@@ -242,6 +242,12 @@ fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
         &[Fault::FlipEnd],
         &[Fault::Denied],
     ];
+    // A read may still join a download that began during the fault.
+    let wait_for_recovery = || {
+        for (path, body) in &expected {
+            wait_until("it has recovered", || is_right(&node, path, body).is_ok());
+        }
+    };
     let written = thread::scope(|scope| {
         let writer = scope.spawn(|| write_on(&node, &heard, &is_over));
         // Also where a check fails.
@@ -268,10 +274,7 @@ fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
             }
             read_while(&node, &expected, (&heard, &often), || fired(5) && heard.refused(&often).len() > 1);
             server.revive();
-            // All is well by itself; what was under way for readers that had gone has ended, too.
-            for (path, body) in &expected {
-                wait_until("it has recovered", || is_right(&node, path, body).is_ok());
-            }
+            wait_for_recovery();
             eprintln!("{often}: {:?}, {} refused", began.elapsed(), heard.refused(&often).len());
         }
         // The bucket is gone, and comes back.
@@ -280,7 +283,7 @@ fn whatever_the_bucket_does_a_cold_read_is_right_or_refused() {
         let gone = || heard.refused("gone").len() >= 12;
         read_while(&node, &expected, (&heard, "gone"), gone);
         std::fs::rename(&away, &bucket).unwrap();
-        all_is_right(&node, &expected);
+        wait_for_recovery();
         is_over.store(true, SeqCst);
         writer.join().unwrap()
     });

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use scribe_ledger::{
     archive::{
-        Epoch, ObjectRef, Staged, Store, StoreError, Trouble, fetched,
+        Epoch, ObjectRef, Staged, Store, StoreError, Trouble, fetched, layout,
         name::Name,
         store::{Body, Object, Page, Put, Result as StoreResult, Swap, Version},
     },
@@ -343,6 +343,8 @@ struct Spoiling {
     spoils: AtomicU64,
     /// So many are not given.
     away: AtomicU64,
+    /// So many find no object.
+    misses: AtomicU64,
     /// So many come to nothing after [`HANGS`].
     hangs: AtomicU64,
     asked: AtomicU64,
@@ -350,8 +352,8 @@ struct Spoiling {
 
 impl Spoiling {
     fn of(archived: &Archived) -> Arc<Self> {
-        let [spoils, away, hangs, asked] = Default::default();
-        Arc::new(Self { store: archived.store.clone(), spoils, away, hangs, asked })
+        let [spoils, away, misses, hangs, asked] = Default::default();
+        Arc::new(Self { store: archived.store.clone(), spoils, away, misses, hangs, asked })
     }
 }
 
@@ -375,6 +377,9 @@ impl Store for Spoiling {
             tokio::task::yield_now().await;
             if self.away.fetch_update(Relaxed, Relaxed, takes).is_ok() {
                 return Err(StoreError::new(Trouble::Away, "it does not answer"));
+            }
+            if self.misses.fetch_update(Relaxed, Relaxed, takes).is_ok() {
+                return Err(StoreError::new(Trouble::NotFound, "nothing is mounted"));
             }
             if self.hangs.fetch_update(Relaxed, Relaxed, takes).is_ok() {
                 tokio::time::sleep(HANGS).await;
@@ -528,6 +533,22 @@ fn a_store_that_is_away_is_left_alone_and_asked_again_now_and_then() {
         for (seq, (record, _)) in numbers.iter().zip(reads().await) {
             assert_eq!(record.unwrap(), archived.record(*seq));
         }
+    });
+}
+
+#[test]
+fn an_archive_that_comes_back_during_a_read_has_lost_nothing() {
+    sim::runtime(4).block_on(async {
+        let archived = archived(&[300, 10], Packing::Lz4).await;
+        let sealed = open(&archived.node(1), 1 << 20).unwrap();
+        archived.evict(&sealed, 0).await.unwrap();
+        write(&archived.disk, &Path::new("/archive").join(layout::marker().as_str()), b"{}");
+        let store = Spoiling::of(&archived);
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
+        store.misses.store(1, Relaxed);
+        assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
+        store.misses.store(2, Relaxed);
+        assert!(read(&sealed, &thaw, 290).await.unwrap_err().damaged_segment().is_some());
     });
 }
 
