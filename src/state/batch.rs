@@ -15,9 +15,12 @@
 //! a slot is found by its number without walking at all. Conditions and idempotency groups are rare,
 //! so they are side tables that name the operation they belong to instead of a field in every head.
 
-use bytes::Bytes;
-use rkyv::{Archive, Deserialize, Serialize, rancor};
+mod view;
 
+use bytes::Bytes;
+use rkyv::{Archive, Deserialize, Serialize};
+
+pub use self::view::{BatchView, OpView};
 use crate::{
     error::{Code, Error, Result},
     state::entry::{self, KIND_BATCH},
@@ -375,161 +378,6 @@ pub fn restamp(entry: &Bytes, timestamp_ms: TimestampMs) -> Result<Bytes> {
     let mut bytes = entry.to_vec();
     bytes[at].copy_from_slice(&timestamp_ms.to_le_bytes());
     Ok(bytes.into())
-}
-
-/// A batch read in place, checked once: every access afterwards is in bounds.
-#[derive(Clone, Debug)]
-pub struct BatchView {
-    bytes: Bytes,
-}
-
-/// One operation of a [`BatchView`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpView<'a> {
-    /// What the operation does.
-    pub op: Op,
-    /// To which key.
-    pub key: &'a [u8],
-    /// With which value; empty for a delete.
-    pub value: &'a [u8],
-}
-
-impl BatchView {
-    /// Takes an entry's bytes and checks all of them: the archive, and every head against the blob.
-    ///
-    /// # Errors
-    /// [`Code::Corrupt`] when they are not a batch that [`Batch::encode`] could have written.
-    pub fn open(entry: Bytes) -> Result<Self> {
-        let corrupt = |what: &str| Error::new(Code::Corrupt, format!("not a batch entry: {what}"));
-        if entry.first() != Some(&KIND_BATCH) {
-            return Err(corrupt("the kind byte is another"));
-        }
-        let bytes = entry.slice(1..);
-        let batch = rkyv::access::<ArchivedBatch, rancor::Error>(&bytes)
-            .map_err(|error| corrupt(&error.to_string()))?;
-        let blob = batch.blob.len() as u64;
-        let count = batch.ops.len() as u64;
-        for head in batch.ops.iter() {
-            let end = u64::from(head.offset.to_native())
-                + u64::from(head.key_len.to_native())
-                + u64::from(head.value_len.to_native());
-            if Op::from_byte(head.op).is_none() || head.key_len == 0 || end > blob {
-                return Err(corrupt("an operation points outside its blob"));
-            }
-        }
-        if batch.conditions.iter().any(|c| u64::from(c.op.to_native()) >= count) {
-            return Err(corrupt("a condition names an operation that is not there"));
-        }
-        if !batch.conditions.is_sorted_by(|a, b| a.op.to_native() < b.op.to_native()) {
-            return Err(corrupt("its conditions are not in order, one for an operation"));
-        }
-        let mut free_from = 0;
-        for group in batch.groups.iter() {
-            let first = u64::from(group.first_op.to_native());
-            let end = first + u64::from(group.op_count.to_native());
-            if first < free_from || group.op_count == 0 || end > count {
-                return Err(corrupt("an idempotency group is out of place"));
-            }
-            free_from = end;
-        }
-        Ok(Self { bytes })
-    }
-
-    #[allow(unsafe_code)]
-    fn archived(&self) -> &ArchivedBatch {
-        // SAFETY: `open` ran the validated `access` over these very bytes, and `Bytes` is immutable.
-        // Validating again on every slot read would cost more than the read.
-        unsafe { rkyv::access_unchecked::<ArchivedBatch>(&self.bytes) }
-    }
-
-    /// The leader's time when it proposed the batch.
-    #[must_use]
-    pub fn timestamp_ms(&self) -> TimestampMs {
-        self.archived().timestamp_ms.into()
-    }
-
-    /// How many operations the batch holds.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.archived().ops.len()
-    }
-
-    /// Whether the batch is empty.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Size of the entry in bytes.
-    #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.bytes.len()
-    }
-
-    /// The operation with this number; panics beyond [`BatchView::len`].
-    #[must_use]
-    #[inline]
-    pub fn op(&self, number: usize) -> OpView<'_> {
-        let batch = self.archived();
-        let head = &batch.ops[number];
-        let key_at = u32::from(head.offset) as usize;
-        let value_at = key_at + u16::from(head.key_len) as usize;
-        let end = value_at + u32::from(head.value_len) as usize;
-        OpView {
-            op: if head.op == Op::Delete as u8 { Op::Delete } else { Op::Put },
-            key: &batch.blob[key_at..value_at],
-            value: &batch.blob[value_at..end],
-        }
-    }
-
-    /// Where an operation's key lies in the blob.
-    #[inline]
-    pub(super) fn key_offset(&self, number: usize) -> u32 {
-        self.archived().ops[number].offset.into()
-    }
-
-    /// Begins to load an operation's head and its key, if there are such.
-    #[inline]
-    pub(super) fn prefetch(&self, number: usize, key_offset: usize) {
-        let batch = self.archived();
-        std::hint::black_box((
-            batch.ops.get(number).map(|head| head.op),
-            batch.blob.get(key_offset).copied(),
-        ));
-    }
-
-    /// Shares a part of the entry that [`BatchView::op`] showed, without copying it.
-    #[must_use]
-    pub fn share(&self, part: &[u8]) -> Bytes {
-        self.bytes.slice_ref(part)
-    }
-
-    /// All operations in order.
-    pub fn ops(&self) -> impl ExactSizeIterator<Item = OpView<'_>> {
-        (0..self.len()).map(|number| self.op(number))
-    }
-
-    /// The conditions, in operation order.
-    pub fn conditions(&self) -> impl Iterator<Item = OpCondition> + '_ {
-        self.archived().conditions.iter().map(|c| OpCondition {
-            op: c.op.into(),
-            condition: match c.condition {
-                ArchivedCondition::Absent => Condition::Absent,
-                ArchivedCondition::Present => Condition::Present,
-                ArchivedCondition::At(seq) => Condition::At(seq.into()),
-            },
-        })
-    }
-
-    /// The idempotency groups, in operation order, never overlapping.
-    pub fn groups(&self) -> impl Iterator<Item = IdempotencyGroup> + '_ {
-        self.archived().groups.iter().map(|g| IdempotencyGroup {
-            first_op: g.first_op.into(),
-            op_count: g.op_count.into(),
-            key_hash: g.key_hash,
-            content_hash: g.content_hash,
-        })
-    }
 }
 
 #[cfg(test)]

@@ -37,10 +37,19 @@ pub struct Memtable {
 impl Memtable {
     /// Nothing yet; the first record will be at `first_seq`. `hash_seed` only spreads keys over buckets.
     pub fn new(first_seq: Seq, hash_seed: u64) -> Self {
+        Self::with(first_seq, Newest::new(hash_seed))
+    }
+
+    /// The empty memtable for the records after this one's.
+    pub fn successor(&self) -> Self {
+        Self::with(Seq(self.records.next_seq()), self.newest.successor())
+    }
+
+    fn with(first_seq: Seq, newest: Newest) -> Self {
         Self {
             first_seq,
             records: Records::from(first_seq),
-            newest: Newest::new(hash_seed),
+            newest,
             keys: KeyOrder::default(),
             notes: Notes::default(),
         }
@@ -67,11 +76,20 @@ impl Memtable {
         Appending { table: self, newest, first_versions: Vec::new() }
     }
 
+    /// Begins to load what a lookup of `key` reads first.
+    #[inline]
+    pub fn prefetch(&self, key: &[u8]) {
+        self.newest.prefetch(key);
+    }
+
     /// Position of the newest version of a key below `position`, tombstones included.
     #[inline]
     fn seq_below(&self, key: &[u8], position: Seq) -> Option<u64> {
+        if position <= self.first_seq {
+            return None;
+        }
         let is_key = |number, hint| {
-            self.records.prefetch(hint);
+            self.records.prefetch(number, hint);
             self.records.has_key(number, key)
         };
         let mut seq = self.records.seq(self.newest.get(key, is_key)?);

@@ -32,6 +32,8 @@ mod memtable;
 mod newest;
 mod notes;
 pub mod outcome;
+mod prefetch;
+mod reads;
 pub mod record;
 mod records;
 mod run;
@@ -54,7 +56,6 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use self::{
@@ -70,7 +71,6 @@ use self::{
     leases::Leases,
     memtable::{Memtable, Source},
     outcome::{Outcome, Skipped, Why},
-    record::{Page, Record, Scan, Versions},
     run::Run,
     segment::{Filling, RECORD_OVERHEAD_BYTES},
     settings::Settings,
@@ -80,10 +80,9 @@ use self::{
 pub use self::{records::Span, segment::ClosedSegment};
 use crate::{
     error::Result,
-    index::KeyRange,
     sealed::Sealed,
     segment::Note,
-    types::{LogId, RESERVED_KEY_PREFIX, SegmentId, Seq, TimestampMs},
+    types::{LogId, SegmentId, Seq, TimestampMs},
 };
 
 /// The state of one replica. Applying is for one caller at a time; reading is for anyone.
@@ -424,7 +423,7 @@ impl State {
             table: Arc::clone(open),
         };
         let closed = std::iter::once(Arc::new(full)).chain(closed.iter().cloned()).collect();
-        let open = Arc::new(Memtable::new(self.applied(), self.options.hash_seed));
+        let open = Arc::new(open.successor());
         self.view.store(Arc::new(View { open, closed, recent: Arc::clone(recent) }));
         Ok(())
     }
@@ -513,89 +512,6 @@ impl State {
     pub fn sizes(&self) -> Sizes {
         let idempotency_answers = self.writer.lock().idempotency.len() as u64;
         Sizes { records: self.applied().0, unsealed_bytes: self.unsealed_bytes(), idempotency_answers }
-    }
-
-    /// The newest version of a key, tombstones included.
-    ///
-    /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io) and [`Code::Corrupt`](crate::error::Code::Corrupt) of a segment that
-    /// has to be read, as all reads here.
-    pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
-        let position = self.applied();
-        self.view.load().version_below(&self.sealed, key, position)
-    }
-
-    /// The version of a key that was newest when `at` was the newest record.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn as_of(&self, key: &[u8], at: Seq) -> Result<Option<Record>> {
-        let position = at.plus(1).min(self.applied());
-        self.view.load().version_below(&self.sealed, key, position)
-    }
-
-    /// Versions of a key below `before`, newest first: at most `limit`, and no more behind the one that brings
-    /// their values to `bytes_max` bytes.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn history(
-        &self,
-        key: &[u8],
-        before: Option<Seq>,
-        limit: usize,
-        bytes_max: usize,
-    ) -> Result<Vec<Record>> {
-        let position = before.unwrap_or(Seq(u64::MAX)).min(self.applied());
-        let mut versions = Versions::at_most(limit, bytes_max);
-        self.view.load().versions_below(&self.sealed, key, position, &mut versions)?;
-        Ok(versions.into_records())
-    }
-
-    /// How many of the next keys behind `after` are live at `position`, and where to go on.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
-        let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
-        self.view.load().count_live(&self.sealed, &range, position, |_| true)
-    }
-
-    /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn count_clients_keys(
-        &self,
-        range: &KeyRange,
-        position: Seq,
-        mut visit: impl FnMut(&[u8]),
-    ) -> Result<(u64, Option<Bytes>)> {
-        let counts = |key: &[u8]| (!key.starts_with(RESERVED_KEY_PREFIX)).then(|| visit(key)).is_some();
-        self.view.load().count_live(&self.sealed, range, position, counts)
-    }
-
-    /// The record at a position.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn record(&self, seq: Seq) -> Result<Option<Record>> {
-        if seq >= self.applied() {
-            return Ok(None);
-        }
-        match self.view.load().record(seq) {
-            Some(record) => Ok(Some(record)),
-            None => self.sealed.record(seq),
-        }
-    }
-
-    /// A page of live keys in byte order, as of one position.
-    ///
-    /// # Errors
-    /// As [`State::newest`].
-    pub fn scan(&self, scan: &Scan) -> Result<Page> {
-        let position = scan.position.unwrap_or(Seq(u64::MAX)).min(self.applied());
-        self.view.load().scan(&self.sealed, scan, position)
     }
 
     /// A digest of everything that replicas must hold in common: equal logs give equal digests.

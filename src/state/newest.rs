@@ -26,6 +26,8 @@ use std::{
 use arc_swap::ArcSwap;
 use foldhash::{SharedSeed, quality::SeedableRandomState};
 
+use super::prefetch::prefetch;
+
 /// Cells of a new table; a power of two.
 const CELLS_MIN: usize = 64;
 
@@ -92,6 +94,23 @@ impl Newest {
             table: ArcSwap::from_pointee(Table::new(CELLS_MIN)),
             keys: AtomicUsize::new(0),
         }
+    }
+
+    /// An empty table with room for as many keys as this one has, so that a steady load never waits for one to grow.
+    pub fn successor(&self) -> Self {
+        let cells = (self.keys.load(Relaxed) * 8 / 5).next_power_of_two().max(CELLS_MIN);
+        Self {
+            hasher: self.hasher.clone(),
+            table: ArcSwap::from_pointee(Table::new(cells)),
+            keys: AtomicUsize::new(0),
+        }
+    }
+
+    /// Begins to load the cell of a key.
+    #[inline]
+    pub fn prefetch(&self, key: &[u8]) {
+        let table = self.table.load();
+        prefetch(&table.0[table.home(self.hash(key))]);
     }
 
     #[inline]

@@ -15,6 +15,7 @@ use std::sync::{
 use crate::{
     state::{
         batch::{BatchView, OpView},
+        prefetch::prefetch,
         record::Record,
     },
     types::{Seq, TimestampMs},
@@ -196,9 +197,10 @@ impl Records {
         u64::from(batch) << 44 | u64::from(op % (1 << 18)) << 26 | u64::from(key_offset % (1 << 26))
     }
 
-    /// Begins to load the bytes that a hint names.
+    /// Begins to load a record's slot, and the bytes that its hint names.
     #[inline]
-    pub fn prefetch(&self, hint: u64) {
+    pub fn prefetch(&self, number: u32, hint: u64) {
+        prefetch(self.slots.at(number));
         if let Some(applied) = self.batches.at((hint >> 44) as u32).get() {
             applied.view.prefetch((hint >> 26) as usize % (1 << 18), hint as usize % (1 << 26));
         }
@@ -228,6 +230,7 @@ impl Records {
     }
 
     /// The whole record at a position, sharing its entry's bytes.
+    #[inline]
     pub fn record(&self, seq: u64) -> Record {
         let slot = self.slot(seq);
         let applied = self.batch(slot);

@@ -14,6 +14,7 @@ use crate::{
     state::{
         batch::{Batch, Condition, Draft, OpView},
         outcome::Answer,
+        record::Scan,
     },
     types::{LogIndex, Op},
 };

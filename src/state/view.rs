@@ -46,9 +46,16 @@ impl View {
 
     /// The newest version of a key below `position` that is in memory, tombstones included.
     pub(super) fn version_in_memory(&self, key: &[u8], position: Seq) -> Option<Record> {
-        self.in_memory()
-            .filter(|table| table.first_seq() < position)
-            .find_map(|table| table.version_below(key, position))
+        let mut table = &*self.open;
+        for next in self.closed.iter().chain(&*self.recent) {
+            // Its wait for memory overlaps with the lookup before it.
+            next.table.prefetch(key);
+            if let Some(record) = table.version_below(key, position) {
+                return Some(record);
+            }
+            table = &next.table;
+        }
+        table.version_below(key, position)
     }
 
     /// The newest version of a key below `position`, tombstones included.
@@ -74,7 +81,7 @@ impl View {
         position: Seq,
         versions: &mut Versions,
     ) -> Result<()> {
-        for table in self.memtables().filter(|table| table.first_seq() < position) {
+        for table in self.memtables() {
             table.versions_below(key, position, versions);
         }
         // What is in both layers has been taken from the memtable.

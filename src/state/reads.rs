@@ -1,0 +1,98 @@
+//! What readers ask of the state. Each read takes its position first and the view then, and no lock.
+
+use bytes::Bytes;
+
+use super::{
+    State,
+    record::{Page, Record, Scan, Versions},
+};
+use crate::{
+    error::Result,
+    index::KeyRange,
+    types::{RESERVED_KEY_PREFIX, Seq},
+};
+
+impl State {
+    /// The newest version of a key, tombstones included.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io) and [`Code::Corrupt`](crate::error::Code::Corrupt) of a segment that
+    /// has to be read, as all reads here.
+    pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
+        let position = self.applied();
+        self.view.load().version_below(&self.sealed, key, position)
+    }
+
+    /// The version of a key that was newest when `at` was the newest record.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn as_of(&self, key: &[u8], at: Seq) -> Result<Option<Record>> {
+        let position = at.plus(1).min(self.applied());
+        self.view.load().version_below(&self.sealed, key, position)
+    }
+
+    /// Versions of a key below `before`, newest first: at most `limit`, and no more behind the one that brings
+    /// their values to `bytes_max` bytes.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn history(
+        &self,
+        key: &[u8],
+        before: Option<Seq>,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<Vec<Record>> {
+        let position = before.unwrap_or(Seq(u64::MAX)).min(self.applied());
+        let mut versions = Versions::at_most(limit, bytes_max);
+        self.view.load().versions_below(&self.sealed, key, position, &mut versions)?;
+        Ok(versions.into_records())
+    }
+
+    /// How many of the next keys behind `after` are live at `position`, and where to go on.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
+        let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
+        self.view.load().count_live(&self.sealed, &range, position, |_| true)
+    }
+
+    /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn count_clients_keys(
+        &self,
+        range: &KeyRange,
+        position: Seq,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<(u64, Option<Bytes>)> {
+        let counts = |key: &[u8]| (!key.starts_with(RESERVED_KEY_PREFIX)).then(|| visit(key)).is_some();
+        self.view.load().count_live(&self.sealed, range, position, counts)
+    }
+
+    /// The record at a position.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn record(&self, seq: Seq) -> Result<Option<Record>> {
+        if seq >= self.applied() {
+            return Ok(None);
+        }
+        match self.view.load().record(seq) {
+            Some(record) => Ok(Some(record)),
+            None => self.sealed.record(seq),
+        }
+    }
+
+    /// A page of live keys in byte order, as of one position.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn scan(&self, scan: &Scan) -> Result<Page> {
+        let position = scan.position.unwrap_or(Seq(u64::MAX)).min(self.applied());
+        self.view.load().scan(&self.sealed, scan, position)
+    }
+}
