@@ -12,8 +12,6 @@ use std::{
     collections::{BinaryHeap, binary_heap::PeekMut},
 };
 
-use bytes::Bytes;
-
 use super::row::Row;
 use crate::error::Result;
 
@@ -31,7 +29,7 @@ impl<I: Iterator<Item = Result<Row>>> Head<I> {
         Ok(Some(Self { lead: lead(&row.key), row, rest }))
     }
 
-    /// Takes the next row out; gives the one before it. `None` for the new row when the stream has ended.
+    /// Takes the next row out; gives the one before it. With it, whether the stream goes on.
     fn step(&mut self) -> Result<(Row, bool)> {
         let Some(next) = self.rest.next().transpose()? else { return Ok((self.row.clone(), false)) };
         self.lead = lead(&next.key);
@@ -40,11 +38,14 @@ impl<I: Iterator<Item = Result<Row>>> Head<I> {
 }
 
 /// A key's first sixteen bytes as a number that orders as they do.
+#[inline]
 fn lead(key: &[u8]) -> u128 {
     const BYTES: usize = size_of::<u128>();
+    if let Some(first) = key.first_chunk() {
+        return u128::from_be_bytes(*first);
+    }
     let mut first = [0; BYTES];
-    let len = key.len().min(BYTES);
-    first[..len].copy_from_slice(&key[..len]);
+    first[..key.len()].copy_from_slice(key);
     u128::from_be_bytes(first)
 }
 
@@ -80,7 +81,6 @@ impl<I> Eq for Head<I> {}
 pub struct Merge<I> {
     /// Boxed, because a heap moves what it has.
     heads: BinaryHeap<Box<Head<I>>>,
-    last: Option<Bytes>,
 }
 
 /// Merges streams that are each in ascending order of their keys. A stream that is not makes a run that
@@ -91,32 +91,39 @@ pub struct Merge<I> {
 pub fn merge<I: Iterator<Item = Result<Row>>>(streams: impl IntoIterator<Item = I>) -> Result<Merge<I>> {
     let heads = streams.into_iter().filter_map(|stream| Head::of(stream).transpose());
     let heads = heads.map(|head| head.map(Box::new)).collect::<Result<_>>()?;
-    Ok(Merge { heads, last: None })
+    Ok(Merge { heads })
+}
+
+impl<I: Iterator<Item = Result<Row>>> Merge<I> {
+    /// Takes the least row out, with its lead.
+    #[inline]
+    fn pop(&mut self) -> Result<Option<(u128, Row)>> {
+        let Some(mut head) = self.heads.peek_mut() else { return Ok(None) };
+        let lead = head.lead;
+        let (row, goes_on) = head.step()?;
+        if !goes_on {
+            PeekMut::pop(head);
+        }
+        Ok(Some((lead, row)))
+    }
+
+    /// Takes all rows of the least key out; gives the newest.
+    #[inline]
+    fn pop_key(&mut self) -> Result<Option<Row>> {
+        let Some((lead, row)) = self.pop()? else { return Ok(None) };
+        while self.heads.peek().is_some_and(|next| next.lead == lead && next.row.key == row.key) {
+            self.pop()?;
+        }
+        Ok(Some(row))
+    }
 }
 
 impl<I: Iterator<Item = Result<Row>>> Iterator for Merge<I> {
     type Item = Result<Row>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            let mut head = self.heads.peek_mut()?;
-            let row = match head.step() {
-                Ok((row, true)) => row,
-                Ok((row, false)) => {
-                    PeekMut::pop(head);
-                    row
-                }
-                Err(error) => {
-                    drop(head);
-                    self.heads.clear();
-                    return Some(Err(error));
-                }
-            };
-            if self.last.as_ref() != Some(&row.key) {
-                self.last = Some(row.key.clone());
-                return Some(Ok(row));
-            }
-        }
+        self.pop_key().inspect_err(|_| self.heads.clear()).transpose()
     }
 }
 
@@ -124,6 +131,7 @@ impl<I: Iterator<Item = Result<Row>>> Iterator for Merge<I> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;

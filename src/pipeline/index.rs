@@ -24,6 +24,10 @@ const QUIET: Duration = Duration::from_secs(5);
 /// When so many segments wait, sealing will soon wait for the index.
 const URGENT_SEGMENTS: usize = UNINDEXED_MAX / 2;
 
+/// Runs that a load may bring before they are merged beside it. Until then merging waits for the load's end, and a lookup asks
+/// more filters.
+const UNMERGED_RUNS_MAX: usize = 16;
+
 /// Feeds the index.
 pub struct FeedIndex {
     sealed: Arc<Sealed>,
@@ -31,6 +35,7 @@ pub struct FeedIndex {
     merge: Notifier,
     gauge: Arc<Gauge>,
     arrivals: Arrivals,
+    unmerged: Unmerged,
 }
 
 /// Tells a load from a quiet ledger.
@@ -50,12 +55,33 @@ impl Arrivals {
     }
 }
 
+/// Runs that were fed since merging was last woken.
+struct Unmerged(usize);
+
+impl Unmerged {
+    fn is_merge_due(&mut self, has_fed: bool, is_load: bool) -> bool {
+        self.0 += usize::from(has_fed);
+        let is_due = self.0 >= if is_load { UNMERGED_RUNS_MAX } else { 1 };
+        if is_due {
+            self.0 = 0;
+        }
+        is_due
+    }
+}
+
 impl FeedIndex {
     /// Feeds the index of `sealed`; wakes `seal`, which may have waited for it, and `merge`.
     #[must_use]
     pub fn new(sealed: Arc<Sealed>, seal: Notifier, merge: Notifier, gauge: Arc<Gauge>) -> Self {
         let segments = sealed.segments().len();
-        Self { sealed, seal, merge, gauge, arrivals: Arrivals { segments, changed: None } }
+        Self {
+            sealed,
+            seal,
+            merge,
+            gauge,
+            arrivals: Arrivals { segments, changed: None },
+            unmerged: Unmerged(0),
+        }
     }
 }
 
@@ -71,7 +97,11 @@ impl Worker for FeedIndex {
         budget::set_urgent(unindexed >= URGENT_SEGMENTS);
         let segments = self.sealed.segments().len();
         let is_load = self.arrivals.is_load(segments, Instant::now());
-        if !self.sealed.feed_index(is_load)? {
+        let has_fed = self.sealed.feed_index(is_load)?;
+        if self.unmerged.is_merge_due(has_fed, is_load) {
+            self.merge.notify();
+        }
+        if !has_fed {
             if self.sealed.index_trouble().is_none() {
                 return Ok(if is_load { Next::In(QUIET) } else { Next::Notified });
             }
@@ -80,7 +110,6 @@ impl Worker for FeedIndex {
             return Ok(self.sealed.index_rests_for().map_or(Next::Now, Next::In));
         }
         self.seal.notify();
-        self.merge.notify();
         Ok(Next::Now)
     }
 }
@@ -118,5 +147,14 @@ mod tests {
         assert!(arrivals.is_load(4, now));
         assert!(arrivals.is_load(4, now + QUIET / 2));
         assert!(!arrivals.is_load(4, now + QUIET));
+    }
+
+    #[test]
+    fn merging_waits_for_the_end_of_a_load_but_not_for_ever() {
+        let mut unmerged = Unmerged(0);
+        assert_eq!((1..99).find(|_| unmerged.is_merge_due(true, true)), Some(UNMERGED_RUNS_MAX));
+        assert!(!unmerged.is_merge_due(true, true));
+        assert!(unmerged.is_merge_due(false, false), "the load has ended");
+        assert!(!unmerged.is_merge_due(false, false), "nothing is new");
     }
 }

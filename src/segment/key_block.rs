@@ -136,6 +136,13 @@ impl<'a> KeyBlockView<'a> {
         Some(self.row(row)?.0)
     }
 
+    /// The key of a row and its newest version in this block.
+    #[inline]
+    pub(super) fn key_and_newest(&self, row: usize) -> Option<(&'a [u8], PackedVersion)> {
+        let (key, versions) = self.row(row)?;
+        Some((key, PackedVersion(versions.last()?.to_native())))
+    }
+
     /// The row of this key.
     pub(super) fn find(&self, key: &[u8]) -> Option<usize> {
         let (mut low, mut high) = (0, self.len());

@@ -154,76 +154,77 @@ pub struct Keys<'a> {
     /// The place of the next block among key blocks, and the rows of this one that are still to come.
     next_block: usize,
     block: Bytes,
-    rows: Range<usize>,
-    /// A key that may go on in the next block.
-    pending: Option<KeyEntry>,
+    rows: std::vec::IntoIter<KeyPlace>,
 }
+
+/// Where a key lies in its block, and its newest version there.
+type KeyPlace = (Range<usize>, PackedVersion);
 
 impl<'a> Keys<'a> {
     pub(super) fn new(segment: &'a Segment) -> Self {
-        Self { segment, cached: false, next_block: 0, block: Bytes::new(), rows: 0..0, pending: None }
+        Self { segment, cached: false, next_block: 0, block: Bytes::new(), rows: Default::default() }
     }
 
     /// Goes on at the first key that is not less than `start`.
     pub(super) fn from(segment: &'a Segment, start: &[u8]) -> Result<Self> {
         let mut keys = Self { cached: true, ..Self::new(segment) };
         keys.next_block = segment.key_index()?.block_of(start, PackedVersion(0)).unwrap_or(0);
-        while let Some(row) = keys.row()? {
-            if row.key[..] >= *start {
-                keys.pending = Some(row);
-                break;
-            }
+        while keys.peek()?.is_some_and(|key| key < start) {
+            keys.rows.next();
         }
         Ok(keys)
     }
 
-    /// The next row, from the next block if it must be.
-    fn row(&mut self) -> Result<Option<KeyEntry>> {
-        let segment = self.segment;
-        if self.rows.is_empty() {
-            let Some(number) = segment.block_index.keys.get(self.next_block) else { return Ok(None) };
-            self.block = if self.cached { segment.block(*number)? } else { segment.load(*number)? };
-            self.next_block += 1;
-            self.rows = 0..self.view(*number)?.len();
+    /// The key of the next row, from the next block if it must be.
+    #[inline]
+    fn peek(&mut self) -> Result<Option<&[u8]>> {
+        if self.rows.as_slice().is_empty() {
+            self.load_block()?;
         }
-        let Some(row) = self.rows.next() else { return Ok(None) };
-        let number = segment.block_index.keys[self.next_block - 1];
-        let view = self.view(number)?;
-        let (Some(key), Some(newest)) = (view.key(row), view.newest(row, PackedVersion(u32::MAX))) else {
-            let offset = segment.block_index.block(number).offset;
-            return Err(segment.corrupt(offset, "a key row points outside its block"));
-        };
-        Ok(Some(KeyEntry { key: self.block.slice_ref(key), newest: segment.version(newest) }))
+        Ok(self.rows.as_slice().first().map(|(key, _)| &self.block[key.clone()]))
     }
 
-    fn view(&self, number: u32) -> Result<KeyBlockView<'_>> {
-        let offset = self.segment.block_index.block(number).offset;
-        KeyBlockView::open(&self.block).map_err(|what| self.segment.corrupt(offset, what))
+    /// Decodes the next block, if there is one.
+    fn load_block(&mut self) -> Result<()> {
+        let segment = self.segment;
+        let Some(&number) = segment.block_index.keys.get(self.next_block) else { return Ok(()) };
+        let corrupt = |what| segment.corrupt(segment.block_index.block(number).offset, what);
+        self.block = if self.cached { segment.block(number)? } else { segment.load(number)? };
+        self.next_block += 1;
+        let view = KeyBlockView::open(&self.block).map_err(corrupt)?;
+        let mut rows = Vec::with_capacity(view.len());
+        for row in 0..view.len() {
+            let (key, newest) =
+                view.key_and_newest(row).ok_or_else(|| corrupt("a key row points outside its block"))?;
+            let at = key.as_ptr().addr() - self.block.as_ptr().addr();
+            rows.push((at..at + key.len(), newest));
+        }
+        self.rows = rows.into_iter();
+        Ok(())
     }
 
+    #[inline]
     fn advance(&mut self) -> Result<Option<KeyEntry>> {
-        loop {
-            let row = self.row()?;
-            match (self.pending.take(), row) {
-                (None, None) => return Ok(None),
-                (None, row) => self.pending = row,
-                (Some(entry), Some(row)) if entry.key == row.key => self.pending = Some(row),
-                (entry, row) => {
-                    self.pending = row;
-                    return Ok(entry);
-                }
+        self.peek()?;
+        while let Some((key, newest)) = self.rows.next() {
+            let key = self.block.slice(key);
+            // The last key of a block may have newer versions in the next.
+            if !self.rows.as_slice().is_empty() || self.peek()? != Some(&key[..]) {
+                return Ok(Some(KeyEntry { key, newest: self.segment.version(newest) }));
             }
         }
+        Ok(None)
     }
 }
 
 impl Iterator for Keys<'_> {
     type Item = Result<KeyEntry>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let entry = self.advance();
         if entry.is_err() {
-            (self.next_block, self.rows, self.pending) = (usize::MAX, 0..0, None);
+            self.next_block = usize::MAX;
         }
         entry.transpose()
     }
