@@ -17,6 +17,7 @@ mod answers;
 mod catch_up;
 mod clocks;
 mod codec;
+mod commit_news;
 mod error_text;
 mod follower_acks;
 mod gone;

@@ -24,6 +24,7 @@ use openraft::{
 use super::{
     LogId, Member, Payload, TypeConfig, Vote,
     catch_up::{self, CatchUp},
+    commit_news::coalesced,
     follower_acks::{FollowerAcks, Moment},
     rpc::{Reply, Request},
     state_machine::Boundary,
@@ -260,7 +261,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let (id, acks) = (self.id, self.acks.clone());
-        let appends = input.map(move |append| {
+        let appends = coalesced(input, |append| !append.entries.is_empty()).map(move |append| {
             // A heartbeat that is late is of no use; entries take what the cable and the other's disk need.
             let patience = match append.entries.is_empty() {
                 true => option.hard_ttl(),
