@@ -30,6 +30,9 @@ use crate::{
     types::{NodeId, SegmentId},
 };
 
+/// Read from the disk at once: a commit queues behind it.
+const READ_BYTES: usize = 128 << 10;
+
 /// Says how this member is.
 pub type VitalsSource = dyn Fn() -> Vitals + Send + Sync;
 
@@ -130,8 +133,10 @@ fn part(sealed: &Sealed, id: SegmentId, offset: u64, bytes: u32) -> Result<Bytes
     let part = file.and_then(|file| {
         encode_part(bytes, |out| {
             // The whole ledger passes here once, and must not displace what clients read.
-            let read = read_past_cache(&**sealed.io(), &path, &*file, offset, out.len())?;
-            out.copy_from_slice(read.bytes());
+
+            for (at, out) in (offset..).step_by(READ_BYTES).zip(out.chunks_mut(READ_BYTES)) {
+                out.copy_from_slice(read_past_cache(&**sealed.io(), &path, &*file, at, out.len())?.bytes());
+            }
             Ok(())
         })
     });
