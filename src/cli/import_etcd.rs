@@ -86,7 +86,11 @@ pub(super) fn run<W: Write>(
         let revision = etcd.range(ALL_KEYS, 0, 1).await.map_err(unread)?.header.unwrap_or_default().revision;
         let mut copied = match args.since {
             Some(since) if since > revision => return Err(Failure::Usage(format!("--since {since}: this etcd is only at revision {revision}"))),
-            Some(since) => since,
+            Some(since) => {
+                let advice = "nothing was written: --since takes the last run's revision, and a ledger that nobody else has changed";
+                compare(&etcd, since, &ledger.client).await.map_err(|failure| failure.and(advice))?;
+                since
+            }
             None => {
                 let first = if args.no_history { revision } else { etcd.oldest_revision(revision).await.map_err(unread)? };
                 copy_keys(&etcd, first, &mut ledger).await?;
@@ -96,10 +100,13 @@ pub(super) fn run<W: Write>(
         let from = copied;
         let replayed = copy_events(&etcd, &mut copied, revision, &mut ledger).await;
         replayed.map_err(|failure| failure.and(&format!("--since {copied} goes on, while etcd keeps that revision")))?;
-        let leased = delete_leased(&etcd, revision, &mut ledger).await?;
+        let again = |failure: Failure| failure.and(&format!("--since {revision} tries the leases again"));
+        // A login expires during a long watch.
+        let etcd = connect(&args, asking).await.map_err(again)?;
+        let leased = delete_leased(&etcd, revision, &mut ledger).await.map_err(again)?;
         let keys = compare(&etcd, revision, &ledger.client).await?;
         let carried = carry_leases(&etcd, leased, &Etcd::new(asking.client()?.with_grpc()?)).await;
-        let Carried { leases, keys: leased } = carried.map_err(|failure| failure.and(&format!("--since {revision} tries the leases again")))?;
+        let Carried { leases, keys: leased } = carried.map_err(again)?;
         let records = ledger.records + leased;
         match printer.format() {
             Format::Json => printer.document(&json!({ "from": from, "revision": revision, "records": records, "keys": keys, "leased": leased, "leases": leases }))?,
@@ -201,32 +208,47 @@ async fn carry_leases(etcd: &Etcd, mut keys: Vec<KeyValue>, ledger: &Etcd) -> Re
     keys.sort_by_key(|kv| kv.create_revision);
     let with_keys = keys.iter().map(|kv| (kv.lease, Some(kv)));
     let listed = etcd.leases().await.map_err(unread)?.into_iter().map(|id| (id, None));
-    let (mut carried, mut is_granted) = (Carried::default(), BTreeMap::new());
+    // The keys of each lease; none for a lease that was not granted.
+    let mut counts = BTreeMap::new();
     for (id, kv) in with_keys.chain(listed) {
-        if let Entry::Vacant(entry) = is_granted.entry(id) {
+        if let Entry::Vacant(entry) = counts.entry(id) {
             let ttl = etcd.granted_ttl(id).await.map_err(unread)?;
-            entry.insert(ttl.is_some());
+            let count = entry.insert(None);
             let Some(ttl) = ttl else { continue };
             match until_answered(async || ledger.grant_or_renew(id, ttl).await).await {
                 Err(error) if error.status() == Some(501) || error.detail().ends_with("not capable") => {
-                    let count = keys.len();
+                    let left = keys.len();
                     bar::say(&format!(
-                        "{count} keys with a lease are left out: upgrade all members of the ledger"
+                        "{left} keys with a lease are left out: upgrade all members of the ledger"
                     ));
                     break;
                 }
                 granted => granted?,
             }
-            carried.leases += 1;
+            *count = Some(0);
         }
-        if let Some(kv) = kv.filter(|_| is_granted[&id]) {
-            carried.keys += u64::from(until_answered(async || ledger.put_leased(kv).await).await?);
+        if let (Some(kv), Some(Some(count))) = (kv, counts.get_mut(&id)) {
+            *count += u64::from(until_answered(async || ledger.put_leased(kv).await).await?);
+        }
+    }
+    still_alive(counts.into_iter().filter_map(|(id, keys)| Some((id, keys?))), ledger).await
+}
+
+/// Counts the leases that have outlived the copy, and tells of the others.
+async fn still_alive(leases: impl Iterator<Item = (i64, u64)>, ledger: &Etcd) -> Result<Carried, Failure> {
+    let mut carried = Carried::default();
+    for (id, keys) in leases {
+        if until_answered(async || ledger.granted_ttl(id).await).await?.is_some() {
+            carried.leases += 1;
+            carried.keys += keys;
+        } else {
+            bar::say(&format!("lease {id:x} expired during the copy: its client has to put its keys again"));
         }
     }
     Ok(carried)
 }
 
-/// Gives the number of keys, if both sides have the same ones with the same values.
+/// Gives the number of keys, if both sides have the same ones with the same values. Keys with a lease in etcd do not count.
 async fn compare(etcd: &Etcd, revision: i64, ledger: &Client) -> Result<u64, Failure> {
     let differs = |key: &[u8]| {
         Failure::Failed(format!(
@@ -242,6 +264,8 @@ async fn compare(etcd: &Etcd, revision: i64, ledger: &Client) -> Result<u64, Fai
                 return Err(differs(&item.key.min(kv.key)));
             }
             count += 1;
+        } else if let Some(other) = ours.next().await?.filter(|item| item.key != kv.key) {
+            ours.page.push_front(other);
         }
     }
     ours.next().await?.map_or(Ok(count), |extra| Err(differs(&extra.key)))

@@ -56,8 +56,12 @@ async fn an_etcd_is_copied_with_its_kept_history_and_caught_up_with() {
     let delete = DeleteRangeRequest { key: "k/".into(), range_end: "k0".into(), prev_kv: false };
     source.call::<()>("/etcdserverpb.KV/DeleteRange", delete).await.unwrap();
     assert_eq!(import(&["--since=17"], 0)["keys"], 1);
+    assert!(import(&["--since=17"], 1).to_string().contains("nothing was written"), "twice");
     node.put("a", "changed here");
+    source.call::<()>(PUT, put("a", "changed there")).await.unwrap();
     assert!(import(&["--since=18"], 1).to_string().contains("at the key a"));
+    assert_eq!(node.get("/a").body, b"changed here");
+    node.get("/lock").is(200);
 }
 
 #[tokio::test]
