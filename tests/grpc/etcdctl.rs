@@ -138,11 +138,11 @@ fn forty_commands_get_their_answers() {
     check(18, "txn < \nput a 1\ndel a\n\n\n", "~Error: etcdserver: duplicate key given in txn request");
     check(19, "put x v --lease=77", "~Error: etcdserver: requested lease not found");
 
-    let lease = grant(2);
+    let lease = grant(6);
     let renewing = Running(spawn(&node, &format!("lease keep-alive {lease}")));
     check(20, &format!("put t1 v --lease={lease}"), "OK");
     check(20, &format!("put t2 v --lease={lease}"), "OK");
-    check(20, &format!("lease timetolive {lease} --keys"), "~granted with TTL(2s)~attached keys([t1 t2])");
+    check(20, &format!("lease timetolive {lease} --keys"), "~granted with TTL(6s)~attached keys([t1 t2])");
     drop(renewing);
     wait_until("check 21", || keys("t") == 0);
     let of_events = |line, field| -> Value {

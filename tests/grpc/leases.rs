@@ -68,12 +68,12 @@ async fn a_lock_outlives_the_leader_and_ends_a_whole_ttl_after_its_last_keepaliv
     let leader = trio.leader();
     let [holder, other] = trio.followers().map(|at| Channel::to(trio.nodes[at].spec.http));
     grant(&other, 2, 600).await;
-    grant(&holder, 1, 4).await;
+    grant(&holder, 1, 7).await;
     assert_eq!(holder.call::<LockResponse>(LOCK, lock(1)).await.unwrap().key, "m/1");
     let waiter = in_background::<LockResponse>(&other, LOCK, lock(2));
     wait_status(&trio.nodes[leader], "/m/2", 200);
     // Nobody renews this lease, so its end shows that more than the holder's TTL has passed under the next leader.
-    grant(&other, 3, 5).await;
+    grant(&other, 3, 8).await;
     let (killed, mut renewed) = (Instant::now(), Instant::now());
     trio.nodes[leader].kill();
     let unrenewed = LeaseTimeToLiveRequest { id: 3, keys: false };
@@ -84,14 +84,14 @@ async fn a_lock_outlives_the_leader_and_ends_a_whole_ttl_after_its_last_keepaliv
     {
         let sent = Instant::now();
         if let Ok(ttl) = keep_alive(&holder, 1).await {
-            assert_eq!(ttl, 4);
+            assert_eq!(ttl, 7);
             renewed = sent;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(killed.elapsed() >= Duration::from_secs(5));
+    assert!(killed.elapsed() >= Duration::from_secs(8));
     assert_eq!(waiter.await.unwrap().unwrap().key, "m/2");
-    assert!(renewed.elapsed() >= Duration::from_secs(4));
+    assert!(renewed.elapsed() >= Duration::from_secs(7));
     assert_eq!(keep_alive(&holder, 1).await.unwrap(), 0);
 }
 

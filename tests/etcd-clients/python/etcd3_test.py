@@ -45,7 +45,7 @@ class Etcd3Test(unittest.TestCase):
         self.assertEqual((self.etcd.get(self.key), lease.remaining_ttl), ((None, None), -1))
 
     def test_a_lock_passes_on_when_its_lease_expires(self) -> None:
-        abandoned, waiting = self.etcd.lock(self.key, ttl=3), self.etcd.lock(self.key, ttl=60)
+        abandoned, waiting = self.etcd.lock(self.key, ttl=6), self.etcd.lock(self.key, ttl=60)
         self.assertTrue(abandoned.acquire())
         self.assertTrue(waiting.acquire(timeout=30))
         self.assertEqual(abandoned.lease.remaining_ttl, -1)
