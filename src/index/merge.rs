@@ -39,7 +39,7 @@ impl<I: Iterator<Item = Result<Row>>> Head<I> {
 
 /// A key's first sixteen bytes as a number that orders as they do.
 #[inline]
-fn lead(key: &[u8]) -> u128 {
+pub(crate) fn lead(key: &[u8]) -> u128 {
     const BYTES: usize = size_of::<u128>();
     if let Some(first) = key.first_chunk() {
         return u128::from_be_bytes(*first);

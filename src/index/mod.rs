@@ -47,6 +47,7 @@ mod rows;
 mod run;
 
 pub use error::{IndexError, Result};
+pub(crate) use merge::lead;
 pub use merge::{Merge, merge};
 pub use range::KeyRange;
 pub use row::{Newest, Position, Row, SEQ_MAX};

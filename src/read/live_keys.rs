@@ -34,6 +34,12 @@ const LOAD_PER_SEC: u64 = 1_000;
 /// Beside a load, a count rests so many times as long as it has read.
 const REST_BESIDE_LOAD: u32 = 99;
 
+/// How long a count waits for the end of a load before its first page, which sorts all keys in memory.
+const BEGIN_AFTER_MAX: Duration = Duration::from_secs(20);
+
+/// How often a resting count looks whether the load has ended.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
 /// When to count again after keys could not be read.
 const RETRY: Duration = Duration::from_secs(60);
 
@@ -140,6 +146,8 @@ impl Inner {
 
 /// Counts page by page, and rests between them, until it is done or nobody wants to know any more.
 fn count_behind(inner: &Weak<Inner>) {
+    let applied = || inner.upgrade().map(|counter| counter.state.applied());
+    rest_while_loaded(BEGIN_AFTER_MAX, applied, rest);
     let Some(counter) = inner.upgrade() else { return };
     let mut count = Count::begin(&counter.state);
     drop(counter);
@@ -154,15 +162,30 @@ fn count_behind(inner: &Weak<Inner>) {
         }
         let now = (counter.state.applied(), Instant::now());
         drop(counter);
-        rest(rest_after(now.1 - began, now.0.0 - before.0.0, now.1 - before.1));
+        rest_while_loaded(rest_after(now.1 - began, now.0.0 - before.0.0, now.1 - before.1), applied, rest);
         before = now;
     }
 }
 
 /// How long a count rests after a page that took so long, when so many records came within a time.
 fn rest_after(page: Duration, records: u64, within: Duration) -> Duration {
-    let is_load = u128::from(records) * 1_000_000 > u128::from(LOAD_PER_SEC) * within.as_micros();
-    if is_load { page * REST_BESIDE_LOAD } else { Duration::ZERO }
+    if is_load(records, within) { page * REST_BESIDE_LOAD } else { Duration::ZERO }
+}
+
+fn is_load(records: u64, within: Duration) -> bool {
+    u128::from(records) * 1_000_000 > u128::from(LOAD_PER_SEC) * within.as_micros()
+}
+
+/// Rests for `left`, or until the load has ended or the node is gone.
+fn rest_while_loaded(mut left: Duration, applied: impl Fn() -> Option<Seq>, rest: impl Fn(Duration)) {
+    while let Some(before) = applied().filter(|_| !left.is_zero()) {
+        let time = left.min(LOOK_EVERY);
+        rest(time);
+        left -= time;
+        if !applied().is_some_and(|now| is_load(now.0 - before.0, time)) {
+            return;
+        }
+    }
 }
 
 /// A count on its way: of the keys that are live at a position.
@@ -270,5 +293,17 @@ mod tests {
             schedule: Mutex::default(),
         }));
         assert_eq!(uncounted.get(), None, "never a number that nobody has counted");
+    }
+
+    #[test]
+    fn a_rest_ends_with_the_load() {
+        let secs = Duration::from_secs;
+        for (load, expected) in [(secs(0), LOOK_EVERY), (secs(2), secs(2) + LOOK_EVERY), (secs(99), secs(10))]
+        {
+            let rested = std::cell::Cell::new(Duration::ZERO);
+            let applied = || Some(Seq(rested.get().min(load).as_micros() as u64));
+            rest_while_loaded(secs(10), applied, |time| rested.set(rested.get() + time));
+            assert_eq!(rested.get(), expected);
+        }
     }
 }

@@ -5,10 +5,11 @@
 //! all, and only if there are scans at all. Runs hold positions; the keys themselves stay in their
 //! entries.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+
+use crate::index::lead;
 
 /// Positions of first versions, in the order of their keys.
 pub type Run = Arc<[u64]>;
@@ -35,7 +36,7 @@ impl KeyOrder {
     }
 
     /// The runs that together hold every noted key once. `key` gives the key at a position.
-    pub fn runs(&self, key: impl Fn(u64) -> Bytes) -> Vec<Run> {
+    pub fn runs<'k>(&self, key: impl Fn(u64) -> &'k [u8]) -> Vec<Run> {
         let _one_at_a_time = self.sorting.lock();
         // A copy: a sort that panics takes nothing with it.
         let (unsorted, mut runs) = {
@@ -43,9 +44,10 @@ impl KeyOrder {
             (inner.unsorted.clone(), inner.runs.clone())
         };
         if !unsorted.is_empty() {
-            let mut keyed: Vec<(Bytes, u64)> = unsorted.iter().map(|&seq| (key(seq), seq)).collect();
-            keyed.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-            runs.push(keyed.into_iter().map(|(_, seq)| seq).collect());
+            // Keys lie all over the entries: their leads spare most comparisons a wait for memory.
+            let mut keyed: Vec<_> = unsorted.iter().map(|&seq| (lead(key(seq)), key(seq), seq)).collect();
+            keyed.sort_unstable();
+            runs.push(keyed.into_iter().map(|(.., seq)| seq).collect());
         }
         while let [.., older, newer] = &runs[..]
             && older.len() < 2 * newer.len()
@@ -61,13 +63,13 @@ impl KeyOrder {
     }
 }
 
-fn merge(a: &[u64], b: &[u64], key: &impl Fn(u64) -> Bytes) -> Run {
+fn merge<'k>(a: &[u64], b: &[u64], key: &impl Fn(u64) -> &'k [u8]) -> Run {
     let mut out = Vec::with_capacity(a.len() + b.len());
     let mut rest =
         (a.iter().map(|&seq| (key(seq), seq)).peekable(), b.iter().map(|&seq| (key(seq), seq)).peekable());
     loop {
         let from_a = match (rest.0.peek(), rest.1.peek()) {
-            (Some(x), Some(y)) => x.0.cmp(&y.0) == Ordering::Less,
+            (Some(x), Some(y)) => x.0 < y.0,
             (Some(_), None) => true,
             (None, Some(_)) => false,
             (None, None) => return out.into(),
@@ -80,6 +82,7 @@ fn merge(a: &[u64], b: &[u64], key: &impl Fn(u64) -> Bytes) -> Run {
 mod tests {
     use std::collections::BTreeSet;
 
+    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;
@@ -96,7 +99,7 @@ mod tests {
                     keys.len() as u64 - 1
                 }).collect();
                 order.note(&fresh);
-                let runs = order.runs(|seq| keys[seq as usize].clone());
+                let runs = order.runs(|seq| &keys[seq as usize][..]);
                 prop_assert_eq!(runs.iter().map(|r| r.len()).sum::<usize>(), keys.len());
                 for run in &runs {
                     prop_assert!(run.windows(2).all(|w| keys[w[0] as usize] < keys[w[1] as usize]));

@@ -127,7 +127,7 @@ impl Memtable {
 
     /// Positions in the order of their keys, in runs that together hold every key of this memtable once.
     pub fn key_runs(&self) -> Vec<Run> {
-        self.keys.runs(|seq| self.key(seq))
+        self.keys.runs(|seq| self.records.op(self.records.slot(seq)).key)
     }
 }
 

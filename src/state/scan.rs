@@ -29,7 +29,7 @@ impl View {
         range = scan.end.iter().fold(range, |range, end| range.before(end));
         let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();
-        let mut keys = KeysInOrder::of(self, &pinned, &range)?;
+        let mut keys = KeysInOrder::of(self, &pinned, &range, position)?;
         let mut page = Page { position, ..Page::default() };
         let (mut bytes, mut visited) = (0, 0);
         let mut last = Bytes::new();
@@ -37,7 +37,7 @@ impl View {
         while let Some((key, newest_sealed)) = keys.next()? {
             if is_hidden_key(&key) && !is_hidden_key(&scan.prefix) {
                 // One seek, however many audit records there are.
-                keys = KeysInOrder::of(self, &pinned, &behind_hidden)?;
+                keys = KeysInOrder::of(self, &pinned, &behind_hidden, position)?;
                 continue;
             }
             if missing.is_full() {
@@ -72,13 +72,13 @@ impl View {
     ) -> Result<(u64, Option<Bytes>)> {
         let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
         let pinned = sealed.pin();
-        let mut keys = KeysInOrder::of(self, &pinned, range)?;
+        let mut keys = KeysInOrder::of(self, &pinned, range, position)?;
         let (mut live, mut last) = (0, Bytes::new());
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
             last = key.clone();
             if is_hidden_key(&key) {
-                keys = KeysInOrder::of(self, &pinned, &behind_hidden)?;
+                keys = KeysInOrder::of(self, &pinned, &behind_hidden, position)?;
                 continue;
             }
             let is_live = match (self.version_in_memory(&key, position), newest_sealed) {
@@ -122,8 +122,11 @@ struct KeysInOrder<'a> {
 }
 
 impl<'a> KeysInOrder<'a> {
-    fn of(view: &'a View, pinned: &'a Pinned, range: &'a KeyRange) -> Result<Self> {
-        Ok(Self { in_memory: MemoryKeys::of(view, range), in_files: pinned.keys(range)?.peekable() })
+    fn of(view: &'a View, pinned: &'a Pinned, range: &'a KeyRange, position: Seq) -> Result<Self> {
+        Ok(Self {
+            in_memory: MemoryKeys::of(view, range, position),
+            in_files: pinned.keys(range)?.peekable(),
+        })
     }
 
     fn next(&mut self) -> Result<Option<(Bytes, Option<Newest>)>> {
@@ -155,8 +158,10 @@ struct Cursor<'a> {
 }
 
 impl<'a> MemoryKeys<'a> {
-    fn of(view: &'a View, range: &'a KeyRange) -> Self {
-        let runs = view.memtables().flat_map(|table| iter::repeat(table).zip(table.key_runs()));
+    fn of(view: &'a View, range: &'a KeyRange, position: Seq) -> Self {
+        // Newer memtables have nothing below the position, and need not be sorted.
+        let tables = view.memtables().filter(|table| table.first_seq() < position);
+        let runs = tables.flat_map(|table| iter::repeat(table).zip(table.key_runs()));
         let cursors = runs.filter_map(|(table, run)| {
             let at = run.partition_point(|&seq| table.key(seq)[..] < *range.first());
             let key = table.key(*run.get(at)?);
