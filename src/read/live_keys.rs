@@ -17,7 +17,7 @@ use tokio::time::{Duration, Instant};
 
 use crate::{
     error::Result,
-    runtime::{HEAVY_BYTES, Priority, Tasks, give_way_to_others, rest, without_blocking_others},
+    runtime::{HEAVY_BYTES, Priority, Tasks, budget, give_way_to_others, rest, without_blocking_others},
     state::State,
     types::Seq,
 };
@@ -162,6 +162,7 @@ fn count_behind(inner: &Weak<Inner>) {
         }
         let now = (counter.state.applied(), Instant::now());
         drop(counter);
+        budget::pause();
         rest_while_loaded(rest_after(now.1 - began, now.0.0 - before.0.0, now.1 - before.1), applied, rest);
         before = now;
     }
