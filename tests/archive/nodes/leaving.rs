@@ -85,6 +85,8 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
     for seed in 0..4 {
         sim::runtime(seed).block_on(async {
             let mut group = Group::tiered(seed, 3, true, 1).await;
+            // The directory whose sync fails may be the log's, which rightly ends the member.
+            group.excuses = &[".log: injected I/O error"];
             for _ in 0..5 {
                 let at = group.rng.below(3) as usize;
                 match group.rng.below(5) {
