@@ -1,23 +1,13 @@
 //! Files of segments leave for stubs, and come back as blocks: whatever the disk and the store do meanwhile, everything
 //! can be read, and nothing wrong is.
 
-use std::{
-    path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+mod downloads;
+
+use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
 use scribe_ledger::{
-    archive::{
-        Epoch, ObjectRef, Staged, Store, StoreError, Trouble, fetched, layout,
-        name::Name,
-        store::{Body, Object, Page, Put, Result as StoreResult, Swap, Version},
-    },
+    archive::{Epoch, ObjectRef, Staged, Store, fetched},
     env::{Io, OpenMode},
     error::{Code, Error, Result},
     index::IndexOptions,
@@ -29,7 +19,6 @@ use scribe_ledger::{
     sim::{self, Failure, Fault, Op, SimIo},
     types::{Record, SegmentId, Seq},
 };
-use tokio::time::Instant;
 
 use super::{
     ledger::{Ledger, bytes_of, ledger},
@@ -78,15 +67,6 @@ impl Archived {
             write(&io, &dir.join(file_name(SegmentId(id))), &self.ledger.file(id));
         }
         io
-    }
-
-    /// A node that keeps no copies, whose first segment has left for a store that may fail.
-    async fn without_cache(&self) -> (Arc<Sealed>, Arc<Spoiling>, RemoteBlocks) {
-        let sealed = open(&self.node(1), 0).unwrap();
-        self.evict(&sealed, 0).await.unwrap();
-        let store = Spoiling::of(self);
-        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
-        (sealed, store, thaw)
     }
 
     async fn evict(&self, sealed: &Sealed, id: u64) -> Result<u64> {
@@ -330,249 +310,6 @@ fn a_flip_of_any_byte_of_a_stub_is_found() {
     for bytes in (0..stub.len()).step_by(7) {
         assert!(open_stub(&stub[..bytes]).is_err(), "{bytes} bytes");
     }
-}
-
-/// How long a store's client waits for an answer that never comes.
-const HANGS: Duration = Duration::from_secs(30);
-
-/// A store whose answers to reads of ranges are not what they were, some of the time.
-#[derive(Debug)]
-struct Spoiling {
-    store: Arc<dyn Store>,
-    /// So many answers are spoiled.
-    spoils: AtomicU64,
-    /// So many are not given.
-    away: AtomicU64,
-    /// So many find no object.
-    misses: AtomicU64,
-    /// So many come to nothing after [`HANGS`].
-    hangs: AtomicU64,
-    asked: AtomicU64,
-}
-
-impl Spoiling {
-    fn of(archived: &Archived) -> Arc<Self> {
-        let [spoils, away, misses, hangs, asked] = Default::default();
-        Arc::new(Self { store: archived.store.clone(), spoils, away, misses, hangs, asked })
-    }
-}
-
-impl Store for Spoiling {
-    fn place(&self) -> &str {
-        self.store.place()
-    }
-
-    fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, StoreResult<Put>> {
-        self.store.put_once(name, body)
-    }
-
-    fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, StoreResult<Object>> {
-        self.store.get(name)
-    }
-
-    fn get_range<'a>(&'a self, name: &'a Name, offset: u64, bytes: u32) -> BoxFuture<'a, StoreResult<Bytes>> {
-        let takes = |left: u64| left.checked_sub(1);
-        Box::pin(async move {
-            self.asked.fetch_add(1, Relaxed);
-            tokio::task::yield_now().await;
-            if self.away.fetch_update(Relaxed, Relaxed, takes).is_ok() {
-                return Err(StoreError::new(Trouble::Away, "it does not answer"));
-            }
-            if self.misses.fetch_update(Relaxed, Relaxed, takes).is_ok() {
-                return Err(StoreError::new(Trouble::NotFound, "nothing is mounted"));
-            }
-            if self.hangs.fetch_update(Relaxed, Relaxed, takes).is_ok() {
-                tokio::time::sleep(HANGS).await;
-                return Err(StoreError::new(Trouble::Away, "it stands still"));
-            }
-            let mut range = self.store.get_range(name, offset, bytes).await?.to_vec();
-            if self.spoils.fetch_update(Relaxed, Relaxed, takes).is_ok() {
-                range[bytes as usize / 2] ^= 1;
-            }
-            Ok(range.into())
-        })
-    }
-
-    fn head<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, StoreResult<u64>> {
-        self.store.head(name)
-    }
-
-    fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, StoreResult<Page>> {
-        self.store.list(dir, after)
-    }
-
-    fn compare_and_set<'a>(
-        &'a self,
-        name: &'a Name,
-        expected: Option<&'a Version>,
-        bytes: Bytes,
-    ) -> BoxFuture<'a, StoreResult<Swap>> {
-        self.store.compare_and_set(name, expected, bytes)
-    }
-}
-
-#[test]
-fn a_store_that_lies_or_is_away_is_an_error_that_says_so_and_nothing_else_is() {
-    sim::runtime(3).block_on(async {
-        let archived = archived(&[300, 300, 10], Packing::Lz4).await;
-        let io = archived.node(1);
-        let sealed = open(&io, 1 << 20).unwrap();
-        archived.evict(&sealed, 0).await.unwrap();
-        let store = Spoiling::of(&archived);
-        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
-        // Once: it is fetched again, and nobody notices.
-        store.spoils.store(1, Relaxed);
-        assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
-        assert_eq!(thaw.downloads().errors, 1);
-        // Twice, or not there.
-        let away = |error: Error, says: &str| {
-            assert_eq!(error.code(), Code::Unavailable);
-            assert!(error.message().contains(archived.objects[0].name().as_str()), "{error}");
-            assert!(error.message().contains("/archive") && error.message().contains(says), "{error}");
-            assert!(error.retry_delay().is_some());
-        };
-        store.spoils.store(2, Relaxed);
-        away(read(&sealed, &thaw, 290).await.unwrap_err(), "a block");
-        store.away.store(1, Relaxed);
-        away(read(&sealed, &thaw, 290).await.unwrap_err(), "it does not answer");
-        let object = Path::new("/archive").join(archived.objects[0].name().as_str());
-        let bytes = bytes_of(&archived.disk, &object);
-        archived.disk.remove(&object).unwrap();
-        away(read(&sealed, &thaw, 290).await.unwrap_err(), "");
-        // What is not cold, and what has been fetched, can be read all the time.
-        for seq in [1, 300, 599, 605] {
-            assert_eq!(read(&sealed, &thaw, seq).await.unwrap(), archived.record(seq));
-        }
-        let nowhere =
-            RemoteBlocks::new(sealed.clone(), Err(StoreError::new(Trouble::Denied, "no archive here")));
-        let error = read(&sealed, &nowhere, 290).await.unwrap_err();
-        assert!(error.code() == Code::Unavailable && error.message().contains("no archive here"), "{error}");
-        write(&archived.disk, &object, &bytes);
-        archived.check(&sealed, &thaw).await;
-    });
-}
-
-#[test]
-fn a_request_that_stands_still_holds_nobody_up_and_a_store_that_does_is_said() {
-    sim::runtime(6).block_on(async {
-        let archived = archived(&[300, 10], Packing::Lz4).await;
-        let (sealed, store, thaw) = archived.without_cache().await;
-        let within = Duration::from_secs(5);
-        store.hangs.store(1, Relaxed);
-        let began = Instant::now();
-        assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
-        assert!(began.elapsed() < within && store.asked.load(Relaxed) == 2, "{:?}", began.elapsed());
-        // The second one fails at once: the first may still come, and nothing is asked for a third time.
-        store.hangs.store(1, Relaxed);
-        let last = store.clone();
-        let spoil = async {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-            last.away.store(1, Relaxed);
-        };
-        let (failed, ()) = futures_util::join!(read(&sealed, &thaw, 1), spoil);
-        assert!(failed.unwrap_err().message().contains("takes long"));
-        assert_eq!(store.asked.load(Relaxed), 4);
-        tokio::time::sleep(HANGS).await;
-        assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
-        // All of them: whoever asks is told in time, and what is under way is asked for by nobody else.
-        let before = store.asked.load(Relaxed);
-        store.hangs.store(u64::MAX, Relaxed);
-        let began = Instant::now();
-        for error in join_all((0..40).map(|_| read(&sealed, &thaw, 1))).await {
-            let error = error.unwrap_err();
-            assert!(error.code() == Code::Unavailable && error.retry_delay().is_some(), "{error}");
-            assert!(error.message().contains("takes long"), "{error}");
-        }
-        assert!(began.elapsed() < 3 * within && store.asked.load(Relaxed) == before + 2);
-        store.hangs.store(0, Relaxed);
-        tokio::time::sleep(2 * HANGS).await;
-        archived.check(&sealed, &thaw).await;
-    });
-}
-
-#[test]
-fn a_store_that_is_away_is_left_alone_and_asked_again_now_and_then() {
-    sim::runtime(7).block_on(async {
-        let archived = archived(&[2_000, 10], Packing::Lz4).await;
-        let (sealed, store, thaw) = archived.without_cache().await;
-        // A record of each of some blocks.
-        let block_of = |seq: &u64| sealed.record(Seq(*seq)).unwrap_err().cold_blocks().to_vec();
-        let mut numbers: Vec<u64> = (0..2_000).collect();
-        numbers.dedup_by_key(|seq| block_of(seq));
-        assert!(numbers.len() > 3, "{numbers:?}");
-        // What each read found, and how long that took.
-        let reads = || {
-            join_all(numbers.iter().map(async |seq| {
-                let began = Instant::now();
-                (read(&sealed, &thaw, *seq).await, began.elapsed())
-            }))
-        };
-        let waited = |reads: Vec<(Result<Record>, Duration)>| {
-            let errors = reads.iter().map(|(read, _)| read.as_ref().unwrap_err());
-            for error in errors {
-                assert!(error.code() == Code::Unavailable && error.retry_delay().is_some(), "{error}");
-            }
-            reads.iter().filter(|(_, took)| *took > Duration::from_secs(1)).count()
-        };
-        store.hangs.store(u64::MAX, Relaxed);
-        assert_eq!(waited(reads().await), numbers.len());
-        // They are over when the store's client has given them up.
-        tokio::time::sleep(2 * HANGS).await;
-        for _ in 0..10 {
-            let asked = store.asked.load(Relaxed);
-            assert!(waited(reads().await) <= 1, "one finds out");
-            // It is made once more where it stands still.
-            assert!(store.asked.load(Relaxed) <= asked + 2);
-            assert!(thaw.trouble().is_some());
-        }
-        store.hangs.store(0, Relaxed);
-        tokio::time::sleep(2 * HANGS).await;
-        // Whoever comes first finds that it is back.
-        assert_eq!(read(&sealed, &thaw, 1_900).await.unwrap(), archived.record(1_900));
-        assert!(thaw.trouble().is_none());
-        for (seq, (record, _)) in numbers.iter().zip(reads().await) {
-            assert_eq!(record.unwrap(), archived.record(*seq));
-        }
-    });
-}
-
-#[test]
-fn an_archive_that_comes_back_during_a_read_has_lost_nothing() {
-    sim::runtime(4).block_on(async {
-        let archived = archived(&[300, 10], Packing::Lz4).await;
-        let sealed = open(&archived.node(1), 1 << 20).unwrap();
-        archived.evict(&sealed, 0).await.unwrap();
-        write(&archived.disk, &Path::new("/archive").join(layout::marker().as_str()), b"{}");
-        let store = Spoiling::of(&archived);
-        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
-        store.misses.store(1, Relaxed);
-        assert_eq!(read(&sealed, &thaw, 1).await.unwrap(), archived.record(1));
-        store.misses.store(2, Relaxed);
-        assert!(read(&sealed, &thaw, 290).await.unwrap_err().damaged_segment().is_some());
-    });
-}
-
-#[test]
-fn readers_of_one_block_share_a_download_and_the_next_needs_none() {
-    sim::runtime(4).block_on(async {
-        let archived = archived(&[300, 10], Packing::Lz4).await;
-        let io = archived.node(1);
-        let sealed = open(&io, 1 << 20).unwrap();
-        archived.evict(&sealed, 0).await.unwrap();
-        let store = Spoiling::of(&archived);
-        let thaw = RemoteBlocks::new(sealed.clone(), Ok(store.clone()));
-        let all = join_all((0..50).map(|_| read(&sealed, &thaw, 1))).await;
-        assert!(all.into_iter().all(|record| record.unwrap() == archived.record(1)));
-        assert_eq!(store.asked.load(Relaxed), 1);
-        assert_eq!(read(&sealed, &thaw, 2).await.unwrap(), archived.record(2));
-        assert_eq!((store.asked.load(Relaxed), thaw.downloads().downloads), (1, 1));
-        assert!(sealed.cold().sizes().hits > 0 && sealed.cold().sizes().bytes > 0);
-        // A copy that the disk has spoiled is fetched again.
-        let cache = Path::new(DATA).join("cold.cache");
-        io.flip_bit(&cache, 100, 3).unwrap();
-        assert_eq!(read(&sealed, &thaw, 2).await.unwrap(), archived.record(2));
-        assert_eq!(store.asked.load(Relaxed), 2);
-    });
 }
 
 #[test]
