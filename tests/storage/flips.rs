@@ -19,10 +19,13 @@ use scribe_ledger::{
     sim::SimRng,
     types::{Op, Seq},
 };
-use support::damage::{Original, files, flip};
+use support::{
+    damage::{Original, files, flip},
+    sim::seed_count,
+};
 
 /// Places that are flipped; `FLIPS` asks for another number.
-const FLIPS: usize = 1_000;
+const FLIPS: u64 = 1_000;
 
 const KEYS: u64 = 60;
 const BATCHES: u64 = 40;
@@ -113,7 +116,7 @@ fn a_flipped_bit_is_never_served() {
         assert!(places.iter().any(|(path, _)| path.to_string_lossy().starts_with(dir)), "there is no {dir}");
     }
     let original = Original::read(&whole);
-    let flips = std::env::var("FLIPS").map_or(FLIPS, |flips| flips.parse().unwrap());
+    let flips = std::env::var("FLIPS").map_or(seed_count(FLIPS) as usize, |flips| flips.parse().unwrap());
     let (next, told) = (AtomicUsize::new(0), AtomicUsize::new(0));
     std::thread::scope(|threads| {
         for thread in 0..2 {

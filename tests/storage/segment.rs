@@ -341,7 +341,7 @@ fn flips_in_a_larger_file_are_found_and_never_served() {
     for packing in [Packing::None, Packing::Lz4, Packing::Zstd(3), Packing::Fast] {
         let (local, mut whole) = (file_of(&model), Vec::new());
         open_bytes(local).unwrap().pack(packing, &mut whole).unwrap();
-        for number in 0..60usize {
+        for number in 0..support::sim::seed_count(60) as usize {
             let at = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % whole.len();
             let mut bytes = whole.clone();
             bytes[at] ^= 1 << (number % 8);

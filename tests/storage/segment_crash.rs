@@ -24,7 +24,7 @@ use scribe_ledger::{
     sim::{Failure, Fault, Op as DiskOp, SimIo},
     types::{LogId, LogIndex, Op, SegmentId, Seq},
 };
-use support::{careless::Careless, way::Behind};
+use support::{careless::Careless, sim::seed_count, way::Behind};
 
 const DIR: &str = "/segments";
 const ID: SegmentId = SegmentId(0);
@@ -133,7 +133,7 @@ fn hunt(seeds: u64, wrap: &dyn Fn(SimIo) -> Arc<dyn Io>) -> Option<String> {
 
 #[test]
 fn a_segment_is_there_whole_or_not_there() {
-    assert_eq!(hunt(12, &|sim| Arc::new(sim)), None);
+    assert_eq!(hunt(seed_count(12), &|sim| Arc::new(sim)), None);
 }
 
 #[test]

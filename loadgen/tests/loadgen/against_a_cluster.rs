@@ -26,7 +26,7 @@ async fn leaders_are_killed_and_every_node_has_what_was_acknowledged() {
     let workloads: [&[&str]; 3] = [
         &["put", "--connections", "9"],
         &["put", "--connections", "8", "--pipeline", "4", "--leader-aware", "--seed", "2"],
-        &["bulk", "--connections", "3", "--batch", "50", "--keys", "zipfian", "--seed", "3"],
+        &["bulk", "--connections", "3", "--batch", "5", "--keys", "zipfian", "--seed", "3"],
     ];
     let urls: Vec<String> = trio.nodes.iter().map(Node::url).collect();
     let mut journals = Vec::new();

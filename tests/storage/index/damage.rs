@@ -6,7 +6,10 @@ use std::{
 };
 
 use scribe_ledger::index::{Index, IndexError, KeyRange, Result, Row};
-use support::damage::{Original, files, flip};
+use support::{
+    damage::{Original, files, flip},
+    sim::seed_count,
+};
 
 use super::{OPTIONS, ingest, open, position, row};
 
@@ -86,7 +89,8 @@ fn a_flipped_bit_anywhere_is_never_an_answer() {
         files(&whole).into_iter().filter(|file| fs::metadata(file).unwrap().len() > 0).collect();
     let mut chance = Chance(0x5EED_5C81_BE00_0004);
     let (mut noticed, mut places) = (0, 0);
-    for round in 0..1_000u64.div_ceil(files.len() as u64) {
+    let flips = seed_count(1_000);
+    for round in 0..flips.div_ceil(files.len() as u64) {
         for file in &files {
             // The ends of files are where lengths and directories are.
             let end = fs::metadata(file).unwrap().len();
@@ -102,7 +106,7 @@ fn a_flipped_bit_anywhere_is_never_an_answer() {
             noticed += u64::from(!read(&damaged, &expected, &format!("{} at {at}", name.display())));
         }
     }
-    assert!(places >= 1_000 && noticed > places / 4, "{noticed} of {places} were noticed");
+    assert!(places >= flips && noticed > places / 4, "{noticed} of {places} were noticed");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use scribe_ledger::index::{Index, KeyRange, Row};
+use support::sim::seed_count;
 
 use super::{ingest, open, position, row};
 
@@ -75,7 +76,8 @@ fn feed_until_killed() {
 fn a_killed_index_has_whole_runs_and_their_position() {
     let home = tempfile::tempdir().unwrap();
     let (mut done, mut torn) = (0, 0);
-    for life in 0..LIVES {
+    let lives = seed_count(LIVES);
+    for life in 0..lives {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "index::kill::feed_until_killed", "--nocapture", "--test-threads=1"])
             .env(DIR, home.path())
@@ -101,5 +103,5 @@ fn a_killed_index_has_whole_runs_and_their_position() {
         torn += u64::from(runs(&index) > done + 1);
         check(&index);
     }
-    assert!(done >= LIVES, "{done} runs, {torn} of them unreported");
+    assert!(done >= lives, "{done} runs, {torn} of them unreported");
 }
