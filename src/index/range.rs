@@ -65,6 +65,12 @@ impl KeyRange {
         &self.from
     }
 
+    /// The first key behind it; none if it has no end.
+    #[must_use]
+    pub fn end(&self) -> Option<&Bytes> {
+        self.end.as_ref()
+    }
+
     /// Whether a key is before its end.
     #[must_use]
     pub fn ends_after(&self, key: &[u8]) -> bool {

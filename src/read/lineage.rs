@@ -1,18 +1,12 @@
 //! What etcd's clients ask for and the ledger does not store: when a key was created, how often it was written since,
 //! and how many keys a range has. All of it is counted on demand. Records never change, so no cached count goes stale.
 
-use std::{
-    ops::ControlFlow,
-    sync::{Arc, LazyLock},
-};
+use std::{ops::ControlFlow, sync::LazyLock};
 
 use bytes::Bytes;
 use quick_cache::sync::Cache;
 
-use super::{
-    Reader,
-    small_ranges::{RANGES_CACHED, Remembered},
-};
+use super::Reader;
 use crate::{
     error::Result,
     index::KeyRange,
@@ -55,7 +49,6 @@ impl RangeAt {
 pub(super) struct Caches {
     lineages: LazyLock<Cache<Seq, Lineage>>,
     counts: LazyLock<Cache<RangeAt, u64>>,
-    pub small_ranges: LazyLock<Cache<RangeAt, Arc<Remembered>>>,
     pub streams: parking_lot::Mutex<super::streams::Catalog>,
 }
 
@@ -64,7 +57,6 @@ impl Default for Caches {
         Self {
             lineages: LazyLock::new(|| Cache::new(LINEAGES_CACHED)),
             counts: LazyLock::new(|| Cache::new(COUNTS_CACHED)),
-            small_ranges: LazyLock::new(|| Cache::new(RANGES_CACHED)),
             streams: Default::default(),
         }
     }

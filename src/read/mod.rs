@@ -14,7 +14,6 @@ mod live_keys;
 mod proofs;
 mod retry;
 mod scoped;
-mod small_ranges;
 mod streams;
 mod walk;
 
@@ -27,7 +26,6 @@ pub use self::{
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},
     retry::retry_after_repair,
     scoped::{ScopedReader, range_prefix},
-    small_ranges::SmallRange,
     streams::StreamSummary,
     walk::Wanted,
 };

@@ -4,9 +4,7 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 
-use super::{
-    Lineage, Page, RangeAt, Reader, Record, Scan, SmallRange, StreamSummary, Stretch, Values, Wanted,
-};
+use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch, Values, Wanted};
 use crate::{
     access::{Act, Scope},
     error::Result,
@@ -84,11 +82,6 @@ impl ScopedReader {
         self.reader.count_some(range)
     }
 
-    pub(crate) fn candidates(&self, range: &RangeAt) -> Result<Option<SmallRange>> {
-        self.allow(Act::Read, range)?;
-        self.reader.candidates(range)
-    }
-
     pub(crate) fn events(&self, stream: &StreamName, range: Range<Seq>) -> Result<Stretch> {
         self.scope.allow_below(stream.prefix())?;
         self.reader.events(stream, range)
@@ -150,9 +143,5 @@ impl ScopedReader {
 
     pub(crate) fn remember_count(&self, range: RangeAt, count: u64) {
         self.reader.remember_count(range, count);
-    }
-
-    pub(crate) fn remember_range(&self, range: &RangeAt, live: SmallRange) {
-        self.reader.remember_range(range, live);
     }
 }

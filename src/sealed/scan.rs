@@ -14,10 +14,12 @@ impl Pinned {
     ///
     /// # Errors
     /// When the first keys cannot be read; later errors come as items.
-    pub fn keys<'a>(&'a self, range: &'a KeyRange) -> Result<Keys<'a>> {
+    pub fn keys<'a>(&'a self, range: &KeyRange) -> Result<Keys<'a>> {
         let mut streams: Vec<Box<dyn Iterator<Item = Result<Row>> + 'a>> = Vec::new();
         for segment in self.segments.get(self.indexed..).unwrap_or_default() {
-            let is_inside = |row: &Result<Row>| row.as_ref().map_or(true, |row| range.ends_after(&row.key));
+            let inside = range.clone();
+            let is_inside =
+                move |row: &Result<Row>| row.as_ref().map_or(true, |row| inside.ends_after(&row.key));
             let keys = segment.keys_from(range.first())?.map(|entry| entry.map(row));
             streams.push(Box::new(keys.take_while(is_inside)));
         }

@@ -13,7 +13,7 @@
 //! order, no local configuration decides an outcome. This module does not own durability (the log does) nor waiting
 //! (the pipeline does).
 //!
-//! Apply holds the writer's lock; reads of records take none.
+//! Apply holds the writer's lock; reads of records do not take it.
 
 pub mod archived;
 mod arrivals;
@@ -21,6 +21,8 @@ pub mod attestation;
 mod attested;
 pub mod batch;
 pub mod boundary;
+mod candidates;
+mod dead_ranges;
 pub mod entry;
 pub mod forwarded;
 mod hidden;
@@ -67,6 +69,7 @@ use self::{
     attested::Attested,
     batch::BatchView,
     boundary::Boundary,
+    dead_ranges::{DeadRanges, Limits},
     forwarded::{Forwarded, Mark},
     hidden::Hidden,
     idempotency::{Lookup, Table},
@@ -98,6 +101,7 @@ pub struct State {
     applied: AtomicU64,
     arrivals: Arrivals,
     hidden: Hidden,
+    dead_ranges: DeadRanges,
     last_time_ms: AtomicU64,
     /// A copy of the setting, so that requests need not wait for apply to ask.
     feature_level: AtomicU32,
@@ -174,6 +178,7 @@ impl State {
             applied: AtomicU64::new(first_seq.0),
             arrivals: Arrivals::default(),
             hidden: Hidden::default(),
+            dead_ranges: DeadRanges::new(first_seq, Limits::DEFAULT),
             unsealed_bytes: AtomicU64::new(0),
             options,
         })
@@ -361,8 +366,10 @@ impl State {
         }
         self.unsealed_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.last_time_ms.store(now, Ordering::Relaxed);
+        let end = into.finish();
+        self.dead_ranges.advance(&view, end);
         // From here on readers see the whole batch.
-        self.applied.store(into.finish().0, Ordering::Release);
+        self.applied.store(end.0, Ordering::Release);
         self.arrivals.notify();
         Ok(Outcome { first_seq: Seq(first_seq), skipped })
     }

@@ -1,4 +1,4 @@
-//! What readers ask of the state. Each read takes its position first and the view then, and no lock.
+//! What readers ask of the state. Each read takes its position first and the view then, and never the writer's lock.
 
 use bytes::Bytes;
 
@@ -55,7 +55,7 @@ impl State {
     /// As [`State::newest`].
     pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
         let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
-        self.view.load().count_live(&self.sealed, &range, position, |_| true)
+        self.count_at(&range, position, |_| true)
     }
 
     /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
@@ -69,7 +69,7 @@ impl State {
         mut visit: impl FnMut(&[u8]),
     ) -> Result<(u64, Option<Bytes>)> {
         let counts = |key: &[u8]| (!key.starts_with(RESERVED_KEY_PREFIX)).then(|| visit(key)).is_some();
-        self.view.load().count_live(&self.sealed, range, position, counts)
+        self.count_at(range, position, counts)
     }
 
     /// The record at a position.
@@ -100,6 +100,6 @@ impl State {
     /// As [`State::newest`].
     pub fn scan_with(&self, scan: &Scan, values: Values) -> Result<Page> {
         let position = scan.position.unwrap_or(Seq(u64::MAX)).min(self.applied());
-        self.view.load().scan(&self.sealed, scan, position, values)
+        self.scan_at(scan, position, values)
     }
 }

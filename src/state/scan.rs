@@ -5,6 +5,8 @@ use std::iter::{self, Peekable};
 use bytes::Bytes;
 
 use super::{
+    State,
+    candidates::Candidates,
     memtable::Memtable,
     record::{Page, Record, Scan},
     values::{Values, sealed_below, without_value},
@@ -21,16 +23,16 @@ use crate::{
 /// nothing is left but tombstones.
 pub(super) const SCAN_KEYS_MAX: usize = 1 << 15;
 
-impl View {
+impl State {
     /// A page of live keys in byte order, as of `position`.
-    pub fn scan(&self, sealed: &Sealed, scan: &Scan, position: Seq, values: Values) -> Result<Page> {
+    pub(super) fn scan_at(&self, scan: &Scan, position: Seq, values: Values) -> Result<Page> {
         let mut range = KeyRange::prefix(&scan.prefix);
         range = scan.start.iter().fold(range, |range, start| range.from(start));
         range = scan.after.iter().fold(range, |range, after| range.after(after));
         range = scan.end.iter().fold(range, |range, end| range.before(end));
-        let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
+        let (view, sealed) = (self.view.load(), &*self.sealed);
         let pinned = sealed.pin();
-        let mut keys = KeysInOrder::of(self, &pinned, &range, position)?;
+        let mut keys = Candidates::of(self, &view, &pinned, &range, position);
         let mut page = Page { position, ..Page::default() };
         let (mut bytes, mut visited) = (0, 0);
         let mut last = Bytes::new();
@@ -38,7 +40,7 @@ impl View {
         while let Some((key, newest_sealed)) = keys.next()? {
             if is_hidden_key(&key) && !is_hidden_key(&scan.prefix) {
                 // One seek, however many audit records there are.
-                keys = KeysInOrder::of(self, &pinned, &behind_hidden, position)?;
+                keys.skip_to(HIDDEN_KEYS_END);
                 continue;
             }
             if missing.is_full() {
@@ -52,7 +54,8 @@ impl View {
                 break;
             }
             let version =
-                missing.without(self.live_version(sealed, &key, newest_sealed, position, values))?;
+                missing.without(view.live_version(sealed, &key, newest_sealed, position, values))?;
+            keys.pass(&key, !matches!(version, Some(None)));
             if let Some(record) = version.flatten() {
                 bytes += record.key.len() + record.value.len();
                 page.records.push(record);
@@ -60,39 +63,43 @@ impl View {
             last = key;
             visited += 1;
         }
+        keys.finish();
         missing.done()?;
         Ok(page)
     }
 
     /// How many of the first keys of `range` count and are live at `position`, and where to go on.
-    pub fn count_live(
+    pub(super) fn count_at(
         &self,
-        sealed: &Sealed,
         range: &KeyRange,
         position: Seq,
         mut counts: impl FnMut(&[u8]) -> bool,
     ) -> Result<(u64, Option<Bytes>)> {
-        let behind_hidden = range.clone().from(HIDDEN_KEYS_END);
+        let (view, sealed) = (self.view.load(), &*self.sealed);
         let pinned = sealed.pin();
-        let mut keys = KeysInOrder::of(self, &pinned, range, position)?;
+        let mut keys = Candidates::of(self, &view, &pinned, range, position);
         let (mut live, mut last) = (0, Bytes::new());
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
             last = key.clone();
             if is_hidden_key(&key) {
-                keys = KeysInOrder::of(self, &pinned, &behind_hidden, position)?;
+                keys.skip_to(HIDDEN_KEYS_END);
                 continue;
             }
-            let is_live = match (self.version_in_memory(&key, position), newest_sealed) {
+            let is_live = match (view.version_in_memory(&key, position), newest_sealed) {
                 (Some(version), _) => version.op == Op::Put,
                 (None, Some(newest)) if newest.seq < position => !newest.is_tombstone,
-                (None, newest) => self.live_version(sealed, &key, newest, position, Values::Skip)?.is_some(),
+                (None, newest) => view.live_version(sealed, &key, newest, position, Values::Skip)?.is_some(),
             };
+            keys.pass(&key, is_live);
             live += u64::from(is_live && counts(&key));
         }
+        keys.finish();
         Ok((live, Some(last)))
     }
+}
 
+impl View {
     /// The version of a key that was live at `position`, knowing its newest sealed one.
     fn live_version(
         &self,
@@ -121,20 +128,20 @@ impl View {
 }
 
 /// All keys in byte order, each once, with its newest sealed version.
-struct KeysInOrder<'a> {
+pub(super) struct KeysInOrder<'a> {
     in_memory: MemoryKeys<'a>,
     in_files: Peekable<sealed::Keys<'a>>,
 }
 
 impl<'a> KeysInOrder<'a> {
-    fn of(view: &'a View, pinned: &'a Pinned, range: &'a KeyRange, position: Seq) -> Result<Self> {
+    pub fn of(view: &'a View, pinned: &'a Pinned, range: &KeyRange, position: Seq) -> Result<Self> {
         Ok(Self {
             in_memory: MemoryKeys::of(view, range, position),
             in_files: pinned.keys(range)?.peekable(),
         })
     }
 
-    fn next(&mut self) -> Result<Option<(Bytes, Option<Newest>)>> {
+    pub fn next(&mut self) -> Result<Option<(Bytes, Option<Newest>)>> {
         let in_file = match self.in_files.peek() {
             None => None,
             Some(Ok(row)) => Some(&row.key),
@@ -151,7 +158,7 @@ impl<'a> KeysInOrder<'a> {
 
 /// Keys of the memtables in byte order. One cursor a sorted run, each at the next key of the range.
 struct MemoryKeys<'a> {
-    range: &'a KeyRange,
+    range: KeyRange,
     cursors: Vec<Cursor<'a>>,
 }
 
@@ -163,7 +170,7 @@ struct Cursor<'a> {
 }
 
 impl<'a> MemoryKeys<'a> {
-    fn of(view: &'a View, range: &'a KeyRange, position: Seq) -> Self {
+    fn of(view: &'a View, range: &KeyRange, position: Seq) -> Self {
         // Newer memtables have nothing below the position, and need not be sorted.
         let tables = view.memtables().filter(|table| table.first_seq() < position);
         let runs = tables.flat_map(|table| iter::repeat(table).zip(table.key_runs()));
@@ -172,7 +179,7 @@ impl<'a> MemoryKeys<'a> {
             let key = table.key(*run.get(at)?);
             range.ends_after(&key).then_some(Cursor { key, at, table, run })
         });
-        Self { range, cursors: cursors.collect() }
+        Self { range: range.clone(), cursors: cursors.collect() }
     }
 
     fn peek(&self) -> Option<&Bytes> {

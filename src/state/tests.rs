@@ -46,7 +46,7 @@ fn any_request() -> impl Strategy<Value = Request> {
 
 /// What happens to the open segment behind an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Then {
+pub(super) enum Then {
     GoOn,
     Close,
     /// Its file is written, and the memtable let go.
@@ -56,7 +56,7 @@ enum Then {
 }
 
 impl Then {
-    fn happen(self, state: &State) {
+    pub(super) fn happen(self, state: &State) {
         if self != Self::GoOn {
             close(state);
         }

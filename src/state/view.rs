@@ -12,9 +12,10 @@
 //! added to what is sealed. Readers ask for their position first, for the view then and for what is sealed last,
 //! so that nothing below the position is missing.
 
-use std::{iter, sync::Arc};
+use std::{iter, ops::Range, sync::Arc};
 
 use super::{
+    batch::OpView,
     memtable::Memtable,
     record::{Record, Versions},
     segment::ClosedSegment,
@@ -64,6 +65,20 @@ impl View {
             None => sealed.version_below(key, position),
             found => Ok(found),
         }
+    }
+
+    /// What the records at these positions did, oldest first; none unless all are in memory. They were appended before the view
+    /// was taken.
+    pub(super) fn writes(&self, seqs: Range<Seq>) -> Option<impl Iterator<Item = (Seq, OpView<'_>)>> {
+        let (Seq(start), Seq(end)) = (seqs.start, seqs.end);
+        let tables: Vec<_> = self.in_memory().map(Memtable::records).collect();
+        let is_in_memory = tables.last()?.first_seq() <= start;
+        is_in_memory.then(|| {
+            tables.into_iter().rev().flat_map(move |records| {
+                let here = start.max(records.first_seq())..end.min(records.next_seq());
+                here.map(move |seq| (Seq(seq), records.op(records.slot(seq))))
+            })
+        })
     }
 
     /// The newest version of a key in the closed memtables.
