@@ -22,6 +22,8 @@ use crate::{
 const DEAD_PER_LIVE_MIN: u64 = 4;
 /// So many live keys beyond that share do not end a dead range.
 const LIVE_SLACK: u64 = 16;
+/// More live keys in a row end it, however many deleted ones came before.
+const LIVE_IN_A_ROW_MAX: usize = 64;
 /// A read of a position since which more of its keys were deleted goes through all keys instead.
 const DELETED_SINCE_MAX: usize = 1 << 13;
 
@@ -56,6 +58,7 @@ struct Found {
     start: Bytes,
     live: Vec<Bytes>,
     live_bytes: usize,
+    live_in_a_row: usize,
     dead: u64,
 }
 
@@ -126,13 +129,16 @@ impl<'a> Candidates<'a> {
             let found = self.found.get_or_insert_with(|| {
                 let start =
                     before.map_or_else(|| Bytes::copy_from_slice(self.part.first()), |key| successor(&key));
-                Found { start, live: Vec::new(), live_bytes: 0, dead: 0 }
+                Found { start, live: Vec::new(), live_bytes: 0, live_in_a_row: 0, dead: 0 }
             });
             found.dead += 1;
+            found.live_in_a_row = 0;
         } else if let Some(found) = &mut self.found {
             found.live.push(key.clone());
             found.live_bytes += key_bytes(key);
-            if found.live.len() as u64 > LIVE_SLACK + found.dead / DEAD_PER_LIVE_MIN
+            found.live_in_a_row += 1;
+            if found.live_in_a_row > LIVE_IN_A_ROW_MAX
+                || found.live.len() as u64 > LIVE_SLACK + found.dead / DEAD_PER_LIVE_MIN
                 || found.live_bytes >= self.state.dead_ranges.limits.live_bytes_max / 4
             {
                 self.report(None);
