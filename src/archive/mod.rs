@@ -34,6 +34,7 @@ pub mod fetched;
 pub mod layout;
 pub mod manifest;
 pub mod marker;
+pub mod marks;
 pub mod name;
 pub mod object;
 pub mod probe;

@@ -36,7 +36,7 @@ use crate::{
     error::{Code, Error, Result},
     runtime::{HEAVY_BYTES, budget, without_blocking_others, write_behind},
     segment::{
-        BlockCache, Packing, Segment, SegmentSummary,
+        BlockCache, Packing, Segment, SegmentSummary, StubObject,
         format::{HEADER_BYTES, TRAILER_BYTES},
         remove, stored,
     },
@@ -61,6 +61,12 @@ impl ObjectRef {
     #[must_use]
     pub fn name(&self) -> Name {
         layout::segment(self.epoch, self.segment, &self.hash)
+    }
+
+    /// The object as a stub names it.
+    #[must_use]
+    pub const fn for_stub(&self) -> StubObject {
+        StubObject { epoch: self.epoch.0, bytes: self.bytes, hash: self.hash }
     }
 }
 

@@ -21,16 +21,12 @@ use tokio::time::{Instant, sleep};
 
 use super::{backoff::Backoff, executor::ArchiveExecutor};
 use crate::{
-    archive::{
-        Epoch, LedgerId, Manifest, Marker, Store, Trouble, fetched, layout,
-        marker::StoreId,
-        store::{Body, Put},
-    },
+    archive::{Epoch, LedgerId, Manifest, Store, fetched, marks},
     env::Clock,
     error::{Code, Error, Result},
     raft::Consensus,
     sealed::Sealed,
-    segment::{BlockCache, KeyHash, Segment, StubObject},
+    segment::{BlockCache, KeyHash, Segment},
     state::{State, link::Link},
     types::{NodeId, SegmentId, TimestampMs},
 };
@@ -187,7 +183,7 @@ impl Tier {
         let Some(ledger) = self.ledger()? else { return Ok(false) };
         let TierDeps { store, node, executor, .. } = &self.deps;
         let (store, node) = (store.clone(), *node);
-        executor.run(async move { mark(&*store, ledger, node).await }).await
+        executor.run(async move { marks::mark(&*store, ledger, node).await }).await
     }
 
     /// Whose archive it is; none while that is not known here yet.
@@ -224,39 +220,6 @@ impl Tier {
     }
 }
 
-/// Which store it is; none where nobody archives yet.
-async fn marker(store: &dyn Store, ledger: LedgerId) -> Result<Option<StoreId>> {
-    let place = store.place();
-    let bytes = match store.get(&layout::marker()).await {
-        Ok(object) => object.bytes,
-        Err(error) if error.trouble() == Trouble::NotFound => return Ok(None),
-        Err(error) => return Err(error.into()),
-    };
-    match Marker::decode(&bytes) {
-        Some(marker) if marker.ledger == ledger => Ok(Some(marker.store)),
-        Some(_) => Err(Error::new(Code::Io, format!("{place} is the archive of another ledger"))),
-        None => Err(Error::new(Code::Io, format!("the archive's marker in {place} is damaged"))),
-    }
-}
-
-fn mark_of(ledger: LedgerId, store: StoreId, node: NodeId) -> String {
-    let store = u128::from_be_bytes(store.0);
-    format!("scribe-ledger member 1\nledger {ledger}\nstore {store:032x}\nmember {node}\n")
-}
-
-async fn mark(store: &dyn Store, ledger: LedgerId, node: NodeId) -> Result<bool> {
-    let Some(id) = marker(store, ledger).await? else { return Ok(false) };
-    let body = Body::from(bytes::Bytes::from(mark_of(ledger, id, node)));
-    let name = layout::member(node);
-    match store.put_once(&name, body).await? {
-        Put::Created | Put::AlreadyThereSame => Ok(true),
-        Put::Conflict => {
-            let what = format!("{name} in {} is not this member's mark: remove it", store.place());
-            Err(Error::new(Code::Io, what))
-        }
-    }
-}
-
 /// Reads a segment back and puts a stub in its place; how many bytes that has freed.
 async fn evict(
     sealed: Arc<Sealed>,
@@ -271,20 +234,9 @@ async fn evict(
     let (place, ledger) = (store.place(), manifest.ledger());
     let unmarked =
         || Error::new(Code::NotFound, format!("{place} is no archive, or nobody has archived there yet"));
-    let there = marker(&*store, ledger).await?.ok_or_else(unmarked)?;
+    let there = marks::store_id(&*store, ledger).await?.ok_or_else(unmarked)?;
     for other in others {
-        let seen = match store.get(&layout::member(other)).await {
-            Ok(object) => object.bytes == mark_of(ledger, there, other).as_bytes(),
-            Err(error) if error.trouble() == Trouble::NotFound => false,
-            Err(error) => return Err(error.into()),
-        };
-        if !seen {
-            let what = format!(
-                "member {other} does not use {place}, or has no storage.tiering.local_bytes_max: what only some members \
-                 can read stays"
-            );
-            return Err(Error::new(Code::NotFound, what));
-        }
+        marks::check(&*store, ledger, there, other).await?;
     }
     let entry = manifest.entry(id).await?;
     let Some(entry) = entry.filter(|entry| entry.digest == segment.summary().digest) else {
@@ -300,15 +252,13 @@ async fn evict(
         return Err(Error::new(Code::Corrupt, format!("{name} in {place} holds another segment")));
     }
     packed.check_blocks()?;
-    if marker(&*store, ledger).await? != Some(there) {
+    if marks::store_id(&*store, ledger).await? != Some(there) {
         return Err(Error::new(
             Code::NotFound,
             format!("another store has taken the place of {place} meanwhile"),
         ));
     }
-    let object =
-        StubObject { epoch: entry.object.epoch.0, bytes: entry.object.bytes, hash: entry.object.hash };
-    sealed.evict(id, &packed, &object)
+    sealed.evict(id, &packed, &entry.object.for_stub())
 }
 
 #[cfg(test)]

@@ -30,8 +30,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigArgs {
-    /// Node configuration file, for object store settings (storage.s3) and a restored ledger's name
-    /// (ledger.origin). Environment variables also apply.
+    /// Node configuration file, for object store settings (storage.s3) and, in a restore, the ledger's name
+    /// (ledger.origin) and storage.tiering. Environment variables also apply.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
@@ -43,7 +43,7 @@ impl ConfigArgs {
     }
 
     /// The file that the flag or the environment names.
-    fn file(&self) -> Option<PathBuf> {
+    pub(super) fn file(&self) -> Option<PathBuf> {
         self.config.clone().or_else(|| std::env::var_os(CONFIG_FILE).map(PathBuf::from))
     }
 

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     archive::{Epoch, LedgerId, layout},
-    config::{LedgerConfig, WalConfig},
+    config::{LedgerConfig, TieringConfig, WalConfig, environment::process_environment, value::parse_size},
     data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
     env::{Env, real::real_env},
     error::{Code, Error},
@@ -59,8 +59,22 @@ pub(super) struct RestoreArgs {
     /// Revoke the API keys that are records of the ledger, as for a test copy. Without it they go on working.
     #[arg(long)]
     revoke_access: bool,
+    /// Keep at most this much of an archive's segments on the disk, such as 100GiB: older ones become stubs, whose records
+    /// are read from that archive. 0 keeps all. Defaults to storage.tiering.local_bytes_max.
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    local_bytes_max: Option<u64>,
     #[command(flatten)]
     config: place::ConfigArgs,
+}
+
+/// What a restore has made.
+struct Done {
+    restored: Restored,
+    report: Report,
+    /// The keys that the ledger itself names, where none were given.
+    named: Vec<VerifierKey>,
+    /// How many segments are stubs.
+    stubs: usize,
 }
 
 pub(super) fn run<W: Write>(
@@ -69,7 +83,7 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
-    let (restored, report, named) = match is_copy(Path::new(&args.from)) {
+    let Done { restored, report, named, stubs } = match is_copy(Path::new(&args.from)) {
         true => from_copy(args, &ledger)?,
         false => from_archive(args, &ledger, timeout)?,
     };
@@ -81,6 +95,7 @@ pub(super) fn run<W: Write>(
             "restored": true,
             "records": report.records.0,
             "segments": report.segments,
+            "cold_segments": stubs,
             "root": report.root,
             "proven_to": report.checkpoints.iter().map(|note| note.size).max(),
             "data_dir": dir,
@@ -104,6 +119,12 @@ pub(super) fn run<W: Write>(
                 printer.text(&format!(
                     "  its newest record is {secs} seconds old: is the old cluster stopped? What that still archives is not \
                      in this ledger; restore anew when it is\n"
+                ))?;
+            }
+            if stubs > 0 {
+                printer.text(&format!(
+                    "  {stubs} segments are stubs: the node's archive has to be {}, where their records are\n",
+                    args.from
                 ))?;
             }
             Ok(printer.text(&format!(
@@ -134,11 +155,7 @@ fn is_copy(place: &Path) -> bool {
         && names.into_iter().any(|name| name.to_str().is_some_and(is_of_files))
 }
 
-fn from_archive(
-    args: &RestoreArgs,
-    ledger: &LedgerConfig,
-    timeout: Duration,
-) -> Result<(Restored, Report, Vec<VerifierKey>), Failure> {
+fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) -> Result<Done, Failure> {
     let (store, runtime, env) =
         (place::open(&args.from, &args.config, timeout)?, runtime_beside()?, real_env());
     let epoch = args.epoch.map(Epoch);
@@ -147,20 +164,45 @@ fn from_archive(
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let notes = notes_within(&runtime, &archived, keys)?;
     let origin = Origin::of_archive(&archived).map_err(failed)?;
+    let tiering = process_environment()
+        .and_then(|environment| TieringConfig::load(args.config.file().as_deref(), environment.into_iter()))
+        .map_err(|error| Failure::Usage(error.to_string()))?;
     let restore = begin(&env, args, origin)?;
+    plan_room(&restore, &archived, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
     let check =
         |threads, progress: &Progress| archived.verify(runtime.handle(), &notes, threads, progress, &restore);
     let report = bar::beside(archived.records(), check).map_err(failed)?;
-    Ok((finish(&runtime, &restore, &report, ledger)?, report, named))
+    let stubs = restore.stubs().map_err(failed)?;
+    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs })
+}
+
+/// Says how much disk the segments need, and refuses a disk that has less.
+fn plan_room(
+    restore: &Restore,
+    archived: &Archived,
+    local_bytes_max: u64,
+    tiering: &TieringConfig,
+) -> Result<(), Failure> {
+    let need = restore.within(archived.entries(), local_bytes_max);
+    let available = restore.available_bytes().map_err(failed)?;
+    // Uncompressed objects say little about the size of their files.
+    if tiering.enable_compression {
+        let way_out = "give --local-bytes-max below that, to keep only stubs of old segments";
+        need.check(available, way_out).map_err(|error| Failure::Undecided(error.message().to_owned()))?;
+    }
+    let (need, available) = (need.bytes.div_ceil(1 << 20), available >> 20);
+    bar::say(&format!("the segments need about {need} MiB, and the disk has {available} MiB for them"));
+    Ok(())
 }
 
 /// The segments are put in place first, and verified there.
-fn from_copy(
-    args: &RestoreArgs,
-    ledger: &LedgerConfig,
-) -> Result<(Restored, Report, Vec<VerifierKey>), Failure> {
+fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure> {
     if args.epoch.is_some() {
         return Err(Failure::Usage("--epoch is for an archive: a copy is of one epoch".to_owned()));
+    }
+    if args.local_bytes_max.is_some_and(|bytes| bytes > 0) {
+        let what = "--local-bytes-max is for an archive: a node cannot read records from a copy";
+        return Err(Failure::Usage(what.to_owned()));
     }
     let (runtime, env) = (runtime_beside()?, real_env());
     let copy = Plan::open(env.io.clone(), Path::new(&args.from)).map_err(failure)?;
@@ -177,7 +219,7 @@ fn from_copy(
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));
     }
-    Ok((finish(&runtime, &restore, &report, ledger)?, report, named))
+    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs: 0 })
 }
 
 fn begin(env: &Env, args: &RestoreArgs, origin: Origin) -> Result<Restore, Failure> {
@@ -233,6 +275,10 @@ fn failed(error: Error) -> Failure {
         }
         _ => failure(error),
     }
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    parse_size(text).ok_or("it is no size, such as 100GiB")
 }
 
 fn cluster_id(text: &str) -> Result<LedgerId, String> {

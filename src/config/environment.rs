@@ -68,6 +68,11 @@ pub(super) fn is_of_bucket(variable: &str) -> bool {
     is_of_aws(variable) || key_of(variable).is_some_and(|key| key.starts_with("storage.s3"))
 }
 
+/// Whether a variable sets something of `[storage.tiering]`.
+pub(super) fn is_of_tiering(variable: &str) -> bool {
+    key_of(variable).is_some_and(|key| key.starts_with("storage.tiering"))
+}
+
 /// Reads the variables that begin with `SCRIBE_`, `RUST_LOG`, and AWS's for region and endpoint; all others are left alone.
 ///
 /// # Errors

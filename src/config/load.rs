@@ -7,10 +7,10 @@ use std::{
 };
 
 use super::{
-    Config, Given, S3Config,
+    Config, Given, S3Config, TieringConfig,
     args::NodeArgs,
     check::{check, reconcile},
-    environment::{environment_layer, is_of_bucket},
+    environment::{environment_layer, is_of_bucket, is_of_tiering},
     file::{file_layer, file_part_layer, profile_layer},
     layers::{Layer, Origin, Settings, invalid},
     paths, profile, render,
@@ -75,6 +75,21 @@ impl S3Config {
             None => Layer::default(),
         };
         Ok(Settings::merge(&[environment.usual, file, environment.layer]))
+    }
+}
+
+impl TieringConfig {
+    /// `[storage.tiering]` as a node with this file and environment has it, for a restore.
+    pub(crate) fn load(
+        file: Option<&Path>,
+        environment: impl Iterator<Item = (String, String)>,
+    ) -> Result<Self> {
+        let environment = environment_layer(environment.filter(|(name, _)| is_of_tiering(name)))?;
+        let file = match file {
+            Some(file) => file_part_layer(&paths::resolve(file)?, "storage.tiering")?,
+            None => Layer::default(),
+        };
+        Ok(Settings::merge(&[file, environment.layer]).config.storage.tiering)
     }
 }
 

@@ -6,6 +6,8 @@
 //! finish    signing.key ─► one more segment: the link ─► wal/: goes on behind it ─► identity.json ─► restoring goes
 //! ```
 //!
+//! With a bound on local bytes ([`Restore::within`]) the oldest segments of an archive are kept as stubs.
+//!
 //! What a directory is restored to is another cluster, which [`NextEpoch`] makes of it. Until its identity is there, no
 //! node starts, and a restore that was killed is begun again: what is in place is verified again and stays.
 //!
@@ -20,6 +22,8 @@ use std::{
     sync::Arc,
 };
 
+use parking_lot::Mutex;
+
 pub use self::origin::Origin;
 use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
 use crate::{
@@ -32,10 +36,14 @@ use crate::{
     },
     env::{Env, OpenMode},
     error::{Code, Error, Result},
-    segment::{BlockCache, Segment, file_name},
+    sealed::cold::access_records::AccessRecords,
+    segment::{BlockCache, Segment, file_name, parse_stub_name, remove, stub_name},
     state::{boundary::Boundary, link::Link},
-    transfer::install::Incoming,
-    types::{NodeId, SegmentId},
+    transfer::{
+        install::{Incoming, free_bytes, has_key_under},
+        room::{Need, Room, file_bytes_of},
+    },
+    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
     verify::{self, Keeper, Report},
     wal::WalOptions,
 };
@@ -50,6 +58,8 @@ pub struct Restore {
     origin: Origin,
     cache: Arc<BlockCache>,
     revokes_access: bool,
+    room: Mutex<Room>,
+    access_records: AccessRecords,
     _lock: Box<dyn Send + Sync>,
 }
 
@@ -128,7 +138,18 @@ impl Restore {
         // From here on the directory is this restore's.
         let cache = BlockCache::scratch();
         let (env, data_dir) = (env.clone(), data_dir.to_path_buf());
-        let restore = Self { env, data_dir, plan, origin, cache, revokes_access: false, _lock: lock };
+        let (room, access_records) = (Mutex::new(Room::new(Vec::new(), None)), AccessRecords::new(&data_dir));
+        let restore = Self {
+            env,
+            data_dir,
+            plan,
+            origin,
+            cache,
+            revokes_access: false,
+            room,
+            access_records,
+            _lock: lock,
+        };
         remove_behind(&*restore.env.io, &restore.segments(), restore.origin.last)?;
         Ok(restore)
     }
@@ -137,6 +158,41 @@ impl Restore {
     #[must_use]
     pub fn revoking_access(self, revokes_access: bool) -> Self {
         Self { revokes_access, ..self }
+    }
+
+    /// Keeps the oldest of an archive's segments as stubs, so that all take `local_bytes_max` at most; 0 keeps all files.
+    /// Gives the disk that they need then.
+    pub fn within(&self, entries: &[Entry], local_bytes_max: u64) -> Need {
+        let bound = (local_bytes_max > 0).then_some(local_bytes_max);
+        let room = Room::new(entries.iter().map(file_bytes_of).collect(), bound);
+        let need =
+            room.need(entries.len().saturating_sub(1), entries.last().map_or(0, |last| last.first_seq.0));
+        *self.room.lock() = room;
+        need
+    }
+
+    /// The disk that its segments can have: what is free, and what an earlier try has filled with them.
+    ///
+    /// # Errors
+    /// [`Code::Io`].
+    pub fn available_bytes(&self) -> Result<u64> {
+        let (io, dir) = (&*self.env.io, self.segments());
+        let mut bytes = free_bytes(io, &dir)?;
+        for name in list(&self.env, &dir)? {
+            let path = dir.join(name);
+            let size = io.open(&path, OpenMode::Read).and_then(|file| file.len());
+            bytes = bytes
+                .saturating_add(size.map_err(|e| Error::io(format!("measuring {}", path.display()), &e))?);
+        }
+        Ok(bytes)
+    }
+
+    /// How many of its segments are stubs.
+    ///
+    /// # Errors
+    /// [`Code::Io`].
+    pub fn stubs(&self) -> Result<usize> {
+        Ok(list(&self.env, &self.segments())?.iter().filter_map(|name| parse_stub_name(name)).count())
     }
 
     /// Where its segments are put.
@@ -205,22 +261,23 @@ impl Restore {
         for number in 0..copy.segments() {
             let original = copy.segment(number)?;
             let (id, digest) = (original.summary().id(), original.summary().digest);
-            if self.in_place(id)?.is_none_or(|there| there.summary().digest != digest) {
+            if self.in_place(id, false)?.is_none_or(|there| there.summary().digest != digest) {
                 self.put(id, &original)?;
             }
         }
         Ok(())
     }
 
-    /// A segment that an earlier try has put in place; none where its ends are damaged.
-    fn in_place(&self, id: SegmentId) -> Result<Option<Segment>> {
-        let path = self.segments().join(file_name(id));
-        match self.env.io.open(&path, OpenMode::Read) {
+    /// The file or the stub of a segment that an earlier try has put in place; none where its ends are damaged.
+    fn in_place(&self, id: SegmentId, as_stub: bool) -> Result<Option<Segment>> {
+        let path = self.segments().join(if as_stub { stub_name(id) } else { file_name(id) });
+        let file = match self.env.io.open(&path, OpenMode::Read) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(Error::io(format!("opening {}", path.display()), &error)),
-            Ok(_) => {}
-        }
-        match Segment::open(&*self.env.io, &path, self.cache.clone()) {
+            Ok(file) => file,
+        };
+        let open = if as_stub { Segment::from_stub } else { Segment::from_file };
+        match open(file, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
                 tracing::warn!(%error, "what was in place is damaged: it is written again");
                 Ok(None)
@@ -229,31 +286,66 @@ impl Restore {
         }
     }
 
-    /// Writes a segment's file.
-    fn put(&self, id: SegmentId, segment: &Segment) -> Result<()> {
+    /// Writes a segment's file; how large that is.
+    fn put(&self, id: SegmentId, segment: &Segment) -> Result<u64> {
         let incoming = Incoming::create(&self.env.io, &self.segments(), id)?;
         // Unpacking checks every block.
         unpack(segment, incoming.file.clone())?;
-        if incoming.open()?.summary().digest != segment.summary().digest {
+        let written = incoming.open()?;
+        if written.summary().digest != segment.summary().digest {
             return Err(Error::new(
                 Code::Internal,
                 format!("{} became another segment", incoming.path.display()),
             ));
         }
-        incoming.install()
+        incoming.install().map(|()| written.local_bytes())
     }
+
+    /// Writes the stub of a verified object; how large that is.
+    fn put_stub(&self, entry: &Entry, packed: &Segment) -> Result<u64> {
+        self.access_records.keep_those_of(&*self.env.io, packed)?;
+        let (incoming, bytes) = Incoming::stub(&self.env.io, &self.segments(), packed, &entry.object)?;
+        incoming.install().map(|()| bytes)
+    }
+
+    fn wants_stub(&self, entry: &Entry) -> bool {
+        entry.end_seq > entry.first_seq && self.room.lock().wants_stub(entry.object.segment.0 as usize)
+    }
+
+    fn arrived(&self, entry: &Entry, bytes: u64) {
+        self.room.lock().arrived(entry.object.segment.0 as usize, bytes);
+    }
+
+    /// Removes what an earlier try, with another bound, has put in a segment's place. The next file that is created there
+    /// makes that durable.
+    fn remove_other(&self, id: SegmentId, wants_stub: bool) -> Result<()> {
+        remove(&*self.env.io, &self.segments().join(if wants_stub { file_name(id) } else { stub_name(id) }))
+    }
+}
+
+/// Whether a stub of an earlier try spares the download. Links are checked, and API keys copied, from their records.
+fn is_enough(stub: &Segment, entry: &Entry) -> bool {
+    let lacks = |prefix: &[u8]| has_key_under(stub, prefix).is_ok_and(|has| !has);
+    stub.stub() == Some(&entry.object.for_stub()) && lacks(&Link::key_prefix()) && lacks(ACCESS_KEY_PREFIX)
 }
 
 impl Keeper for Restore {
     fn at_hand(&self, entry: &Entry) -> Result<Option<Segment>> {
-        self.in_place(entry.object.segment)
+        let wants_stub = self.wants_stub(entry);
+        let there = self.in_place(entry.object.segment, wants_stub)?;
+        let there = there.filter(|there| !wants_stub || is_enough(there, entry));
+        Ok(there.inspect(|there| self.arrived(entry, there.local_bytes())))
     }
 
     fn keep(&self, entry: &Entry, segment: &Segment) -> Result<()> {
         if segment.summary().digest != entry.digest {
             return Err(Error::new(Code::Internal, "another segment was verified than is kept"));
         }
-        self.put(entry.object.segment, segment)
+        let (id, wants_stub) = (entry.object.segment, self.wants_stub(entry));
+        self.remove_other(id, wants_stub)?;
+        let bytes = if wants_stub { self.put_stub(entry, segment)? } else { self.put(id, segment)? };
+        self.arrived(entry, bytes);
+        Ok(())
     }
 }
 

@@ -66,7 +66,7 @@ use crate::{
     trace::Timeline,
     transfer::{
         catch_up::CatchUp,
-        fetch::{FetchOptions, Fetcher},
+        fetch::{FetchOptions, Fetcher, Tiering},
         from_archive::FromArchive,
         log_reset::LogReset,
         repair::Repairs,
@@ -239,6 +239,16 @@ impl Start<'_> {
         Some(FromArchive::new(store.clone(), Epoch(self.identity.epoch())))
     }
 
+    fn tiering(&self) -> Option<Tiering> {
+        let tiering = &self.config.storage.tiering;
+        (tiering.local_bytes_max > 0).then(|| Tiering {
+            node: self.identity.node_id,
+            local_bytes_max: tiering.local_bytes_max,
+            age_min: Duration::from_secs(tiering.age_threshold_secs),
+            clock: self.env.clock.clone(),
+        })
+    }
+
     fn log_reset(&self) -> LogReset {
         LogReset::new(self.env.io.clone(), &self.config.node.data_dir)
     }
@@ -337,7 +347,8 @@ impl Start<'_> {
             ..FetchOptions::new(free_bytes_min)
         };
         let fetcher = Fetcher::new(network.clone(), sealed.clone(), self.log_reset(), options)
-            .with_archive(self.archive());
+            .with_archive(self.archive())
+            .with_tiering(self.tiering());
 
         let serving = Arc::<OnceLock<NodeInfo>>::default();
         let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());

@@ -61,8 +61,8 @@ pub use codec::Packing;
 pub use filter::KeyHash;
 pub use format::SegmentHead;
 pub use names::{
-    file_name, is_unfinished, parse_name, parse_stub_name, partial_name, remove, remove_unfinished,
-    stub_name, unfinished,
+    file_name, is_unfinished, parse_name, parse_stub_name, partial_name, partial_stub_name, remove,
+    remove_unfinished, stub_name, unfinished,
 };
 pub use notes::Note;
 pub use open_files::OpenFiles;

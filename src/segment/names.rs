@@ -64,6 +64,12 @@ pub fn partial_name(id: SegmentId) -> String {
     file_name(id) + PARTIAL
 }
 
+/// The name that a stub has while it is made of an object that was fetched.
+#[must_use]
+pub fn partial_stub_name(id: SegmentId) -> String {
+    stub_name(id) + PARTIAL
+}
+
 /// The name a segment's file or stub has until it is whole.
 #[must_use]
 pub fn unfinished(path: &Path) -> PathBuf {

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use rkyv::rancor;
 
 use super::{
-    BlockCache, Segment, SegmentHead,
+    BlockCache, Packing, Segment, SegmentHead,
     block_index::{Block, BlockIndex},
     codec::Codec,
     contents::{Place, Places},
@@ -53,6 +53,13 @@ pub struct StubObject {
     pub bytes: u64,
     /// BLAKE3 of the object's bytes.
     pub hash: [u8; 32],
+}
+
+/// What a stub is written from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Original {
+    File,
+    Object,
 }
 
 /// The tail of a stub.
@@ -166,6 +173,27 @@ impl Segment {
     /// [`Code::Internal`] when the copy is of another segment; [`Code::Io`], [`Code::Corrupt`] of this segment's
     /// file; [`Code::Io`] of `out`.
     pub fn write_stub(&self, packed: &Self, object: &StubObject, out: &mut impl Write) -> Result<()> {
+        self.write_stub_from(Original::File, packed, object, out)
+    }
+
+    /// As [`Segment::write_stub`], of a packed segment alone, for a node that never had the file.
+    ///
+    /// # Errors
+    /// As [`Segment::write_stub`].
+    pub fn write_stub_of_object(&self, object: &StubObject, out: &mut impl Write) -> Result<()> {
+        self.write_stub_from(Original::Object, self, object, out)
+    }
+
+    fn write_stub_from(
+        &self,
+        from: Original,
+        packed: &Self,
+        object: &StubObject,
+        out: &mut impl Write,
+    ) -> Result<()> {
+        // A node stores such a segment uncompressed, whatever its object does.
+        let is_plain = from == Original::Object && !self.summary().head.may_be_compressed();
+        let mut file_bytes = if is_plain { self.summary().file_bytes } else { self.stored_bytes() };
         let failed =
             |error: std::io::Error| Error::io(format!("writing the stub of {}", self.path.display()), &error);
         if packed.summary().digest != self.summary().digest || packed.stub.is_some() {
@@ -178,7 +206,11 @@ impl Segment {
         for (number, block) in (0..).zip(&self.block_index.blocks) {
             let mut place = Place { offset: 0, stored_bytes: 0, codec: Codec::None as u8 };
             if !block.kind.is_payload() {
-                let (codec, stored) = self.to_keep(number)?;
+                let (codec, stored) =
+                    if is_plain { (Codec::None, self.load(number)?) } else { self.to_keep(number)? };
+                if block.codec == Codec::Derived && !is_plain {
+                    file_bytes += align(stored.len() as u64);
+                }
                 place = Place { offset: align(end), stored_bytes: stored.len() as u32, codec: codec as u8 };
                 pad(end, out).and_then(|()| out.write_all(&stored)).map_err(failed)?;
                 end = place.offset + stored.len() as u64;
@@ -198,7 +230,7 @@ impl Segment {
             contents_offset: align(end),
             contents_bytes: contents.len() as u32,
             places_bytes: places.len() as u32,
-            file_bytes: self.stored_bytes(),
+            file_bytes,
             object_contents_at: packed.contents_offset(),
             digest: self.summary().digest,
             places_hash: *blake3::hash(&places).as_bytes(),
@@ -213,7 +245,11 @@ impl Segment {
     fn to_keep(&self, number: u32) -> Result<(Codec, Bytes)> {
         let (at, block) = (self.block_index.block(number), self.load(number)?);
         match at.codec {
-            Codec::None | Codec::Derived => Ok((Codec::None, block)),
+            Codec::None => Ok((Codec::None, block)),
+            Codec::Derived => Ok(match Packing::AsSealed.encode(at.kind, &block, &at.hash) {
+                Some((codec, stored)) => (codec, stored.into()),
+                None => (Codec::None, block),
+            }),
             codec => Ok((codec, self.source().read(at.offset, at.stored_bytes as usize)?.into())),
         }
     }

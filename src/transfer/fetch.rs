@@ -10,33 +10,42 @@
 //! was verified from end to end and goes on where the one before it ends. Nothing that another member says is believed:
 //! a segment that is not sound is removed, and the leader given up. A crash leaves each segment whole in its place or
 //! not at all.
+//!
+//! Nothing is downloaded unless the disk has room for all that is listed. With [`Tiering`], segments above the node's
+//! bound arrive as stubs: the object is downloaded from the node's own archive and verified in full, and only its stub is
+//! written.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 
 use super::{
     from_archive::FromArchive,
     from_member::{Download, PART_BYTES, ask_with_retries},
-    install::{Incoming, check_space},
+    install::{Incoming, check_space, free_bytes, has_key_under},
     log_reset::LogReset,
+    room::{Room, stub_bytes_min},
 };
 use crate::{
+    archive::{ObjectRef, object::unpack},
     cluster::{
-        message::{Listed, PART_BYTES_MAX, Question, decode_list},
+        message::{LISTED_MAX, Listed, PART_BYTES_MAX, Question, decode_list},
         peer::Peer,
         vitals::CatchingUp,
     },
-    env::Network,
+    env::{Clock, Network},
     error::{Code, Error, Result},
     raft::Ahead,
-    runtime::{NOT_PLANTED, Planted, behind_others, is_planted},
+    runtime::{HEAVY_BYTES, NOT_PLANTED, Planted, behind_others, is_planted, without_blocking_others},
     sealed::Sealed,
-    segment::{SegmentSummary, file_name},
-    state::boundary,
-    types::SegmentId,
+    segment::{Segment, SegmentSummary, file_name},
+    state::{boundary, link::Link},
+    types::{NodeId, SegmentId},
     verify::Chain,
 };
+
+/// The most segments that are planned for at once: a bound on the memory that a leader's list can take.
+const PLANNED_MAX: usize = 1 << 20;
 
 /// How segments are fetched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +74,19 @@ impl FetchOptions {
     }
 }
 
+/// What a node with tiered storage is set to.
+#[derive(Clone, Debug)]
+pub struct Tiering {
+    /// Which node this is.
+    pub node: NodeId,
+    /// Bytes of segments on this node's disk above which the oldest arrive as stubs.
+    pub local_bytes_max: u64,
+    /// How old a segment's last record has to be for that.
+    pub age_min: Duration,
+    /// The time.
+    pub clock: Arc<dyn Clock>,
+}
+
 /// Fetches for one data directory.
 #[derive(Clone, Debug)]
 pub struct Fetcher {
@@ -73,6 +95,7 @@ pub struct Fetcher {
     log_reset: LogReset,
     options: FetchOptions,
     archive: Option<FromArchive>,
+    tiering: Option<Tiering>,
     progress: Progress,
 }
 
@@ -116,13 +139,27 @@ impl Fetcher {
     ) -> Self {
         let part_bytes = options.part_bytes.clamp(1, PART_BYTES_MAX);
         let options = FetchOptions { part_bytes, ..options };
-        Self { network, sealed, log_reset, options, archive: None, progress: Progress::default() }
+        Self {
+            network,
+            sealed,
+            log_reset,
+            options,
+            archive: None,
+            tiering: None,
+            progress: Progress::default(),
+        }
     }
 
     /// Asks this archive first.
     #[must_use]
     pub fn with_archive(self, archive: Option<FromArchive>) -> Self {
         Self { archive, ..self }
+    }
+
+    /// Keeps stubs of old segments that the archive has.
+    #[must_use]
+    pub fn with_tiering(self, tiering: Option<Tiering>) -> Self {
+        Self { tiering, ..self }
     }
 
     /// How far [`Fetcher::fetch_all`] has come.
@@ -145,18 +182,18 @@ impl Fetcher {
             chain.follow(segment.summary(), &self.sealed.dir().join(file_name(segment.summary().id())))?;
         }
         loop {
-            let listed =
-                ask_with_retries(self.peer(leader), Question::List(SegmentId(chain.segments))).await?;
-            let listed = decode_list(&listed)?;
+            let listed = self.list(leader, chain.segments).await?;
             if listed.is_empty() {
                 return Ok(());
             }
             let of = chain.segments + listed.len() as u64;
-            for listed in listed {
+            let mut room = self.plan(leader, &chain, &listed).await?;
+            for (at, listed) in listed.into_iter().enumerate() {
                 self.progress.have(chain.segments, of);
-                let (Verified { incoming, summary }, from) =
-                    self.fetch(leader, &mut archive, listed, &chain).await?;
-                let (id, bytes) = (summary.id(), listed.file_bytes);
+                let (Verified { incoming, summary, bytes }, from) =
+                    self.fetch(leader, &mut archive, listed, &chain, room.wants_stub(at)).await?;
+                room.arrived(at, bytes);
+                let id = summary.id();
                 let last = summary.last_log;
                 self.log_reset.announce(if last.index > leader.boundary.index {
                     last
@@ -171,38 +208,101 @@ impl Fetcher {
         }
     }
 
+    /// All segments of the leader from number `first` on.
+    async fn list(&self, leader: &Ahead, first: u64) -> Result<Vec<Listed>> {
+        let mut all = Vec::new();
+        loop {
+            let question = Question::List(SegmentId(first + all.len() as u64));
+            let page = decode_list(&ask_with_retries(self.peer(leader), question).await?)?;
+            all.extend_from_slice(&page);
+            if page.len() < LISTED_MAX || all.len() >= PLANNED_MAX {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Says how much disk the `listed` segments need, and refuses them if there is less.
+    async fn plan(&self, leader: &Ahead, chain: &Chain, listed: &[Listed]) -> Result<Room> {
+        let room = |bound| Room::new(listed.iter().map(|listed| listed.file_bytes).collect(), bound);
+        let here = self.sealed.sizes().local_bytes;
+        let mut plan =
+            room(self.tiering.as_ref().map(|tiering| tiering.local_bytes_max.saturating_sub(here)));
+        let free =
+            free_bytes(&**self.sealed.io(), self.sealed.dir())?.saturating_sub(self.options.free_bytes_min);
+        let mut way_out =
+            "set storage.tiering.local_bytes_max below that, on all members and with one shared archive, \
+                           to keep only stubs of old segments"
+                .to_owned();
+        // Until the archive says more: nothing is known of records, and all but the newest segment could be stubs.
+        let mut need = plan.need(listed.len().saturating_sub(1), 0);
+        if let Some(tiering) = self.tiering.as_ref().filter(|_| plan.wants_stub(0)) {
+            match self.archived(tiering, leader, chain, listed).await {
+                Ok((segments, records)) => need = plan.need(segments, records),
+                Err(error) => {
+                    way_out = format!("let this node keep stubs, which it cannot now: {}", error.message());
+                    plan = room(None);
+                    need = plan.need(listed.len().saturating_sub(1), 0);
+                }
+            }
+        }
+        need.check(free, &way_out)?;
+        tracing::info!(
+            segments = listed.len(),
+            bytes = need.bytes,
+            free,
+            "the segments to fetch fit on the disk"
+        );
+        Ok(plan)
+    }
+
+    /// How many of the `listed` segments can be stubs, and their records.
+    async fn archived(
+        &self,
+        tiering: &Tiering,
+        leader: &Ahead,
+        chain: &Chain,
+        listed: &[Listed],
+    ) -> Result<(usize, u64)> {
+        let archive = self.archive.as_ref().ok_or_else(|| Error::new(Code::NotFound, "it has no archive"))?;
+        let older = listed.split_last().map_or(listed, |(_newest, older)| older);
+        let lacks = || Error::new(Code::NotFound, format!("{} does not have the segments", archive.place()));
+        let newest = archive.newest_of(chain.segments, older).await?.ok_or_else(lacks)?;
+        archive.share(newest.ledger, leader.leader, tiering.node).await?;
+        let segments = newest.object.segment.0.saturating_sub(chain.segments) + 1;
+        Ok((segments as usize, newest.end_seq.0.saturating_sub(chain.end_seq.0)))
+    }
+
     /// Fetches the segment behind `chain` under its partial name, and verifies it. An archive that does not have it has
-    /// no later one either, and one in trouble is not waited for again.
+    /// no later one either, and one in trouble is not waited for again, unless stubs are wanted: files from the leader would fill the disk.
     async fn fetch(
         &self,
         leader: &Ahead,
         archive: &mut Option<&FromArchive>,
         listed: Listed,
         chain: &Chain,
+        wants_stub: bool,
     ) -> Result<(Verified, String)> {
-        let id = SegmentId(chain.segments);
-        check_space(
-            &**self.sealed.io(),
-            self.sealed.dir(),
-            id,
-            listed.file_bytes,
-            self.options.free_bytes_min,
-        )?;
         if let Some(from) = *archive {
-            match self.fetch_from(Origin::Archive(from), listed, chain).await {
+            let fetched = match wants_stub {
+                true => self.fetch_stub(from, listed, chain).await,
+                false => self.fetch_from(Origin::Archive(from), listed, chain).await,
+            };
+            match fetched {
                 Ok(verified) => {
                     self.progress.add(listed.file_bytes);
                     return Ok((verified, from.place().to_owned()));
                 }
+                Err(error) if error.code() == Code::DiskFull => return Err(error),
                 Err(error) if error.code() == Code::NotFound => {
+                    *archive = None;
                     tracing::debug!(%error, "the leader is asked for segments");
                 }
                 Err(error) => {
                     let place = from.place();
                     tracing::warn!(%error, archive = place, "the archive gives no segments: the leader is asked for them");
+                    *archive = archive.filter(|_| wants_stub);
                 }
             }
-            *archive = None;
         }
         let verified = self.fetch_from(Origin::Leader(leader), listed, chain).await?;
         Ok((verified, format!("member {}", leader.leader)))
@@ -210,7 +310,7 @@ impl Fetcher {
 
     async fn fetch_from(&self, origin: Origin<'_>, listed: Listed, chain: &Chain) -> Result<Verified> {
         let id = SegmentId(chain.segments);
-        let incoming = Incoming::create(self.sealed.io(), self.sealed.dir(), id)?;
+        let incoming = self.create(id, listed)?;
         let FetchOptions { part_bytes, bytes_per_sec, skip_verification, .. } = self.options;
         let filled = match origin {
             Origin::Leader(leader) => {
@@ -233,7 +333,61 @@ impl Fetcher {
             false => verify(&filled, listed, chain),
         });
         let summary = incoming.discard_on_error(verified.await.flatten())?;
-        Ok(Verified { incoming, summary })
+        Ok(Verified { incoming, summary, bytes: listed.file_bytes })
+    }
+
+    /// Fetches the object of the segment behind `chain` and verifies it, and writes its stub; or its file, if tiered
+    /// storage would keep that.
+    async fn fetch_stub(&self, archive: &FromArchive, listed: Listed, chain: &Chain) -> Result<Verified> {
+        let (packed, object) = archive.object(SegmentId(chain.segments), &listed.digest).await?;
+        let (chain, link) = (chain.clone(), Link::key(archive.epoch().0));
+        // The thread only reads: it goes on when this is dropped, and must not write beside the next attempt.
+        let verified = behind_others(move || {
+            check_continues(packed.summary(), listed, chain, packed.path())?;
+            packed.verify(|_| ())?;
+            Ok((has_key_under(&packed, &link)?, packed))
+        });
+        let (has_link, packed) = verified.await.flatten()?;
+        // The link says whose archive it is, so it is read before the archive can be.
+        let stays = has_link || packed.summary().records() == 0 || !self.is_old(packed.summary());
+        without_blocking_others(HEAVY_BYTES, || match stays {
+            true => self.write_file(&packed, listed),
+            false => self.write_stub(&packed, &object),
+        })
+    }
+
+    fn is_old(&self, summary: &SegmentSummary) -> bool {
+        self.tiering.as_ref().is_some_and(|Tiering { age_min, clock, .. }| {
+            Duration::from_millis(clock.now_ms().saturating_sub(summary.last_timestamp_ms)) >= *age_min
+        })
+    }
+
+    fn write_stub(&self, packed: &Segment, object: &ObjectRef) -> Result<Verified> {
+        let (io, dir, summary) = (self.sealed.io(), self.sealed.dir(), packed.summary().clone());
+        check_space(
+            &**io,
+            dir,
+            summary.id(),
+            stub_bytes_min(summary.records()),
+            self.options.free_bytes_min,
+        )?;
+        self.sealed.keep_access_records_of(packed)?;
+        let (incoming, bytes) = Incoming::stub(io, dir, packed, object)?;
+        Ok(Verified { incoming, summary, bytes })
+    }
+
+    fn write_file(&self, packed: &Segment, listed: Listed) -> Result<Verified> {
+        let incoming = self.create(packed.summary().id(), listed)?;
+        let written = unpack(packed, incoming.file.clone()).and_then(|()| incoming.open());
+        let file = incoming.discard_on_error(written)?;
+        Ok(Verified { incoming, summary: file.summary().clone(), bytes: file.local_bytes() })
+    }
+
+    /// An empty file for a segment, if the disk has room for all of it.
+    fn create(&self, id: SegmentId, listed: Listed) -> Result<Incoming> {
+        let (io, dir) = (self.sealed.io(), self.sealed.dir());
+        check_space(&**io, dir, id, listed.file_bytes, self.options.free_bytes_min)?;
+        Incoming::create(io, dir, id)
     }
 
     fn peer<'a>(&'a self, leader: &'a Ahead) -> Peer<'a> {
@@ -242,22 +396,27 @@ impl Fetcher {
 }
 
 /// Checks every byte of a fetched file, and that it continues `chain`.
-fn verify(incoming: &Incoming, listed: Listed, mut chain: Chain) -> Result<SegmentSummary> {
-    incoming.verify(|summary| {
-        if summary.digest != listed.digest {
-            let what = format!("{} is not the segment that was listed", incoming.path.display());
-            return Err(Error::new(Code::Corrupt, what));
-        }
-        chain.follow(summary, &incoming.path)?;
-        // A start has to be able to begin from this segment.
-        boundary::Boundary::decode(&summary.boundary).map(drop)
-    })
+fn verify(incoming: &Incoming, listed: Listed, chain: Chain) -> Result<SegmentSummary> {
+    incoming.verify(|summary| check_continues(summary, listed, chain, &incoming.path))
+}
+
+/// Checks that the segment in `path` is the listed one, and continues `chain`.
+fn check_continues(summary: &SegmentSummary, listed: Listed, mut chain: Chain, path: &Path) -> Result<()> {
+    if summary.digest != listed.digest {
+        let what = format!("{} is not the segment that was listed", path.display());
+        return Err(Error::new(Code::Corrupt, what));
+    }
+    chain.follow(summary, path)?;
+    // A start has to be able to begin from this segment.
+    boundary::Boundary::decode(&summary.boundary).map(drop)
 }
 
 /// A segment that only lacks its name.
 struct Verified {
     incoming: Incoming,
     summary: SegmentSummary,
+    /// What it takes on the disk.
+    bytes: u64,
 }
 
 /// Where a segment comes from.

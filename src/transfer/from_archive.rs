@@ -8,19 +8,21 @@
 //! What it writes is verified by whoever asked; an object was compared with its name and its blocks with their sums on
 //! the way.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
 use crate::{
     archive::{
-        Cold, Epoch, LedgerId, Manifest, Marker, Store, Trouble,
+        Cold, Entry, Epoch, LedgerId, Manifest, Marker, ObjectRef, Store, Trouble,
         fence::{self, Claim},
-        layout,
+        fetched, layout, marks,
     },
+    cluster::message::Listed,
     env::File,
     error::{Code, Error, Result},
-    types::SegmentId,
+    segment::{BlockCache, Segment},
+    types::{NodeId, SegmentId},
 };
 
 /// How long a segment may take. The leader is asked then.
@@ -64,13 +66,63 @@ impl FromArchive {
         self.patiently(self.rebuild(id, Wanted::OfCluster(cluster), file)).await
     }
 
-    async fn patiently(&self, fetch: impl Future<Output = Result<()>>) -> Result<()> {
+    /// Downloads the object of the segment with this digest, and opens it.
+    pub(super) async fn object(&self, id: SegmentId, digest: &[u8; 32]) -> Result<(Segment, ObjectRef)> {
+        self.patiently(async {
+            let Entry { object, .. } = self.entry(id, Wanted::Digest(digest)).await?;
+            let file = fetched::fetch(&*self.store, &object).await?;
+            let path = Path::new(self.place()).join(object.name().as_str());
+            Ok((Segment::from_file(file, &path, BlockCache::scratch())?, object))
+        })
+        .await
+    }
+
+    /// The entry of the newest of the `listed` segments, which begin at `first`, that the archive has.
+    pub(super) async fn newest_of(&self, first: u64, listed: &[Listed]) -> Result<Option<Entry>> {
+        self.patiently(async {
+            let (mut from, mut to, mut newest) = (0, listed.len(), None);
+            while from < to {
+                let at = from.midpoint(to);
+                match self.entry(SegmentId(first + at as u64), Wanted::Digest(&listed[at].digest)).await {
+                    Ok(entry) => (from, newest) = (at + 1, Some(entry)),
+                    Err(error) if error.code() == Code::NotFound => to = at,
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(newest)
+        })
+        .await
+    }
+
+    /// Checks that `leader` reads cold records from this very store, and marks it for `node`, too: the other members
+    /// let no file go until it has.
+    pub(super) async fn share(&self, ledger: LedgerId, leader: NodeId, node: NodeId) -> Result<()> {
+        self.patiently(async {
+            let gone = || Error::new(Code::NotFound, format!("{} is no archive", self.place()));
+            let id = marks::store_id(&*self.store, ledger).await?.ok_or_else(gone)?;
+            marks::check(&*self.store, ledger, id, leader).await?;
+            marks::mark(&*self.store, ledger, node).await.map(drop)
+        })
+        .await
+    }
+
+    /// Which life of the ledger this node is of.
+    pub(super) const fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    async fn patiently<T>(&self, fetch: impl Future<Output = Result<T>>) -> Result<T> {
         timeout(PATIENCE, fetch).await.unwrap_or_else(|_| {
             Err(Error::new(Code::Unavailable, format!("{} takes too long", self.store.place())))
         })
     }
 
     async fn rebuild(&self, id: SegmentId, wanted: Wanted<'_>, file: Arc<dyn File>) -> Result<()> {
+        let entry = self.entry(id, wanted).await?;
+        Cold::open(self.store.clone(), &entry.object, &entry.digest).await?.rebuild(file).await
+    }
+
+    async fn entry(&self, id: SegmentId, wanted: Wanted<'_>) -> Result<Entry> {
         let absent = |what: &str| {
             Err(Error::new(Code::NotFound, format!("{what} segment {id} in {}", self.store.place())))
         };
@@ -90,9 +142,7 @@ impl FromArchive {
         let manifest = Manifest::new(self.store.clone(), marker.ledger, self.epoch);
         match (manifest.entry(id).await?, wanted) {
             (Some(entry), Wanted::Digest(digest)) if entry.digest != *digest => absent("there is another"),
-            (Some(entry), _) => {
-                Cold::open(self.store.clone(), &entry.object, &entry.digest).await?.rebuild(file).await
-            }
+            (Some(entry), _) => Ok(entry),
             (None, _) => absent("there is no"),
         }
     }

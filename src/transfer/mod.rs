@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Nothing that arrives is trusted: every byte is verified before a file gets a segment's name. After a catch-up the node
-//! restarts, and [`log_reset`] lets its log continue behind the new segments. Restore and backup use [`install`], too. The
+//! restarts, and [`log_reset`] lets its log continue behind the new segments. Restore and backup use [`install`], too. A node
+//! with tiered storage keeps only stubs of old segments; [`room`] says which. The
 //! sending end is [`cluster::answer`](crate::cluster::answer).
 
 pub mod catch_up;
@@ -18,5 +19,6 @@ mod from_member;
 pub mod install;
 pub mod log_reset;
 pub mod repair;
+pub mod room;
 pub mod sources;
 pub mod startup_repair;

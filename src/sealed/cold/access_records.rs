@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::{
     data_dir::{SmallFile, files::COLD_ACCESS_FILE},
-    env::read_small,
+    env::{Io, read_small},
     error::Result,
     proof::leaf::Leaf,
     sealed::Sealed,
@@ -31,7 +31,7 @@ use crate::{
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The copies, as the file has them.
-pub(in crate::sealed) struct AccessRecords {
+pub struct AccessRecords {
     data_dir: PathBuf,
     by_seq: ArcSwap<BTreeMap<Seq, Record>>,
     writing: Mutex<()>,
@@ -54,20 +54,13 @@ impl Sealed {
     /// The file cannot be written.
     pub fn keep_cold_access_records(&self, records: &[Record]) -> Result<()> {
         let is_cold = |seq| self.segment_of(seq).is_some_and(|segment| segment.stub().is_some());
-        self.keep(records.iter().filter(|record| is_cold(record.seq)).cloned().collect())
+        self.access_records
+            .keep(&*self.io, records.iter().filter(|record| is_cold(record.seq)).cloned().collect())
     }
 
-    /// Keeps copies of the API keys' records in a segment whose file is about to leave.
-    pub(super) fn keep_access_records_of(&self, segment: &Segment) -> Result<()> {
-        let mut records = Vec::new();
-        for entry in segment.keys_from(ACCESS_KEY_PREFIX)? {
-            let entry = entry?;
-            if !entry.key.starts_with(ACCESS_KEY_PREFIX) {
-                break;
-            }
-            records.push(segment.record(entry.newest.seq)?.record);
-        }
-        self.keep(records)
+    /// Keeps copies of the API keys' records in a segment that is about to be a stub.
+    pub(crate) fn keep_access_records_of(&self, segment: &Segment) -> Result<()> {
+        self.access_records.keep_those_of(&*self.io, segment)
     }
 
     /// Reads the file, at a start.
@@ -84,9 +77,24 @@ impl Sealed {
         });
         self.access_records.by_seq.store(Arc::new(by_seq));
     }
+}
 
-    fn keep(&self, mut records: Vec<Record>) -> Result<()> {
-        let AccessRecords { data_dir, by_seq, writing } = &self.access_records;
+impl AccessRecords {
+    /// Keeps copies of the newest records that a segment has of API keys.
+    pub fn keep_those_of(&self, io: &dyn Io, segment: &Segment) -> Result<()> {
+        let mut records = Vec::new();
+        for entry in segment.keys_from(ACCESS_KEY_PREFIX)? {
+            let entry = entry?;
+            if !entry.key.starts_with(ACCESS_KEY_PREFIX) {
+                break;
+            }
+            records.push(segment.record(entry.newest.seq)?.record);
+        }
+        self.keep(io, records)
+    }
+
+    fn keep(&self, io: &dyn Io, mut records: Vec<Record>) -> Result<()> {
+        let Self { data_dir, by_seq, writing } = self;
         let _one_at_a_time = writing.lock();
         let kept = by_seq.load_full();
         if records.iter().all(|record| kept.contains_key(&record.seq)) {
@@ -96,7 +104,7 @@ impl Sealed {
         records.sort_by(|a, b| a.key.cmp(&b.key).then(b.seq.cmp(&a.seq)));
         records.dedup_by(|older, newer| older.key == newer.key);
         let file: String = records.iter().filter_map(encode).collect();
-        SmallFile::new(&*self.io, data_dir, COLD_ACCESS_FILE).replace_secret(file.as_bytes())?;
+        SmallFile::new(io, data_dir, COLD_ACCESS_FILE).replace_secret(file.as_bytes())?;
         // Decoded again, because a record that was read from a segment holds on to its whole block.
         by_seq.store(Arc::new(decode(file.as_bytes())));
         Ok(())

@@ -24,6 +24,7 @@ mod group;
 #[cfg(feature = "s3")]
 mod hands;
 mod leaving;
+mod outgrown;
 mod real;
 mod rot;
 #[cfg(feature = "s3")]

@@ -5,24 +5,26 @@ use std::{fs, path::Path, sync::Arc};
 use bytes::Bytes;
 use scribe_ledger::{
     archive::{
-        DirectoryStore, Epoch, LedgerId, Manifest, Staged, Store, Tip, fence, object::packing, probe::probe,
+        DirectoryStore, Epoch, LedgerId, Manifest, Staged, Store, Tip, fence,
+        object::{packing, read},
+        probe::probe,
     },
     config::{Config, LedgerConfig, WalConfig},
     env::{Io, OpenMode, real::RealIo},
     error::{Code, Error, Result},
     node::{self, Origin, Restore, Restored},
     proof::Hash,
-    segment::{BlockCache, Segment, file_name},
+    segment::{BlockCache, Segment, file_name, stub_name},
     sim::{Failure, Fault, Op, SimIo, SimRng, runtime, sim_env},
     state::link::Link,
-    types::{SegmentId, Seq},
+    types::{ACCESS_KEY_PREFIX, SegmentId, Seq},
     verify::{Archived, Note, Plan, Progress},
     wal::{Driver, WalOptions},
 };
 use support::{Server, Setup, programs::exits_with, wait::wait_for};
 
 use super::{
-    ledger::{LEDGER, Ledger, bytes_of, ledger},
+    ledger::{LEDGER, Ledger, bytes_of, ledger, ledger_with},
     scribe, simulated_directory,
     verifying::archive,
 };
@@ -31,6 +33,11 @@ const DATA: &str = "/data";
 
 /// What is archived on one simulated disk is restored on another.
 fn restore(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger) -> Result<Restored> {
+    restore_within(store, disk, ledger, 0)
+}
+
+/// The same, with a bound for the segments.
+fn restore_within(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger, bound: u64) -> Result<Restored> {
     // Names of log files are drawn anew by each process.
     let (env, runtime) = (sim_env(disk, disk.ops()), runtime(7));
     let archived = runtime.block_on(Archived::open(store))?;
@@ -38,6 +45,7 @@ fn restore(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger) -> Result<Resto
     let key = ledger.signer.verifier_key().clone();
     let notes = [Note::read(name, note, &[key]).unwrap()];
     let restore = Restore::begin(&env, Path::new(DATA), 3, Origin::of_archive(&archived)?)?;
+    restore.within(archived.entries(), bound).check(restore.available_bytes()?, "keep stubs")?;
     let report = archived.verify(runtime.handle(), &notes, 2, &Progress::default(), &restore)?;
     let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
     let options = WalOptions::new(config, Driver::Task);
@@ -106,6 +114,81 @@ fn a_restore_that_breaks_off_anywhere_is_gone_on_with() {
         }
     }
     assert!(broke_off > steps, "faults were met: {broke_off} of {steps} steps");
+}
+
+/// The directory is whole, and so many of its first segments are stubs whose objects hold the right records.
+fn has_stubs(disk: &SimIo, store: &Arc<dyn Store>, ledger: &Ledger, stubs: u64) {
+    let (dir, runtime) = (Path::new(DATA).join("segments"), runtime(1));
+    let count = ledger.segments.len() as u64;
+    let mut names: Vec<_> = (0..=count)
+        .map(|id| if id < stubs { stub_name(SegmentId(id)) } else { file_name(SegmentId(id)) })
+        .collect();
+    names.sort();
+    assert_eq!(disk.list(&dir).unwrap(), names);
+    let plan = Plan::open(Arc::new(disk.clone()), Path::new(DATA)).unwrap();
+    assert_eq!(plan.verify(&[], 1, &Progress::default()).unwrap().segments, count + 1);
+    let archived = runtime.block_on(Archived::open(store.clone())).unwrap();
+    for (id, entry) in (0..stubs).zip(archived.entries()) {
+        let stub = Segment::open_in(disk, &dir, SegmentId(id), BlockCache::scratch()).unwrap();
+        assert_eq!(stub.summary(), ledger.segments[id as usize].summary());
+        assert_eq!(stub.stub(), Some(&entry.object.for_stub()));
+        let places: Vec<_> = (0..100).filter_map(|block| Some((block, stub.cold_place(block)?))).collect();
+        assert!(!places.is_empty());
+        for (block, place) in places {
+            let stored = runtime.block_on(read(&**store, &entry.object.name(), place)).unwrap();
+            stub.decode_fetched(block, &stored).unwrap();
+        }
+    }
+}
+
+/// Three segments of 80 KB of noise and a small one; the first has an API key.
+fn archived_noise() -> (Arc<dyn Store>, Ledger) {
+    let key = |seq, _| (seq == 3).then(|| ([ACCESS_KEY_PREFIX, b"app"].concat(), b"grants".to_vec()));
+    let (store, ledger) = (simulated_directory(&SimIo::new(1)), ledger_with(&[100, 100, 100, 5], key));
+    runtime(1).block_on(archive(store.clone(), &ledger));
+    (store, ledger)
+}
+
+#[test]
+fn a_ledger_larger_than_the_disk_is_refused_whole_and_restored_as_stubs() {
+    let (store, ledger) = archived_noise();
+    let disk = SimIo::new(1);
+    disk.set_capacity(Some(220 << 10));
+    let error = restore(store.clone(), &disk, &ledger).unwrap_err();
+    assert!(error.code() == Code::DiskFull && error.message().contains("keep stubs"), "{error}");
+    assert!(disk.list(&Path::new(DATA).join("segments")).unwrap().is_empty());
+    restore_within(store.clone(), &disk, &ledger, 1).unwrap();
+    has_stubs(&disk, &store, &ledger, 3);
+}
+
+#[test]
+fn a_restore_of_stubs_that_breaks_off_anywhere_is_gone_on_with_under_any_bound() {
+    let (store, ledger) = archived_noise();
+    let disk = SimIo::new(0);
+    restore_within(store.clone(), &disk, &ledger, 1).unwrap();
+    let mut gone_on = 0;
+    for nth in 0..disk.ops() {
+        let (before, after) = [(1, 1), (0, 1), (1, 0)][nth as usize % 3];
+        let disk = SimIo::new(nth);
+        disk.arm(Fault { op: Op::Any, nth, failure: Failure::Crash });
+        let _ = restore_within(store.clone(), &disk, &ledger, before);
+        disk.disarm();
+        disk.crash();
+        disk.restart();
+        let bound = match restore_within(store.clone(), &disk, &ledger, after) {
+            Ok(_) => after,
+            // It was done, and what it said was lost.
+            Err(error) if error.code() == Code::InvalidConfig => before,
+            Err(error) => panic!("{nth}: {error}"),
+        };
+        gone_on += u64::from(bound != before);
+        has_stubs(&disk, &store, &ledger, 3 * bound);
+        if bound > 0 {
+            let copies = bytes_of(&disk, &Path::new(DATA).join("cold.access"));
+            assert!(String::from_utf8(copies).unwrap().contains("grants"), "{nth}");
+        }
+    }
+    assert!(gone_on > 10, "{gone_on}");
 }
 
 #[test]

@@ -204,7 +204,7 @@ fn a_full_disk_keeps_what_the_log_needs() {
     let options = FetchOptions { free_bytes_min: 90 << 10, ..SMALL_PARTS };
     let (installed, fetched, _) = fetch(&leader, &disk, 1, 0, options);
     assert_eq!(fetched.unwrap_err().code(), Code::DiskFull);
-    assert!((1..SEGMENTS as u64).contains(&installed), "{installed}");
+    assert_eq!(installed, 0, "nothing is fetched where not all of it fits");
     disk.set_capacity(None);
     fetch(&leader, &disk, 1, 0, options).1.unwrap();
     assert_eq!(sealed(&disk).unwrap(), sealed(&leader).unwrap());

@@ -4,19 +4,26 @@
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
+    time::Duration,
 };
 
 use scribe_ledger::{
-    archive::{DirectoryStore, Epoch, LedgerId, Manifest, Staged, Store, Tip, object::packing, probe::probe},
+    archive::{
+        DirectoryStore, Epoch, LedgerId, Manifest, Staged, Store, Tip, marks, object::packing, probe::probe,
+    },
     cluster::{
         answer::{self, VitalsSource},
         vitals::Vitals,
     },
     env::{Io, OpenMode},
-    error::Result,
+    error::{Code, Result},
     raft::Ahead,
     sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng},
-    transfer::{fetch::Fetcher, from_archive::FromArchive, log_reset::LogReset},
+    transfer::{
+        fetch::{Fetcher, Tiering},
+        from_archive::FromArchive,
+        log_reset::LogReset,
+    },
     types::{LogId, LogIndex},
 };
 use support::sim::{Cable, Spoiling};
@@ -52,6 +59,10 @@ fn archive(leader: &SimIo, count: usize) -> SimIo {
 
 /// Fetches everything onto a disk; how often the leader was asked.
 fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
+    fetch_with(leader, archive, to, None)
+}
+
+fn fetch_with(leader: &SimIo, archive: &SimIo, to: &SimIo, tiering: Option<Tiering>) -> (Result<()>, u64) {
     sim::runtime(1).block_on(async {
         let cables = SimNetwork::new(1, 0);
         let leaders = open(leader).unwrap();
@@ -72,7 +83,8 @@ fn fetch(leader: &SimIo, archive: &SimIo, to: &SimIo) -> (Result<()>, u64) {
             Err(error) => return (Err(error), 0),
         };
         let fetcher = Fetcher::new(Arc::new(network), here, log_reset, SMALL_PARTS)
-            .with_archive(Some(FromArchive::new(store(archive), Epoch::FIRST)));
+            .with_archive(Some(FromArchive::new(store(archive), Epoch::FIRST)))
+            .with_tiering(tiering);
         let boundary = LogId { term: 1, index: LogIndex(1) };
         let ahead = Ahead { leader: 1, address: String::new(), boundary };
         let fetched = fetcher.fetch_all(&ahead, &mut 0).await;
@@ -153,4 +165,95 @@ fn nothing_half_is_in_place_when_the_own_disk_fails() {
         }
     }
     assert!(broken_off > 40, "{broken_off}");
+}
+
+/// Node 2 keeps as little as it can of what is older than `age_min`.
+fn tiering(age_min: Duration) -> Option<Tiering> {
+    let clock = sim::runtime(1).block_on(async { sim::sim_env(&SimIo::new(1), 1).clock });
+    Some(Tiering { node: 2, local_bytes_max: 1, age_min, clock })
+}
+
+/// A leader's disk, and the first so many of its segments in an archive that it has marked.
+fn marked(count: usize) -> (SimIo, SimIo) {
+    let leader = leaders_disk();
+    let archive = archive(&leader, count);
+    assert!(sim::runtime(1).block_on(marks::mark(&*store(&archive), LEDGER, 1)).unwrap());
+    (leader, archive)
+}
+
+/// The digest of each segment on a disk, verified, and whether it is a stub.
+fn kept(disk: &SimIo) -> Vec<([u8; 32], bool)> {
+    let segments = open(disk).unwrap().segments();
+    segments.iter().for_each(|segment| segment.verify(|_| ()).unwrap());
+    segments.iter().map(|segment| (segment.summary().digest, segment.stub().is_some())).collect()
+}
+
+/// The leader's segments, of which the first so many are stubs.
+fn with_stubs(leader: &SimIo, stubs: usize) -> Vec<([u8; 32], bool)> {
+    sealed(leader).unwrap().into_iter().enumerate().map(|(at, digest)| (digest, at < stubs)).collect()
+}
+
+#[test]
+fn only_old_segments_of_a_shared_archive_arrive_as_stubs() {
+    let (leader, two) = marked(2);
+    let count = sealed(&leader).unwrap().len();
+    let (all, private) = (marked(count).1, archive(&leader, count));
+    for (archive, age_min, stubs) in [
+        (&all, Duration::ZERO, count - 1),
+        (&two, Duration::ZERO, 2),
+        (&all, Duration::MAX, 0),
+        (&private, Duration::ZERO, 0),
+    ] {
+        let own = SimIo::new(9);
+        fetch_with(&leader, archive, &own, tiering(age_min)).0.unwrap();
+        assert_eq!(kept(&own), with_stubs(&leader, stubs));
+    }
+    sim::runtime(1).block_on(async {
+        let id = marks::store_id(&*store(&all), LEDGER).await.unwrap().unwrap();
+        marks::check(&*store(&all), LEDGER, id, 2).await.unwrap();
+    });
+}
+
+#[test]
+fn a_disk_that_is_too_small_for_files_is_refused_at_once_and_takes_stubs() {
+    let (leader, archive) = marked(usize::MAX);
+    let own = SimIo::new(9);
+    own.set_capacity(Some(open(&leader).unwrap().sizes().local_bytes - 1));
+    let (refused, asked) = fetch(&leader, &archive, &own);
+    let error = refused.unwrap_err();
+    assert!(error.code() == Code::DiskFull && error.message().contains("local_bytes_max"), "{error}");
+    assert_eq!((asked, kept(&own).len()), (1, 0));
+    fetch_with(&leader, &archive, &own, tiering(Duration::ZERO)).0.unwrap();
+    assert_eq!(kept(&own), with_stubs(&leader, sealed(&leader).unwrap().len() - 1));
+}
+
+#[test]
+fn no_stub_stands_for_a_damaged_object() {
+    let (leader, archive) = marked(usize::MAX);
+    archive.flip_bit(&files(&archive, "segments")[0], 200, 1).unwrap();
+    let own = SimIo::new(9);
+    fetch_with(&leader, &archive, &own, tiering(Duration::ZERO)).0.unwrap();
+    let mut right = with_stubs(&leader, sealed(&leader).unwrap().len() - 1);
+    right[0].1 = false;
+    assert_eq!(kept(&own), right);
+}
+
+#[test]
+fn a_power_cut_leaves_whole_stubs_and_fetching_goes_on_behind_them() {
+    let (leader, archive) = marked(usize::MAX);
+    let right = with_stubs(&leader, sealed(&leader).unwrap().len() - 1);
+    let whole = SimIo::new(0);
+    fetch_with(&leader, &archive, &whole, tiering(Duration::ZERO)).0.unwrap();
+    for nth in 0..whole.ops() {
+        let own = SimIo::new(nth);
+        own.arm(Fault { op: Op::Any, nth, failure: Failure::Crash });
+        let _ = fetch_with(&leader, &archive, &own, tiering(Duration::ZERO));
+        own.disarm();
+        own.crash();
+        own.restart();
+        let here = kept(&own);
+        assert_eq!(here, right[..here.len()], "at {nth}");
+        fetch_with(&leader, &archive, &own, tiering(Duration::ZERO)).0.unwrap();
+        assert_eq!(kept(&own), right, "at {nth}");
+    }
 }

@@ -1,0 +1,74 @@
+//! Members' marks: each member with tiered storage says in its store that it reads from there.
+//!
+//! A directory that each node has for itself holds only that node's mark, and so nothing becomes cold in it.
+
+use bytes::Bytes;
+
+use super::{
+    LedgerId, Marker, Store, Trouble, layout,
+    marker::StoreId,
+    store::{Body, Put},
+};
+use crate::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+
+/// Which store it is; none where nobody archives yet.
+///
+/// # Errors
+/// As the store's; [`Code::Io`] for another ledger's archive or a damaged marker.
+pub async fn store_id(store: &dyn Store, ledger: LedgerId) -> Result<Option<StoreId>> {
+    let place = store.place();
+    let bytes = match store.get(&layout::marker()).await {
+        Ok(object) => object.bytes,
+        Err(error) if error.trouble() == Trouble::NotFound => return Ok(None),
+        Err(error) => return Err(error.into()),
+    };
+    match Marker::decode(&bytes) {
+        Some(marker) if marker.ledger == ledger => Ok(Some(marker.store)),
+        Some(_) => Err(Error::new(Code::Io, format!("{place} is the archive of another ledger"))),
+        None => Err(Error::new(Code::Io, format!("the archive's marker in {place} is damaged"))),
+    }
+}
+
+fn mark_of(ledger: LedgerId, store: StoreId, node: NodeId) -> String {
+    let store = u128::from_be_bytes(store.0);
+    format!("scribe-ledger member 1\nledger {ledger}\nstore {store:032x}\nmember {node}\n")
+}
+
+/// Puts a member's mark into the store; false where nobody archives yet.
+///
+/// # Errors
+/// As [`store_id`]; [`Code::Io`] where something else has the mark's name.
+pub async fn mark(store: &dyn Store, ledger: LedgerId, node: NodeId) -> Result<bool> {
+    let Some(id) = store_id(store, ledger).await? else { return Ok(false) };
+    let body = Body::from(Bytes::from(mark_of(ledger, id, node)));
+    let name = layout::member(node);
+    match store.put_once(&name, body).await? {
+        Put::Created | Put::AlreadyThereSame => Ok(true),
+        Put::Conflict => {
+            let what = format!("{name} in {} is not this member's mark: remove it", store.place());
+            Err(Error::new(Code::Io, what))
+        }
+    }
+}
+
+/// Checks that `member` has marked the store whose id is `id`.
+///
+/// # Errors
+/// [`Code::NotFound`] if it has not; others as the store's.
+pub async fn check(store: &dyn Store, ledger: LedgerId, id: StoreId, member: NodeId) -> Result<()> {
+    match store.get(&layout::member(member)).await {
+        Ok(object) if object.bytes == mark_of(ledger, id, member).as_bytes() => Ok(()),
+        Err(error) if error.trouble() != Trouble::NotFound => Err(error.into()),
+        _ => {
+            let what = format!(
+                "member {member} does not use {}, or has no storage.tiering.local_bytes_max: what only some members \
+                 can read stays",
+                store.place()
+            );
+            Err(Error::new(Code::NotFound, what))
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! How much disk the segments of a restore or a catch-up take, and which of them arrive as stubs. Pure: no I/O.
+//!
+//! The rule is that of tiered storage: while all segments together are above the bound, the oldest is a stub. Segments
+//! that have arrived count with their real sizes and the others with estimates, so a wrong estimate does not add up.
+
+use crate::{
+    archive::Entry,
+    error::{Code, Error, Result},
+};
+
+/// What a stub has for each record at least: its leaf hash and a share of the subtrees. Keys come on top.
+const STUB_BYTES_A_RECORD_MIN: u64 = 33;
+
+/// The size that the stubs of so many records have at least.
+#[must_use]
+pub const fn stub_bytes_min(records: u64) -> u64 {
+    records.saturating_mul(STUB_BYTES_A_RECORD_MIN)
+}
+
+/// About the size of an entry's segment on a node: the object leaves out the leaf hashes.
+#[must_use]
+pub const fn file_bytes_of(entry: &Entry) -> u64 {
+    entry.object.bytes.saturating_add(stub_bytes_min(entry.end_seq.0.saturating_sub(entry.first_seq.0)))
+}
+
+/// The segments that are to arrive, oldest first.
+#[derive(Debug)]
+pub struct Room {
+    sizes: Vec<u64>,
+    /// The sum of `sizes`, which may come from another member.
+    total: u128,
+    /// What they may take together; none without tiered storage.
+    bound: Option<u64>,
+}
+
+impl Room {
+    /// For segments whose files have these sizes.
+    #[must_use]
+    pub fn new(sizes: Vec<u64>, bound: Option<u64>) -> Self {
+        Self { total: sizes.iter().copied().map(u128::from).sum(), sizes, bound }
+    }
+
+    /// Whether the segment at this place should be a stub. The newest never is.
+    #[must_use]
+    pub fn wants_stub(&self, at: usize) -> bool {
+        at.saturating_add(1) < self.sizes.len() && self.bound.is_some_and(|bound| self.total > bound.into())
+    }
+
+    /// Notes what the segment at this place takes on the disk.
+    pub fn arrived(&mut self, at: usize, bytes: u64) {
+        if let Some(size) = self.sizes.get_mut(at) {
+            self.total = self.total - u128::from(*size) + u128::from(bytes);
+            *size = bytes;
+        }
+    }
+
+    /// What they need, before any has arrived, if the first `cold` of them, which hold `records`, can be stubs.
+    #[must_use]
+    pub fn need(&self, cold: usize, records: u64) -> Need {
+        let whole = u64::try_from(self.total).unwrap_or(u64::MAX);
+        let files = self.sizes.iter().skip(cold);
+        let floor = files.fold(stub_bytes_min(records), |sum, bytes| sum.saturating_add(*bytes)).min(whole);
+        Need { bytes: self.bound.map_or(whole, |bound| bound.clamp(floor, whole)), floor }
+    }
+}
+
+/// Disk that segments need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Need {
+    /// With the bound that is set.
+    pub bytes: u64,
+    /// With the lowest bound.
+    pub floor: u64,
+}
+
+impl Need {
+    /// Checks that they fit into `free` bytes. `way_out` says how to get stubs, for where that would help.
+    ///
+    /// # Errors
+    /// [`Code::DiskFull`].
+    pub fn check(self, free: u64, way_out: &str) -> Result<()> {
+        if self.bytes <= free {
+            return Ok(());
+        }
+        let (bytes, free_mib) = (self.bytes.div_ceil(1 << 20), free >> 20);
+        let advice = match self.floor <= free {
+            true => format!("make room, or {way_out}"),
+            false => format!("make room: even as stubs they take {} MiB", self.floor.div_ceil(1 << 20)),
+        };
+        let what = format!(
+            "the segments need about {bytes} MiB, and the disk has {free_mib} MiB for them: {advice}"
+        );
+        Err(Error::new(Code::DiskFull, what))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Which of five files of 100 bytes become stubs of `stub_bytes`.
+    fn stubs(bound: Option<u64>, stub_bytes: u64) -> Vec<usize> {
+        let mut room = Room::new(vec![100; 5], bound);
+        let arrives_as_stub = |at: &usize| {
+            let is_stub = room.wants_stub(*at);
+            room.arrived(*at, if is_stub { stub_bytes } else { 100 });
+            is_stub
+        };
+        (0..5).filter(arrives_as_stub).collect()
+    }
+
+    #[test]
+    fn the_oldest_are_stubs_until_all_are_within_the_bound() {
+        assert!(stubs(None, 10).is_empty() && stubs(Some(500), 10).is_empty());
+        assert_eq!(stubs(Some(499), 10), [0]);
+        assert_eq!(stubs(Some(320), 10), [0, 1]);
+        assert_eq!(stubs(Some(320), 30), [0, 1, 2]);
+        assert_eq!(stubs(Some(0), 10), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn the_need_is_the_bound_between_all_stubs_and_all_files() {
+        let need = |bound| Room::new(vec![100; 5], bound).need(4, 2);
+        assert_eq!(need(None), Need { bytes: 500, floor: 166 });
+        assert_eq!([1, 300, 900].map(|bound| need(Some(bound)).bytes), [166, 300, 500]);
+        assert_eq!(Room::new(vec![u64::MAX; 2], Some(1)).need(0, u64::MAX).bytes, u64::MAX);
+        let said = |free| need(None).check(free, "keep stubs").unwrap_err().to_string();
+        assert!(said(166).contains("keep stubs") && said(165).contains("even as stubs"));
+        need(None).check(500, "").unwrap();
+    }
+}
