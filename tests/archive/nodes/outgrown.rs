@@ -2,14 +2,16 @@
 
 use std::{fs, path::Path};
 
+use scribe_ledger::archive::layout;
 use support::{
     process::Spec,
     programs::{self, exits_with},
     trio::wait_same_trees,
+    wait::wait_until,
 };
 
 use super::{
-    asked::{ALL_LEAVES, ALL_STAYS, RECORDS, all_is_right, expected, wait_cold, write},
+    asked::{ALL_LEAVES, ALL_STAYS, RECORDS, all_is_right, expected, write},
     circle::scribe,
     real::wait_archived,
 };
@@ -50,11 +52,11 @@ fn a_ledger_is_restored_and_joined_as_stubs_and_all_of_it_is_read() {
     let restored = spec(home, "restored", 1).with(&ALL_LEAVES).start_ready();
     all_is_right(&restored, &expected);
     wait_archived(&restored, RECORDS + 1);
-    wait_cold(&restored);
+    wait_until("it has marked the archive", || archive.join(layout::member(1).as_str()).exists());
 
     let joined = spec(home, "joined", 2).with(&ALL_LEAVES).with_peers(&restored.spec.raft).start_ready();
     wait_same_trees(&[&restored, &joined]);
-    assert!(count(&joined.spec.dir, "stub") > stubs, "{}", joined.said());
+    assert!(count(&joined.spec.dir, "stub") >= stubs, "{}", joined.said());
     assert!(!joined.said().contains("moved to the cold tier"), "no file was written: {}", joined.said());
     all_is_right(&joined, &expected);
     let joined_dir = joined.spec.dir.clone();

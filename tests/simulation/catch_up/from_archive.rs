@@ -18,7 +18,7 @@ use scribe_ledger::{
     env::{Io, OpenMode},
     error::{Code, Result},
     raft::Ahead,
-    sim::{self, Failure, Fault, Op, SimIo, SimNetwork, SimRng},
+    sim::{self, Failure, Fault, Op, SimClock, SimIo, SimNetwork, SimRng},
     transfer::{
         fetch::{Fetcher, Tiering},
         from_archive::FromArchive,
@@ -169,8 +169,7 @@ fn nothing_half_is_in_place_when_the_own_disk_fails() {
 
 /// Node 2 keeps as little as it can of what is older than `age_min`.
 fn tiering(age_min: Duration) -> Option<Tiering> {
-    let clock = sim::runtime(1).block_on(async { sim::sim_env(&SimIo::new(1), 1).clock });
-    Some(Tiering { node: 2, local_bytes_max: 1, age_min, clock })
+    Tiering { node: 2, local_bytes_max: 1, age_min, clock: Arc::new(SimClock::new(0)) }.into()
 }
 
 /// A leader's disk, and the first so many of its segments in an archive that it has marked.
