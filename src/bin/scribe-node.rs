@@ -7,8 +7,11 @@ use std::{
 
 use clap::Parser;
 use scribe_ledger::{
-    config::{NodeArgs, Settings, process_environment, run_config_command},
-    env::{Env, real::real_env},
+    config::{NodeArgs, Settings, process_environment, run_config_command_within},
+    env::{
+        Env,
+        real::{memory_limit, real_env},
+    },
     error::{Code, Error, Result},
     logging::{self, LogWriter},
     runtime::{Tasks, memory::release_under_pressure},
@@ -77,7 +80,8 @@ fn main() -> ExitCode {
         for note in &settings.notes {
             tracing::warn!("configuration: {note}");
         }
-        release_under_pressure(allocator::release).map_err(|error| Error::io("starting a thread", &error))?;
+        release_under_pressure(allocator::release, settings.config.memory_release_mark())
+            .map_err(|error| Error::io("starting a thread", &error))?;
         server::run(&env, &args, &settings, &log, log_filter)
     });
     let code = match ended {
@@ -102,12 +106,12 @@ fn env() -> Env {
 
 /// The configuration to run with, or `None` when a flag only asked to be shown something.
 fn configure(args: &NodeArgs) -> Result<Option<Settings>> {
-    let environment = process_environment()?;
+    let (environment, limit) = (process_environment()?, memory_limit());
     if args.validate_config {
-        NodeTls::new(&Settings::load(args, environment.iter().cloned())?.config)?;
+        NodeTls::new(&Settings::load_within(args, environment.iter().cloned(), limit)?.config)?;
     }
-    if run_config_command(args, environment.iter().cloned(), &mut std::io::stdout().lock())? {
+    if run_config_command_within(args, environment.iter().cloned(), limit, &mut std::io::stdout().lock())? {
         return Ok(None);
     }
-    Settings::load(args, environment.into_iter()).map(Some)
+    Settings::load_within(args, environment.into_iter(), limit).map(Some)
 }

@@ -6,6 +6,7 @@
 mod archive;
 mod disk;
 mod machine;
+mod memory;
 mod network;
 mod tls;
 
@@ -21,7 +22,7 @@ use super::{
 };
 use crate::{
     config::{Config, ExtraConfig, NodeArgs, Settings, process_environment},
-    env::real::real_env,
+    env::real::{memory_limit, real_env},
 };
 
 #[derive(Debug, Args)]
@@ -97,11 +98,13 @@ pub(super) fn run<W: Write>(args: &DoctorArgs, printer: &mut Printer<W>) -> Resu
         ..NodeArgs::default()
     };
     let environment = process_environment().map_err(|error| Failure::Usage(error.to_string()))?;
-    let settings = Settings::load(&node_args, environment.into_iter());
-    let Settings { config, extra, notes, .. } =
-        settings.map_err(|error| Failure::Usage(error.to_string()))?;
+    let settings = Settings::load_within(&node_args, environment.into_iter(), memory_limit());
+    let settings = settings.map_err(|error| Failure::Usage(error.to_string()))?;
+    let fitted = settings.fitted_defaults();
+    let Settings { config, extra, notes, .. } = settings;
 
     let mut findings = vec![Finding::good("settings", format!("valid, with the profile {}", config.profile))];
+    findings.extend(fitted.map(|fitted| Finding::good("settings", fitted)));
     findings.extend(notes.into_iter().map(|note| Finding::doubtful("settings", note, "change that line")));
     findings.extend(examine(&config, &extra)?);
     show(&findings, printer)?;
@@ -122,6 +125,7 @@ fn examine(config: &Config, extra: &ExtraConfig) -> Result<Vec<Finding>, Failure
     let runs = disk::is_in_use(&config.node.data_dir);
     let mut findings = disk::examine(config, runs);
     findings.extend(machine::examine(config, &*real_env().clock));
+    findings.push(memory::examine(config));
     findings.extend(tls::examine(config));
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));

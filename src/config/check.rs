@@ -437,5 +437,5 @@ const fn rank(origin: &Origin) -> u8 {
 /// A key with its value and where that came from.
 pub(super) fn said(settings: &Settings, name: &str) -> String {
     let value = find(name).map(|(key, _)| key.kind.write(&settings.value_of(key)));
-    format!("{name} = {} ({})", value.unwrap_or_default(), settings.origin(name))
+    format!("{name} = {} ({})", value.unwrap_or_default(), settings.source(name))
 }

@@ -390,6 +390,10 @@ pub struct Settings {
     spellings: Vec<String>,
     /// Keys whose value in the file has given way to another.
     pub(super) overridden: Vec<&'static str>,
+    /// The memory limit, in bytes, that the settings were loaded within.
+    pub(crate) memory_limit: Option<u64>,
+    /// Keys whose default follows that limit.
+    pub(super) fitted: Vec<&'static str>,
 }
 
 impl Settings {
@@ -403,6 +407,8 @@ impl Settings {
             origins: vec![Origin::Default; all_keys().count()],
             spellings: vec![String::new(); all_keys().count()],
             overridden: Vec::new(),
+            memory_limit: None,
+            fitted: Vec::new(),
         };
         for layer in layers {
             settings.lay(layer);
@@ -448,6 +454,8 @@ impl Settings {
         self.set(key, &other.value_of(key));
         self.origins[at] = other.origins[at].clone();
         self.spellings[at].clone_from(&other.spellings[at]);
+        self.fitted.retain(|name| *name != key.name);
+        self.fitted.extend(other.fitted.iter().filter(|name| **name == key.name));
     }
 
     fn lay(&mut self, layer: &Layer) {

@@ -34,6 +34,18 @@ impl Settings {
     /// # Errors
     /// As [`Config::load`].
     pub fn load(args: &NodeArgs, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
+        Self::load_within(args, environment, None)
+    }
+
+    /// As [`Settings::load`], for a process that may have `memory_limit` bytes: defaults that do not fit are lowered.
+    ///
+    /// # Errors
+    /// As [`Config::load`].
+    pub fn load_within(
+        args: &NodeArgs,
+        environment: impl Iterator<Item = (String, String)>,
+        memory_limit: Option<u64>,
+    ) -> Result<Self> {
         let flags = args.layer()?;
         let environment = environment_layer(environment)?;
         let asked = args.config.clone().or_else(|| environment.config_file.map(PathBuf::from));
@@ -44,6 +56,7 @@ impl Settings {
         let asked = [&flags, &environment.layer, &file].into_iter().find_map(Layer::profile);
         let profile = profile_layer(asked.unwrap_or(profile::BALANCED))?;
         let mut settings = Self::merge(&[profile, environment.usual, file, environment.layer, flags]);
+        settings.fit_into(memory_limit);
         reconcile(&mut settings);
         settings.config.network.raft_port_given_by = match settings.origin("network.raft_tcp_port") {
             Origin::Default | Origin::Profile(_) => Given::default(),
@@ -104,6 +117,19 @@ pub fn run_config_command(
     environment: impl Iterator<Item = (String, String)>,
     out: &mut impl Write,
 ) -> Result<bool> {
+    run_config_command_within(args, environment, None, out)
+}
+
+/// As [`run_config_command`], with the defaults of [`Settings::load_within`].
+///
+/// # Errors
+/// As [`run_config_command`].
+pub fn run_config_command_within(
+    args: &NodeArgs,
+    environment: impl Iterator<Item = (String, String)>,
+    memory_limit: Option<u64>,
+    out: &mut impl Write,
+) -> Result<bool> {
     let answer = if args.generate_config.as_deref() == Some(Path::new("-")) {
         render::defaults(true)
     } else if let Some(path) = &args.generate_config {
@@ -112,9 +138,9 @@ pub fn run_config_command(
     } else if args.list_config_paths {
         list_paths(args.config.as_deref())
     } else if args.print_config {
-        render::in_force(&Settings::load(args, environment)?)
+        render::in_force(&Settings::load_within(args, environment, memory_limit)?)
     } else if args.validate_config {
-        let notes = Settings::load(args, environment)?.notes;
+        let notes = Settings::load_within(args, environment, memory_limit)?.notes;
         notes.into_iter().map(|note| format!("note: {note}\n")).collect::<String>()
             + "configuration is valid\n"
     } else {

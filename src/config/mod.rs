@@ -20,6 +20,7 @@ pub mod kind;
 pub mod layers;
 mod load;
 pub mod manuals;
+mod memory;
 pub mod networks;
 pub mod paths;
 pub mod profile;
@@ -36,7 +37,7 @@ pub use self::{
     environment::process_environment,
     extra::{Compression, ExtraConfig},
     layers::Settings,
-    load::run_config_command,
+    load::{run_config_command, run_config_command_within},
     reload::Reloaded,
     traces::TracingConfig,
     witnesses::WitnessAddress,

@@ -65,7 +65,7 @@ pub fn in_force(settings: &Settings) -> String {
             }
             value => key.kind.write(value),
         };
-        let _ = writeln!(text, "{} = {value}  # {}", key.leaf(), settings.origin(key.name));
+        let _ = writeln!(text, "{} = {value}  # {}", key.leaf(), settings.source(key.name));
     });
     text
 }

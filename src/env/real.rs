@@ -16,11 +16,13 @@ use crate::{
 mod descriptors;
 mod disk;
 mod lock;
+mod memory_limit;
 mod process;
 
 pub use self::{
     descriptors::{descriptors_max, reserved_descriptors},
     disk::{RealIo, is_in_memory},
+    memory_limit::memory_limit,
     process::ProcessUse,
 };
 

@@ -64,6 +64,9 @@ async fn serve(
     log_filter: LogFilter,
 ) -> Result<()> {
     let config = &settings.config;
+    if let Some(fitted) = settings.fitted_defaults() {
+        tracing::info!("{fitted}");
+    }
     log_connection_limit(config.limits.max_connections as u64);
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
     let tls = NodeTls::new(config)?;

@@ -83,7 +83,8 @@ impl Reloader {
     }
 
     fn try_reload(&mut self, by: Option<&str>) -> Result<Reloaded> {
-        let fresh = Settings::load(&self.args, process_environment()?.into_iter())?;
+        let environment = process_environment()?.into_iter();
+        let fresh = Settings::load_within(&self.args, environment, self.settings.memory_limit)?;
         let mut next = self.settings.clone();
         let mut report = next.reload_from(&fresh)?;
         let policy = self.prepare_policy(&next)?;

@@ -1,8 +1,6 @@
-//! The machine: its clock, its memory, and how many files and sockets a process may have.
+//! The machine: its clock, and how many files and sockets a process may have.
 
-use std::fs;
-
-use super::{Finding, size};
+use super::Finding;
 use crate::{
     config::Config,
     env::{
@@ -11,11 +9,8 @@ use crate::{
     },
 };
 
-/// What a node needs beside what is configured: tables, queues, connections, the program.
-const MEMORY_BESIDE: u64 = 256 << 20;
-
 pub(super) fn examine(config: &Config, clock: &dyn Clock) -> Vec<Finding> {
-    vec![time(config, clock), descriptors(config), memory(config)]
+    vec![time(config, clock), descriptors(config)]
 }
 
 fn time(config: &Config, clock: &dyn Clock) -> Finding {
@@ -73,37 +68,4 @@ fn descriptors(config: &Config) -> Finding {
         ),
         false => Finding::good(WHAT, found),
     }
-}
-
-fn memory(config: &Config) -> Finding {
-    const WHAT: &str = "memory";
-    let needed = config.pipeline.ingest_bytes_max as u64
-        + config.storage.unsealed_bytes_max
-        + config.storage.max_cache_size
-        + config.wal.tail_bytes_max as u64
-        + MEMORY_BESIDE;
-    let Some(there) = memory_bytes() else { return Finding::good(WHAT, "nothing tells how much there is") };
-    let found =
-        format!("there are {}, and under full load a node takes up to about {}", size(there), size(needed));
-    match there {
-        there if there < needed => Finding::bad(
-            WHAT,
-            format!("{found}: the system would kill it"),
-            "lower pipeline.ingest_bytes_max, storage.max_cache_size and storage.unsealed_bytes_max, or give it more",
-        ),
-        there if there < needed / 2 * 3 => {
-            Finding::doubtful(WHAT, found, "lower storage.max_cache_size, or let little else run beside it")
-        }
-        _ => Finding::good(WHAT, found),
-    }
-}
-
-/// What this process may have: the machine's memory, or what its container is given.
-fn memory_bytes() -> Option<u64> {
-    let about = fs::read_to_string("/proc/meminfo").ok()?;
-    let total = about.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let machine = total.trim().trim_end_matches(" kB").parse::<u64>().ok()? << 10;
-    let limit = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    let limit = limit.iter().find_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok());
-    Some(limit.unwrap_or(u64::MAX).min(machine))
 }

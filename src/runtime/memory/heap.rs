@@ -1,11 +1,14 @@
-//! Keeps the allocator from holding much more than the budget while a crowd reads.
+//! Keeps the allocator from holding much more than the node uses.
 //!
 //! mimalloc keeps freed memory for a second, in huge pages, which is what makes a bulk load fast. Under hundreds of large
 //! answers on many threads, that doubled the resident memory. So while a share of the budget is more than half used, the
 //! process takes no huge pages and returns freed memory at once.
+//!
+//! Large writes leave as much behind: 300 MiB with 60,000 events a request. So freed memory is also returned whenever the
+//! process grows above a mark.
 
 use std::{
-    io,
+    fs, io,
     sync::{
         OnceLock,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -21,6 +24,13 @@ const RELEASE_EVERY: Duration = Duration::from_millis(10);
 /// Releases after the last sign of pressure: longer than a request waits for memory.
 const RELEASES: u32 = 500;
 
+/// Between two looks at the resident size, while it changes and while it does not.
+const LOOK_BUSY: Duration = Duration::from_millis(10);
+const LOOK_QUIET: Duration = Duration::from_millis(50);
+
+/// Growth that is worth another release. A process that needs all it has is left alone.
+const GROWTH_BYTES: u64 = 8 << 20;
+
 static IS_PRESSED: AtomicBool = AtomicBool::new(false);
 static RELEASER: OnceLock<Thread> = OnceLock::new();
 
@@ -33,15 +43,15 @@ pub(super) fn note_pressure() {
     }
 }
 
-/// Starts the thread that calls `release`, the allocator's way to return freed memory, while there is pressure. For the
-/// program that has chosen the allocator; call it once.
+/// Starts the thread that calls `release`, the allocator's way to return freed memory, while there is pressure and
+/// whenever the process grows above `mark_bytes`. For the program that has chosen the allocator; call it once.
 ///
 /// # Errors
 /// When the system has no thread left.
-pub fn release_under_pressure(release: fn()) -> io::Result<()> {
+pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> {
     let releaser = thread::Builder::new().name("heap".into()).spawn(move || {
         loop {
-            thread::park();
+            release_above(mark_bytes, release);
             let _small_pages = SmallPages::begin();
             let mut left = 0;
             while next_round(&mut left, IS_PRESSED.swap(false, Relaxed)) {
@@ -52,6 +62,36 @@ pub fn release_under_pressure(release: fn()) -> io::Result<()> {
     })?;
     let _ = RELEASER.set(releaser.thread().clone());
     Ok(())
+}
+
+/// Watches the resident size until there is pressure.
+fn release_above(mark_bytes: u64, release: fn()) {
+    let (mut seen, mut lowest) = (0, 0);
+    while !IS_PRESSED.load(Relaxed) {
+        let Some(resident) = resident_bytes() else {
+            // No /proc, or no descriptor left.
+            thread::park_timeout(Duration::from_secs(1));
+            continue;
+        };
+        lowest = resident.min(lowest);
+        if is_worth_a_release(resident, lowest, mark_bytes) {
+            release();
+            lowest = resident_bytes().unwrap_or(resident);
+        }
+        thread::park_timeout(if resident == seen { LOOK_QUIET } else { LOOK_BUSY });
+        seen = resident;
+    }
+}
+
+/// `lowest` is the smallest resident size since the last release.
+const fn is_worth_a_release(resident: u64, lowest: u64, mark_bytes: u64) -> bool {
+    resident > mark_bytes && resident > lowest + GROWTH_BYTES
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let size = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    Some(size.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
 }
 
 /// Counts a round down, or begins anew under pressure; whether to release once more.
@@ -99,6 +139,15 @@ const fn allow_huge_pages(_: bool) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_growth_above_the_mark_is_released() {
+        let mark = 800 << 20;
+        assert!(!is_worth_a_release(mark, 0, mark));
+        assert!(is_worth_a_release(mark + 1, mark / 2, mark));
+        assert!(!is_worth_a_release(2 * mark, 2 * mark - GROWTH_BYTES, mark));
+        assert_eq!(resident_bytes().is_some(), cfg!(target_os = "linux"));
+    }
 
     #[test]
     fn releases_begin_with_pressure_and_end_a_while_after_it() {

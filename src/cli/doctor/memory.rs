@@ -1,0 +1,93 @@
+//! Whether the memory of the machine, or of its container, is enough for a configuration.
+
+use std::{fs, io::Read, path::Path};
+
+use super::{Finding, size};
+use crate::{
+    config::Config,
+    data_dir::files::SEGMENTS_DIR,
+    env::real::memory_limit,
+    runtime::memory::Budget,
+    segment::{SegmentHead, format::HEADER_BYTES},
+};
+
+const WHAT: &str = "memory";
+
+pub(super) fn examine(config: &Config) -> Finding {
+    match machine_bytes().into_iter().chain(memory_limit()).min() {
+        Some(there) => judge(config, ledger_segment_bytes(&config.node.data_dir), there),
+        None => Finding::good(WHAT, "nothing tells how much there is"),
+    }
+}
+
+/// `stored` is the segment size that the ledger has, which no configuration changes.
+fn judge(config: &Config, stored: Option<u64>, there: u64) -> Finding {
+    let segment_bytes = stored.unwrap_or(config.storage.segment_size);
+    let needed = config.memory_needed(segment_bytes);
+    let readers: u64 = Budget::default().usage().map(|share| share.bytes_max as u64).sum();
+    let segments = match stored {
+        Some(_) => format!("this ledger's segments of {}", size(segment_bytes)),
+        None => format!("segments of {}, unless it joins a ledger with larger ones", size(segment_bytes)),
+    };
+    let found = format!(
+        "there are {}. Under full load a node takes up to {} with {segments}; hundreds of large reads at once add up to {}",
+        size(there),
+        size(needed),
+        size(readers)
+    );
+    if there < needed {
+        Finding::bad(
+            WHAT,
+            format!("{found}: the system may kill it"),
+            "give it more, or take --profile small-machine. A node holds up to six segments, and only a new ledger takes \
+             another storage.segment_size",
+        )
+    } else if there < needed + readers {
+        Finding::doubtful(WHAT, found, "give it more, or bound the readers with limits.max_connections")
+    } else {
+        Finding::good(WHAT, found)
+    }
+}
+
+/// Every segment and stub begins with a header that has it.
+fn ledger_segment_bytes(data_dir: &Path) -> Option<u64> {
+    fs::read_dir(data_dir.join(SEGMENTS_DIR)).ok()?.flatten().find_map(|entry| {
+        let mut header = [0; HEADER_BYTES];
+        fs::File::open(entry.path()).ok()?.read_exact(&mut header).ok()?;
+        // The header is not checked here, and no setting is that large.
+        Some(SegmentHead::decode(&header).ok()?.segment_bytes).filter(|&bytes| bytes <= u32::MAX.into())
+    })
+}
+
+fn machine_bytes() -> Option<u64> {
+    let about = fs::read_to_string("/proc/meminfo").ok()?;
+    let total = about.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    Some(total.trim().trim_end_matches(" kB").parse::<u64>().ok()? << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::Verdict, *};
+    use crate::{
+        config::{NodeArgs, Settings},
+        segment::file_name,
+        types::{SegmentId, Seq},
+    };
+
+    #[test]
+    fn the_segments_of_an_existing_ledger_count_instead_of_the_setting() {
+        let dir = tempfile::tempdir().unwrap();
+        assert_eq!(ledger_segment_bytes(dir.path()), None);
+        let head =
+            SegmentHead { id: SegmentId(0), first_seq: Seq(0), feature_level: 6, segment_bytes: 64 << 20 };
+        fs::create_dir(dir.path().join(SEGMENTS_DIR)).unwrap();
+        fs::write(dir.path().join(SEGMENTS_DIR).join(file_name(head.id)), head.encode()).unwrap();
+
+        let there = 512 << 20;
+        let config =
+            Settings::load_within(&NodeArgs::default(), std::iter::empty(), Some(there)).unwrap().config;
+        assert_eq!(judge(&config, ledger_segment_bytes(dir.path()), there).verdict, Verdict::Bad);
+        assert_eq!(judge(&config, None, there).verdict, Verdict::Doubtful);
+        assert_eq!(judge(&config, None, 4 * there).verdict, Verdict::Good);
+    }
+}

@@ -1,0 +1,83 @@
+//! The memory limit of this process's control group, version 1 or 2.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Version 1 says "no limit" with a number near `i64::MAX`.
+const UNLIMITED: u64 = 1 << 62;
+
+/// The lowest limit of this process's control group and of the groups above it; `None` where there is none.
+#[must_use]
+pub fn memory_limit() -> Option<u64> {
+    limit_in(|path| fs::read_to_string(path).ok())
+}
+
+fn limit_in(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let (groups, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
+    let files = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten();
+    files.filter_map(|file| read(&file)?.trim().parse().ok()).filter(|&bytes| bytes < UNLIMITED).min()
+}
+
+/// The files that limit this process below one line of `mountinfo`, if that line is a hierarchy with memory limits.
+fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
+    let (place, kind) = mount.split_once(" - ")?;
+    let (mut place, mut kind) = (place.split(' ').skip(3), kind.split(' '));
+    let (root, point) = (place.next()?, Path::new(place.next()?));
+    let lists = |list: &str, name: &str| list.split(',').any(|item| item == name);
+    // Above `memory.high` the kernel throttles a process that has nothing to give back until it all but stands.
+    let (controller, names): (&str, &[&str]) = match (kind.next()?, kind.nth(1)?) {
+        ("cgroup2", _) => ("", &["memory.max", "memory.high"]),
+        ("cgroup", options) if lists(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
+        _ => return None,
+    };
+    let group = groups.lines().find_map(|line| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        lists(controllers, controller).then_some(group)
+    })?;
+    // A container without a namespace of its own has only its part of the hierarchy mounted. systemd's names have
+    // backslashes, which `mountinfo` escapes.
+    let below = Path::new(group).strip_prefix(root.replace("\\134", "\\")).ok()?;
+    Some(below.ancestors().flat_map(|dir| names.iter().map(move |name| point.join(dir).join(name))).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limit(groups: &str, mounts: &str, files: &[(&str, &str)]) -> Option<u64> {
+        let own = [("/proc/self/cgroup", groups), ("/proc/self/mountinfo", mounts)];
+        limit_in(|path| {
+            let file = own.iter().chain(files).find(|(name, _)| Path::new(name) == path);
+            file.map(|(_, text)| format!("{text}\n"))
+        })
+    }
+
+    #[test]
+    fn the_lowest_limit_above_the_process_counts_in_version_2() {
+        let mounts = "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n30 22 0:26 / /cg rw shared:4 - cgroup2 cgroup2 rw";
+        let files =
+            [("/cg/pod/node/memory.max", "max"), ("/cg/pod/memory.max", "512"), ("/cg/x/memory.max", "9")];
+        assert_eq!(limit("0::/pod/node", mounts, &files), Some(512));
+        assert_eq!(limit("0::/pod/node", mounts, &files[..1]), None);
+        assert_eq!(
+            limit("0::/", mounts, &[("/cg/memory.max", "512"), ("/cg/memory.high", "400")]),
+            Some(400)
+        );
+        assert_eq!(limit("nonsense", "- - -", &files), None);
+    }
+
+    #[test]
+    fn version_1_is_found_beside_version_2_and_below_a_containers_mount() {
+        let groups = "5:cpu:/other\n4:memory:/docker/a\\x2db/node\n0::/";
+        let mounts = "40 36 0:36 /docker/a\\134x2db /cg/memory rw - cgroup cgroup rw,memory\n\
+                      46 36 0:42 / /cg/unified rw - cgroup2 cgroup2 rw";
+        let files = [
+            ("/cg/memory/node/memory.limit_in_bytes", "9223372036854771712"),
+            ("/cg/memory/memory.limit_in_bytes", "512"),
+        ];
+        assert_eq!(limit(groups, mounts, &files), Some(512));
+        assert_eq!(limit(groups, mounts, &files[..1]), None);
+    }
+}
