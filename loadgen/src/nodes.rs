@@ -156,7 +156,6 @@ impl Nodes {
         let dir = Directory::new().map_err(|error| format!("a directory for the node: {error}"))?;
         let at = dir.0.clone();
         let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
-        let out = File::create(at.join("log")).map_err(failed)?;
         let mut arguments: Vec<String> =
             ["--data-dir".to_owned(), dir.0.join("data").display().to_string()].into();
         arguments
@@ -170,19 +169,7 @@ impl Nodes {
             arguments.extend(["--config".to_owned(), file.display().to_string()]);
         }
         arguments.extend_from_slice(more);
-        let mut command = Command::new(&self.program);
-        command
-            .args(&arguments)
-            .current_dir(&dir.0)
-            .stdin(Stdio::null())
-            .stdout(out.try_clone().map_err(failed)?)
-            .stderr(out);
-        // What this shell is set up for must not change what is measured.
-        let ours = std::env::vars_os().map(|(name, _)| name);
-        for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"SCRIBE_") || name == "RUST_LOG")
-        {
-            command.env_remove(name);
-        }
+        let mut command = self.command(&at, &arguments).map_err(failed)?;
         // There is no flag for it.
         let founders =
             more.iter().filter(|argument| argument.contains(',')).map(|peers| peers.split(',').count());
@@ -196,6 +183,45 @@ impl Nodes {
         };
         let command = std::iter::once(self.program.display().to_string()).chain(arguments).collect();
         Ok(Launched { pid, dir: at, command })
+    }
+
+    /// The node's command, with a new log in `dir`.
+    fn command(&self, dir: &Path, arguments: &[String]) -> io::Result<Command> {
+        let out = File::create(dir.join("log"))?;
+        let mut command = Command::new(&self.program);
+        command.args(arguments).current_dir(dir).stdin(Stdio::null()).stdout(out.try_clone()?).stderr(out);
+        // What this shell is set up for must not change what is measured.
+        let ours = std::env::vars_os().map(|(name, _)| name);
+        for name in ours.filter(|name| name.as_encoded_bytes().starts_with(b"SCRIBE_") || name == "RUST_LOG")
+        {
+            command.env_remove(name);
+        }
+        Ok(command)
+    }
+
+    /// Stops a node and starts it again on its data; gives the time from its start until it was ready.
+    ///
+    /// # Errors
+    /// When it does not stop as it should, or as [`Nodes::start`].
+    pub fn restart(&self, node: &mut Node) -> Result<Duration, String> {
+        let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
+        let log = node.dir.join("log");
+        let began = {
+            let mut all = lock(&self.running);
+            let running = all.iter_mut().find(|running| running.child.id() == node.pid);
+            let running = running.ok_or("the node has been stopped")?;
+            if !running.end().is_some_and(|status| status.success()) {
+                let said = fs::read_to_string(&log).unwrap_or_default();
+                return Err(format!("the node did not stop as it should{}", last_lines(&said)));
+            }
+            let mut command = self.command(&node.dir, &node.command[1..]).map_err(failed)?;
+            let began = Instant::now();
+            running.child = command.spawn().map_err(failed)?;
+            node.pid = running.child.id();
+            began
+        };
+        node.url = self.wait_until_ready(node.pid, &log)?;
+        Ok(began.elapsed())
     }
 
     fn wait_until_ready(&self, pid: u32, log: &Path) -> Result<String, String> {

@@ -96,6 +96,11 @@ impl Process {
         bytes_of(&self.read("status")?, "VmHWM:")
     }
 
+    /// How many files and sockets it has open.
+    pub fn descriptors(self) -> Option<u64> {
+        Some(fs::read_dir(format!("/proc/{}/fd", self.pid)).ok()?.count() as u64)
+    }
+
     /// What it sent to its disks so far, in bytes; the kernel tells only the process's own user.
     pub fn disk_bytes(self) -> Option<u64> {
         let io = self.read("io")?;

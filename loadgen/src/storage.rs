@@ -50,32 +50,8 @@ impl StorageWatch {
     /// The node does not answer, or makes no progress for `stall`.
     pub async fn finish(self, records: u64, stall: Duration) -> Result<Storage, String> {
         let client = credentials::client(&self.url)?.with_timeout(stall);
-        let failed = |error: ClientError| format!("--storage: {error}");
-        // A seal that times out behind a slow compressor goes on all the same.
-        match client.seal().await {
-            Err(error) if !error.is_retryable() && error.status() != Some(504) => return Err(failed(error)),
-            _ => {}
-        }
-        let (mut seen, mut since) = (Progress::default(), Instant::now());
-        loop {
-            let progress = Progress::ask(&client).await.map_err(failed)?;
-            if progress != seen {
-                (seen, since) = (progress, Instant::now());
-            }
-            if seen.stored >= seen.applied && !seen.index_is_due {
-                break;
-            }
-            if since.elapsed() > stall {
-                return Err(format!(
-                    "--storage: {} of {} records are archived, and archive and index have not moved for {} s (--stall)",
-                    seen.stored,
-                    seen.applied,
-                    stall.as_secs_f64()
-                ));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-        }
-        let each = |dir: &Path| bytes_in(dir) as f64 / seen.applied.max(1) as f64;
+        let applied = settle(&client, stall).await.map_err(|why| format!("--storage: {why}"))?;
+        let each = |dir: &Path| bytes_in(dir) as f64 / applied.max(1) as f64;
         let written = self.process.disk_bytes().ok_or("--storage: the node has ended")?;
         Ok(Storage {
             segments: each(&self.dir.join("segments")),
@@ -84,6 +60,38 @@ impl StorageWatch {
             data_dir: each(&self.dir),
             written: written.saturating_sub(self.written_bytes) as f64 / records.max(1) as f64,
         })
+    }
+}
+
+/// Seals, and waits for archive and index; gives the number of records.
+///
+/// # Errors
+/// The node does not answer, or makes no progress for `stall`.
+pub async fn settle(client: &Client, stall: Duration) -> Result<u64, String> {
+    let failed = |error: ClientError| error.to_string();
+    // A seal that times out behind a slow compressor goes on all the same.
+    match client.seal().await {
+        Err(error) if !error.is_retryable() && error.status() != Some(504) => return Err(failed(error)),
+        _ => {}
+    }
+    let (mut seen, mut since) = (Progress::default(), Instant::now());
+    loop {
+        let progress = Progress::ask(client).await.map_err(failed)?;
+        if progress != seen {
+            (seen, since) = (progress, Instant::now());
+        }
+        if seen.stored >= seen.applied && !seen.index_is_due {
+            return Ok(seen.applied);
+        }
+        if since.elapsed() > stall {
+            return Err(format!(
+                "{} of {} records are archived, and archive and index have not moved for {} s (--stall)",
+                seen.stored,
+                seen.applied,
+                stall.as_secs_f64()
+            ));
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 

@@ -20,6 +20,10 @@ pub enum What {
     AfterRate,
     AfterP99Ms,
     LoadRate,
+    AgedStart,
+    AgedMemory,
+    AgedDescriptors,
+    AgedRead,
 }
 
 /// Which values keep a bound.
@@ -31,6 +35,9 @@ enum Side {
 }
 
 impl What {
+    /// How many times a cost grows with ten times the records.
+    pub const OF_AGE: [Self; 4] = [Self::AgedStart, Self::AgedMemory, Self::AgedDescriptors, Self::AgedRead];
+
     /// What the bound is called in a file of targets.
     pub const fn key(self) -> &'static str {
         match self {
@@ -47,6 +54,10 @@ impl What {
             Self::AfterRate => "after_rate_min",
             Self::AfterP99Ms => "after_p99_ms_max",
             Self::LoadRate => "load_rate_min",
+            Self::AgedStart => "aged_start_max",
+            Self::AgedMemory => "aged_memory_max",
+            Self::AgedDescriptors => "aged_descriptors_max",
+            Self::AgedRead => "aged_read_max",
         }
     }
 
@@ -67,7 +78,11 @@ impl What {
             | Self::ArchiveBehindSecs
             | Self::DiskBytesPerRecord
             | Self::KeptBytesPerRecord
-            | Self::WrittenBytesPerRecord => Side::AtMost,
+            | Self::WrittenBytesPerRecord
+            | Self::AgedStart
+            | Self::AgedMemory
+            | Self::AgedDescriptors
+            | Self::AgedRead => Side::AtMost,
         }
     }
 
@@ -95,6 +110,9 @@ impl What {
             Self::LastTenthRate | Self::BesideRate | Self::AfterRate | Self::LoadRate => {
                 format!("{:.0}%", value * 100.0)
             }
+            Self::AgedStart | Self::AgedMemory | Self::AgedDescriptors | Self::AgedRead => {
+                format!("{value:.1} times")
+            }
             Self::PeakRssMib => units::bytes((value * f64::from(1 << 20)) as u64),
             Self::ArchiveBehindSecs => units::seconds(value),
             Self::DiskBytesPerRecord | Self::KeptBytesPerRecord | Self::WrittenBytesPerRecord => {
@@ -120,6 +138,10 @@ impl What {
             Self::AfterRate => format!("after: rate {amount}"),
             Self::AfterP99Ms => format!("after: p99 {amount}"),
             Self::LoadRate => format!("the load: rate {amount}"),
+            Self::AgedStart => format!("start {amount}"),
+            Self::AgedMemory => format!("memory {amount}"),
+            Self::AgedDescriptors => format!("descriptors {amount}"),
+            Self::AgedRead => format!("worst read {amount}"),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Holds what was measured against what was to be reached. Pure.
 
-use super::{beside::Beside, bounds::What, targets::Target};
+use super::{age::Aged, beside::Beside, bounds::What, targets::Target};
 use crate::{
     measured::{Measured, Tenth},
     report::units,
@@ -56,9 +56,17 @@ pub fn speed(target: &Target, measured: &Measured, beside: Option<&Beside>) -> O
     if let Err(why) = each(measured, beside, |_, run| answers(run)) {
         return Outcome::Broken(why);
     }
+    findings(target, |what| value(what, measured, beside))
+}
+
+/// Judges what age has cost.
+pub fn age(target: &Target, aged: &Aged) -> Outcome {
+    findings(target, |what| aged.ratio(what))
+}
+
+fn findings(target: &Target, value: impl Fn(What) -> Option<f64>) -> Outcome {
     let finding = |(what, bound, then)| {
-        let measured = value(what, measured, beside);
-        measured
+        value(what)
             .map(|measured| Finding { what, measured, bound, then })
             .ok_or_else(|| format!("{}: this was not measured", what.key()))
     };
@@ -116,6 +124,7 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
         What::AfterRate => share(rate(&beside?.after), rate(measured)),
         What::AfterP99Ms => p99_ms(&beside?.after),
         What::LoadRate => share(rate(&beside?.load), rate(&beside?.load_alone)),
+        What::AgedStart | What::AgedMemory | What::AgedDescriptors | What::AgedRead => None,
     }
 }
 

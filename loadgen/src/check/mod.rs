@@ -2,8 +2,10 @@
 //!
 //! Takes a file of targets, starts real nodes, runs each workload, and says which targets are reached.
 //! Workloads are run by the same engine as from the command line (`engine`), some of them `beside` a load, and some
-//! watched for what their `growth` costs; this owns their order, the nodes (`nodes`) and the verdicts (`judge`).
+//! watched for what their `growth` costs; `age` has a workload of its own. This
+//! owns their order, the nodes (`nodes`) and the verdicts (`judge`).
 
+mod age;
 mod beside;
 mod bounds;
 mod engine;
@@ -16,6 +18,7 @@ mod tenths;
 use std::{path::PathBuf, process::ExitCode};
 
 use self::{
+    age::Aged,
     beside::Beside,
     growth::Growth,
     judge::Outcome,
@@ -70,6 +73,7 @@ struct Checked {
     outcome: Outcome,
     measured: Option<Measured>,
     beside: Option<Beside>,
+    aged: Option<Aged>,
 }
 
 /// Checks every target of the file.
@@ -148,7 +152,21 @@ impl Checks<'_> {
     /// Runs a target. How its node ends is a part of its verdict, unless the node is kept for the next one.
     fn run(&mut self, target: Target, keep_node: bool) -> Checked {
         if let Some(why) = missing(&target, self.args) {
-            return Checked { target, outcome: Outcome::NotYet(why), measured: None, beside: None };
+            return Checked {
+                target,
+                outcome: Outcome::NotYet(why),
+                measured: None,
+                beside: None,
+                aged: None,
+            };
+        }
+        if target.kind == Kind::Age {
+            let (outcome, aged) = match self.age(&target) {
+                Ok(aged) if self.args.quick => (Outcome::Right, Some(aged)),
+                Ok(aged) => (judge::age(&target, &aged), Some(aged)),
+                Err(why) => (Outcome::Broken(why), None),
+            };
+            return Checked { target, outcome, measured: None, beside: None, aged };
         }
         let (mut outcome, measured, beside) = match self.measure(&target) {
             Ok((measured, beside)) => {
@@ -167,7 +185,17 @@ impl Checks<'_> {
                 (_, Err(ended)) => Outcome::Broken(ended),
             };
         }
-        Checked { target, outcome, measured, beside }
+        Checked { target, outcome, measured, beside, aged: None }
+    }
+
+    /// Ages a node of its own, which has settings that no other target should inherit.
+    fn age(&self, target: &Target) -> Result<Aged, String> {
+        let mut node = self.nodes.start_with(age::CONFIG)?;
+        let aged = Aged::run(&self.nodes, &mut node, target.count.unwrap_or_default(), self.args.quick);
+        match (aged, self.nodes.stop(&node)) {
+            (Err(why), Err(ended)) => Err(format!("{why}; {ended}")),
+            (aged, ended) => ended.and(aged),
+        }
     }
 
     fn measure(&mut self, target: &Target) -> Result<(Measured, Option<Beside>), String> {

@@ -6,6 +6,7 @@ use serde_json::{Map, Value as Json, json};
 
 use super::{
     Checked,
+    age::Aged,
     beside::BEFORE,
     judge::{Finding, Outcome},
 };
@@ -36,7 +37,10 @@ pub fn lines(checked: &Checked) -> String {
         Outcome::Broken(why) => plain("BROKEN", why),
         Outcome::Right => {
             let records = checked.measured.as_ref().map_or(0, |measured| measured.records());
-            let kept = if checked.target.writes() { ", all read back" } else { "" };
+            let (records, kept) = match &checked.aged {
+                Some(aged) => (aged.records(), ", read in every way"),
+                None => (records, if checked.target.writes() { ", all read back" } else { "" }),
+            };
             plain("right", &format!("{} records{kept}", report::units::count(records)));
         }
         Outcome::Judged(findings) => {
@@ -62,7 +66,8 @@ pub fn lines(checked: &Checked) -> String {
             let growth = checked.measured.iter().flat_map(|measured| report::growth_tables(&measured.growth));
             let compared =
                 compared(checked).map(|compared| Compared { title: String::new(), ..compared }.table());
-            out.extend(growth.chain(compared).map(|table| table.text(INDENT)));
+            let aged = checked.aged.iter().map(Aged::table);
+            out.extend(growth.chain(compared).chain(aged).map(|table| table.text(INDENT)));
         }
     }
     out
@@ -183,6 +188,9 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
     let more = checked.beside.iter().flat_map(|beside| beside.runs());
     let more = more.map(|run| (run.key.to_owned(), report::json(run.measured, machine)));
     put("more_runs", more.collect::<Map<_, _>>().into());
+    if let Some(aged) = &checked.aged {
+        put("aged", aged.json());
+    }
     Json::Object(out)
 }
 
@@ -231,7 +239,13 @@ mod tests {
     fn checked(name: &str, outcome: Outcome) -> Checked {
         let text = format!("name = \"{name}\"\nwhat = \"x\"\nkind = \"put\"\nrecords_per_sec_min = 1");
         let measured = Measured { growth: Vec::new(), ..measured() };
-        Checked { target: toml::from_str(&text).unwrap(), outcome, measured: Some(measured), beside: None }
+        Checked {
+            target: toml::from_str(&text).unwrap(),
+            outcome,
+            measured: Some(measured),
+            beside: None,
+            aged: None,
+        }
     }
 
     fn all() -> Vec<Checked> {

@@ -49,6 +49,10 @@ pub struct Target {
     after_rate_min: Option<f64>,
     after_p99_ms_max: Option<f64>,
     load_rate_min: Option<f64>,
+    aged_start_max: Option<f64>,
+    aged_memory_max: Option<f64>,
+    aged_descriptors_max: Option<f64>,
+    aged_read_max: Option<f64>,
     /// Goals by the names of their floors: reported, and never a failure.
     #[serde(default)]
     goal: BTreeMap<String, f64>,
@@ -89,6 +93,8 @@ pub enum Kind {
     /// Without a node: reads, writes or both by `read_ratio`.
     Embedded,
     Cas,
+    /// No command: ages a ledger and compares its costs at two sizes.
+    Age,
 }
 
 /// The goals that `and_then` takes.
@@ -158,6 +164,10 @@ impl Target {
             (What::AfterRate, self.after_rate_min, None),
             (What::AfterP99Ms, self.after_p99_ms_max, None),
             (What::LoadRate, self.load_rate_min, None),
+            (What::AgedStart, self.aged_start_max, None),
+            (What::AgedMemory, self.aged_memory_max, None),
+            (What::AgedDescriptors, self.aged_descriptors_max, None),
+            (What::AgedRead, self.aged_read_max, None),
         ];
         let goal = |what: What| self.goal.get(what.key()).copied();
         bounds
@@ -194,6 +204,7 @@ impl Target {
         {
             return Err(format!("goal.{name}: expected the name of one of this target's floors"));
         }
+        self.check_age()?;
         self.check_growth()?;
         self.check_beside()?;
         if let Some(needs) = self.needs.as_deref().filter(|needs| !NEEDS.contains(needs)) {
@@ -216,6 +227,24 @@ impl Target {
             1 | 3 => Ok(()),
             nodes => Err(format!("nodes = {nodes}: expected 1 or 3")),
         }
+    }
+
+    fn check_age(&self) -> Result<(), String> {
+        let is_age = self.kind == Kind::Age;
+        if let Some((what, ..)) =
+            self.bounds().iter().find(|(what, ..)| What::OF_AGE.contains(what) != is_age)
+        {
+            return Err(format!(
+                "{}: kind = \"age\" has the bounds aged_*, and no other kind has",
+                what.key()
+            ));
+        }
+        // The command line of a workload with nothing but a count: its kind, `--url URL`, `--count N`.
+        let is_plain = self.count.is_some() && self.arguments("", false).len() == 5 && self.batch.is_none();
+        if is_age && !(is_plain && self.nodes == 1 && self.fresh && self.beside.is_none()) {
+            return Err("kind = \"age\" takes a count and nothing else, on a fresh node".to_owned());
+        }
+        Ok(())
     }
 
     fn check_growth(&self) -> Result<(), String> {
@@ -258,7 +287,7 @@ impl Target {
         match self.kind {
             Kind::Get => false,
             Kind::Embedded => self.read_ratio != Some(1.0),
-            Kind::Put | Kind::Bulk | Kind::Events | Kind::Mixed | Kind::Cas => true,
+            Kind::Put | Kind::Bulk | Kind::Events | Kind::Mixed | Kind::Cas | Kind::Age => true,
         }
     }
 
@@ -272,6 +301,7 @@ impl Target {
             Kind::Mixed => "mixed",
             Kind::Embedded => "embedded",
             Kind::Cas => "cas",
+            Kind::Age => "age",
         };
         let bulk = matches!(self.kind, Kind::Bulk | Kind::Events | Kind::Embedded);
         let mut arguments: Vec<String> = vec![kind.to_owned()];
@@ -323,8 +353,11 @@ impl Target {
         arguments
     }
 
-    /// Everything that is run for this target.
+    /// Every command line that is run for this target.
     pub fn all_arguments(&self, url: &str, quick: bool) -> Vec<Vec<String>> {
+        if self.kind == Kind::Age {
+            return Vec::new();
+        }
         let load = self.beside.iter().map(|load| self.load(load, url, quick, 1));
         std::iter::once(self.arguments(url, quick)).chain(load).collect()
     }
@@ -413,6 +446,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn age_has_bounds_of_its_own_and_only_a_count() {
+        let age =
+            |more: &str| parse(&format!("[[target]]\nname = \"a\"\nwhat = \"x\"\nkind = \"age\"\n{more}"));
+        assert!(age("count = 9\naged_read_max = 2").is_ok());
+        assert!(age("count = 9\np99_ms_max = 2").unwrap_err().contains("p99_ms_max"));
+        assert!(age("aged_read_max = 2").unwrap_err().contains("takes a count"));
+        assert!(age("count = 9\naged_read_max = 2\nconnections = 2").unwrap_err().contains("nothing else"));
+        assert!(parse(&format!("{GOOD}aged_read_max = 2")).unwrap_err().contains("aged_read_max"));
     }
 
     #[test]

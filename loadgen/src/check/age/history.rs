@@ -1,0 +1,84 @@
+//! The writes that age a ledger, in equal rounds, and where each of them is.
+//!
+//! A round puts new keys and overwrites those of the round before, puts a queue's next keys and deletes those of the
+//! round before, and appends events.
+
+use std::error::Error;
+
+use scribe_ledger::{
+    client::{BatchBody, Client, Frames},
+    events::StreamName,
+};
+
+use crate::workload::{
+    events::{Shape, event},
+    random::Random,
+};
+
+pub const STREAM: &str = "aged";
+pub const LIVE: &str = "live/";
+pub const QUEUE: &str = "queue/";
+
+/// What has been written.
+pub struct History {
+    /// New keys in a round.
+    pub width: u64,
+    pub rounds: Vec<Round>,
+}
+
+/// Positions of a round's first new key and first event.
+#[derive(Clone, Copy)]
+pub struct Round {
+    pub keys: u64,
+    pub events: u64,
+}
+
+/// Scattered, so that the range of a segment's keys excludes no key.
+pub fn live_key(number: u64) -> String {
+    format!("{LIVE}{:016x}", Random::new(1, number).next())
+}
+
+pub fn queue_key(number: u64) -> String {
+    format!("{QUEUE}{number:016x}")
+}
+
+/// Version 0 or 1 of a key's value.
+pub fn value(number: u64, version: u64) -> Vec<u8> {
+    let mut value = Vec::new();
+    event(Shape::Text, version, number, &mut value);
+    value
+}
+
+impl History {
+    pub const fn new(width: u64) -> Self {
+        Self { width, rounds: Vec::new() }
+    }
+
+    pub const fn records_per_round(&self) -> u64 {
+        6 * self.width
+    }
+
+    /// Writes rounds until there are so many.
+    pub async fn extend_to(&mut self, client: &Client, rounds: u64) -> Result<(), Box<dyn Error>> {
+        let stream: StreamName = STREAM.parse()?;
+        for round in self.rounds.len() as u64..rounds {
+            let numbers = round * self.width..(round + 1) * self.width;
+            let mut frames = Frames::new();
+            for number in numbers.clone() {
+                frames.put(live_key(number).as_bytes(), &value(number, 0))?;
+            }
+            for number in numbers.clone() {
+                frames.put(queue_key(number).as_bytes(), b"waiting")?;
+                if let Some(earlier) = number.checked_sub(self.width) {
+                    frames.put(live_key(earlier).as_bytes(), &value(earlier, 1))?;
+                    frames.delete(queue_key(earlier).as_bytes())?;
+                }
+            }
+            let keys = client.batch(BatchBody::Frames(frames.into_bytes()), None).await?;
+            let events = numbers.flat_map(|number| [value(number, 0), value(number, 1)]);
+            let events = client.append_events(&stream, events, None).await?;
+            self.rounds.push(Round { keys: keys.first_seq.0, events: events.first_seq.0 });
+        }
+        Ok(())
+    }
+}
