@@ -2,14 +2,17 @@
 //!
 //! Takes a position, gives the next records from wherever they are now: a reader that stays behind finds them sealed,
 //! one that keeps up finds them in memory, and neither makes anyone keep them. This module does not wait: see
-//! [`Reader::written_beyond`].
+//! [`Reader::subscriber`].
 
-use std::ops::{ControlFlow, Range};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
 use super::{
-    Reader,
+    Reader, Subscriber,
     walk::{BYTES_MAX, Wanted},
 };
 use crate::{
@@ -40,6 +43,12 @@ impl Reader {
     /// Waits until there is a record at `position`.
     pub async fn written_beyond(&self, position: Seq) {
         self.state.applied_beyond(position).await;
+    }
+
+    /// For waiting until there are records of certain keys.
+    #[must_use]
+    pub fn subscriber(&self) -> Subscriber {
+        Subscriber::new(Arc::clone(&self.state))
     }
 
     /// Whether the record at `position` is in a file.

@@ -34,7 +34,7 @@ pub use crate::{
     raft::Consistency,
     segment::{Caching, LentRecord},
     state::{
-        Values,
+        Subscriber, Subscription, Values,
         record::{Page, Record, Scan},
     },
 };

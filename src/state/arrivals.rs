@@ -1,13 +1,13 @@
 //! Tells those who wait for new records that there are some.
 //!
 //! Whoever applies pays a fence and a load while nobody waits. Whoever waits is woken for every entry, and looks
-//! for himself what has come: nothing is handed over here.
+//! for himself what has come: nothing is handed over here. Watchers of keys wait in `dispatch` instead.
 
 use std::sync::atomic::{AtomicUsize, Ordering, fence};
 
 use tokio::sync::Notify;
 
-/// Wakes watchers when records are applied.
+/// Wakes those who wait for a position when records are applied.
 #[derive(Debug, Default)]
 pub(super) struct Arrivals {
     waiting: AtomicUsize,

@@ -23,6 +23,7 @@ pub mod batch;
 pub mod boundary;
 mod candidates;
 mod dead_ranges;
+mod dispatch;
 pub mod entry;
 pub mod forwarded;
 mod hidden;
@@ -70,6 +71,7 @@ use self::{
     batch::BatchView,
     boundary::Boundary,
     dead_ranges::{DeadRanges, Limits},
+    dispatch::Dispatcher,
     forwarded::{Forwarded, Mark},
     hidden::Hidden,
     idempotency::{Lookup, Table},
@@ -82,7 +84,12 @@ use self::{
     signers::{Enrolment, encode_rows, enrol},
     view::View,
 };
-pub use self::{records::Span, segment::ClosedSegment, values::Values};
+pub use self::{
+    dispatch::{Subscriber, Subscription},
+    records::Span,
+    segment::ClosedSegment,
+    values::Values,
+};
 use crate::{
     error::Result,
     runtime::{Planted, is_planted},
@@ -100,6 +107,7 @@ pub struct State {
     /// One past the newest record that readers may see.
     applied: AtomicU64,
     arrivals: Arrivals,
+    dispatcher: Dispatcher,
     hidden: Hidden,
     dead_ranges: DeadRanges,
     last_time_ms: AtomicU64,
@@ -177,6 +185,7 @@ impl State {
             writer: Mutex::new(writer),
             applied: AtomicU64::new(first_seq.0),
             arrivals: Arrivals::default(),
+            dispatcher: Dispatcher::new(options.hash_seed),
             hidden: Hidden::default(),
             dead_ranges: DeadRanges::new(first_seq, Limits::DEFAULT),
             unsealed_bytes: AtomicU64::new(0),
@@ -368,8 +377,10 @@ impl State {
         self.last_time_ms.store(now, Ordering::Relaxed);
         let end = into.finish();
         self.dead_ranges.advance(&view, end);
+        let records = view.open.records();
+        let keys = (first_seq..end.0).map(|seq| records.op(records.slot(seq)).key);
         // From here on readers see the whole batch.
-        self.applied.store(end.0, Ordering::Release);
+        self.dispatcher.dispatch(Seq(first_seq), keys, || self.applied.store(end.0, Ordering::Release));
         self.arrivals.notify();
         Ok(Outcome { first_seq: Seq(first_seq), skipped })
     }

@@ -17,7 +17,7 @@ use crate::{
         ingest::{self, Ingest},
         message::Written,
     },
-    read::{Consistency, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch},
+    read::{Consistency, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber},
     runtime::steps::waiting,
     state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner},
     transfer::repair::Repairs,
@@ -149,6 +149,10 @@ impl Live {
 
     pub(crate) fn reader(&self, scope: &Scope) -> ScopedReader {
         ScopedReader::new(self.reader.clone(), scope.clone())
+    }
+
+    pub(crate) fn subscriber(&self) -> Subscriber {
+        self.reader.subscriber()
     }
 
     pub(crate) fn has_level(&self, level: u32) -> bool {

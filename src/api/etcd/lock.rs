@@ -29,7 +29,7 @@ use crate::{
     api::{
         common::slow::CLIENT,
         grpc::{Call, Result, messages::Room, stopped},
-        ops::watch::stretch,
+        ops::watch::{PrefixWait, stretch},
     },
     read::{Consistency, Record},
     runtime::steps::waiting,
@@ -181,12 +181,13 @@ impl Queue {
     pub async fn wait_for(&mut self, mut position: Seq, is_wanted: impl Fn(&Record) -> bool) -> Result<Seq> {
         let (mut pulse, mut ticks) = (Pulse::default(), interval_at(Instant::now() + TICK, TICK));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut wait = PrefixWait::new(&self.call.app, &self.prefix);
         loop {
             tokio::select! {
                 biased;
                 () = self.call.stopping() => return Err(stopped()),
                 _ = ticks.tick() => pulse.tick(&mut self.call)?,
-                () = self.call.app.backend.written_beyond(position) => {
+                () = wait.until_due(&self.call.app, &mut position) => {
                     self.call.renew();
                     let read = stretch(&self.call.app, &self.call.scope, position, &self.prefix).await?;
                     if let Some(record) = read.records.into_iter().find(&is_wanted) {

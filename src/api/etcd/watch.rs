@@ -1,9 +1,10 @@
 //! `Watch`: many watchers on one stream.
 //!
 //! A watcher is a position in the ledger, so a slow client costs no queue. The watchers of a stream share each stretch
-//! that is read, and those that are behind take turns with those that have caught up.
+//! that is read, and those that are behind take turns with those that have caught up. A stream reads only where the
+//! dispatcher has not ruled out the keys of one of its watchers.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::ready, pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -29,7 +30,7 @@ use crate::{
         ops::watch::stretch,
     },
     error::Code,
-    read::{Record, Stretch},
+    read::{Record, Stretch, Subscriber, Subscription},
     runtime::memory::{Reservation, Share},
     types::{Op, Seq},
 };
@@ -45,6 +46,9 @@ const TICKS_WITHOUT_LEADER_MAX: u64 = 3;
 
 struct Watcher {
     keys: Keys,
+    subscription: Subscription,
+    /// Whether there are records to read at `next`.
+    is_due: bool,
     /// The first record that the watcher has not been served.
     next: Seq,
     /// False while `next` is as the client asked for it, which may be within a transaction.
@@ -59,6 +63,13 @@ struct Watcher {
 impl Watcher {
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.keys.start.len() + self.keys.end.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Moves past the records that are known to be of other keys.
+    fn skip(&mut self) {
+        let before = self.next;
+        self.is_due = self.subscription.skip(&mut self.next);
+        self.is_aligned |= self.next != before;
     }
 
     /// The watcher's share of records that are sorted by key, in the order of their seqs.
@@ -76,6 +87,7 @@ impl Watcher {
 struct WatchStream {
     call: Call,
     client: Sender,
+    subscriber: Subscriber,
     watchers: BTreeMap<i64, Watcher>,
     watchers_bytes: usize,
     watchers_memory: Reservation,
@@ -118,11 +130,13 @@ pub(in crate::api) async fn watch(call: Call, messages: Messages) -> Result<Answ
     if misses_leader(&call) {
         return Err(no_leader());
     }
+    let subscriber = call.app.backend.live()?.subscriber();
     Ok(Answer::stream(|client| {
         let stream = WatchStream {
             watchers_memory: call.app.memory().reservation(Share::Watchers),
             call,
             client,
+            subscriber,
             watchers: BTreeMap::new(),
             watchers_bytes: 0,
             next_id: 0,
@@ -149,6 +163,8 @@ impl WatchStream {
         let mut ticks = interval_at(Instant::now() + TICK, TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
+            self.watchers.values_mut().for_each(Watcher::skip);
+            let is_due = self.watchers.values().any(|watcher| watcher.is_due);
             let slowest = self.watchers.values().map(|watcher| watcher.next).min();
             if let Some(position) =
                 self.progress_at.take_if(|at| slowest.is_none_or(|slowest| slowest >= *at))
@@ -159,10 +175,11 @@ impl WatchStream {
                 biased;
                 _ = ticks.tick() => self.tick().await?,
                 Some(request) = requests.next(), if self.progress_at.is_none() => self.obey(request?).await,
-                () = self.call.app.backend.written_beyond(slowest.unwrap_or_default()), if slowest.is_some() => {
+                () = ready(()), if is_due => {
                     self.serve().await?;
                     tokio::task::yield_now().await;
                 }
+                () = self.subscriber.woken() => {}
             }
         }
     }
@@ -171,15 +188,23 @@ impl WatchStream {
         pb::WatchResponse { header: header(&self.call.app, position), watch_id, ..Default::default() }
     }
 
+    /// What the watchers take of the member's memory, here and in the dispatcher.
+    fn memory_bytes(&self) -> usize {
+        self.watchers_bytes + self.watchers.len() * Subscription::BYTES
+    }
+
     async fn tick(&mut self) -> Result<()> {
         self.pulse.tick(&mut self.call)?;
         self.ticks += 1;
         if self.ticks.is_multiple_of(TICKS_BETWEEN_PROGRESS) {
+            self.watchers.values_mut().for_each(Watcher::skip);
             for (id, watcher) in &self.watchers {
                 if watcher.wants_progress
                     && (watcher.is_aligned || watcher.next == self.call.app.backend.next_seq())
                 {
-                    self.client.send(&self.answer(*id, watcher.next)).await;
+                    // The answer to a progress request must not go back behind this one.
+                    let position = self.progress_at.map_or(watcher.next, |at| at.min(watcher.next));
+                    self.client.send(&self.answer(*id, position)).await;
                 }
             }
         }
@@ -201,7 +226,7 @@ impl WatchStream {
             Some(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })) => {
                 let Some(watcher) = self.watchers.remove(&watch_id) else { return };
                 self.watchers_bytes -= watcher.bytes();
-                self.watchers_memory = self.watchers_memory.split(self.watchers_bytes);
+                self.watchers_memory = self.watchers_memory.split(self.memory_bytes());
                 pb::WatchResponse { canceled: true, ..self.answer(watch_id, end) }
             }
             Some(RequestUnion::ProgressRequest(_)) => {
@@ -215,8 +240,11 @@ impl WatchStream {
     }
 
     fn create(&mut self, request: &pb::WatchCreateRequest, end: Seq) -> Result<i64, &'static str> {
+        let keys = Keys::new(if request.key.is_empty() { &[0] } else { &request.key }, &request.range_end);
         let watcher = Watcher {
-            keys: Keys::new(if request.key.is_empty() { &[0] } else { &request.key }, &request.range_end),
+            subscription: self.subscriber.subscribe(keys.start.clone(), keys.end.clone()),
+            is_due: false,
+            keys,
             next: match request.start_revision {
                 ..0 => return Err("etcdserver: mvcc: required revision has been compacted"),
                 0 => end,
@@ -239,7 +267,7 @@ impl WatchStream {
         if self.watchers_bytes + watcher.bytes() > WATCHERS_BYTES_MAX {
             return Err("etcdserver: too many watchers on one stream: cancel some, or watch a prefix");
         }
-        if !self.watchers_memory.try_cover(self.watchers_bytes + watcher.bytes()) {
+        if !self.watchers_memory.try_cover(self.memory_bytes() + watcher.bytes() + Subscription::BYTES) {
             return Err("etcdserver: too many watchers on this member: cancel some, or watch a prefix");
         }
         let mut id = request.watch_id;
@@ -260,12 +288,13 @@ impl WatchStream {
     /// Reads one stretch, and sends its events to every watcher whose position is in it.
     async fn serve(&mut self) -> Result<()> {
         let end = self.progress_at.unwrap_or_else(|| self.call.app.backend.next_seq());
-        for watcher in self.watchers.values_mut().filter(|watcher| !watcher.is_aligned && watcher.next < end)
+        let is_behind = |watcher: &Watcher| watcher.is_due && watcher.next < end;
+        for watcher in self.watchers.values_mut().filter(|watcher| !watcher.is_aligned && is_behind(watcher))
         {
             watcher.next = boundaries(&self.call, watcher.next).await?.start;
             watcher.is_aligned = true;
         }
-        let behind = self.watchers.values().map(|watcher| watcher.next).filter(|next| *next < end);
+        let behind = self.watchers.values().filter(|watcher| is_behind(watcher)).map(|watcher| watcher.next);
         let Some(from) = behind.min_by_key(|next| (*next <= self.turn, *next)) else { return Ok(()) };
         let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
         let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
@@ -287,12 +316,14 @@ impl WatchStream {
         records.sort_unstable_by(|a, b| a.key.cmp(&b.key));
         self.call.renew();
         let served = from..self.turn;
+        // A watcher that may start within a transaction waits for a turn of its own.
+        let is_served = |watcher: &Watcher| watcher.is_aligned && served.contains(&watcher.next);
         for (id, watcher) in &self.watchers {
-            if served.contains(&watcher.next) {
+            if is_served(watcher) {
                 self.send_events(*id, watcher, watcher.select(&records)).await?;
             }
         }
-        for watcher in self.watchers.values_mut().filter(|watcher| served.contains(&watcher.next)) {
+        for watcher in self.watchers.values_mut().filter(|watcher| is_served(watcher)) {
             watcher.next = served.end;
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::{
             page::{PageSize, page_limit},
             receipt::Receipts,
             scan::{read_page, write_cursor},
-            watch::{start_of, stretch},
+            watch::{PrefixWait, start_of, stretch},
             write::{self, Done},
         },
     },
@@ -162,7 +162,7 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
     call.scope.allow_below(&prefix)?;
     let mut next = start_of(&call.app, request.from.map(Seq), consistency(request.consistency)?).await?;
     Ok(Answer::stream(|client| async move {
-        let mut records = Vec::new();
+        let (mut records, mut wait) = (Vec::new(), PrefixWait::new(&call.app, &prefix));
         loop {
             let message =
                 pb::WatchResponse { records: to_messages(std::mem::take(&mut records), false), next: next.0 };
@@ -171,7 +171,8 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
             while records.is_empty() && Instant::now() < heartbeat {
                 // A long run of other keys must not keep the thread.
                 tokio::task::yield_now().await;
-                let _ = timeout_at(heartbeat, call.app.backend.written_beyond(next)).await;
+                let _ = timeout_at(heartbeat, wait.until_due(&call.app, &mut next)).await;
+                wait.skip(&mut next);
                 call.renew();
                 let read = stretch(&call.app, &call.scope, next, &prefix).await?;
                 (records, next) = (read.records, read.next);

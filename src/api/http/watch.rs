@@ -39,7 +39,7 @@ use crate::{
             problem::Problem,
             query::{Query, parse_digits},
         },
-        ops::watch::{start_of, stretch},
+        ops::watch::{PrefixWait, start_of, stretch},
     },
     error::Code,
     read::{Record, Stretch},
@@ -65,8 +65,9 @@ pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Rep
         None => query.number("from")?.map(Seq),
     };
     let from = start_of(&app, from, query.consistency()?).await?;
-    let watch =
-        Watch { app, scope, prefix: prefix.into(), next: from, events: None, comment_at: Instant::now() };
+    let prefix: Bytes = prefix.into();
+    let wait = PrefixWait::new(&app, &prefix);
+    let watch = Watch { app, scope, prefix, wait, next: from, events: None, comment_at: Instant::now() };
     let mut response = Response::new(Body::from_stream(futures_util::stream::unfold(Some(watch), piece)));
     response.extensions_mut().insert(Endless);
     let headers = response.headers_mut();
@@ -99,6 +100,7 @@ struct Watch {
     app: Arc<App>,
     scope: Scope,
     prefix: Bytes,
+    wait: PrefixWait,
     /// The first record that is not read yet.
     next: Seq,
     /// The events that have been read and are being sent.
@@ -121,13 +123,14 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
         }
         if Instant::now() >= watch.comment_at {
             watch.comment_at = Instant::now() + COMMENT_EVERY;
+            watch.wait.skip(&mut watch.next);
             let comment = format!(": next {0}\nid: {1}\n\n", watch.next, id_before(watch.next));
             return Some((Ok(comment.into()), Some(watch)));
         }
         tokio::select! {
             biased;
             () = sleep_until(watch.comment_at) => continue,
-            () = watch.app.backend.written_beyond(watch.next) => {}
+            () = watch.wait.until_due(&watch.app, &mut watch.next) => {}
         }
         match watch.read().await {
             // Much may be passed over: others have their turn.

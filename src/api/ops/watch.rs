@@ -1,4 +1,4 @@
-//! Follows the ledger: where a watch begins, and its next records.
+//! Follows the ledger: where a watch begins, its wait, and its next records.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use crate::{
     access::Scope,
     api::common::{app::App, problem::Problem},
     error::{Code, Error},
-    read::{Consistency, Stretch},
+    read::{Consistency, Stretch, Subscriber, Subscription},
     types::Seq,
 };
 
@@ -26,6 +26,36 @@ pub(crate) async fn start_of(app: &App, from: Option<Seq>, consistency: Consiste
         return Err(Problem::new(Code::Malformed, detail));
     }
     Ok(from)
+}
+
+/// Waits for the records of one prefix. A backend that is not live has no dispatcher: there every record ends the wait.
+pub(crate) struct PrefixWait(Option<(Subscriber, Subscription)>);
+
+impl PrefixWait {
+    pub fn new(app: &App, prefix: &Bytes) -> Self {
+        Self(app.backend.live().ok().map(|live| {
+            let subscriber = live.subscriber();
+            let subscription = subscriber.subscribe_to_prefix(prefix);
+            (subscriber, subscription)
+        }))
+    }
+
+    /// Moves `next` past the records that are known to be of other keys.
+    pub fn skip(&mut self, next: &mut Seq) {
+        if let Some((_, subscription)) = &mut self.0 {
+            subscription.skip(next);
+        }
+    }
+
+    /// Waits until there are records to read, and moves `next` to them. Cancel safe.
+    pub async fn until_due(&mut self, app: &App, next: &mut Seq) {
+        let Some((subscriber, subscription)) = &mut self.0 else {
+            return app.backend.written_beyond(*next).await;
+        };
+        while !subscription.skip(next) {
+            subscriber.woken().await;
+        }
+    }
 }
 
 /// The next records from `from` on, with their memory reserved. A watch outlasts a full budget: after a wait it gets no
