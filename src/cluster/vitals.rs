@@ -189,7 +189,7 @@ pub async fn keep_asking(
 ) {
     loop {
         let Positions { members, voters, committed, .. } = consensus.positions();
-        let clocks = consensus.clocks();
+        let (clocks, round_trips) = (consensus.clocks(), consensus.round_trips());
         clocks.follow(me, &voters, |id| members.contains_key(&id));
         let trusts_others = !is_planted(consensus.sabotage().trust_own_clock);
         let asked = members.iter().filter(|(id, _)| **id != me).map(|(id, member)| {
@@ -197,6 +197,9 @@ pub async fn keep_asking(
             async move {
                 let asked = Instant::now();
                 let mut answer = ask(&**network, *id, member).await;
+                if answer.is_some() {
+                    round_trips.note(*id, asked.elapsed());
+                }
                 if let Some(clock_ms) = answer.as_ref().and_then(|vitals| vitals.clock_ms)
                     && trusts_others
                 {
@@ -210,6 +213,7 @@ pub async fn keep_asking(
             }
         });
         join_all(asked).await;
+        round_trips.follow(&voters, |id| members.contains_key(&id));
         clocks.log_changes();
         others.keep(&members);
         sleep(PAUSE).await;

@@ -16,10 +16,12 @@ use super::{
     replicate::Replicate,
     stage::Stage,
 };
+use crate::raft::RoundTrips;
 
 /// The stage.
 pub struct BatchStage {
     gathering: Gathering,
+    round_trips: Arc<RoundTrips>,
     next: Replicate,
     /// Whether those who wait for the entries in flight were told not to, and none was settled since.
     given_up: bool,
@@ -29,9 +31,10 @@ pub struct BatchStage {
 
 impl BatchStage {
     /// A stage that gives its entries to `next`.
-    pub fn new(bounds: Bounds, next: Replicate, gauge: Arc<Gauge>) -> Self {
+    pub fn new(bounds: Bounds, round_trips: Arc<RoundTrips>, next: Replicate, gauge: Arc<Gauge>) -> Self {
         Self {
             gathering: Gathering::new(bounds),
+            round_trips,
             next,
             given_up: false,
             lone_writer: LoneWriter::where_it_pays(),
@@ -69,6 +72,7 @@ impl Stage for BatchStage {
     }
 
     async fn act(&mut self, now: Instant) {
+        self.gathering.set_round_trip(self.round_trips.to_farthest_voter());
         while let Some(closed) = self.gathering.close(now) {
             self.next.propose(closed).await;
         }

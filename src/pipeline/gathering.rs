@@ -10,6 +10,9 @@
 //!
 //! Most of what a large entry costs comes after its answer: hashing, sealing, indexing, archiving. So while many small requests
 //! wait, large entries keep a distance from each other, which leaves the small ones about half of the machine.
+//!
+//! Waiting for the entry in flight costs nothing while a disk is the limit. Between distant voters it would cost a second round
+//! trip. There entries close at a steady pace, and as many more may be in flight as the round trip is long.
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
@@ -23,6 +26,7 @@ use super::{
 use crate::{
     config::PipelineConfig,
     error::{Error, Result},
+    raft::NEAR,
     state::batch::{Batch, Draft},
 };
 
@@ -32,6 +36,10 @@ const CROWD: u32 = 16;
 const DISTANCE_FACTOR: u32 = 3;
 /// An entry that takes longer waits for a far quorum or a stalled disk, which no distance helps.
 const TOOK_MAX: Duration = Duration::from_millis(5);
+/// Entries of a lane that close in one round trip between distant voters. A request waits for this part of it at most.
+const ENTRIES_PER_ROUND_TRIP: u32 = 10;
+/// Distance raises the entries in flight no further: a leader takes so many of one follower at a time.
+const FAR_INFLIGHT_MAX: usize = 64;
 
 /// When an entry closes.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +48,23 @@ pub struct Bounds {
     bytes_max: usize,
     linger: Duration,
     inflight_max: usize,
+    /// Large entries in flight while there are small requests, too.
+    beside_small_max: usize,
+    /// How long after a lane's last entry the next one closes, though the last is still in flight.
+    pace: Option<Duration>,
+}
+
+impl Bounds {
+    /// These bounds for voters that are `round_trip` apart. One entry at a time stays one.
+    fn at(self, round_trip: Duration) -> Self {
+        if round_trip < NEAR || self.inflight_max == 1 {
+            return self;
+        }
+        let factor = 1 + round_trip.div_duration_f32(NEAR) as usize;
+        let inflight_max = (self.inflight_max * factor).min(FAR_INFLIGHT_MAX).max(self.inflight_max);
+        let pace = Some(round_trip / ENTRIES_PER_ROUND_TRIP);
+        Self { inflight_max, beside_small_max: (inflight_max / 4).max(1), pace, ..self }
+    }
 }
 
 impl From<&PipelineConfig> for Bounds {
@@ -49,6 +74,8 @@ impl From<&PipelineConfig> for Bounds {
             bytes_max: config.batch_bytes_max,
             linger: config.batch_linger,
             inflight_max: config.inflight_entries_max,
+            beside_small_max: 1,
+            pace: None,
         }
     }
 }
@@ -72,6 +99,8 @@ struct Lane {
     bytes: usize,
     /// Its entries that are proposed and not answered.
     inflight: usize,
+    /// When its last entry closed.
+    closed: Option<Instant>,
 }
 
 impl Lane {
@@ -79,19 +108,25 @@ impl Lane {
         self.inflight > 0 || self.ops > 0
     }
 
+    /// When its next entry goes although it is not full, by linger or by pace.
+    fn due_at(&self, bounds: &Bounds) -> Option<Instant> {
+        let first = self.backlog.front()?;
+        match bounds.linger {
+            Duration::ZERO => Some(self.closed? + bounds.pace?),
+            linger => Some(first.since + linger),
+        }
+    }
+
     /// Whether its next entry is to go, where so many may be in flight.
     fn is_due(&self, bounds: &Bounds, inflight_max: usize, now: Instant) -> bool {
-        let Some(first) = self.backlog.front() else { return false };
         let full = self.ops >= bounds.ops_max || self.bytes >= bounds.bytes_max;
-        let waited = match bounds.linger {
-            Duration::ZERO => self.inflight == 0,
-            linger => now >= first.since + linger,
-        };
-        self.inflight < inflight_max && (full || waited)
+        let idle = self.inflight == 0 && bounds.linger.is_zero();
+        let waited = self.due_at(bounds).is_some_and(|at| now >= at);
+        !self.backlog.is_empty() && self.inflight < inflight_max && (full || idle || waited)
     }
 
     /// Takes the next entry out.
-    fn take(&mut self, bounds: &Bounds) -> (Batch, Vec<Waiting>) {
+    fn take(&mut self, bounds: &Bounds, now: Instant) -> (Batch, Vec<Waiting>) {
         let mut batch = Batch::default();
         let mut waiting = Vec::new();
         while let Some(first) = self.backlog.front() {
@@ -110,6 +145,7 @@ impl Lane {
             }
         }
         self.inflight += 1;
+        self.closed = Some(now);
         (batch, waiting)
     }
 }
@@ -117,11 +153,11 @@ impl Lane {
 /// What gathers. See the head of this file.
 #[derive(Debug)]
 pub struct Gathering {
+    configured: Bounds,
+    /// For the present round trip.
     bounds: Bounds,
     small: Lane,
     large: Lane,
-    /// When the last large entry closed.
-    large_closed: Option<Instant>,
     /// The most requests in one small entry of late: halved by each large one.
     crowd: usize,
     /// No large entry closes before this.
@@ -133,12 +169,26 @@ impl Gathering {
     #[must_use]
     pub fn new(bounds: Bounds) -> Self {
         Self {
+            configured: bounds,
             bounds,
             small: Lane::default(),
             large: Lane::default(),
-            large_closed: None,
             crowd: 0,
             large_from: None,
+        }
+    }
+
+    /// The voters are so far apart now.
+    pub fn set_round_trip(&mut self, round_trip: Duration) {
+        self.bounds = self.configured.at(round_trip);
+    }
+
+    /// How many small entries may be in flight, and how many large ones.
+    const fn inflight_max(&self) -> (usize, usize) {
+        let Bounds { inflight_max, beside_small_max, .. } = self.bounds;
+        match self.has_small() && self.large.is_in_use() {
+            true => (inflight_max - beside_small_max, beside_small_max),
+            false => (inflight_max, inflight_max),
         }
     }
 
@@ -158,17 +208,13 @@ impl Gathering {
 
     /// Takes the next entry out if it is time for it.
     pub fn close(&mut self, now: Instant) -> Option<Closed> {
-        let has_small = self.has_small();
+        let (small_max, large_max) = self.inflight_max();
         self.large_from.take_if(|from| *from <= now);
         let Self { bounds, small, large, .. } = self;
         let inflight = small.inflight + large.inflight;
         if inflight >= bounds.inflight_max {
             return None;
         }
-        let (small_max, large_max) = match (has_small, large.is_in_use()) {
-            (true, true) => (bounds.inflight_max - 1, 1),
-            _ => (bounds.inflight_max, bounds.inflight_max),
-        };
         let (lane, size) = if small.is_due(bounds, small_max, now) {
             (small, Size::Small)
         } else if self.large_from.is_none() && large.is_due(bounds, large_max, now) {
@@ -176,10 +222,10 @@ impl Gathering {
         } else {
             return None;
         };
-        let (batch, waiting) = lane.take(bounds);
+        let (batch, waiting) = lane.take(bounds, now);
         match size {
             Size::Small => self.crowd = self.crowd.max(waiting.len()),
-            Size::Large => (self.large_closed, self.crowd) = (Some(now), self.crowd / 2),
+            Size::Large => self.crowd /= 2,
         }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
         Some(Closed { batch, waiting, alone, size })
@@ -191,7 +237,7 @@ impl Gathering {
             Size::Small => self.small.inflight -= 1,
             Size::Large => {
                 self.large.inflight -= 1;
-                let took = self.large_closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
+                let took = self.large.closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
                 let distance = took * DISTANCE_FACTOR * self.crowd.min(CROWD as usize) as u32 / CROWD;
                 self.large_from = (self.crowd > 1).then(|| now + distance);
             }
@@ -209,17 +255,18 @@ impl Gathering {
         }
     }
 
-    /// When the oldest request has lingered long enough, or large ones have kept their distance.
+    /// When the oldest request has waited long enough, or large ones have kept their distance.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
         let Self { bounds, small, large, large_from, .. } = self;
-        let lingers = !bounds.linger.is_zero() && self.inflight() < bounds.inflight_max;
-        let lingered =
-            |lane: &Lane| lane.backlog.front().filter(|_| lingers).map(|first| first.since + bounds.linger);
-        // A large entry in flight beside small ones wakes the stage when it is settled.
-        let is_held = large.inflight > 0 && self.has_small();
-        let large = large_from.or(lingered(large)).filter(|_| !large.backlog.is_empty() && !is_held);
-        lingered(small).into_iter().chain(large).min()
+        let (small_max, large_max) = self.inflight_max();
+        // A lane that may have no more in flight is woken when an entry is settled.
+        let may_go = |lane: &Lane, max| {
+            !lane.backlog.is_empty() && lane.inflight < max && self.inflight() < bounds.inflight_max
+        };
+        let small = small.due_at(bounds).filter(|_| may_go(small, small_max));
+        let large = large_from.or(large.due_at(bounds)).filter(|_| may_go(large, large_max));
+        small.into_iter().chain(large).min()
     }
 
     /// Whether small requests are there, or several were a moment ago and are likely to come back.
@@ -245,7 +292,14 @@ mod tests {
     use super::*;
     use crate::pipeline::budget::Budget;
 
-    const BOUNDS: Bounds = Bounds { ops_max: 4, bytes_max: 1 << 20, linger: Duration::ZERO, inflight_max: 2 };
+    const BOUNDS: Bounds = Bounds {
+        ops_max: 4,
+        bytes_max: 1 << 20,
+        linger: Duration::ZERO,
+        inflight_max: 2,
+        beside_small_max: 1,
+        pace: None,
+    };
 
     fn write_of(ops: usize, value: &[u8]) -> Write {
         let mut draft = Draft::new();
@@ -312,6 +366,27 @@ mod tests {
         assert_eq!(gathering.wake_at(), Some(start + Duration::from_millis(2)));
         gathering.add(write(1), &gauge, start + Duration::from_millis(1));
         assert_eq!(closed_ops(gathering.close(start + Duration::from_millis(2))), Some(vec![(0, 1), (1, 1)]));
+    }
+
+    #[test]
+    fn between_distant_voters_entries_close_at_a_pace_and_more_are_in_flight() {
+        let (mut gathering, gauge, mut now) = (Gathering::new(BOUNDS), Gauge::new("batch"), Instant::now());
+        gathering.set_round_trip(Duration::from_millis(30));
+        gathering.add(write(1), &gauge, now);
+        assert!(gathering.close(now).is_some());
+        for _ in 1..16 {
+            (0..2).for_each(|_| gathering.add(write(1), &gauge, now));
+            assert!(gathering.close(now).is_none());
+            now += Duration::from_millis(3);
+            assert_eq!(gathering.wake_at(), Some(now));
+            assert_eq!(closed_ops(gathering.close(now)), Some(vec![(0, 1), (1, 1)]));
+        }
+        gathering.add(write(1), &gauge, now);
+        now += Duration::from_secs(1);
+        assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "the window is full");
+        gathering.set_round_trip(Duration::from_millis(1));
+        (1..16).for_each(|_| gathering.settled(Size::Small, now));
+        assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "near again");
     }
 
     /// What closes, one after the other, until nothing more does.

@@ -1,7 +1,7 @@
 //! The way in: the story of one record, a chapter a file.
 //!
 //! ```text
-//!            permit               ≤ ops, bytes          ≤ 4 entries in flight
+//!            permit               ≤ ops, bytes          ≤ 4 entries in flight, ≤ 64 far apart
 //!  client ──────────► ingest ─────────────────► batch ─────────────────────────► replicate
 //!  the room a request    │ ≤ pipeline.ingest_bytes_max                               │ Raft: log, sync,
 //!  holds is given back   │ of requests, from here                                    │ quorum
@@ -196,7 +196,12 @@ impl Pipeline {
         let gauge = gauges.replicate.clone();
         let replicate =
             Replicate::new(consensus.clone(), state, clock, forward, inbox.clone(), gauge, tasks.clone());
-        let batch = BatchStage::new(pipeline.into(), replicate, gauges.batch.clone());
+        let batch = BatchStage::new(
+            pipeline.into(),
+            consensus.round_trips().clone(),
+            replicate,
+            gauges.batch.clone(),
+        );
         let batch = stage::spawn(batch, queue, &tasks);
         let full_disk = tasks.spawn("full-disk", full_disk::answer_who_waits(wal.clone(), inbox.clone()));
         let patience = config.consensus.leader_patience;

@@ -32,6 +32,7 @@ mod read_index;
 mod replay;
 mod reseed;
 mod responder;
+mod round_trips;
 mod rpc;
 mod sabotage;
 mod stall;
@@ -74,6 +75,7 @@ pub use self::{
     members::{Change, HEIR_BEHIND_MAX, Member, members_in},
     replay::check_continues,
     reseed::reseed,
+    round_trips::{NEAR, RoundTrips},
     sabotage::Sabotage,
     stall::Stall,
     state_machine::{Boundaries, Boundary, Replica},
@@ -147,6 +149,7 @@ pub struct Consensus {
     silence_max: Duration,
     too_far_ahead: TooFarAhead,
     clocks: Arc<Clocks>,
+    round_trips: Arc<RoundTrips>,
     leader_changes: Arc<AtomicU64>,
     stall: watch::Sender<Option<Stall>>,
     network: Arc<dyn Network>,
@@ -221,7 +224,9 @@ impl Consensus {
         let acks = Arc::new(FollowerAcks::new(me));
         let lease = Duration::from_millis(lease);
         let (ties, stall) = (Arc::new(TieBreak::new(me)), watch::Sender::new(None));
+        let round_trips = Arc::<RoundTrips>::default();
         let peers = Peers {
+            round_trips: round_trips.clone(),
             ties: ties.clone(),
             network: env.network.clone(),
             me,
@@ -264,6 +269,7 @@ impl Consensus {
             patience,
             too_far_ahead,
             clocks,
+            round_trips,
             leader_changes: Arc::default(),
             stall,
             network: env.network.clone(),
@@ -394,6 +400,12 @@ impl Consensus {
     #[must_use]
     pub const fn clocks(&self) -> &Arc<Clocks> {
         &self.clocks
+    }
+
+    /// How far away the other members are.
+    #[must_use]
+    pub const fn round_trips(&self) -> &Arc<RoundTrips> {
+        &self.round_trips
     }
 
     /// What was planted here.

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
 use openraft::{
     EntryPayload, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
     alias::WatchReceiverOf,
@@ -20,12 +20,14 @@ use openraft::{
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use tokio::sync::Semaphore;
 
 use super::{
     LogId, Member, Payload, TypeConfig, Vote,
     catch_up::{self, CatchUp},
     commit_news::coalesced,
     follower_acks::{FollowerAcks, Moment},
+    round_trips::{NEAR, RoundTrips},
     rpc::{Reply, Request},
     state_machine::Boundary,
     tie_break::TieBreak,
@@ -40,9 +42,21 @@ type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Boundary>;
 
 type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
-/// Appends to one member that are on their way at once: what fills a cable and a disk queue, and no more, since
-/// each holds its entries in memory.
-const APPENDS_OUT_MAX: usize = 8;
+/// The window of appends to one member that are on their way at once, in slots of [`SLOT_BYTES`]: what fills a long cable
+/// and a disk queue, and no more, since each append holds its entries in memory.
+const WINDOW_SLOTS: usize = 128;
+const SLOT_BYTES: u64 = 256 << 10;
+
+/// No append takes more slots, so eight always fit.
+const APPEND_SLOTS_MAX: u32 = 16;
+
+/// The slots that an append takes. A near member gets eight appends of any size: if it is slow, fewer and larger ones help it.
+fn slots_of(bytes: u64, round_trip: Duration) -> u32 {
+    match round_trip < NEAR {
+        true => APPEND_SLOTS_MAX,
+        false => bytes.div_ceil(SLOT_BYTES).clamp(1, APPEND_SLOTS_MAX.into()) as u32,
+    }
+}
 
 /// An append with entries is not given up sooner: the other's disk may have a slow moment, and sending the same
 /// again would not help it.
@@ -77,6 +91,8 @@ pub struct Peers {
     pub unheard: Arc<Unheard>,
     /// Where pre-votes are noted.
     pub ties: Arc<TieBreak>,
+    /// How far away they are.
+    pub round_trips: Arc<RoundTrips>,
 }
 
 /// See [`Peers::metrics`].
@@ -96,6 +112,7 @@ pub struct Peer {
     acks: Arc<FollowerAcks>,
     unheard: Arc<Unheard>,
     ties: Arc<TieBreak>,
+    round_trips: Arc<RoundTrips>,
 }
 
 impl Peer {
@@ -233,6 +250,7 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
             acks: self.acks.clone(),
             unheard: self.unheard.clone(),
             ties: self.ties.clone(),
+            round_trips: self.round_trips.clone(),
         }
     }
 }
@@ -266,15 +284,20 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         let (id, acks) = (self.id, self.acks.clone());
-        let appends = coalesced(input, |append| !append.entries.is_empty()).map(move |append| {
+        let (window, round_trips) = (Arc::new(Semaphore::new(WINDOW_SLOTS)), self.round_trips.clone());
+        let appends = coalesced(input, |append| !append.entries.is_empty()).then(move |append| {
+            let slots = slots_of(payload_bytes(&append), round_trips.to(id));
+            window.clone().acquire_many_owned(slots).map(move |slots| (append, slots))
+        });
+        let appends = appends.map(move |(append, slots)| {
             // A late heartbeat is of no use; entries, and what queues behind them, take what cable and disk need.
             let patience = match append.entries.is_empty() && !self.sends_entries {
                 true => option.hard_ttl(),
                 false => option.hard_ttl().max(APPEND_PATIENCE_MIN) + time_of(payload_bytes(&append)),
             };
-            self.send_append(append, patience)
+            self.send_append(append, patience).map(move |answer| (answer, slots))
         });
-        let answers = appends.buffered(APPENDS_OUT_MAX);
+        let answers = appends.buffered(WINDOW_SLOTS).map(|(answer, _slots)| answer);
         // Behind a conflict, an error or half an append nothing else is of use.
         let answers = answers.scan(true, move |goes_on, answer| {
             let before = std::mem::replace(goes_on, matches!(answer, Ok((Ok(_), true))));
