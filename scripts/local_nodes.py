@@ -1,0 +1,134 @@
+"""Nodes on loopback for scripts that measure them, and a relay that puts them far apart."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import queue
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+from typing import Any
+
+BIN = Path(os.environ.get("BIN", "target/release"))
+
+
+def background(work: Callable[..., None], *args: object) -> None:
+    def run() -> None:
+        with suppress(OSError):
+            work(*args)
+
+    threading.Thread(target=run, daemon=True).start()
+
+
+def free_port() -> int:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def carry(source: socket.socket, sink: socket.socket, delay: float) -> None:
+    """Copy one direction of a connection, `delay` seconds late. Large pieces keep the cost of bulk low."""
+    pieces: queue.SimpleQueue[tuple[float, bytes]] = queue.SimpleQueue()
+
+    def deliver() -> None:
+        for due, piece in iter(pieces.get, (0, b"")):
+            if (early := due - time.monotonic()) > 0:
+                time.sleep(early)
+            sink.sendall(piece)
+        sink.shutdown(socket.SHUT_RDWR)
+
+    sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    background(deliver)
+    buffer = memoryview(bytearray(1 << 20))
+    with suppress(OSError):
+        while length := source.recv_into(buffer):
+            pieces.put((time.monotonic() + delay, bytes(buffer[:length])))
+    pieces.put((0, b""))
+
+
+def relay_to(port: int, round_trip: float) -> str:
+    """Return an address at which a local port is `round_trip` seconds away."""
+    listener = socket.create_server(("127.0.0.1", 0))
+
+    def accept() -> None:
+        while True:
+            near, _ = listener.accept()
+            try:
+                far = socket.create_connection(("127.0.0.1", port))
+            except OSError:
+                near.close()
+                continue
+            background(carry, near, far, round_trip / 2)
+            background(carry, far, near, round_trip / 2)
+
+    background(accept)
+    return f"127.0.0.1:{listener.getsockname()[1]}"
+
+
+def wait_until(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 30
+    while not holds():
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.02)
+
+
+def loadgen(*arguments: object) -> dict[str, Any]:
+    """Run the load generator and return its report."""
+    command = [str(BIN / "scribe-loadgen"), *map(str, arguments), "--json"]
+    return dict(json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout))
+
+
+class Node:
+    """One process with default settings. With a round trip, the other members reach it through a relay."""
+
+    def __init__(self, place: Path, node_id: int, round_trip: float | None = None) -> None:
+        """Choose the ports."""
+        self.id, self.dir = node_id, place / str(node_id)
+        self.dir.mkdir(parents=True)
+        self.port, self.raft_port = free_port(), free_port()
+        self.url = f"http://127.0.0.1:{self.port}"
+        self.address = f"127.0.0.1:{self.raft_port}" if round_trip is None else relay_to(self.raft_port, round_trip)
+
+    def start(
+        self,
+        stack: ExitStack,
+        peers: list[str],
+        more: dict[str, object] | None = None,
+        env: dict[str, str] | None = None,
+    ) -> None:
+        settings: dict[str, object] = {
+            "node.id": self.id,
+            "node.data_dir": str(self.dir / "data"),
+            "network.client_port": self.port,
+            "network.raft_tcp_port": self.raft_port,
+            "network.advertise_raft_addr": self.address,
+            "cluster.secret": "a secret for nodes on loopback only",
+        } | (more or {})
+        if len(peers) > 1:
+            settings |= {"cluster.peers": peers, "cluster.bootstrap_expect": len(peers)}
+        config = self.dir / "node.toml"
+        config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+        with (self.dir / "log").open("w") as log:
+            process = subprocess.Popen([BIN / "scribe-node", "--config", config], env=env or {}, stderr=log)
+        self.process = stack.enter_context(process)
+        stack.callback(self.process.kill)
+
+    def ask(self, path: str, body: bytes | None = None, timeout: float = 3) -> tuple[int, str]:
+        """Send a GET, or a PUT of the body. Status 0 is no answer."""
+        with suppress(OSError), closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout)) as connection:
+            connection.request("GET" if body is None else "PUT", path, body)
+            answer = connection.getresponse()
+            return answer.status, answer.read().decode()
+        return 0, "{}"
+
+    def status(self) -> dict[str, Any]:
+        return dict(json.loads(self.ask("/api/v1/status")[1]))
+
+    def serves(self) -> bool:
+        return [self.ask("/key", b"value")[0], self.ask("/key")[0], self.ask("/readyz")[0]] == [201, 200, 200]
