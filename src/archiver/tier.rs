@@ -167,15 +167,20 @@ impl Tier {
                 local_bytes: segment.local_bytes(),
                 is_stub: segment.stub().is_some(),
                 last_timestamp_ms: summary.last_timestamp_ms,
-                may_go: summary.records() > 0
-                    && !self.left.contains(&summary.id())
-                    && link.is_none_or(|link| !segment.may_contain(link)),
+                may_go: summary.records() > 0 && !self.left.contains(&summary.id()),
             }
         };
-        let rows: Vec<Row> = segments.iter().map(row).collect();
+        let mut rows: Vec<Row> = segments.iter().map(row).collect();
         // Records that were written with a clock ahead of this one grow old by those behind them, or the disk would fill.
         let now_ms = clock.now_ms().max(state.last_time_ms());
-        decide(&rows, SegmentId(state.archived().end), now_ms, &self.options)
+        loop {
+            let id = decide(&rows, SegmentId(state.archived().end), now_ms, &self.options)?;
+            // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
+            if link.is_none_or(|link| !segments[id.0 as usize].may_contain(link)) {
+                return Some(id);
+            }
+            rows[id.0 as usize].may_go = false;
+        }
     }
 
     /// Puts this member's mark into its store, as soon as that is the ledger's; whether it has.

@@ -12,12 +12,12 @@ use crate::{
     },
 };
 
-/// What the read caches have of `storage.max_cache_size`, in eighths: segments that were just sealed, as they were in
-/// memory before; single records that are read again and again; rows of the index; blocks of segments.
-const RECENT_PARTS: u64 = 3;
-const HOT_PARTS: u64 = 3;
-const INDEX_PARTS: u64 = 1;
-const BLOCK_PARTS: u64 = 1;
+/// What the read caches have of `storage.max_cache_size`, in sixteenths: segments that were just sealed, as they were in
+/// memory before; single records that are read again and again; rows of the index; blocks and tables of segments.
+const RECENT_PARTS: u64 = 5;
+const HOT_PARTS: u64 = 5;
+const INDEX_PARTS: u64 = 2;
+const BLOCK_PARTS: u64 = 4;
 
 fn cache_bytes(config: &Config, parts: u64) -> u64 {
     config.storage.max_cache_size / (RECENT_PARTS + HOT_PARTS + INDEX_PARTS + BLOCK_PARTS) * parts

@@ -21,6 +21,9 @@ const TYPICAL_ENTRY_BYTES: u64 = 256;
 /// Larger records are left to the cache of blocks, which has theirs apart.
 const RECORD_BYTES_MAX: usize = 4 << 10;
 
+/// With more segments than this since an entry was made, the index answers sooner than their filters.
+const NEWER_SEGMENTS_MAX: usize = 32;
+
 #[derive(Clone, Debug)]
 struct Entry {
     record: Record,
@@ -57,7 +60,7 @@ impl HotRecords {
             return Some(entry.record);
         }
         let hash = KeyHash::of(key);
-        if newer.iter().any(|segment| segment.may_contain(hash)) {
+        if newer.len() > NEWER_SEGMENTS_MAX || newer.iter().any(|segment| segment.may_contain(hash)) {
             return None;
         }
         // The next reader need not ask those again.

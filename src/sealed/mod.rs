@@ -3,7 +3,7 @@
 //! ```text
 //! newest(key)   hot records ─► segments that are not in the index yet, newest first, by their filters
 //!               ─► index ─► record
-//! older(key)    segments from the position downwards, by their filters
+//! older(key)    segments from the position or the newest version downwards, by their filters
 //! record(seq)   the segment that holds it
 //! keys(range)   index ⊕ key tables of the segments that are not in it
 //!
@@ -19,10 +19,12 @@ mod feed;
 mod hot;
 mod index_outage;
 mod open;
+mod recent;
 mod scan;
 
 use std::{
     fmt,
+    ops::ControlFlow,
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
@@ -48,7 +50,7 @@ use crate::{
     env::Io,
     error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
-    segment::{BlockCache, KeyHash, OpenFiles, Segment, file_name, remove, stub_name},
+    segment::{BlockCache, KeyHash, OpenFiles, Segment, Version, file_name, remove, stub_name},
     types::{ColdBlock, Op, Record, SegmentId, Seq, Versions},
 };
 
@@ -69,6 +71,8 @@ pub struct Sealed {
     access_records: AccessRecords,
     hot: HotRecords,
     segments: ArcSwap<Vec<Arc<Segment>>>,
+    /// Memory for the tables of the newest segments.
+    tables_bytes_max: u64,
     /// Held by whoever changes the list.
     changing: Mutex<()>,
     /// Who repairs segments, once somebody does.
@@ -201,7 +205,8 @@ impl Sealed {
         let _nobody_else = self.changing.lock();
         let segments = self.segments.load();
         open::check_follows(segments.last().map(|last| last.summary()), segment.summary(), &path)?;
-        let all = segments.iter().cloned().chain([Arc::clone(&segment)]).collect();
+        let all: Vec<_> = segments.iter().cloned().chain([Arc::clone(&segment)]).collect();
+        recent::release_older(&all, self.tables_bytes_max);
         // From here on readers find its records here.
         self.segments.store(Arc::new(all));
         Ok(segment)
@@ -228,7 +233,12 @@ impl Sealed {
         let mut segments = self.segments.load().to_vec();
         let place = usize::try_from(segment.summary().id().0).ok().and_then(|at| segments.get_mut(at));
         match place.filter(|place| place.summary() == segment.summary()) {
-            Some(place) => *place = Arc::new(self.files.manage(segment)),
+            Some(place) => {
+                if !place.holds_tables() {
+                    segment.release_tables();
+                }
+                *place = Arc::new(self.files.manage(segment));
+            }
             None => {
                 let what = format!("{} is not the segment that was there", path.display());
                 return Err(Error::new(Code::Corrupt, what));
@@ -272,7 +282,7 @@ impl Sealed {
         let hash = KeyHash::of(key);
         let Pinned { segments, index, indexed } = pinned;
         for segment in segments.get(*indexed..).unwrap_or_default().iter().rev() {
-            if segment.may_contain(hash)
+            if segment.ask_filter(hash)?
                 && let Some(version) = segment.newest(key, Seq(u64::MAX))?
             {
                 return Ok(Some((version.seq, version.op)));
@@ -316,8 +326,10 @@ impl Sealed {
         key: &[u8],
         hash: KeyHash,
     ) -> Result<Option<(Seq, Op)>> {
-        for segment in segments.iter().take(below).rev().filter(|segment| segment.may_contain(hash)) {
-            if let Some(version) = segment.newest(key, Seq(u64::MAX))? {
+        for segment in segments.iter().take(below).rev() {
+            if segment.ask_filter(hash)?
+                && let Some(version) = segment.newest(key, Seq(u64::MAX))?
+            {
                 return Ok(Some((version.seq, version.op)));
             }
         }
@@ -355,21 +367,46 @@ impl Sealed {
     /// # Errors
     /// As [`Sealed::newest`].
     pub fn versions_below(&self, key: &[u8], position: Seq, versions: &mut Versions) -> Result<()> {
-        let hash = KeyHash::of(key);
-        let segments = self.segments();
-        let below = segments.partition_point(|segment| segment.summary().head.first_seq < position);
+        if versions.is_full() {
+            return Ok(());
+        }
         let mut missing = Missing::default();
-        'all: for segment in segments[..below].iter().rev().filter(|segment| segment.may_contain(hash)) {
+        self.visit_versions(key, position, |segment, version| {
+            if let Some(stored) = missing.without(segment.record(version.seq))? {
+                versions.push(stored.record);
+            }
+            let is_done = versions.is_full() || missing.is_full();
+            Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+        })?;
+        missing.done()
+    }
+
+    /// Shows `visit` a key's versions below `position`, newest first, until it breaks. No record is read.
+    ///
+    /// # Errors
+    /// As [`Sealed::newest`], and those of `visit`.
+    pub fn visit_versions(
+        &self,
+        key: &[u8],
+        position: Seq,
+        mut visit: impl FnMut(&Segment, Version) -> Result<ControlFlow<()>>,
+    ) -> Result<()> {
+        let pinned = self.pin();
+        // The index spares the filters of all segments behind the newest version.
+        let Some((newest, _)) = self.newest_in(&pinned, key)? else { return Ok(()) };
+        let (position, hash) = (position.min(newest.plus(1)), KeyHash::of(key));
+        let below = pinned.segments.partition_point(|segment| segment.summary().head.first_seq < position);
+        for segment in pinned.segments[..below].iter().rev() {
+            if !segment.ask_filter(hash)? {
+                continue;
+            }
             for version in segment.versions(key, position) {
-                if versions.is_full() || missing.is_full() {
-                    break 'all;
-                }
-                if let Some(stored) = missing.without(segment.record(version?.seq))? {
-                    versions.push(stored.record);
+                if visit(segment, version?)?.is_break() {
+                    return Ok(());
                 }
             }
         }
-        missing.done()
+        Ok(())
     }
 
     /// The record at a sealed position; `None` beyond the last.
@@ -431,7 +468,7 @@ pub struct SealedSizes {
     pub cold_segments: u64,
     /// Bytes of their keys and values.
     pub raw_bytes: u64,
-    /// Bytes of their filters and directories in memory.
+    /// Bytes that they take in memory, the cache aside.
     pub resident_bytes: u64,
     /// Segments that the index does not cover yet.
     pub unindexed_segments: u64,

@@ -21,6 +21,7 @@ use super::{
     },
     hot::HotRecords,
     index_outage::Outage,
+    recent,
 };
 use crate::{
     data_dir::files::{INDEX_DIR, SEGMENTS_DIR},
@@ -37,7 +38,7 @@ use crate::{
 /// How what is sealed is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SealedOptions {
-    /// Memory for blocks of segments.
+    /// Memory for segments: half for the tables of the newest, half for blocks.
     pub block_cache_bytes: u64,
     /// Memory for records that are asked for again and again.
     pub hot_cache_bytes: u64,
@@ -45,6 +46,12 @@ pub struct SealedOptions {
     pub index: IndexOptions,
     /// The disk for copies of cold blocks.
     pub cold: ColdCacheOptions,
+}
+
+impl SealedOptions {
+    const fn tables_bytes_max(&self) -> u64 {
+        self.block_cache_bytes / 2
+    }
 }
 
 /// The segments of a data directory, read and not changed.
@@ -66,9 +73,13 @@ impl Sealed {
     /// [`Code::Io`] when the disk fails.
     pub fn find(io: Arc<dyn Io>, data_dir: &Path, options: SealedOptions) -> Result<ExistingSegments> {
         let cold = ColdCache::new(io.clone(), data_dir, options.cold);
-        let cache = Arc::new(BlockCache::new(options.block_cache_bytes).with_cold(cold.clone()));
+        let block_bytes_max = options.block_cache_bytes - options.tables_bytes_max();
+        let cache = Arc::new(BlockCache::new(block_bytes_max).with_cold(cold.clone()));
         let files = OpenFiles::new(io.clone());
         let segments = open_segments(&*io, &data_dir.join(SEGMENTS_DIR), &cache, &files)?;
+        for segment in recent::newest(&segments, options.tables_bytes_max()) {
+            segment.hold_tables()?;
+        }
         Ok(ExistingSegments { io, data_dir: data_dir.to_path_buf(), options, cache, files, cold, segments })
     }
 
@@ -126,6 +137,7 @@ impl ExistingSegments {
             access_records: AccessRecords::new(&data_dir),
             hot: HotRecords::new(options.hot_cache_bytes, options.index.hash_seed),
             segments: ArcSwap::from_pointee(segments),
+            tables_bytes_max: options.tables_bytes_max(),
             changing: Mutex::default(),
             start_repair: OnceLock::new(),
             index: ArcSwap::from_pointee(index),
@@ -168,7 +180,7 @@ fn open_segments(
             )
             .of_damage(Some(expected)));
         }
-        let segment = Segment::open_in(io, dir, id, Arc::clone(cache))?;
+        let segment = Segment::open_ends_in(io, dir, id, Arc::clone(cache))?;
         check_follows(
             segments.last().map(|last| last.summary()),
             segment.summary(),

@@ -1,9 +1,9 @@
-//! The footer once it has been read: every block, and the ways to the one that is wanted. Pure: no I/O.
+//! The footer once it has been read: every block. Pure: no I/O.
 //!
 //! Takes the two archives of [`contents`](super::contents), gives a [`BlockIndex`] in which every number has been
 //! checked against the others, so that whoever follows it stays within the file and within bounded memory.
 
-use rkyv::rancor;
+use rkyv::{Archived, rancor};
 
 use super::{
     LEAF_HASH_BYTES, LEAVES_PER_BLOCK, RECORDS_MAX, SegmentHead, SegmentSummary,
@@ -41,16 +41,22 @@ impl Block {
     }
 }
 
-/// The block directory, in file order, and the ways into it.
+/// Where the arrays of blocks begin within the contents and within the places.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Arrays {
+    pub(super) sums_at: u64,
+    pub(super) places_at: u64,
+    /// Size of the places.
+    pub(super) places_bytes: u64,
+}
+
+/// The whole block directory, in file order.
 #[derive(Debug)]
 pub(super) struct BlockIndex {
     pub(super) facts: Facts,
     pub(super) blocks: Vec<Block>,
-    /// Block numbers by kind.
-    pub(super) records: Vec<u32>,
-    pub(super) leaves: Vec<u32>,
-    pub(super) keys: Vec<u32>,
-    pub(super) notes: Vec<u32>,
+    pub(super) arrays: Arrays,
+    /// Numbers of the blocks that a segment has once.
     pub(super) leases: Option<u32>,
     pub(super) idempotency: u32,
     pub(super) key_index: u32,
@@ -67,10 +73,18 @@ impl BlockIndex {
     /// What does not fit together.
     pub(super) fn decode(contents: &[u8], places: &[u8], contents_offset: u64) -> Result<Self, &'static str> {
         let footer_bytes = (contents.len() + places.len() + TRAILER_BYTES) as u64;
-        let contents = rkyv::from_bytes::<Contents, rancor::Error>(contents)
-            .map_err(|_| "the contents are not an archive of this version")?;
-        let places = rkyv::from_bytes::<Places, rancor::Error>(places)
-            .map_err(|_| "the places are not an archive of this version")?;
+        let no_contents = |_: rancor::Error| "the contents are not an archive of this version";
+        let no_places = |_: rancor::Error| "the places are not an archive of this version";
+        let archived_contents = rkyv::access::<Archived<Contents>, _>(contents).map_err(no_contents)?;
+        let archived_places = rkyv::access::<Archived<Places>, _>(places).map_err(no_places)?;
+        let arrays = Arrays {
+            sums_at: archived_contents.blocks.as_ptr().addr().wrapping_sub(contents.as_ptr().addr()) as u64,
+            places_at: archived_places.blocks.as_ptr().addr().wrapping_sub(places.as_ptr().addr()) as u64,
+            places_bytes: places.len() as u64,
+        };
+        let contents =
+            rkyv::deserialize::<Contents, rancor::Error>(archived_contents).map_err(no_contents)?;
+        let places = rkyv::deserialize::<Places, rancor::Error>(archived_places).map_err(no_places)?;
         if contents.blocks.len() != places.blocks.len() {
             return Err("contents and places count different blocks");
         }
@@ -87,11 +101,16 @@ impl BlockIndex {
         if align(end) != contents_offset {
             return Err("the contents do not follow the last block");
         }
-        Self::sort_out(contents.facts, blocks, footer_bytes)
+        Self::sort_out(contents.facts, blocks, arrays, footer_bytes)
     }
 
     /// Finds the blocks of each kind and checks that they cover the records.
-    fn sort_out(facts: Facts, blocks: Vec<Block>, footer_bytes: u64) -> Result<Self, &'static str> {
+    fn sort_out(
+        facts: Facts,
+        blocks: Vec<Block>,
+        arrays: Arrays,
+        footer_bytes: u64,
+    ) -> Result<Self, &'static str> {
         let numbers = |kind| -> Vec<u32> {
             let of_kind = (0..).zip(&blocks).filter(|(_, block)| block.kind == kind);
             of_kind.map(|(number, _)| number).collect()
@@ -130,11 +149,8 @@ impl BlockIndex {
             return Err("the blocks of notes or leases are out of order");
         }
         Ok(Self {
-            notes,
+            arrays,
             leases: leases.first().copied(),
-            records,
-            leaves,
-            keys: numbers(Kind::Keys),
             idempotency: only(Kind::Idempotency)?,
             key_index: only(Kind::KeyIndex)?,
             filter: only(Kind::Filter)?,
@@ -154,25 +170,6 @@ impl BlockIndex {
     pub(super) fn block(&self, number: u32) -> &Block {
         &self.blocks[number as usize]
     }
-
-    /// The block that holds a record, the record's place in it and how many records it has; `None` beyond the
-    /// last record.
-    pub(super) fn record_block(&self, number: u32) -> Option<(u32, usize)> {
-        if number >= self.facts.records {
-            return None;
-        }
-        let at = self.records.partition_point(|block| self.block(*block).first <= number);
-        let block = *self.records.get(at.checked_sub(1)?)?;
-        Some((block, (number - self.block(block).first) as usize))
-    }
-
-    /// How many records a block of records has.
-    pub(super) fn records_in(&self, block: u32) -> u32 {
-        let first = self.block(block).first;
-        let next = self.records.partition_point(|other| self.block(*other).first <= first);
-        let end = self.records.get(next).map_or(self.facts.records, |next| self.block(*next).first);
-        end - first
-    }
 }
 
 /// Where the contents begin behind uncompressed blocks of these sizes.
@@ -180,7 +177,7 @@ pub(super) fn plain_end(sizes: impl Iterator<Item = u32>) -> u64 {
     sizes.fold(HEADER_BYTES as u64, |end, bytes| align(end + u64::from(bytes)))
 }
 
-fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str> {
+pub(super) fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str> {
     let kind = Kind::from_byte(sum.kind).ok_or("a block has an unknown kind")?;
     let codec = Codec::from_byte(place.codec).ok_or("a block has a codec that this build does not read")?;
     if codec == Codec::Derived && !kind.is_derivable() {
@@ -248,14 +245,11 @@ mod tests {
     }
 
     #[test]
-    fn records_are_found_in_their_blocks() {
+    fn blocks_that_cover_the_records_are_accepted() {
         let blocks = [&[(Kind::Records, 0, 100), (Kind::Records, 3, 50), (Kind::Leaves, 0, 160)], &ENDS[..]];
         let block_index = decode(5, &blocks.concat()).unwrap();
-        let found: Vec<_> = (0..6).map(|number| block_index.record_block(number)).collect();
-        let expected = [Some((0, 0)), Some((0, 1)), Some((0, 2)), Some((1, 0)), Some((1, 1)), None];
-        assert_eq!(found, expected);
-        assert_eq!([0, 1].map(|block| block_index.records_in(block)), [3, 2]);
-        assert!(decode(0, &ENDS).unwrap().record_block(0).is_none());
+        assert_eq!((block_index.blocks.len(), block_index.block(1).first, block_index.filter), (7, 3, 5));
+        assert_eq!(decode(0, &ENDS).unwrap().blocks.len(), 4);
     }
 
     #[test]

@@ -40,12 +40,21 @@ pub enum Caching {
 /// What a block costs beside its bytes: its row in the cache, the head of its allocation.
 const BLOCK_OVERHEAD_BYTES: u64 = 128;
 
+/// What of a segment is cached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Part {
+    Blocks,
+    Directory,
+    Filter,
+}
+
 /// A block of an open segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct BlockKey {
     /// Which opening of which file: a file that is opened again starts anew.
     pub(super) file: u64,
-    /// Which block of the file.
+    pub(super) part: Part,
+    /// Which block of the file, or page of the part.
     pub(super) block: u32,
 }
 
@@ -130,7 +139,7 @@ mod tests {
     use crate::error::{Code, Error};
 
     fn key(block: u32) -> BlockKey {
-        BlockKey { file: 0, block }
+        BlockKey { file: 0, part: Part::Blocks, block }
     }
 
     #[test]

@@ -71,10 +71,18 @@ pub fn fits(filter: &[u8], keys: u64) -> bool {
 /// Whether the key may be one of those the filter was built from. `false` is certain.
 #[must_use]
 pub fn may_contain(filter: &[u8], key: KeyHash) -> bool {
-    let (words, _) = filter.as_chunks::<4>();
-    let at = key.block(words.len() / 8) * 8;
-    let Some(block) = words.get(at..at + 8) else { return false };
-    block.iter().zip(key.bits()).all(|(word, bit)| u32::from_le_bytes(*word) & bit != 0)
+    block_may_contain(filter, offset_of(filter.len(), key), key)
+}
+
+/// Where a key's block begins in a filter of this size.
+pub(super) fn offset_of(filter_bytes: usize, key: KeyHash) -> usize {
+    key.block(filter_bytes / BLOCK_BYTES) * BLOCK_BYTES
+}
+
+/// As [`may_contain`], by a part of the filter that has the key's block at `offset`.
+pub(super) fn block_may_contain(part: &[u8], offset: usize, key: KeyHash) -> bool {
+    let Some(block) = part.get(offset..offset + BLOCK_BYTES) else { return false };
+    block.as_chunks::<4>().0.iter().zip(key.bits()).all(|(word, bit)| u32::from_le_bytes(*word) & bit != 0)
 }
 
 #[cfg(test)]

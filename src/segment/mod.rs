@@ -27,7 +27,7 @@
 //! A segment whose file has gone to the archive leaves a `stub`: all of it but records and values.
 //!
 //! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
-//! `record_block`, keys in `key_block`, the filter in [`filter`].
+//! `record_block`, keys in `key_block`, the filter in [`filter`]. `tables` and `directory` say what of them is in memory.
 
 use crate::types::{LogId, Op, SegmentId, Seq, TimestampMs};
 
@@ -35,6 +35,7 @@ mod block_index;
 mod cache;
 mod codec;
 mod contents;
+mod directory;
 pub mod filter;
 pub mod format;
 mod key_block;
@@ -49,6 +50,7 @@ mod scan;
 mod sink;
 pub mod stored;
 mod stub;
+mod tables;
 #[cfg(test)]
 mod tests;
 mod verify;

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
 
-use super::Segment;
+use super::{Segment, directory::ByRecord};
 use crate::{error::Result, types::Seq};
 
 pub(super) const NOTE_BYTES: usize = 24;
@@ -88,10 +88,8 @@ impl Segment {
     /// # Errors
     /// As [`Segment::record`].
     pub fn note(&self, seq: Seq) -> Result<Note> {
-        let (index, number) = (&self.block_index, self.number_of(seq)?);
-        let behind = index.notes.partition_point(|block| index.block(*block).first <= number);
-        match index.notes[..behind].last() {
-            Some(block) => Ok(find(&self.block(*block)?, seq)),
+        match self.block_before(ByRecord::Notes, self.number_of(seq)?)? {
+            Some((block, _)) => Ok(find(&self.block(block)?, seq)),
             None => Ok(Note::plain(seq)),
         }
     }
@@ -101,7 +99,7 @@ impl Segment {
     /// # Errors
     /// As [`Segment::idempotency`].
     pub fn leases(&self) -> Result<Option<Bytes>> {
-        self.block_index.leases.map(|block| self.load(block)).transpose()
+        self.directory.leases.map(|block| self.load(block)).transpose()
     }
 }
 

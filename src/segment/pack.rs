@@ -49,7 +49,7 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn check_blocks(&self) -> Result<()> {
-        let blocks = (0..).zip(&self.block_index.blocks);
+        let blocks = (0..).zip(self.entries()?);
         blocks.filter(|(_, at)| at.codec != Codec::Derived).try_for_each(|(number, _)| {
             budget::pause();
             self.load(number).map(drop)
@@ -64,7 +64,7 @@ impl Segment {
         out: &mut impl Write,
     ) -> Result<()> {
         let failed = |error: io::Error| Error::io(format!("copying {}", self.path.display()), &error);
-        let blocks = &self.block_index.blocks;
+        let blocks = &self.entries()?;
         let keeps = packing == Packing::AsSealed && blocks.iter().any(|at| at.codec == Codec::Zstd);
         let mut packer = Packer::begin(&self.summary().head.encode(), out).map_err(failed)?;
         for (number, at) in (0..).zip(blocks) {
@@ -80,7 +80,7 @@ impl Segment {
                     continue;
                 }
             }
-            let block = self.load_from(source, number)?;
+            let block = self.load_at(source, number, at)?;
             // A plain block among compressed ones has been tried before.
             let is_tried = keeps && at.codec == Codec::None;
             match if is_tried { None } else { packing.encode(at.kind, &block, &at.hash) } {

@@ -1,9 +1,9 @@
 //! Reading a sealed segment.
 //!
-//! Opening reads and checks both ends, the key index and the filter, and keeps them: 1.3 bytes a key and 56 bytes a
-//! block. Everything else comes through the [`BlockCache`], checked when it is loaded; what is handed out are slices of
-//! cached blocks. A block that is not what was written is an error that names file and offset, and is not cached. This
-//! module does not own repair: the error says which segment needs one.
+//! Opening reads and checks both ends, the key index and the filter; `tables` says for how long they are kept. Everything
+//! else comes through the [`BlockCache`], checked when it is loaded; what is handed out are slices of cached blocks. A
+//! block that is not what was written is an error that names file and offset, and is not cached. This module does not own
+//! repair: the error says which segment needs one.
 
 use std::{
     collections::BTreeMap,
@@ -13,15 +13,17 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 
 use super::{
-    BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeyHash, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, SUBTREE_LEAVES,
-    SegmentHead, SegmentSummary, Version,
+    BlockCache, Caching, HIGH_SUBTREE_LEAVES, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, SUBTREE_LEAVES, SegmentHead,
+    SegmentSummary, Version,
     block_index::{Block, BlockIndex},
-    cache::BlockKey,
+    cache::{BlockKey, Part},
     codec::Codec,
     contents::Kind,
+    directory::{ByRecord, Directory},
     filter,
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::{KeyBlockView, KeyIndexView},
@@ -30,6 +32,7 @@ use super::{
     record_block::{RecordBlockView, Row, ValuePlace},
     scan::{Keys, Records, Versions},
     stub::StubObject,
+    tables::Tables,
 };
 use crate::{
     env::{File, Io, OpenMode},
@@ -51,14 +54,16 @@ pub struct StoredRecord {
 pub struct Segment {
     pub(super) file: Arc<dyn File>,
     pub(super) path: PathBuf,
-    pub(super) block_index: BlockIndex,
+    pub(super) directory: Directory,
     summary: SegmentSummary,
     /// Offset and size of the contents.
     contents_at: (u64, u32),
-    key_index: Bytes,
-    filter: Bytes,
+    pub(super) tables: ArcSwapOption<Tables>,
+    /// One for each page of the filter, once that has been read whole.
+    pub(super) filter_checksums: OnceLock<Box<[u64]>>,
     pub(super) cache: Arc<BlockCache>,
-    number: u64,
+    /// What the cache knows it by.
+    pub(super) number: u64,
     stored_bytes: u64,
     local_bytes: u64,
     /// Where its records are when they are not in the file.
@@ -79,6 +84,8 @@ pub(super) struct Parts {
     /// Offset and size of the contents.
     pub(super) contents_at: (u64, u32),
     pub(super) stub: Option<StubObject>,
+    /// Whether it is a stub that has the places of its own blocks behind those of the object.
+    pub(super) has_own_places: bool,
 }
 
 impl Segment {
@@ -96,7 +103,12 @@ impl Segment {
     /// # Errors
     /// As [`Segment::open`].
     pub fn from_file(file: Arc<dyn File>, name: &Path, cache: Arc<BlockCache>) -> Result<Self> {
-        let source = Source::new(&*file, name);
+        let parts = Self::file_parts(&*file, name)?;
+        Self::assemble(file, name, cache, &parts)
+    }
+
+    fn file_parts(file: &dyn File, name: &Path) -> Result<Parts> {
+        let source = Source::new(file, name);
         let file_bytes = file.len().map_err(|error| source.failed("measuring", &error))?;
         if file_bytes < (HEADER_BYTES + TRAILER_BYTES) as u64 {
             return Err(source.corrupt(0, "the file is too short to be a segment"));
@@ -121,7 +133,7 @@ impl Segment {
         if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
             return Err(source.corrupt(0, "the segment's positions go beyond the last one"));
         }
-        let parts = Parts {
+        Ok(Parts {
             head,
             block_index,
             digest: trailer.digest,
@@ -129,8 +141,8 @@ impl Segment {
             local_bytes: file_bytes,
             contents_at: (trailer.contents_offset, trailer.contents_bytes),
             stub: None,
-        };
-        Self::assemble(file.clone(), name, cache, parts)
+            has_own_places: false,
+        })
     }
 
     /// Opens a segment whose ends have been read.
@@ -138,19 +150,22 @@ impl Segment {
         file: Arc<dyn File>,
         name: &Path,
         cache: Arc<BlockCache>,
-        parts: Parts,
+        parts: &Parts,
     ) -> Result<Self> {
-        let Parts { head, block_index, digest, file_bytes, local_bytes, contents_at, stub } = parts;
+        let (segment, rows) = Self::without_tables(file, name, cache, parts)?;
+        segment.hold_with(rows)?;
+        Ok(segment)
+    }
+
+    /// The segment of these ends, and the rows of its directory. Nothing more is read.
+    fn without_tables(
+        file: Arc<dyn File>,
+        name: &Path,
+        cache: Arc<BlockCache>,
+        parts: &Parts,
+    ) -> Result<(Self, Bytes)> {
+        let Parts { head, ref block_index, digest, file_bytes, local_bytes, contents_at, stub, .. } = *parts;
         let source = Source::new(&*file, name);
-        let index_at = block_index.block(block_index.key_index);
-        let key_index = source.load(index_at)?;
-        KeyIndexView::check(&key_index, block_index.keys.len())
-            .map_err(|what| source.corrupt(index_at.offset, what))?;
-        let filter_at = block_index.block(block_index.filter);
-        let filter = source.load(filter_at)?;
-        if !filter::fits(&filter, u64::from(block_index.facts.keys)) {
-            return Err(source.corrupt(filter_at.offset, "the key filter has another size than its keys"));
-        }
         let summary = block_index.summary(head, digest);
         let subtrees_at = block_index.block(block_index.subtrees);
         let closing = |leaves: u64| {
@@ -165,21 +180,23 @@ impl Segment {
             );
         }
         let number = cache.next_file();
-        Ok(Self {
+        let (directory, rows) = Directory::of(parts);
+        let segment = Self {
             path: name.to_path_buf(),
             file,
-            block_index,
+            directory,
             summary,
             contents_at,
-            key_index,
-            filter,
+            tables: ArcSwapOption::empty(),
+            filter_checksums: OnceLock::new(),
             cache,
             number,
             stored_bytes: file_bytes,
             local_bytes,
             stub,
             derived: OnceLock::new(),
-        })
+        };
+        Ok((segment, rows))
     }
 
     /// Opens what a directory has of a segment: its file, or the stub in place of it.
@@ -187,13 +204,27 @@ impl Segment {
     /// # Errors
     /// As [`Segment::open`].
     pub fn open_in(io: &dyn Io, dir: &Path, id: SegmentId, cache: Arc<BlockCache>) -> Result<Self> {
+        let (file, path, parts) = Self::parts_in(io, dir, id)?;
+        Self::assemble(file, &path, cache, &parts)
+    }
+
+    /// As [`Segment::open_in`], but reads and checks only the ends, and holds no tables.
+    ///
+    /// # Errors
+    /// As [`Segment::open`].
+    pub fn open_ends_in(io: &dyn Io, dir: &Path, id: SegmentId, cache: Arc<BlockCache>) -> Result<Self> {
+        let (file, path, parts) = Self::parts_in(io, dir, id)?;
+        Ok(Self::without_tables(file, &path, cache, &parts)?.0)
+    }
+
+    fn parts_in(io: &dyn Io, dir: &Path, id: SegmentId) -> Result<(Arc<dyn File>, PathBuf, Parts)> {
         let path = dir.join(file_name(id));
         match io.open(&path, OpenMode::Read) {
-            Ok(file) => Self::from_file(file, &path, cache),
+            Ok(file) => Self::file_parts(&*file, &path).map(|parts| (file, path, parts)),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 let stub = dir.join(stub_name(id));
                 match io.open(&stub, OpenMode::Read) {
-                    Ok(file) => Self::from_stub(file, &stub, cache),
+                    Ok(file) => Self::stub_parts(&*file, &stub).map(|parts| (file, stub, parts)),
                     Err(other) if other.kind() == std::io::ErrorKind::NotFound => {
                         Err(not_opened(&path, &error))
                     }
@@ -218,8 +249,8 @@ impl Segment {
 
     /// Whether its file is here, and no block of it is compressed.
     #[must_use]
-    pub fn is_plain(&self) -> bool {
-        self.stub.is_none() && self.block_index.blocks.iter().all(|block| block.codec == Codec::None)
+    pub const fn is_plain(&self) -> bool {
+        self.stub.is_none() && self.directory.is_plain
     }
 
     /// Where the contents begin in the file.
@@ -233,21 +264,13 @@ impl Segment {
         &self.summary
     }
 
-    /// Bytes it keeps in memory for as long as it is open, blocks in the cache aside.
-    #[must_use]
-    pub fn resident_bytes(&self) -> u64 {
-        let blocks = &self.block_index;
-        let numbers = (blocks.records.len() + blocks.leaves.len() + blocks.keys.len()) * size_of::<u32>();
-        (self.key_index.len() + self.filter.len() + blocks.blocks.len() * size_of::<Block>() + numbers) as u64
-    }
-
     /// The record at a position.
     ///
     /// # Errors
     /// [`Code::NotFound`] when the position is not one of this segment's; [`Code::Io`], [`Code::Corrupt`].
     pub fn record(&self, seq: Seq) -> Result<StoredRecord> {
         let number = self.number_of(seq)?;
-        let (block_number, slot) = self.block_index.record_block(number).ok_or_else(|| self.not_here(seq))?;
+        let (block_number, slot, _) = self.record_block(number)?;
         let block = self.block(block_number)?;
         let mut stored = self.stored(seq, block_number, &block, slot)?;
         // A page of scattered records must not keep a block for each of them.
@@ -301,7 +324,8 @@ impl Segment {
         let mut joined = Vec::new();
         for at in blocks.clone() {
             // The directory has a leaf block for every record, of the size of its leaves.
-            let block = self.block(self.block_index.leaves[at])?;
+            let found = self.block_before(ByRecord::Leaves, (at * LEAVES_PER_BLOCK) as u32)?;
+            let block = self.block(found.ok_or_else(|| self.no_block())?.0)?;
             let from = range.start.saturating_sub(at * LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
             let to = (range.end - at * LEAVES_PER_BLOCK).min(LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
             if blocks.len() == 1 {
@@ -318,17 +342,11 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn subtrees(&self) -> Result<Bytes> {
-        self.block(self.block_index.subtrees)
+        self.block(self.directory.subtrees)
     }
 
-    /// Whether it may hold versions of this key; `false` is certain. Reads nothing.
-    #[must_use]
-    pub fn may_contain(&self, key: KeyHash) -> bool {
-        filter::may_contain(&self.filter, key)
-    }
-
-    /// The versions of a key at positions below `before`, newest first. Ask [`Segment::may_contain`] first: it
-    /// costs no read.
+    /// The versions of a key at positions below `before`, newest first. Ask [`Segment::ask_filter`] first: it
+    /// costs less.
     #[must_use]
     pub fn versions<'a>(&'a self, key: &'a [u8], before: Seq) -> Versions<'a> {
         let first = self.summary.head.first_seq.0;
@@ -372,12 +390,7 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn idempotency(&self) -> Result<Bytes> {
-        self.load(self.block_index.idempotency)
-    }
-
-    pub(super) fn key_index(&self) -> Result<KeyIndexView<'_>> {
-        let offset = self.block_index.block(self.block_index.key_index).offset;
-        KeyIndexView::open(&self.key_index).map_err(|what| self.corrupt(offset, what))
+        self.load(self.directory.idempotency)
     }
 
     /// The number of a position within the segment.
@@ -394,7 +407,7 @@ impl Segment {
         block: &Bytes,
         slot: usize,
     ) -> Result<StoredRecord> {
-        let damaged = |what| self.corrupt(self.block_index.block(block_number).offset, what);
+        let damaged = |what| self.corrupt_block(block_number, what);
         let view = RecordBlockView::open(block).map_err(damaged)?;
         let Row { op, timestamp_ms, key, value, value_commitment } =
             view.row(slot).ok_or_else(|| damaged("a record points outside its block"))?;
@@ -417,10 +430,9 @@ impl Segment {
         bytes: u32,
         caching: Caching,
     ) -> Result<Bytes> {
-        let at = self.block_index.blocks.get(number as usize);
+        let at = (number < self.directory.blocks).then(|| self.entry(number)).transpose()?;
         if at.is_none_or(|at| at.kind != Kind::Value || at.bytes != bytes) {
-            let offset = self.block_index.block(record_block).offset;
-            return Err(self.corrupt(offset, "a record points to a value that is not there"));
+            return Err(self.corrupt_block(record_block, "a record points to a value that is not there"));
         }
         memory::load_value(seq, bytes as usize, || self.block_with(number, caching))
     }
@@ -431,7 +443,7 @@ impl Segment {
             Caching::Fill => self.block(number),
             Caching::Bypass => self
                 .cache
-                .peek(BlockKey { file: self.number, block: number })
+                .peek(BlockKey { file: self.number, part: Part::Blocks, block: number })
                 .map_or_else(|| self.load(number), Ok),
         }
     }
@@ -444,33 +456,33 @@ impl Segment {
 
     /// A block, checked, from the cache or the file.
     pub(super) fn block(&self, number: u32) -> Result<Bytes> {
-        self.cache.get(BlockKey { file: self.number, block: number }, || self.load(number))
+        self.cache
+            .get(BlockKey { file: self.number, part: Part::Blocks, block: number }, || self.load(number))
     }
 
     /// A block from the file: the only way in, and where it is checked.
     pub(super) fn load(&self, number: u32) -> Result<Bytes> {
-        self.load_from(self.source(), number)
+        self.load_at(self.source(), number, &self.entry(number)?)
     }
 
-    /// As [`Segment::load`], where the file is read through another handle.
-    pub(super) fn load_from(&self, source: Source<'_>, number: u32) -> Result<Bytes> {
-        let at = self.block_index.block(number);
+    /// As [`Segment::load`], with the directory's entry at hand. The file may be read through another handle.
+    pub(super) fn load_at(&self, source: Source<'_>, number: u32, at: &Block) -> Result<Bytes> {
         let block = match at.codec {
-            _ if at.kind.is_payload() && self.stub.is_some() => self.load_cold(number)?,
+            _ if at.kind.is_payload() && self.stub.is_some() => self.load_cold(number, at)?,
             Codec::Derived => self.load_derived(number)?,
             _ => source.load(at)?,
         };
         match at.kind {
-            Kind::Records => RecordBlockView::check(&block, self.block_index.records_in(number)).map(drop),
+            Kind::Records => RecordBlockView::check(&block, self.record_block(at.first)?.2 as u32).map(drop),
             Kind::Keys => KeyBlockView::check(&block).map(drop),
             Kind::Notes => notes::check(&block, at.first, self.summary.head.first_seq..self.summary.end_seq),
-            Kind::Value
-            | Kind::Leases
-            | Kind::Leaves
-            | Kind::Idempotency
-            | Kind::KeyIndex
-            | Kind::Filter
-            | Kind::Subtrees => Ok(()),
+            Kind::KeyIndex => KeyIndexView::check(&block, self.directory.key_blocks as usize).map(drop),
+            Kind::Filter if !filter::fits(&block, self.summary.keys) => {
+                Err("the key filter has another size than its keys")
+            }
+            Kind::Value | Kind::Leases | Kind::Leaves | Kind::Idempotency | Kind::Filter | Kind::Subtrees => {
+                Ok(())
+            }
         }
         .map_err(|what| self.corrupt(at.offset, what))?;
         Ok(block)

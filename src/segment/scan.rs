@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::{
     Caching, Segment, StoredRecord, Version,
+    contents::Kind,
     key_block::{KeyBlockView, PackedVersion},
 };
 use crate::{
@@ -27,8 +28,8 @@ pub struct Records<'a> {
     segment: &'a Segment,
     /// Numbers still to come.
     left: Range<u32>,
-    /// The block of the next one, if it was that of the last: its number, its bytes, the next record's slot.
-    block: Option<(u32, Bytes, usize)>,
+    /// The block of the next one, if it was that of the last: its number, its bytes, the slots still to come.
+    block: Option<(u32, Bytes, Range<usize>)>,
 }
 
 impl<'a> Records<'a> {
@@ -38,22 +39,20 @@ impl<'a> Records<'a> {
 
     fn read(&mut self, number: u32) -> Result<StoredRecord> {
         let segment = self.segment;
-        let (block_number, block, slot) = match self.block.take() {
+        let (block_number, block, slots) = match self.block.take() {
             Some(block) => block,
             None => {
-                let found = segment.block_index.record_block(number);
-                let (block_number, slot) =
-                    found.ok_or_else(|| segment.corrupt(0, "a record has no block"))?;
+                let (block_number, slot, slots) = segment.record_block(number)?;
                 let block = segment
                     .block(block_number)
                     .map_err(|error| segment.ahead(&(number..self.left.end), error))?;
-                (block_number, block, slot)
+                (block_number, block, slot..slots)
             }
         };
         let seq = segment.summary().head.first_seq.plus(u64::from(number));
-        let record = segment.stored(seq, block_number, &block, slot)?;
-        if slot + 1 < segment.block_index.records_in(block_number) as usize {
-            self.block = Some((block_number, block, slot + 1));
+        let record = segment.stored(seq, block_number, &block, slots.start)?;
+        if slots.len() > 1 {
+            self.block = Some((block_number, block, slots.start + 1..slots.end));
         }
         Ok(record)
     }
@@ -63,17 +62,25 @@ impl Segment {
     /// Where the block of the first of `left` is cold, those that are wanted next are, too: all are asked for at once.
     pub(super) fn ahead(&self, left: &Range<u32>, error: Error) -> Error {
         let Some(cold) = error.cold_blocks().first().copied() else { return error };
-        let block_index = &self.block_index;
         // A long walk will soon want the following records, too.
         let end = if left.len() < WALK_RECORDS { left.end } else { u32::MAX };
         let mut bytes = 0;
-        let blocks =
-            block_index.records.iter().copied().skip_while(|block| *block < cold.block).take_while(|block| {
-                let at = block_index.block(*block);
-                bytes += at.stored_bytes;
-                *block == cold.block || (at.first >= left.start && at.first < end && bytes <= AHEAD_BYTES_MAX)
-            });
-        Error::cold(blocks.map(|block| ColdBlock { block, ..cold }).collect())
+        let mut blocks = vec![cold];
+        for block in cold.block..self.directory.blocks {
+            let Ok(at) = self.entry(block) else { break };
+            if at.kind != Kind::Records {
+                continue;
+            }
+            bytes += at.stored_bytes;
+            if block == cold.block {
+                continue;
+            }
+            if at.first < left.start || at.first >= end || bytes > AHEAD_BYTES_MAX {
+                break;
+            }
+            blocks.push(ColdBlock { block, ..cold });
+        }
+        Error::cold(blocks)
     }
 }
 
@@ -109,16 +116,15 @@ impl<'a> Versions<'a> {
     /// The newest version below `before`: in the block that the index names, or nowhere.
     fn find(&mut self, before: PackedVersion) -> Result<Option<PackedVersion>> {
         let segment = self.segment;
-        let Some(at) = segment.key_index()?.block_of(self.key, before) else { return Ok(None) };
-        let number = segment.block_index.keys.get(at).copied();
+        let Some(at) = segment.key_block_of(self.key, before)? else { return Ok(None) };
+        let number = segment.key_block(at)?;
         let number =
             number.ok_or_else(|| segment.corrupt(0, "the key index names a block that is not there"))?;
         let block = match self.block.take() {
             Some((held, block)) if held == at => block,
             _ => segment.block(number)?,
         };
-        let view = KeyBlockView::open(&block)
-            .map_err(|what| segment.corrupt(segment.block_index.block(number).offset, what))?;
+        let view = KeyBlockView::open(&block).map_err(|what| segment.corrupt_block(number, what))?;
         let found = view.find(self.key).and_then(|row| view.newest(row, before));
         self.block = Some((at, block));
         Ok(found)
@@ -170,7 +176,7 @@ impl<'a> Keys<'a> {
     /// Goes on at the first key that is not less than `start`.
     pub(super) fn from(segment: &'a Segment, start: &[u8], caching: Caching) -> Result<Self> {
         let mut keys = Self { caching: Some(caching), ..Self::new(segment) };
-        keys.next_block = segment.key_index()?.block_of(start, PackedVersion(0)).unwrap_or(0);
+        keys.next_block = segment.key_block_of(start, PackedVersion(0))?.unwrap_or(0);
         while keys.peek()?.is_some_and(|key| key < start) {
             keys.rows.next();
         }
@@ -189,8 +195,8 @@ impl<'a> Keys<'a> {
     /// Decodes the next block, if there is one.
     fn load_block(&mut self) -> Result<()> {
         let segment = self.segment;
-        let Some(&number) = segment.block_index.keys.get(self.next_block) else { return Ok(()) };
-        let corrupt = |what| segment.corrupt(segment.block_index.block(number).offset, what);
+        let Some(number) = segment.key_block(self.next_block)? else { return Ok(()) };
+        let corrupt = |what| segment.corrupt_block(number, what);
         self.block = self
             .caching
             .map_or_else(|| segment.load(number), |caching| segment.block_with(number, caching))?;

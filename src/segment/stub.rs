@@ -202,8 +202,9 @@ impl Segment {
         let mut end = HEADER_BYTES as u64;
         out.write_all(&self.summary().head.encode()).map_err(failed)?;
         let pad = |end: u64, out: &mut dyn Write| out.write_all(&[0; 16][..(align(end) - end) as usize]);
-        let mut own = Vec::with_capacity(self.block_index.blocks.len());
-        for (number, block) in (0..).zip(&self.block_index.blocks) {
+        let blocks = self.entries()?;
+        let mut own = Vec::with_capacity(blocks.len());
+        for (number, block) in (0..).zip(&blocks) {
             let mut place = Place { offset: 0, stored_bytes: 0, codec: Codec::None as u8 };
             if !block.kind.is_payload() {
                 let (codec, stored) =
@@ -218,7 +219,7 @@ impl Segment {
             own.push(place);
         }
         let has_own_places = own.iter().any(|place| place.codec != Codec::None as u8);
-        let mut places = encode_places(packed.block_index.blocks.iter().map(Block::place).collect())?;
+        let mut places = encode_places(packed.entries()?.iter().map(Block::place).collect())?;
         if has_own_places {
             places.extend(encode_places(own)?);
         }
@@ -243,7 +244,7 @@ impl Segment {
 
     /// A block as a stub stores it, checked.
     fn to_keep(&self, number: u32) -> Result<(Codec, Bytes)> {
-        let (at, block) = (self.block_index.block(number), self.load(number)?);
+        let (at, block) = (self.entry(number)?, self.load(number)?);
         match at.codec {
             Codec::None => Ok((Codec::None, block)),
             Codec::Derived => Ok(match Packing::AsSealed.encode(at.kind, &block, &at.hash) {
@@ -260,7 +261,12 @@ impl Segment {
     /// # Errors
     /// As [`Segment::open`].
     pub fn from_stub(file: Arc<dyn File>, name: &Path, cache: Arc<BlockCache>) -> Result<Self> {
-        let source = Source::new(&*file, name);
+        let parts = Self::stub_parts(&*file, name)?;
+        Self::assemble(file, name, cache, &parts)
+    }
+
+    pub(super) fn stub_parts(file: &dyn File, name: &Path) -> Result<Parts> {
+        let source = Source::new(file, name);
         let stub_bytes = file.len().map_err(|error| source.failed("measuring", &error))?;
         if stub_bytes < (HEADER_BYTES + TAIL_BYTES) as u64 {
             return Err(source.corrupt(0, "the file is too short to be a stub"));
@@ -289,7 +295,7 @@ impl Segment {
         if align(end) != tail.contents_offset {
             return Err(source.corrupt(tail.contents_offset, "the contents do not follow the last block"));
         }
-        let parts = Parts {
+        Ok(Parts {
             head,
             block_index,
             digest: tail.digest,
@@ -297,8 +303,8 @@ impl Segment {
             local_bytes: stub_bytes,
             contents_at: (tail.contents_offset, tail.contents_bytes),
             stub: Some(tail.object),
-        };
-        Self::assemble(file.clone(), name, cache, parts)
+            has_own_places: tail.has_own_places,
+        })
     }
 
     /// Where its records are, if they are not here.
@@ -307,10 +313,11 @@ impl Segment {
         self.stub.as_ref()
     }
 
-    /// Where in the object the stored bytes of a block are that is not here; `None` for any other.
+    /// Where in the object the stored bytes of a block are that is not here; `None` for any other, and where the directory
+    /// cannot be read: the read that is tried again says why.
     #[must_use]
     pub fn cold_place(&self, block: u32) -> Option<Range<u64>> {
-        let at = self.block_index.blocks.get(block as usize)?;
+        let at = self.entry(block).ok()?;
         let is_cold = self.stub.is_some() && at.kind.is_payload();
         is_cold.then(|| at.offset..at.offset + u64::from(at.stored_bytes))
     }
@@ -320,7 +327,7 @@ impl Segment {
     /// # Errors
     /// What is wrong with the bytes, or that there is no such block.
     pub fn decode_fetched(&self, block: u32, stored: &[u8]) -> Result<Bytes, &'static str> {
-        let at = self.block_index.blocks.get(block as usize).ok_or("there is no such block")?;
+        let at = self.entry(block).map_err(|_| "there is no such block")?;
         if stored.len() != at.stored_bytes as usize {
             return Err("a block has another size than its directory says");
         }
@@ -330,15 +337,15 @@ impl Segment {
     /// How many bytes a block has, decoded.
     #[must_use]
     pub fn block_bytes(&self, block: u32) -> Option<u32> {
-        self.block_index.blocks.get(block as usize).map(|at| at.bytes)
+        self.entry(block).ok().map(|at| at.bytes)
     }
 
     /// A block that is in the archive, from the copy that is here.
-    pub(super) fn load_cold(&self, number: u32) -> Result<Bytes> {
+    pub(super) fn load_cold(&self, number: u32, at: &Block) -> Result<Bytes> {
         let wanted = ColdBlock { segment: self.summary().id(), block: number };
         let Some(cold) = self.cache.cold() else { return Err(Error::cold(vec![wanted])) };
         match cold.get(wanted) {
-            Some(bytes) if self.block_index.block(number).is(&bytes) => Ok(bytes),
+            Some(bytes) if at.is(&bytes) => Ok(bytes),
             // The disk it was kept on has spoiled it, or it was written over meanwhile.
             Some(_) => {
                 cold.forget(wanted);

@@ -73,7 +73,7 @@ impl Segment {
             last_timestamp_ms: 0,
         };
         let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.block_index.blocks) {
+        for (number, at) in (0..).zip(&segment.entries()?) {
             segment.check_zeros(end, at.offset)?;
             walk.block(number, at)?;
             end = at.offset + u64::from(at.stored_bytes);
@@ -89,12 +89,12 @@ impl Segment {
             self.verify(|_| ())?;
         }
         let block = self.derived.get().and_then(|derived| derived.get(&number)).cloned();
-        block.ok_or_else(|| self.corrupt(self.block_index.block(number).offset, "a block is missing"))
+        block.ok_or_else(|| self.corrupt_block(number, "a block is missing"))
     }
 
     /// Whether block `number` is `expected`. If the file leaves it out, it is added to `derived`.
     fn has_block(&self, number: u32, expected: &[u8], derived: &mut BTreeMap<u32, Bytes>) -> Result<bool> {
-        let at = self.block_index.block(number);
+        let at = self.entry(number)?;
         if at.codec != Codec::Derived {
             return Ok(self.load(number)? == expected);
         }
@@ -106,7 +106,7 @@ impl Segment {
     /// from the frontier before to the root after. That they are those of its records, whoever has these can say.
     fn verify_stub(&self, mut on_leaf: impl FnMut(&Hash)) -> Result<()> {
         let segment = Self::from_stub(self.file.clone(), &self.path, self.cache.clone())?;
-        let (summary, facts) = (segment.summary(), &segment.block_index.facts);
+        let summary = segment.summary();
         let frontier = Frontier::decode(&summary.frontier_before)
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
@@ -114,7 +114,7 @@ impl Segment {
         let mut tree = Growth::from_frontier(&frontier);
         let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
         let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.block_index.blocks).filter(|(_, at)| !at.kind.is_payload()) {
+        for (number, at) in (0..).zip(&segment.entries()?).filter(|(_, at)| !at.kind.is_payload()) {
             segment.check_zeros(end, at.offset)?;
             end = at.offset + u64::from(at.stored_bytes);
             let block = segment.load(number)?;
@@ -131,13 +131,13 @@ impl Segment {
             }
         }
         segment.check_zeros(end, end.next_multiple_of(super::format::ALIGN_BYTES))?;
-        if segment.load(segment.block_index.subtrees)? != subtrees.as_flattened()
-            || facts.high_subtrees != high_subtrees
+        if segment.load(segment.directory.subtrees)? != subtrees.as_flattened()
+            || summary.high_subtrees != high_subtrees
         {
-            let offset = segment.block_index.block(segment.block_index.subtrees).offset;
-            return Err(segment.corrupt(offset, "the subtrees are not those of the leaf hashes"));
+            return Err(segment
+                .corrupt_block(segment.directory.subtrees, "the subtrees are not those of the leaf hashes"));
         }
-        if tree.root().0 != facts.root_after {
+        if tree.root().0 != summary.root_after {
             return Err(segment.corrupt(HEADER_BYTES as u64, "the root is not that of the leaf hashes"));
         }
         Ok(())
@@ -184,7 +184,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             Kind::Records => {
                 let block = segment.load(number)?;
                 let view = RecordBlockView::open(&block).map_err(|what| segment.corrupt(at.offset, what))?;
-                for slot in 0..segment.block_index.records_in(number) as usize {
+                for slot in 0..segment.record_block(at.first)?.2 {
                     let row = view.row(slot).ok_or("a record points outside its block");
                     row.and_then(|row| self.record(&row)).map_err(|what| segment.corrupt(at.offset, what))?;
                 }
@@ -210,7 +210,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     /// Compares leaf hashes of which all records have been seen.
     fn compare_leaves(&mut self) -> Result<()> {
         while let Some(&number) = self.leaves.front() {
-            let at = self.segment.block_index.block(number);
+            let at = self.segment.entry(number)?;
             let Some(hashes) = self.hashes.get(..at.bytes as usize) else { break };
             if !self.segment.has_block(number, hashes, &mut self.derived)? {
                 return Err(self.segment.corrupt(at.offset, "leaf hashes are not those of the records"));
@@ -265,38 +265,43 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     /// Compares what only the end of the file can tell. Gives the blocks that the file leaves out.
     fn finish(mut self) -> Result<BTreeMap<u32, Bytes>> {
         let segment = self.segment;
-        let block_index = &segment.block_index;
-        let mut numbers = block_index.keys.iter();
-        let table = self.keys.write(|expected| match numbers.next() {
-            Some(number) if segment.has_block(*number, expected, &mut self.derived)? => Ok(()),
-            number => {
-                let offset = number.map_or(0, |number| block_index.block(*number).offset);
-                Err(segment.corrupt(offset, "the key table is not that of the records"))
+        let directory = &segment.directory;
+        let mut key_blocks = 0;
+        let table = self.keys.write(|expected| {
+            let number = segment.key_block(key_blocks)?;
+            key_blocks += 1;
+            match number {
+                Some(number) if segment.has_block(number, expected, &mut self.derived)? => Ok(()),
+                _ => Err(segment.corrupt_block(
+                    number.unwrap_or(directory.key_index),
+                    "the key table is not that of the records",
+                )),
             }
         })?;
-        for (number, expected) in [(block_index.key_index, table.index), (block_index.filter, table.filter)] {
+        for (number, expected) in [(directory.key_index, table.index), (directory.filter, table.filter)] {
             if segment.load(number)? != expected {
-                let offset = block_index.block(number).offset;
-                return Err(segment.corrupt(offset, "key index or filter are not those of the records"));
+                return Err(segment.corrupt_block(number, "key index or filter are not those of the records"));
             }
         }
-        let facts = &block_index.facts;
+        let summary = segment.summary();
         if !self.leaves.is_empty() || !self.hashes.is_empty() {
             return Err(segment.corrupt(HEADER_BYTES as u64, "there is not one leaf hash for each record"));
         }
-        let subtrees = segment.load(block_index.subtrees)?;
-        if subtrees != self.subtrees.as_flattened() || facts.high_subtrees != self.high_subtrees {
-            let offset = block_index.block(block_index.subtrees).offset;
-            return Err(segment.corrupt(offset, "the subtrees are not those of the records"));
+        let subtrees = segment.load(directory.subtrees)?;
+        if subtrees != self.subtrees.as_flattened() || summary.high_subtrees != self.high_subtrees {
+            return Err(
+                segment.corrupt_block(directory.subtrees, "the subtrees are not those of the records")
+            );
         }
-        if self.tree.root().0 != facts.root_after {
+        if self.tree.root().0 != summary.root_after {
             return Err(segment.corrupt(HEADER_BYTES as u64, "the root is not that of the records"));
         }
-        let counts_fit = (facts.records, facts.keys, facts.deletes, facts.raw_bytes)
-            == (self.records, table.keys, self.deletes, self.raw_bytes);
-        let times_fit = (facts.first_timestamp_ms, facts.last_timestamp_ms)
+        let counts_fit = (summary.records(), summary.keys, summary.deletes, summary.raw_bytes)
+            == (self.records.into(), table.keys.into(), self.deletes.into(), self.raw_bytes);
+        let times_fit = (summary.first_timestamp_ms, summary.last_timestamp_ms)
             == (self.first_timestamp_ms, self.last_timestamp_ms);
-        if !counts_fit || !times_fit || numbers.next().is_some() || !self.values.is_empty() {
+        if !counts_fit || !times_fit || key_blocks != directory.key_blocks as usize || !self.values.is_empty()
+        {
             return Err(segment.corrupt(HEADER_BYTES as u64, "the footer does not describe these records"));
         }
         Ok(self.derived)

@@ -58,16 +58,14 @@ impl<'a> RecordWalk<'a> {
         let (segment, caching) = (self.segment, self.caching);
         let mut left = segment.numbers(range);
         while !left.is_empty() {
-            let found = segment.block_index.record_block(left.start);
-            let (number, first_slot) = found.ok_or_else(|| segment.corrupt(0, "a record has no block"))?;
+            let (number, first_slot, slots) = segment.record_block(left.start)?;
             let block = match self.block.take() {
                 Some((held, block)) if held == number => block,
                 _ => segment.block_with(number, caching).map_err(|error| segment.ahead(&left, error))?,
             };
             let block = &self.block.insert((number, block)).1;
-            let damaged = |what| segment.corrupt(segment.block_index.block(number).offset, what);
+            let damaged = |what| segment.corrupt_block(number, what);
             let view = RecordBlockView::open(block).map_err(damaged)?;
-            let slots = segment.block_index.records_in(number) as usize;
             for (slot, record) in (first_slot..slots).zip(&mut left) {
                 let seq = segment.summary().head.first_seq.plus(u64::from(record));
                 let Row { op, timestamp_ms, key, value, .. } =

@@ -31,7 +31,7 @@ impl Segment {
         part.put(0, &self.summary().head.encode());
         let mut packer = Packer::behind_header();
         let mut missing: Vec<ColdBlock> = Vec::new();
-        for (number, block) in (0..).zip(&self.block_index.blocks) {
+        for (number, block) in (0..).zip(&self.entries()?) {
             let place =
                 Place { offset: align(packer.end()), stored_bytes: block.bytes, codec: Codec::None as u8 };
             let offset = place.offset;

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use super::{State, record::Record, records::NO_SEQ};
 use crate::{
     error::Result,
-    segment::{KeyHash, Note},
+    segment::Note,
     types::{Op, Seq},
 };
 
@@ -47,19 +47,6 @@ impl State {
             }
             below = table.first_seq();
         }
-        // The index spares a new key the filters of all segments.
-        let Some((newest, _)) = self.sealed.newest(&record.key)? else { return Ok(()) };
-        let below = below.min(newest.plus(1));
-        let (segments, hash) = (self.sealed.segments(), KeyHash::of(&record.key));
-        let older = segments.partition_point(|segment| segment.summary().head.first_seq < below);
-        for segment in segments[..older].iter().rev().filter(|segment| segment.may_contain(hash)) {
-            for version in segment.versions(&record.key, below) {
-                let version = version?;
-                if visit(version.seq, version.op).is_break() {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
+        self.sealed.visit_versions(&record.key, below, |_, version| Ok(visit(version.seq, version.op)))
     }
 }

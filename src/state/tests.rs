@@ -309,6 +309,68 @@ proptest! {
     }
 }
 
+/// More segments than hold their tables, and a cache of a few pages, before and after a restart.
+#[test]
+fn old_positions_are_read_right_through_a_tiny_cache() {
+    use crate::{env::Rng, sim::SimRng, types::Record};
+
+    for seed in 0..2 {
+        let (io, rng) = (SimIo::new(seed), SimRng::new(seed));
+        let open = || {
+            let index = IndexOptions { cache_bytes: 1 << 12, hash_seed: seed };
+            let options = SealedOptions {
+                block_cache_bytes: seed << 14,
+                hot_cache_bytes: 0,
+                index,
+                cold: Default::default(),
+            };
+            let sealed = Sealed::open(Arc::new(io.clone()), Path::new("/data"), options).unwrap();
+            State::open(Arc::new(sealed), StateOptions { hash_seed: seed, recent_bytes_max: 0 }).unwrap()
+        };
+        let (state, mut model) = (open(), Model::default());
+        state.apply_settings(SETTINGS);
+        for _ in 0..400 {
+            let op = |_| (!rng.one_in(4), rng.below(30) as u8, rng.next_u64() as u8);
+            let request =
+                Request { ops: (0..=rng.below(4)).map(op).collect(), condition: None, idempotency_key: None };
+            model.write(&request).unwrap();
+            state.apply(&BatchView::open(encode(1, &[request]).0).unwrap()).unwrap();
+            let then = if rng.one_in(20) { Then::Index } else { Then::Seal };
+            then.happen(&state);
+        }
+        for state in [state, open()] {
+            let segments = state.sealed().segments();
+            assert!(!segments[100].holds_tables() && segments[399].holds_tables());
+            let seen = |record: &Record| (record.seq.0, (record.op == Op::Put).then(|| record.value[0]));
+            for (key, versions) in &model.versions {
+                let history = state.history(&[b'k', *key], None, usize::MAX, usize::MAX).unwrap();
+                assert!(
+                    history.iter().rev().map(seen).eq(versions.iter().copied()),
+                    "seed {seed}, key {key}"
+                );
+            }
+            for at in (0..8).map(|_| rng.below(model.next_seq)) {
+                let mut live = Vec::new();
+                for (key, versions) in &model.versions {
+                    let expected = versions.iter().rfind(|(seq, _)| *seq <= at).copied();
+                    assert_eq!(state.as_of(&[b'k', *key], Seq(at)).unwrap().as_ref().map(seen), expected);
+                    let bare = state.as_of_with(&[b'k', *key], Seq(at), values::Values::Skip).unwrap();
+                    assert_eq!(bare.map(|record| record.seq.0), expected.map(|(seq, _)| seq));
+                    live.extend(expected.filter(|(_, value)| value.is_some()));
+                }
+                let position = Some(Seq(at + 1));
+                let page =
+                    state.scan(&Scan { limit: 100, bytes_max: usize::MAX, position, ..Scan::default() });
+                assert_eq!(
+                    page.unwrap().records.iter().map(seen).collect::<Vec<_>>(),
+                    live,
+                    "seed {seed}, at {at}"
+                );
+            }
+        }
+    }
+}
+
 #[test]
 fn writers_never_wait_for_a_segment_that_failed_conditions_keep_open() {
     let state = new_state(1);

@@ -1,12 +1,13 @@
 //! Reads that need no values. Key tables stay on a node when its records leave, so these reads never wait for the archive.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 
 use super::{State, record::Record};
 use crate::{
     error::Result,
     sealed::Sealed,
-    segment::KeyHash,
     types::{Op, Seq},
 };
 
@@ -37,14 +38,12 @@ pub(super) fn sealed_below(
     if seq < position {
         return Ok(Some(without_value(key, seq, op)));
     }
-    let (segments, hash) = (sealed.segments(), KeyHash::of(key));
-    let older = segments.partition_point(|segment| segment.summary().head.first_seq < position);
-    for segment in segments[..older].iter().rev().filter(|segment| segment.may_contain(hash)) {
-        if let Some(version) = segment.newest(key, position)? {
-            return Ok(Some(without_value(key, version.seq, version.op)));
-        }
-    }
-    Ok(None)
+    let mut found = None;
+    sealed.visit_versions(key, position, |_, version| {
+        found = Some(without_value(key, version.seq, version.op));
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(found)
 }
 
 impl State {

@@ -197,7 +197,7 @@ impl StartupRepair<'_> {
     }
 
     fn open(&self, id: SegmentId) -> Result<Segment> {
-        Segment::open_in(&**self.io, self.dir, id, BlockCache::scratch())
+        Segment::open_ends_in(&**self.io, self.dir, id, BlockCache::scratch())
     }
 
     /// How large its file is: what is fetched will be about as large.

@@ -194,6 +194,10 @@ fn everything_stays_provable_across_segments_and_restarts() {
         seen.push(checkpoint_of(&mut client, &keys, records));
     }
     let manifest = wait_for_segments(&mut client, 3);
+    let page = client.get("/api/v1/segments?from=1&limit=1").is(200).json();
+    assert_eq!((page.as_array().unwrap().len(), &page[0]["digest"]), (1, &manifest[1]["digest"]));
+    assert_eq!(client.get("/api/v1/segments?from=1000000").is(200).json(), serde_json::json!([]));
+    client.get("/api/v1/segments?limit=0").is(400);
     let status = client.get("/api/v1/status").is(200).json();
     let sealed = manifest.last().unwrap()["end_seq"].as_u64().unwrap();
     assert_eq!(status["records"]["proven"].as_u64(), Some(records));

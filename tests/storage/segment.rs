@@ -416,6 +416,57 @@ fn an_open_segment_keeps_little_and_the_cache_keeps_its_bound() {
     assert!(segment.resident_bytes() < 4 * segment.summary().keys, "{}", segment.resident_bytes());
 }
 
+/// Makes three pages of directory and two of filter.
+fn paged_model() -> Model {
+    let size = |number: usize| if number % 25 == 7 { 17_000 } else { 20 };
+    (0..3_500).map(|n| put(&format!("{n:x}"), &vec![n as u8; size(n)])).collect()
+}
+
+/// Its segment on a disk, opened without its tables.
+fn without_tables(cache_bytes: u64) -> (SimIo, Segment, Model) {
+    let model = paged_model();
+    let io = SimIo::new(1);
+    write(&io, &model).unwrap();
+    let segment = Segment::open(&io, Path::new(PATH), Arc::new(BlockCache::new(cache_bytes))).unwrap();
+    segment.release_tables();
+    (io, segment, model)
+}
+
+#[test]
+fn a_segment_without_its_tables_reads_the_same() {
+    let (io, segment, model) = without_tables(200_000);
+    assert!(segment.resident_bytes() < segment.tables_bytes() / 4, "{}", segment.resident_bytes());
+    assert_eq!(read_all(&segment, &model), 0);
+    let held = open(&io).unwrap();
+    for key in (0..2_000u32).map(|n| KeyHash::of(&n.to_le_bytes())) {
+        assert_eq!(segment.ask_filter(key).unwrap(), held.may_contain(key));
+    }
+    segment.hold_tables().unwrap();
+    assert_eq!(read_all(&segment, &model), 0);
+}
+
+#[test]
+fn tables_that_rot_behind_an_open_segment_are_never_believed() {
+    let (io, segment, model) = without_tables(0);
+    let (whole, file) = (bytes_of(&io), io.open(Path::new(PATH), OpenMode::Buffered).unwrap());
+    let mut found = [0; 2];
+    // Filter and footer are the file's last 15 KB.
+    for at in (whole.len() - 15_000..whole.len()).step_by(211) {
+        file.write_at(&[whole[at] ^ 0xff], at as u64).unwrap();
+        for number in (0..model.len()).step_by(500) {
+            let seq = Seq(FIRST_SEQ + number as u64);
+            let filter = segment.ask_filter(KeyHash::of(&model[number].2));
+            let record = segment.record(seq).map(|seen| seen.record.value == model[number].3[..]);
+            for (read, found) in [filter, record].into_iter().zip(&mut found) {
+                *found += usize::from(read.is_err());
+                assert!(read.unwrap_or_else(|error| error.code() == Code::Corrupt), "byte {at}");
+            }
+        }
+        file.write_at(&whole[at..=at], at as u64).unwrap();
+    }
+    assert!(found.iter().all(|found| *found > 0), "{found:?}");
+}
+
 #[test]
 fn records_that_cannot_follow_are_refused() {
     let io = SimIo::new(1);

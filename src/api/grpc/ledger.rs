@@ -110,7 +110,9 @@ pub(crate) async fn segments(call: &Call, _: pb::SegmentsRequest) -> Result<pb::
         |Row { id, first_seq, end_seq, bytes, root, digest, attested, state, object, local_bytes: _ }| {
             pb::Segment { id, first_seq, end_seq, bytes, root, digest, attested, state: state.into(), object }
         };
-    Ok(pb::SegmentsResponse { segments: rows(call.app.backend.proofs()?).into_iter().map(segment).collect() })
+    Ok(pb::SegmentsResponse {
+        segments: rows(call.app.backend.proofs()?, 0, usize::MAX).into_iter().map(segment).collect(),
+    })
 }
 
 pub(crate) async fn seal(call: &Call, _: pb::SealRequest) -> Result<pb::SealResponse> {

@@ -9,9 +9,9 @@ use crate::api::{
     common::{
         app::{App, Reply},
         json,
-        query::no_query,
+        query::Query,
     },
-    ops::segments::rows,
+    ops::{page::page_limit, segments::rows},
 };
 
 /// `GET /api/v1/segments`
@@ -19,6 +19,10 @@ use crate::api::{
 /// # Errors
 /// The problem to answer with.
 pub async fn get(State(app): State<Arc<App>>, parts: Parts) -> Reply {
-    no_query(&parts)?;
-    json::ok(&rows(app.backend.proofs()?))
+    let query = Query::parse(parts.uri.query(), &["from", "limit"])?;
+    let limit = match query.number("limit")? {
+        None => usize::MAX,
+        limit => page_limit(limit)?,
+    };
+    json::ok(&rows(app.backend.proofs()?, query.number("from")?.unwrap_or(0), limit))
 }

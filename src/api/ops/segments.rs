@@ -69,11 +69,12 @@ impl Row {
     }
 }
 
-/// The manifest.
-pub(crate) fn rows(proofs: &Proofs) -> Vec<Row> {
+/// The manifest: up to `limit` rows, from segment `from` on.
+pub(crate) fn rows(proofs: &Proofs, from: u64, limit: usize) -> Vec<Row> {
     let attested_end = proofs.attested_end();
     // In this order: what is archived by now is among the segments.
     let (archived_end, objects) = (proofs.archived_end(), proofs.archive().objects());
     let row = |segment| Row::new(segment, attested_end, archived_end, &objects);
-    proofs.segments().iter().map(|segment| row(segment)).collect()
+    let from = usize::try_from(from).unwrap_or(usize::MAX);
+    proofs.segments().iter().skip(from).take(limit).map(|segment| row(segment)).collect()
 }

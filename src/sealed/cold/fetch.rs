@@ -288,8 +288,8 @@ impl Inner {
 
     async fn download(&self, store: &dyn Store, run: &Run) -> Result<Vec<Arc<PinnedBlock>>> {
         let stopped = |_| given_up();
-        let decoded = |block: &ColdBlock| run.segment.block_bytes(block.block).unwrap_or_default();
-        let bytes: u64 = run.blocks.iter().map(|block| u64::from(decoded(block))).sum();
+        let decoded = |block: &ColdBlock| run.segment.block_bytes(block.block);
+        let bytes: u64 = run.blocks.iter().filter_map(decoded).map(u64::from).sum();
         // What is asked for twice may come twice.
         let kib =
             ((bytes + 2 * (run.range.end - run.range.start)) >> 10).clamp(1, u64::from(MEMORY_KIB)) as u32;
@@ -300,7 +300,7 @@ impl Inner {
             return Err(Error::new(Code::Unavailable, self.describe(run, &why)).retry_after(REST));
         }
         let cache = self.sealed.cold();
-        let rooms: Vec<_> = run.blocks.iter().map(|block| cache.reserve(*block, decoded(block))).collect();
+        let rooms: Vec<_> = run.blocks.iter().map(|block| cache.reserve(*block, decoded(block)?)).collect();
         let mut tries_left = 2;
         let blocks = loop {
             tries_left -= 1;

@@ -60,6 +60,21 @@ proptest! {
 }
 
 #[test]
+fn a_stub_without_its_tables_reads_the_same() {
+    let model = paged_model();
+    for packing in [Packing::None, Packing::Fast] {
+        let stub = stub_of(&sealed(&model, packing));
+        let (held, released) = (open_stub(stub.clone()).unwrap(), open_stub(stub).unwrap());
+        released.release_tables();
+        let all = Seq(FIRST_SEQ)..held.summary().end_seq;
+        assert!(released.leaf_hashes(all.clone()).unwrap() == held.leaf_hashes(all).unwrap());
+        assert!(released.keys().map(Result::unwrap).eq(held.keys().map(Result::unwrap)));
+        assert!((0..200).all(|block| released.cold_place(block) == held.cold_place(block)));
+        assert!(model.iter().all(|(_, _, key, _)| released.ask_filter(KeyHash::of(key)).unwrap()));
+    }
+}
+
+#[test]
 fn an_object_has_no_leaf_hashes_and_no_key_table() {
     let model = large_model();
     let (plain, file) = (sealed(&model, Packing::None), sealed(&model, Packing::Fast));
