@@ -7,6 +7,9 @@ const MIB: u64 = 1 << 20;
 /// What a node takes whatever is set: the program, threads, the index's merges, connections.
 const BASE_BYTES: u64 = 160 * MIB;
 
+/// With the smallest settings a bulk load still took 271 MiB.
+const NEEDED_MIN: u64 = 320 * MIB;
+
 /// The settings that follow the limit.
 const KEYS: [&str; 6] = [
     "pipeline.ingest_bytes_max",
@@ -31,7 +34,7 @@ impl Config {
     pub(crate) fn memory_needed(&self, segment_bytes: u64) -> u64 {
         // A request is there twice while it is decoded or logged, and so are the segments being sealed and archived.
         let passing = 2 * self.pipeline.ingest_bytes_max as u64 + 2 * segment_bytes;
-        self.memory_kept(segment_bytes) + passing + BASE_BYTES
+        (self.memory_kept(segment_bytes) + passing + BASE_BYTES).max(NEEDED_MIN)
     }
 
     /// The resident size above which a node returns freed memory to the system at once. Below it, the allocator's
@@ -108,7 +111,7 @@ mod tests {
 
     #[test]
     fn the_defaults_fit_every_limit() {
-        for mib in (256..=2048).step_by(64) {
+        for mib in (320..=2048).step_by(64) {
             let config = within(mib, &[]).config;
             let needed = config.memory_needed(config.storage.segment_size);
             assert!(config.memory_release_mark() < needed && needed <= mib * MIB, "{mib}");
