@@ -20,13 +20,14 @@ const KEYS: [&str; 6] = [
     "wal.tail_bytes_max",
 ];
 
-/// Below a limit, the defaults of [`KEYS`]; all in MiB. Each row fits into the limit of the row before it.
+/// Below a limit, the defaults of [`KEYS`]; all in MiB. Each row fits into the limit of the row before it. The largest
+/// request shrinks only as far as it must, since clients rely on it.
 const DEFAULTS_BELOW: [(u64, [u64; KEYS.len()]); 5] = [
-    (384, [16, 8, 4, 16, 16, 1]),
-    (512, [48, 16, 8, 32, 32, 4]),
-    (768, [96, 32, 16, 64, 32, 4]),
-    (1024, [128, 48, 32, 128, 96, 16]),
-    (1536, [160, 64, 32, 128, 256, 32]),
+    (384, [16, 16, 4, 16, 16, 1]),
+    (512, [48, 24, 8, 32, 32, 4]),
+    (768, [96, 96, 16, 64, 32, 4]),
+    (1024, [128, 128, 32, 128, 96, 16]),
+    (1536, [160, 128, 32, 128, 256, 32]),
 ];
 
 impl Config {
