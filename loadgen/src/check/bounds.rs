@@ -24,6 +24,7 @@ pub enum What {
     AgedMemory,
     AgedDescriptors,
     AgedRead,
+    AgedHistory,
 }
 
 /// Which values keep a bound.
@@ -36,7 +37,8 @@ enum Side {
 
 impl What {
     /// How many times a cost grows with ten times the records.
-    pub const OF_AGE: [Self; 4] = [Self::AgedStart, Self::AgedMemory, Self::AgedDescriptors, Self::AgedRead];
+    pub const OF_AGE: [Self; 5] =
+        [Self::AgedStart, Self::AgedMemory, Self::AgedDescriptors, Self::AgedRead, Self::AgedHistory];
 
     /// What the bound is called in a file of targets.
     pub const fn key(self) -> &'static str {
@@ -58,6 +60,7 @@ impl What {
             Self::AgedMemory => "aged_memory_max",
             Self::AgedDescriptors => "aged_descriptors_max",
             Self::AgedRead => "aged_read_max",
+            Self::AgedHistory => "aged_history_max",
         }
     }
 
@@ -82,7 +85,8 @@ impl What {
             | Self::AgedStart
             | Self::AgedMemory
             | Self::AgedDescriptors
-            | Self::AgedRead => Side::AtMost,
+            | Self::AgedRead
+            | Self::AgedHistory => Side::AtMost,
         }
     }
 
@@ -110,7 +114,11 @@ impl What {
             Self::LastTenthRate | Self::BesideRate | Self::AfterRate | Self::LoadRate => {
                 format!("{:.0}%", value * 100.0)
             }
-            Self::AgedStart | Self::AgedMemory | Self::AgedDescriptors | Self::AgedRead => {
+            Self::AgedStart
+            | Self::AgedMemory
+            | Self::AgedDescriptors
+            | Self::AgedRead
+            | Self::AgedHistory => {
                 format!("{value:.1} times")
             }
             Self::PeakRssMib => units::bytes((value * f64::from(1 << 20)) as u64),
@@ -142,6 +150,7 @@ impl What {
             Self::AgedMemory => format!("memory {amount}"),
             Self::AgedDescriptors => format!("descriptors {amount}"),
             Self::AgedRead => format!("worst read {amount}"),
+            Self::AgedHistory => format!("history {amount}"),
         }
     }
 

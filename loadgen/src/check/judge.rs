@@ -124,7 +124,9 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
         What::AfterRate => share(rate(&beside?.after), rate(measured)),
         What::AfterP99Ms => p99_ms(&beside?.after),
         What::LoadRate => share(rate(&beside?.load), rate(&beside?.load_alone)),
-        What::AgedStart | What::AgedMemory | What::AgedDescriptors | What::AgedRead => None,
+        What::AgedStart | What::AgedMemory | What::AgedDescriptors | What::AgedRead | What::AgedHistory => {
+            None
+        }
     }
 }
 

@@ -53,6 +53,7 @@ pub struct Target {
     aged_memory_max: Option<f64>,
     aged_descriptors_max: Option<f64>,
     aged_read_max: Option<f64>,
+    aged_history_max: Option<f64>,
     /// Goals by the names of their floors: reported, and never a failure.
     #[serde(default)]
     goal: BTreeMap<String, f64>,
@@ -168,6 +169,7 @@ impl Target {
             (What::AgedMemory, self.aged_memory_max, None),
             (What::AgedDescriptors, self.aged_descriptors_max, None),
             (What::AgedRead, self.aged_read_max, None),
+            (What::AgedHistory, self.aged_history_max, None),
         ];
         let goal = |what: What| self.goal.get(what.key()).copied();
         bounds

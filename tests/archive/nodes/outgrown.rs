@@ -54,7 +54,8 @@ fn a_ledger_is_restored_and_joined_as_stubs_and_all_of_it_is_read() {
     wait_archived(&restored, RECORDS + 1);
     wait_until("it has marked the archive", || archive.join(layout::member(1).as_str()).exists());
 
-    let joined = spec(home, "joined", 2).with(&ALL_LEAVES).with_peers(&restored.spec.raft).start_ready();
+    let joined =
+        spec(home, "joined", 2).with(&ALL_LEAVES).flags(&["--peers", &restored.spec.raft]).start_ready();
     wait_same_trees(&[&restored, &joined]);
     assert!(count(&joined.spec.dir, "stub") >= stubs, "{}", joined.said());
     assert!(!joined.said().contains("moved to the cold tier"), "no file was written: {}", joined.said());

@@ -114,7 +114,9 @@ impl Aged {
             row("descriptors", Some(What::AgedDescriptors), count, &|costs| costs.descriptors as f64),
         ];
         for (at, read) in Read::ALL.into_iter().enumerate() {
-            rows.push(row(read.name(), Some(What::AgedRead), units::seconds, &|costs| costs.read_secs[at]));
+            // A whole history asks the filter of every older segment, and must not hide other reads that grow.
+            let what = if matches!(read, Read::History) { What::AgedHistory } else { What::AgedRead };
+            rows.push(row(read.name(), Some(what), units::seconds, &|costs| costs.read_secs[at]));
         }
         rows
     }
