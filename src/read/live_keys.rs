@@ -154,7 +154,7 @@ fn count_behind(inner: &Weak<Inner>) {
     let mut before = (count.position, Instant::now());
     while let Some(counter) = inner.upgrade() {
         let began = Instant::now();
-        let counted = count.page(&counter.state);
+        let counted = count.page_at(&counter.state, cheapest_position(&counter.state));
         if !matches!(counted, Ok(false)) {
             counter.note(&count, counted.map(drop));
             counter.counting.store(false, Ordering::Release);
@@ -165,6 +165,16 @@ fn count_behind(inner: &Weak<Inner>) {
         budget::pause();
         rest_while_loaded(rest_after(now.1 - began, now.0.0 - before.0.0, now.1 - before.1), applied, rest);
         before = now;
+    }
+}
+
+/// The position of a background count's next page. An older one would make it look up old versions. While segments wait to
+/// be sealed it leaves their memtables out: they would stay in memory for as long as the page takes.
+fn cheapest_position(state: &State) -> Seq {
+    if state.oldest_closed().is_some() {
+        state.sealed().end_seq().min(state.applied())
+    } else {
+        state.applied()
     }
 }
 
@@ -189,8 +199,9 @@ fn rest_while_loaded(mut left: Duration, applied: impl Fn() -> Option<Seq>, rest
     }
 }
 
-/// A count on its way: of the keys that are live at a position.
+/// A count on its way.
 struct Count {
+    /// No page has counted the keys of an earlier position.
     position: Seq,
     live: u64,
     /// Where the next page begins.
@@ -206,8 +217,13 @@ impl Count {
 
     /// Counts some more; whether that was the last.
     fn page(&mut self, state: &State) -> Result<bool> {
+        self.page_at(state, self.position)
+    }
+
+    fn page_at(&mut self, state: &State, position: Seq) -> Result<bool> {
         let began = Instant::now();
-        let (live, next) = state.count_live(self.after.as_deref(), self.position)?;
+        let (live, next) = state.count_live(self.after.as_deref(), position)?;
+        self.position = self.position.min(position);
         self.live += live;
         self.worked += began.elapsed();
         self.after = next;

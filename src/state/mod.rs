@@ -32,6 +32,7 @@ mod keys;
 pub mod leases;
 mod lineage;
 mod memtable;
+mod newer_keys;
 mod newest;
 mod notes;
 pub mod outcome;

@@ -1,10 +1,14 @@
 //! What readers ask of the state. Each read takes its position first and the view then, and never the writer's lock.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{
     State, Values,
+    memtable::Memtable,
     record::{Page, Record, Scan, Versions},
+    view::View,
 };
 use crate::{
     error::Result,
@@ -55,7 +59,16 @@ impl State {
     /// As [`State::newest`].
     pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
         let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
-        self.count_at(&range, position, |_| true)
+        self.count_at(&self.view_for_count(position), &range, position, |_| true)
+    }
+
+    /// Only the memtables that a count at `position` needs: a count may wait long for a core, and its view keeps them alive.
+    pub(super) fn view_for_count(&self, position: Seq) -> View {
+        if position <= self.sealed.end_seq() {
+            let open = Arc::new(Memtable::new(position, self.options.hash_seed));
+            return View { open, closed: Arc::default(), recent: Arc::default() };
+        }
+        View { recent: Arc::default(), ..View::clone(&self.view.load()) }
     }
 
     /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
@@ -69,7 +82,7 @@ impl State {
         mut visit: impl FnMut(&[u8]),
     ) -> Result<(u64, Option<Bytes>)> {
         let counts = |key: &[u8]| (!key.starts_with(RESERVED_KEY_PREFIX)).then(|| visit(key)).is_some();
-        self.count_at(range, position, counts)
+        self.count_at(&self.view.load(), range, position, counts)
     }
 
     /// The record at a position.

@@ -8,8 +8,9 @@ use super::{
     State,
     candidates::Candidates,
     memtable::Memtable,
+    newer_keys::NewerKeys,
     record::{Page, Record, Scan},
-    values::{Values, sealed_below, without_value},
+    values::{Values, without_value},
     view::View,
 };
 use crate::{
@@ -36,7 +37,7 @@ impl State {
         let mut page = Page { position, ..Page::default() };
         let (mut bytes, mut visited) = (0, 0);
         let mut last = Bytes::new();
-        let mut missing = Missing::default();
+        let (mut missing, mut newer) = (Missing::default(), NewerKeys::default());
         while let Some((key, newest_sealed)) = keys.next()? {
             if is_hidden_key(&key) && !is_hidden_key(&scan.prefix) {
                 // One seek, however many audit records there are.
@@ -53,8 +54,14 @@ impl State {
                 page.next = Some(last);
                 break;
             }
-            let version =
-                missing.without(view.live_version(sealed, &key, newest_sealed, position, values))?;
+            let version = missing.without(view.live_version(
+                sealed,
+                &key,
+                newest_sealed,
+                position,
+                values,
+                &mut newer,
+            ))?;
             keys.pass(&key, !matches!(version, Some(None)));
             if let Some(record) = version.flatten() {
                 bytes += record.key.len() + record.value.len();
@@ -71,14 +78,15 @@ impl State {
     /// How many of the first keys of `range` count and are live at `position`, and where to go on.
     pub(super) fn count_at(
         &self,
+        view: &View,
         range: &KeyRange,
         position: Seq,
         mut counts: impl FnMut(&[u8]) -> bool,
     ) -> Result<(u64, Option<Bytes>)> {
-        let (view, sealed) = (self.view.load(), &*self.sealed);
+        let sealed = &*self.sealed;
         let pinned = sealed.pin();
-        let mut keys = Candidates::of(self, &view, &pinned, range, position);
-        let (mut live, mut last) = (0, Bytes::new());
+        let mut keys = Candidates::of(self, view, &pinned, range, position);
+        let (mut live, mut last, mut newer) = (0, Bytes::new(), NewerKeys::default());
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
             last = key.clone();
@@ -86,11 +94,7 @@ impl State {
                 keys.skip_to(HIDDEN_KEYS_END);
                 continue;
             }
-            let is_live = match (view.version_in_memory(&key, position), newest_sealed) {
-                (Some(version), _) => version.op == Op::Put,
-                (None, Some(newest)) if newest.seq < position => !newest.is_tombstone,
-                (None, newest) => view.live_version(sealed, &key, newest, position, Values::Skip)?.is_some(),
-            };
+            let is_live = view.is_live(sealed, &key, newest_sealed, position, &mut newer)?;
             keys.pass(&key, is_live);
             live += u64::from(is_live && counts(&key));
         }
@@ -108,11 +112,13 @@ impl View {
         newest: Option<Newest>,
         position: Seq,
         values: Values,
+        newer: &mut NewerKeys,
     ) -> Result<Option<Record>> {
         let version = match (self.version_in_memory(key, position), newest) {
             (Some(version), _) => Some(version),
             (None, None) => None,
             (None, Some(newest)) if newest.seq < position => {
+                newer.note_older();
                 if newest.is_tombstone {
                     None
                 } else if values == Values::Skip {
@@ -121,9 +127,30 @@ impl View {
                     sealed.record(newest.seq)?
                 }
             }
-            (None, Some(_)) => sealed_below(sealed, key, position, values)?,
+            (None, Some(_)) => newer.version_below(sealed, key, position, values)?,
         };
         Ok(version.filter(|version| version.op == Op::Put))
+    }
+
+    /// Whether [`View::live_version`] has one; makes no record where it can.
+    fn is_live(
+        &self,
+        sealed: &Sealed,
+        key: &[u8],
+        newest: Option<Newest>,
+        position: Seq,
+        newer: &mut NewerKeys,
+    ) -> Result<bool> {
+        Ok(match (self.version_in_memory(key, position), newest) {
+            (Some(version), _) => version.op == Op::Put,
+            (None, Some(newest)) if newest.seq < position => {
+                newer.note_older();
+                !newest.is_tombstone
+            }
+            (None, newest) => {
+                self.live_version(sealed, key, newest, position, Values::Skip, newer)?.is_some()
+            }
+        })
     }
 }
 

@@ -309,6 +309,45 @@ proptest! {
     }
 }
 
+/// Runs of keys that are newer than the position, between older keys, some of which are written again later.
+#[test]
+fn scans_and_counts_of_old_positions_pass_runs_of_newer_keys() {
+    use crate::{env::Rng, sim::SimRng};
+
+    for seed in 0..10 {
+        let (rng, mut model) = (SimRng::new(seed), Model::default());
+        let index = IndexOptions { cache_bytes: 1 << 16, hash_seed: seed };
+        let options =
+            SealedOptions { block_cache_bytes: 1 << 20, hot_cache_bytes: 0, index, cold: Default::default() };
+        let sealed = Sealed::open(Arc::new(SimIo::new(seed)), Path::new("/data"), options).unwrap();
+        let state = State::open(Arc::new(sealed), StateOptions::default()).unwrap();
+        state.apply_settings(SETTINGS);
+        for round in 0..12 {
+            // Few keys at first, and then most of them.
+            let op = |_| (!rng.one_in(6), rng.next_u64() as u8, round);
+            let ops = (0..if round < 6 { 2 } else { 80 }).map(op).collect();
+            let request = Request { ops, condition: None, idempotency_key: None };
+            model.write(&request).unwrap();
+            state.apply(&BatchView::open(encode(1, &[request]).0).unwrap()).unwrap();
+            if rng.one_in(3) { Then::Index } else { Then::Seal }.happen(&state);
+        }
+        for position in (0..24).map(Seq) {
+            let newest =
+                model.versions.values().filter_map(|all| all.iter().rfind(|(seq, _)| *seq < position.0));
+            let live: Vec<u64> = newest.filter(|(_, value)| value.is_some()).map(|(seq, _)| *seq).collect();
+            let scan =
+                Scan { limit: 300, bytes_max: usize::MAX, position: Some(position), ..Scan::default() };
+            let found: Vec<u64> =
+                state.scan(&scan).unwrap().records.iter().map(|record| record.seq.0).collect();
+            assert_eq!(found, live, "seed {seed}, at {position}");
+            assert_eq!(state.count_live(None, position).unwrap(), (live.len() as u64, None));
+        }
+        // A count of what is sealed keeps no memtable alive.
+        let view = state.view_for_count(state.applied());
+        assert!(view.closed.is_empty() && view.recent.is_empty() && Arc::strong_count(&view.open) == 1);
+    }
+}
+
 /// More segments than hold their tables, and a cache of a few pages, before and after a restart.
 #[test]
 fn old_positions_are_read_right_through_a_tiny_cache() {
