@@ -331,7 +331,8 @@ impl Manifest {
         }
         let what = format!(
             "the manifest in {} has no entry of segment {}, whose file has left this node, and its object {} is not there \
-             to be entered again: {}. Bring the object back, or let a member lead that still has the file",
+             to be entered again: {}. Bring the object back, let a member lead that still has the file, or set \
+             storage.archive_dir or storage.s3 to the archive that has the object",
             self.store.place(),
             object.segment,
             object.name(),

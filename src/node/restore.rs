@@ -41,7 +41,7 @@ use crate::{
     state::{boundary::Boundary, link::Link},
     transfer::{
         install::{Incoming, free_bytes, has_key_under},
-        room::{Need, Room, file_bytes_of},
+        room::{Need, Room, ample_file_bytes_of, file_bytes_of},
     },
     types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
     verify::{self, Keeper, Report},
@@ -164,7 +164,8 @@ impl Restore {
     /// Gives the disk that they need then.
     pub fn within(&self, entries: &[Entry], local_bytes_max: u64) -> Need {
         let bound = (local_bytes_max > 0).then_some(local_bytes_max);
-        let room = Room::new(entries.iter().map(file_bytes_of).collect(), bound);
+        let size = if bound.is_some() { ample_file_bytes_of } else { file_bytes_of };
+        let room = Room::new(entries.iter().map(size).collect(), bound);
         let need =
             room.need(entries.len().saturating_sub(1), entries.last().map_or(0, |last| last.first_seq.0));
         *self.room.lock() = room;

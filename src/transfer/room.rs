@@ -23,6 +23,15 @@ pub const fn file_bytes_of(entry: &Entry) -> u64 {
     entry.object.bytes.saturating_add(stub_bytes_min(entry.end_seq.0.saturating_sub(entry.first_seq.0)))
 }
 
+/// As [`file_bytes_of`], with room for the key table. Were later files larger than thought, newer segments would become
+/// stubs while older ones are files.
+#[must_use]
+pub const fn ample_file_bytes_of(entry: &Entry) -> u64 {
+    const KEY_BYTES_A_RECORD: u64 = 32;
+    let records = entry.end_seq.0.saturating_sub(entry.first_seq.0);
+    file_bytes_of(entry).saturating_add(records.saturating_mul(KEY_BYTES_A_RECORD))
+}
+
 /// The segments that are to arrive, oldest first.
 #[derive(Debug)]
 pub struct Room {

@@ -107,7 +107,11 @@ fn room(config: &Config, dir: &Path) -> (Finding, bool) {
         return (Finding::bad(WHAT, found, advice), free > start);
     }
     let records = (free - stop) as f64 / 1.7;
-    let found = format!("{} are free: room for about {} of records", size(free), size(records as u64));
+    let found = format!(
+        "{} are free: room for about {} of records that do not compress, with an archive on this disk",
+        size(free),
+        size(records as u64)
+    );
     match free < 8 * stop.max(1 << 30) {
         true => (Finding::doubtful(WHAT, found, advice), true),
         false => (Finding::good(WHAT, found), true),
