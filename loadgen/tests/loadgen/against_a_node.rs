@@ -138,7 +138,7 @@ async fn a_node_that_is_stopped_for_a_second_shows_in_an_open_loop() {
     let node = start_node(dir.path(), &[]);
     let url = node.url();
     let journal = dir.path().join("journal").to_str().unwrap().to_owned();
-    let words = "put --rate 500 --duration 4 --connections 4 --verify --json";
+    let words = "put --rate 500 --count 2000 --connections 4 --verify --json";
     let words: Vec<&str> = words.split(' ').chain(["--journal", &journal, "--url", &url]).collect();
     let child = start(&words);
     wait_until_async("the run is under way", || fs::metadata(&journal).is_ok_and(|file| file.len() > 3_000))

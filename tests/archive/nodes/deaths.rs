@@ -70,6 +70,10 @@ fn a_node_that_is_killed_at_any_request_leaves_a_shorter_archive_and_goes_on_wit
         wait_archived(&node, written);
     }
     server.forget();
+    // The last life may have made its fatal request after it was done.
+    node.kill();
+    node.restart();
+    wait_archived(&node, written);
     is_whole(&server, written);
 
     // While it starts, with something left to archive.
