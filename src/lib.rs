@@ -29,6 +29,8 @@ pub mod error;
 pub mod events;
 #[doc(hidden)]
 pub mod index;
+#[doc(hidden)]
+pub mod key_map;
 pub mod ledger;
 #[doc(hidden)]
 pub mod logging;

@@ -23,7 +23,7 @@ const LAYERS: &[&[&str]] = &[
     &["state", "tree"],
     &["sealed", "verify"],
     &["archive"],
-    &["wal", "segment", "index"],
+    &["wal", "segment", "index", "key_map"],
     &["metrics", "logging", "data_dir", "tls"],
     &["trace", "audit"],
     &["env", "config", "crypto"],

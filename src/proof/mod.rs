@@ -3,7 +3,7 @@
 //! A record is a [`leaf`]; leaves are the bottom of one RFC 6962 [`tree`] that only grows; a [`checkpoint`] is a
 //! signed [`note`] of its size and root. That a leaf is in it is shown by [`inclusion`], that it only grew by
 //! [`consistency`], and a [`receipt`] is all of it in one text. That others have seen the same log is shown by a
-//! [`cosignature`] on its checkpoint.
+//! [`cosignature`] on its checkpoint, and that a key has no other records by the [`key_map`].
 //!
 //! ```text
 //! record ─► leaf ─► leaf hash ─► frontier ─► root ─► checkpoint ─► signed note
@@ -27,6 +27,7 @@ pub mod growth;
 pub mod hash;
 pub mod inclusion;
 pub mod key;
+pub mod key_map;
 pub mod leaf;
 pub mod link;
 pub mod memory;
