@@ -17,6 +17,7 @@
 
 mod batch;
 mod events;
+mod key_proof;
 mod proof;
 mod scan;
 mod typed;
@@ -35,13 +36,14 @@ use self::wait::{apart, wait};
 pub use self::{
     batch::{Appended, Batch},
     events::Events,
+    key_proof::KeyEvidence,
     scan::{History, Keys, Scan},
 };
 use crate::{
-    config::Config,
+    config::{Config, ExtraConfig},
     env::real::real_env,
     error::{Code, Error, Result},
-    node::{Bootstrap, Node, NodeInfo},
+    node::{Bootstrap, Node, NodeInfo, StartOptions},
     pipeline::{ingest::Ingest, message::Written},
     read::Reader,
     state::batch::Draft,
@@ -114,11 +116,21 @@ impl Ledger {
     /// # Errors
     /// As [`Ledger::open`].
     pub fn open_with(config: &Config) -> Result<Self> {
+        Self::open_with_extra(config, &ExtraConfig::default())
+    }
+
+    /// As [`Ledger::open_with`], with the settings that are not in [`Config`]: compression, and
+    /// [key proofs](Ledger::prove_key).
+    ///
+    /// # Errors
+    /// As [`Ledger::open`].
+    pub fn open_with_extra(config: &Config, extra: &ExtraConfig) -> Result<Self> {
         let worker_threads = match config.node.worker_threads {
             0 => RUNTIME_THREADS,
             threads => threads,
         };
-        let options = WalOptions::new(config.wal.clone(), Driver::Thread);
+        let wal = WalOptions::new(config.wal.clone(), Driver::Thread);
+        let options = StartOptions { extra: extra.clone(), ..wal.into() };
         let running = apart(|| {
             let runtime = tokio::runtime::Builder::new_multi_thread()
                 .worker_threads(worker_threads)

@@ -8,6 +8,7 @@ mod claim;
 mod consistency;
 mod expiry;
 mod info;
+mod key_map;
 mod key_store;
 mod last_backup;
 mod next_epoch;
@@ -46,9 +47,9 @@ use crate::{
         identity::{Claim, Fresh},
     },
     error::{Code, Error, Result},
-    pipeline::{Pipeline, background::Background, ingest::Ingest},
+    pipeline::{Pipeline, background::Background, ingest::Ingest, worker::Running},
     raft::Member,
-    read::{Proofs, Reader},
+    read::{KeyProofs, Proofs, Reader},
     runtime::{Task, Tasks},
     transfer::{catch_up::CatchUp, repair::Repairs},
     types::NodeId,
@@ -109,6 +110,8 @@ pub struct Node {
     info: NodeInfo,
     pipeline: Pipeline,
     background: Background,
+    /// The stage of `ledger.key_proofs`.
+    key_map: Option<Running>,
     catch_up: CatchUp,
     /// What it does for the ledger as a whole, with other members, and to know of them; ends with it.
     tasks: Vec<Task>,
@@ -157,6 +160,12 @@ impl Node {
         self.proofs.clone()
     }
 
+    /// Proofs of which records a key has.
+    #[must_use]
+    pub fn key_proofs(&self) -> &KeyProofs {
+        self.info.key_proofs()
+    }
+
     /// What it can tell about itself.
     #[must_use]
     pub fn info(&self) -> NodeInfo {
@@ -190,6 +199,10 @@ impl Node {
         for task in self.tasks {
             task.stop().await;
         }
+        let key_map = match self.key_map {
+            Some(mut stage) => stage.stop().await,
+            None => None,
+        };
         if let Some(archiving) = &self.archiving {
             archiving.stop().await;
         }
@@ -216,6 +229,6 @@ impl Node {
             let _ = self.info.mark.write(size, &root);
         }
         self.info.wal.close().map_err(|e| Error::io("closing the write-ahead log", &e))?;
-        stage.or(background).map_or(Ok(()), |why| Err(Error::new(Code::Internal, why)))
+        stage.or(background).or(key_map).map_or(Ok(()), |why| Err(Error::new(Code::Internal, why)))
     }
 }

@@ -254,6 +254,30 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeIndexBroken", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: a key map that stands still, and one that is only being built
+    interval: 1m
+    input_series:
+      - {series: 'scribe_key_map_lag_records{job="scribe-ledger", instance="a"}', values: '9000x20'}
+      - {series: 'scribe_key_map_mapped{job="scribe-ledger", instance="a"}', values: '512x20'}
+      - {series: 'scribe_key_map_lag_records{job="scribe-ledger", instance="b"}', values: '9000x20'}
+      - {series: 'scribe_key_map_mapped{job="scribe-ledger", instance="b"}', values: '0+256x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="ScribeKeyMapStuck", alertstate="firing"}'
+        eval_time: 12m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeKeyMapStuck", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a head that differs from the key map
+    interval: 1m
+    input_series:
+      - {series: 'scribe_key_map_disputes_total{job="scribe-ledger", instance="a"}', values: '0x4 1x4'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeKeyMapDisputes", alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="ScribeKeyMapDisputes", alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeKeyMapDisputes", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
   - name: clients that do not reuse connections
     interval: 1m
     input_series:

@@ -38,6 +38,14 @@ groups:
           summary: "{{ $labels.instance }} and another member have different trees for the same records"
           runbook: "The member whose copy is wrong stops and says so. Keep its directory, check it with `scribe verify DIR`, and let the node rejoin with --rejoin and a new id."
 
+      - alert: ScribeKeyMapDisputes
+        expr: scribe_key_map_disputes_total{job="scribe-ledger"} > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The key map of {{ $labels.instance }} differed from a head in the ledger, also after a rebuild"
+          runbook: "Run `scribe monitor --key-map`. If the head is false, remove keymap/ on the member that wrote it; else check this node's hardware. A restart clears the alert."
+
       - alert: ScribeWitnessDisputes
         expr: scribe_witnesses_disputed{job="scribe-ledger"} == 1
         labels:
@@ -203,6 +211,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reads without its index, which is slow"
           runbook: "`index` in /api/v1/status says why. Make room on its disk; the index catches up by itself within five minutes."
+
+      - alert: ScribeKeyMapStuck
+        expr: scribe_key_map_lag_records{job="scribe-ledger"} >= 256 and changes(scribe_key_map_mapped{job="scribe-ledger"}[5m]) == 0 or increase(scribe_key_map_errors_total{job="scribe-ledger"}[5m]) > 3
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot prove the newest records of a key"
+          runbook: "`key_map` in /api/v1/status says why. Make room on its disk, and see that ledger.key_proofs is on at the leader."
 
       - alert: ScribeConnectionsRefused
         expr: increase(scribe_network_connections_refused_total{job="scribe-ledger"}[5m]) > 0

@@ -30,7 +30,8 @@ pub use self::{
         guard::{Guard, Policy},
         live_limits::Limits,
         node_view::{
-            LogPositions, MemberView, NodeView, RaftIds, RecordPositions, StageStatus, Status, TreeStatus,
+            KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions, StageStatus, Status,
+            TreeStatus,
         },
         starting::Starting,
     },

@@ -16,6 +16,8 @@ pub struct ExtraConfig {
     pub auth_subjects: Vec<String>,
     /// `storage.compression`: how this node compresses the segments that it seals.
     pub compression: Compression,
+    /// `ledger.key_proofs`: whether the node keeps a key map and serves key proofs. Default false.
+    pub key_proofs: bool,
 }
 
 /// The values of `storage.compression`.

@@ -20,6 +20,8 @@ pub const WAL_DIR: &str = "wal";
 pub const SEGMENTS_DIR: &str = "segments";
 /// The index of sealed keys.
 pub const INDEX_DIR: &str = "index";
+/// The key map, where `ledger.key_proofs` is or was on.
+pub const KEY_MAP_DIR: &str = "keymap";
 /// The archive, unless the configuration names another place.
 pub const ARCHIVE_DIR: &str = "archive";
 /// Which store the node last archived into.

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use crate::{
     error::Result,
+    proof::key_map::HEAD_KEY,
     read::{self, Reader, Record},
     types::Seq,
 };
@@ -117,7 +118,8 @@ impl Iterator for Scan<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
-            if let Some(record) = self.page.next() {
+            // With the head, equal contents would have different Merkle roots, and `clear` would be refused.
+            if let Some(record) = self.page.find(|record| record.key != HEAD_KEY) {
                 return Some(Ok(record));
             }
             let scan = self.next.take()?;

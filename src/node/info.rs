@@ -30,7 +30,7 @@ use crate::{
     pipeline::{Gauges, gauge::Reading, ingest::Ingest},
     proof::Hash,
     raft::{Consensus, Positions},
-    read::LiveKeys,
+    read::{KeyProofs, LiveKeys},
     sealed::{
         SealedSizes,
         cold::{
@@ -65,6 +65,7 @@ pub struct NodeInfo {
     pub(super) wal: Wal,
     pub(super) gauges: Gauges,
     pub(super) live_keys: LiveKeys,
+    pub(super) key_proofs: KeyProofs,
     pub(super) tree: Arc<Tree>,
     pub(super) others: PeerVitals,
     pub(super) network: Arc<dyn Network>,
@@ -173,6 +174,12 @@ impl NodeInfo {
     #[must_use]
     pub fn index_trouble(&self) -> Option<String> {
         self.state.sealed().index_trouble()
+    }
+
+    /// Key proofs, and how their map fares.
+    #[must_use]
+    pub const fn key_proofs(&self) -> &KeyProofs {
+        &self.key_proofs
     }
 
     /// How many damaged segments have been taken anew from elsewhere.

@@ -56,7 +56,7 @@ use crate::{
     },
     proof::key::Signer,
     raft::{Consensus, Consistency, Member, Sabotage, finish_changes, replace_who_is_gone},
-    read::{LiveKeys, Proofs, Reader},
+    read::{KeyProofs, LiveKeys, Proofs, Reader},
     runtime::{Task, is_planted},
     sealed::cold::fetch::RemoteBlocks,
     state::{
@@ -484,6 +484,7 @@ impl Start<'_> {
             gauges,
             live_keys: LiveKeys::of(state.clone(), env.tasks.clone()),
             tree,
+            key_proofs: KeyProofs::new(state.clone(), self.options.extra.key_proofs.then(Arc::default)),
             others: joined.peers,
             network: env.network.clone(),
             disputes: joined.disputes,
@@ -505,6 +506,7 @@ impl Start<'_> {
             info,
             pipeline,
             background,
+            key_map: None,
             catch_up: joined.catch_up,
             tasks: joined.tasks,
             watch: env.tasks.clone(),
@@ -518,6 +520,7 @@ impl Start<'_> {
             _lock: lock,
         };
         self.start_tasks(&mut node, archiver, signer);
+        node.start_key_map(config, self.options.wal.driver);
         Ok(node)
     }
 

@@ -173,6 +173,12 @@ pub struct Recovery {
 }
 
 impl Recovery {
+    /// Whether recovery has finished.
+    #[must_use]
+    pub fn is_finished(&self) -> bool {
+        self.recovered.get().is_some()
+    }
+
     /// Marks recovery as finished. From now on checkpoints may be signed.
     pub fn finish(&self) {
         // The first time counts.

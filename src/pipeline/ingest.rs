@@ -103,6 +103,16 @@ impl Ingest {
         Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, bytes as u64) })
     }
 
+    /// Room for one small record of the ledger's own, outside the budget: a bulk load may hold all of that.
+    ///
+    /// # Errors
+    /// [`Code::DiskFull`] or [`Code::Unavailable`]; nothing was written.
+    pub fn own_permit(&self) -> Result<Permit> {
+        self.0.check_open()?;
+        let room = Budget::new(Size::SMALL_BYTES_MAX).room(0)?;
+        Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, 0) })
+    }
+
     pub(super) fn waiting_room(&self) -> &WaitingRoom {
         &self.0.waiting_room
     }

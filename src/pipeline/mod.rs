@@ -15,6 +15,7 @@
 //! ```
 //!
 //! Positions, in this order always: proposed ≥ committed ≥ applied ≥ proven ≥ sealed ≥ archived.
+//! With `ledger.key_proofs`, [`map`] follows apply too.
 //!
 //! A stage knows its messages and the handle of the next stage, never another stage. Only `batch` has a
 //! queue; what may wait in it is bounded in bytes by the permits of `ingest`.
@@ -36,6 +37,7 @@ mod hand_over;
 pub mod index;
 pub mod ingest;
 mod lone_writer;
+pub mod map;
 pub mod message;
 mod no_quorum;
 pub mod prove;

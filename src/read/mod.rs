@@ -8,6 +8,7 @@
 
 mod events;
 mod follow;
+mod key_proofs;
 mod leases;
 mod lineage;
 mod live_keys;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 
 pub use self::{
     follow::{Stretch, detached},
+    key_proofs::{KeyProofs, PendingKeyProof},
     lineage::{Lineage, RangeAt},
     live_keys::LiveKeys,
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},

@@ -143,6 +143,15 @@ impl<'a> KeyBlockView<'a> {
         Some((key, PackedVersion(versions.last()?.to_native())))
     }
 
+    /// The key of a row and the numbers of all its records in this block.
+    pub(super) fn key_and_records(
+        &self,
+        row: usize,
+    ) -> Option<(&'a [u8], impl Iterator<Item = u32> + Clone + use<'a>)> {
+        let (key, versions) = self.row(row)?;
+        Some((key, versions.iter().map(|version| PackedVersion(version.to_native()).number())))
+    }
+
     /// The row of this key.
     pub(super) fn find(&self, key: &[u8]) -> Option<usize> {
         let (mut low, mut high) = (0, self.len());

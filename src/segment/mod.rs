@@ -39,6 +39,7 @@ mod directory;
 pub mod filter;
 pub mod format;
 mod key_block;
+mod key_hashes;
 mod key_table;
 mod names;
 mod notes;

@@ -1,10 +1,11 @@
-//! What apply derives from hidden records: API keys and audit events. It decides no outcome.
+//! What apply derives from the node's own records: API keys, audit events and heads of the key map. It decides no outcome.
 
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use super::State;
 use crate::{
     access::{LedgerKeys, key::KeyId},
+    proof::key_map::HEAD_KEY,
     types::{AUDIT_KEY_PREFIX, Seq},
 };
 
@@ -19,7 +20,7 @@ impl Hidden {
     #[cold]
     pub fn apply(&self, seq: Seq, key: &[u8], value: &[u8]) {
         self.keys.feed(seq, key, value);
-        if key.starts_with(AUDIT_KEY_PREFIX) || key == KeyId::FIRST_ADMIN.ledger_key() {
+        if key.starts_with(AUDIT_KEY_PREFIX) || key == HEAD_KEY || key == KeyId::FIRST_ADMIN.ledger_key() {
             // The end stays where it is once a client's record lies in between.
             let _ = self.unasked_end.compare_exchange(seq.0, seq.0 + 1, SeqCst, SeqCst);
         }

@@ -115,6 +115,11 @@ impl Memtable {
         }
     }
 
+    /// The positions of a key's versions below `position`, newest first.
+    pub fn positions_below(&self, key: &[u8], position: Seq) -> impl Iterator<Item = Seq> {
+        std::iter::successors(self.seq_below(key, position), |seq| older(&self.records, *seq)).map(Seq)
+    }
+
     /// The record at a position that is here.
     pub fn record(&self, seq: Seq) -> Record {
         self.records.record(seq.0)

@@ -36,6 +36,7 @@ mod newer_keys;
 mod newest;
 mod notes;
 pub mod outcome;
+mod positions;
 mod prefetch;
 mod reads;
 pub mod record;

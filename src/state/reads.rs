@@ -13,6 +13,7 @@ use super::{
 use crate::{
     error::Result,
     index::KeyRange,
+    proof::key_map::HEAD_KEY,
     types::{RESERVED_KEY_PREFIX, Seq},
 };
 
@@ -53,13 +54,13 @@ impl State {
         Ok(versions.into_records())
     }
 
-    /// How many of the next keys behind `after` are live at `position`, and where to go on.
+    /// How many of the next keys behind `after` are live at `position`, and where to go on. The key map's head is none of them.
     ///
     /// # Errors
     /// As [`State::newest`].
     pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
         let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
-        self.count_at(&self.view_for_count(position), &range, position, |_| true)
+        self.count_at(&self.view_for_count(position), &range, position, |key| key != HEAD_KEY)
     }
 
     /// Only the memtables that a count at `position` needs: a count may wait long for a core, and its view keeps them alive.

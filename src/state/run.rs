@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     error::Result,
+    proof::key_map::HEAD_KEY,
     sealed::Sealed,
     types::{Op, Seq, is_hidden_key},
 };
@@ -65,7 +66,7 @@ impl Run<'_> {
                     self.apply_txn(number, op.value)?;
                     continue;
                 }
-                if is_hidden_key(op.key) {
+                if is_hidden_key(op.key) || op.key == HEAD_KEY {
                     self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
                 }
             }

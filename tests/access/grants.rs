@@ -113,6 +113,7 @@ fn calls() -> Vec<Call> {
             .replace("{key}", "in%2Fk")
             .replace("{path}", "0/000")
             .replace("{seq}", "0")
+            .replace("{hash}", &"0".repeat(64))
             .replace("{stream}", "in")
             .replace("{suffix}", "services/collector/raw")
             .replace("{id}", "0");

@@ -17,7 +17,7 @@ use crate::{
         ingest::{self, Ingest},
         message::Written,
     },
-    read::{Consistency, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber},
+    read::{Consistency, KeyProofs, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber},
     runtime::steps::waiting,
     state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner},
     transfer::repair::Repairs,
@@ -125,6 +125,8 @@ pub struct Live {
     reader: Reader,
     /// What lets a stranger check it.
     pub proofs: Proofs,
+    /// What proves which records a key has.
+    pub key_proofs: KeyProofs,
     /// What changes the cluster.
     pub admin: Admin,
     /// What repairs segments that reads find damaged.
@@ -141,6 +143,7 @@ impl Live {
             ingest: node.ingest(),
             reader: node.reader(),
             proofs: node.proofs(),
+            key_proofs: node.key_proofs().clone(),
             admin,
             repairs: node.repairs(),
             leases: node.leases(),

@@ -115,6 +115,8 @@ pub struct Status {
     pub clock: ClockStatus,
     /// Where the newest version of each sealed key is looked up.
     pub index: IndexStatus,
+    /// What key proofs stand on; `null` while `ledger.key_proofs` is off.
+    pub key_map: Option<KeyMapStatus>,
     /// Who cosigns the ledger's checkpoints.
     pub witnesses: Vec<WitnessStatus>,
     /// Who may call.
@@ -151,6 +153,8 @@ pub struct RecordPositions {
     pub sealed: u64,
     /// In the archive, by what a leader has said in the log.
     pub archived: u64,
+    /// In the key map, a multiple of 256; `null` while `ledger.key_proofs` is off.
+    pub mapped: Option<u64>,
 }
 
 /// The tree over the proven records.
@@ -216,6 +220,15 @@ pub struct StageStatus {
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct IndexStatus {
     /// Why not; `null` while they have it.
+    pub error: Option<String>,
+}
+
+/// Whether the key map gives proofs.
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+pub struct KeyMapStatus {
+    /// Position of the newest head that the map has matched; `null` before the first, and while the map is rebuilt.
+    pub head: Option<u64>,
+    /// Why it gives no proofs of new records; `null` while it works.
     pub error: Option<String>,
 }
 

@@ -7,13 +7,14 @@ mod numbers;
 use std::{collections::BTreeMap, time::Duration};
 
 use super::node_view::{
-    ArchiveStatus, ClockStatus, IndexStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions,
-    SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
+    ArchiveStatus, ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds,
+    RecordPositions, SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
 };
 use crate::{
     error::Result,
     metrics::MetricsSnapshot,
     node::NodeInfo,
+    pipeline::map::Progress,
     raft::Member,
     sealed::SealedSizes,
     types::{NodeId, Seq},
@@ -24,6 +25,7 @@ impl NodeView for NodeInfo {
     fn status(&self) -> Status {
         let positions = self.positions();
         let (size, root) = self.tree_head();
+        let mapping = self.key_proofs().mapping().ok();
         let stages = self.stages().into_iter().map(|stage| {
             let oldest_ms = ms(stage.oldest);
             let status =
@@ -46,6 +48,7 @@ impl NodeView for NodeInfo {
                 proven: size.0,
                 sealed: self.sealed().0,
                 archived: self.archived().0,
+                mapped: mapping.map(|mapping| mapping.mapped().0),
             },
             tree: TreeStatus { size: size.0, root: root.to_string() },
             writes: self.writes().into(),
@@ -57,6 +60,7 @@ impl NodeView for NodeInfo {
                 warning: self.clock_trouble(),
             },
             index: IndexStatus { error: self.index_trouble() },
+            key_map: mapping.map(|mapping| key_map_status(&mapping.progress().borrow())),
             witnesses: self.witnesses().into_iter().map(witness_status).collect(),
             security: SecurityStatus::default(),
             members: NodeView::members(self),
@@ -137,6 +141,10 @@ impl NodeView for NodeInfo {
 
 fn ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn key_map_status(progress: &Progress) -> KeyMapStatus {
+    KeyMapStatus { head: progress.checked.as_ref().map(|checked| checked.seq.0), error: progress.trouble() }
 }
 
 fn witness_status(standing: Standing) -> WitnessStatus {

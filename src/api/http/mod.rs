@@ -9,6 +9,7 @@ pub mod cluster;
 pub mod compat;
 pub mod history;
 mod json_body;
+pub mod key_proofs;
 pub mod keys;
 pub mod kv;
 pub mod proofs;

@@ -234,6 +234,8 @@ mod tests {
             "/records/proven",
             "/records/sealed",
             "/records/archived",
+            "/records/mapped",
+            "/key_map",
             "/tree/size",
             "/tree/root",
             "/writes/accepted",

@@ -31,8 +31,8 @@ use crate::{
         },
         etcd, events, grpc,
         http::{
-            access, administer, audit, backups, batch, cluster, compat, history, kv, proofs, records, reload,
-            scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
+            access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
+            records, reload, scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
         },
     },
     error::Code,
@@ -69,6 +69,8 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/segments/{id}/checkpoint").get(Proofs, segment_file::checkpoint),
         row("/api/v1/proofs/inclusion/{seq}").get(Proofs, proofs::inclusion),
         row("/api/v1/proofs/consistency").get(Proofs, proofs::consistency),
+        row("/api/v1/proofs/key/{hash}").get(Proofs, key_proofs::key),
+        row("/api/v1/proofs/heads").get(Proofs, key_proofs::heads),
         row("/api/v1/keys").get(Proofs, proofs::keys),
         row("/api/v1/access/me").get(Identity, access::me),
         row("/api/v1/access/keys").get(Administer, access::list).post(Administer, access::create),
@@ -285,6 +287,7 @@ mod tests {
             let path = row
                 .path
                 .replace("{seq}", "0")
+                .replace("{hash}", "0")
                 .replace("{stream}", "s")
                 .replace("{*suffix}", "_license")
                 .replace("{key}", "k")

@@ -89,6 +89,12 @@ impl<W: Write> Printer<W> {
                 warning(path).unwrap_or_else(|| "ok".to_owned()),
             ));
         }
+        if let Some(mapped) = warning("/records/mapped") {
+            conditions.push(match warning("/key_map/error") {
+                Some(error) => ("key map", false, format!("{mapped} records: {error}")),
+                None => ("key map", true, format!("{mapped} records")),
+            });
+        }
         for witness in status["witnesses"].as_array().into_iter().flatten() {
             let (name, state) = (text_of(&witness["name"]), text_of(&witness["state"]));
             conditions.push(match &witness["error"] {

@@ -35,6 +35,13 @@ macro_rules! key {
 pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     key!(
         Restart,
+        "ledger.key_proofs",
+        key_proofs,
+        Kind::Bool,
+        "Whether a key's newest value, absence and whole history can be proven; the same on all members. The ledger then appends heads of its key map, which take positions."
+    ),
+    key!(
+        Restart,
         "storage.compression",
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },

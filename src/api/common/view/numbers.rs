@@ -21,6 +21,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
         backup(node),
         storage(node),
         proof(node),
+        key_map(node),
         log(&wal),
         raft(node),
         archive(node),
@@ -130,6 +131,33 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
 fn proof(node: &NodeInfo) -> Vec<Stat> {
     let help = "Number of Merkle tree mismatches with another member; any means that a replica has diverged.";
     plain("proof", [("disputes_total", help, node.disputes() as f64)])
+}
+
+fn key_map(node: &NodeInfo) -> Vec<Stat> {
+    let Ok(mapping) = node.key_proofs().mapping() else { return Vec::new() };
+    let progress = mapping.progress().borrow().clone();
+    let provable = progress.checked.as_ref().map_or(0, |checked| checked.snapshot.size());
+    plain(
+        "key_map",
+        [
+            ("mapped", "Number of records in the key map.", mapping.mapped().0 as f64),
+            (
+                "lag_records",
+                "Number of records behind the newest head that the key map has matched; from 256 on, key proofs wait.",
+                node.applied().0.saturating_sub(provable) as f64,
+            ),
+            (
+                "errors_total",
+                "Number of errors after which the key map was opened again.",
+                progress.errors as f64,
+            ),
+            (
+                "disputes_total",
+                "Number of heads that differed from a rebuilt key map; any means a false head or a faulty node.",
+                progress.disputes as f64,
+            ),
+        ],
+    )
 }
 
 fn log(wal: &WalMetrics) -> Vec<Stat> {
