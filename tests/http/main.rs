@@ -3,4 +3,5 @@
 mod contract;
 mod events;
 mod handlers;
+mod key_proofs;
 mod proofs;

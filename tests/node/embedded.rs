@@ -15,9 +15,10 @@ use std::{
 use proptest::prelude::*;
 use scribe_ledger::{
     Ledger, MerkleTree,
-    config::Config,
+    config::{Config, ExtraConfig},
     error::{Advice, Code},
-    ledger::{Appended, Batch, Keys, Record},
+    ledger::{Appended, Batch, KeyEvidence, Keys, Record},
+    proof::{Hash, key_map::KeyQuery},
     types::{Op, Seq},
 };
 
@@ -526,4 +527,34 @@ fn a_directory_is_locked_again_while_another_thread_starts_programs() {
         drop(io.lock(&home.path().join("lock")).expect("the last holder has let go"));
     }
     assert!(starter.join().unwrap());
+}
+
+#[test]
+fn key_proofs_leave_the_process_and_their_heads_stay_out_of_sight() {
+    let (dir, plain) = (tempfile::tempdir().unwrap(), Ledger::temp().unwrap());
+    let (mut config, mut extra) = (Config::default(), ExtraConfig::default());
+    (config.node.data_dir, extra.key_proofs) = (dir.path().into(), true);
+    let ledger = Ledger::open_with_extra(&config, &extra).unwrap();
+    for each in [&ledger, &plain] {
+        let mut batch = each.batch();
+        for n in 0..300 {
+            batch.put(format!("key-{}", n % 100), n.to_string()).unwrap();
+        }
+        each.apply_batch(batch).unwrap();
+    }
+    let [present, absent] = ["key-7", "other"].map(|key| KeyQuery::newest(Hash::of(key.as_bytes()), 300));
+    assert_eq!(plain.prove_key(&present, 1).unwrap_err().code(), Code::Conflict);
+
+    let sent = serde_json::to_string(&ledger.prove_key(&present, 10).unwrap()).unwrap();
+    let evidence: KeyEvidence = serde_json::from_str(&sent).unwrap();
+    let root = ledger.root_at(evidence.size).unwrap();
+    let leaves = evidence.verify(&present, &root).unwrap();
+    assert_eq!(leaves.iter().map(|leaf| leaf.seq.0).collect::<Vec<_>>(), [207, 107, 7]);
+    assert!(evidence.verify(&present, &ledger.root_at(300).unwrap()).is_err(), "another root");
+    assert_eq!(ledger.prove_key(&absent, 1).unwrap().verify(&absent, &root).unwrap(), []);
+
+    assert_eq!((ledger.next_seq(), ledger.len().unwrap()), (Seq(301), 100));
+    assert_eq!(ledger.compute_merkle_root().unwrap(), plain.compute_merkle_root().unwrap());
+    assert_eq!(ledger.clear().unwrap(), 100);
+    assert!(ledger.is_empty().unwrap());
 }

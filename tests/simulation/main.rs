@@ -5,6 +5,7 @@ mod availability;
 mod catch_up;
 mod full_disk;
 mod history_checker;
+mod key_proofs;
 mod leases;
 mod replication;
 mod single_node;

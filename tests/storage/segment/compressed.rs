@@ -1,6 +1,9 @@
 //! Segments that were compressed at the seal, their objects and their stubs.
 
-use scribe_ledger::segment::{StubObject, format::LEVEL_COMPRESSED};
+use scribe_ledger::{
+    proof,
+    segment::{StubObject, format::LEVEL_COMPRESSED},
+};
 
 use super::*;
 
@@ -71,6 +74,20 @@ fn a_stub_without_its_tables_reads_the_same() {
         assert!(released.keys().map(Result::unwrap).eq(held.keys().map(Result::unwrap)));
         assert!((0..200).all(|block| released.cold_place(block) == held.cold_place(block)));
         assert!(model.iter().all(|(_, _, key, _)| released.ask_filter(KeyHash::of(key)).unwrap()));
+    }
+}
+
+#[test]
+fn a_stub_has_the_key_hash_of_every_record() {
+    let model = large_model();
+    let expected = model.iter().zip(FIRST_SEQ..).map(|((_, _, key, _), seq)| (seq, proof::Hash::of(key)));
+    let expected: Vec<_> = expected.skip(1).collect();
+    for packing in [Packing::None, Packing::Fast] {
+        let (stub, mut found) = (open_stub(stub_of(&sealed(&model, packing))).unwrap(), Vec::new());
+        let all_but_first = Seq(FIRST_SEQ + 1)..Seq(u64::MAX);
+        stub.visit_key_hashes(all_but_first, |seq, hash| found.push((seq.0, *hash))).unwrap();
+        found.sort_by_key(|(seq, _)| *seq);
+        assert!(found == expected);
     }
 }
 

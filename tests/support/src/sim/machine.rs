@@ -11,7 +11,7 @@ use std::{
 };
 
 use scribe_ledger::{
-    config::{Config, WalConfig},
+    config::{Config, ExtraConfig, WalConfig},
     env::{Clock, Io},
     node::{Bootstrap, StartOptions},
     raft::{Member, Sabotage},
@@ -38,6 +38,7 @@ pub struct Machine {
     pub io: Arc<dyn Io>,
     pub clock: Arc<MemberClock>,
     pub config: Config,
+    pub extra: ExtraConfig,
     pub bootstrap: Bootstrap,
     pub feature_level: u32,
     /// Planted bugs of consensus.
@@ -63,6 +64,7 @@ impl Machine {
             disk,
             clock: Arc::default(),
             config: config(id),
+            extra: ExtraConfig::default(),
             bootstrap,
             feature_level: FEATURE_LEVEL,
             sabotage: Sabotage::default(),
@@ -125,7 +127,8 @@ impl Machine {
         let mut wal = WalOptions::new(self.config.wal.clone(), Driver::Task);
         wal.sabotage = self.wal_sabotage;
         wal.hangs = self.log_hangs.clone();
-        StartOptions { feature_level: self.feature_level, sabotage: self.sabotage, ..wal.into() }
+        let extra = self.extra.clone();
+        StartOptions { feature_level: self.feature_level, sabotage: self.sabotage, extra, ..wal.into() }
     }
 }
 
