@@ -53,7 +53,7 @@ fn key_proofs_are_off_until_they_are_turned_on_and_heads_outlive_the_setting() {
         client.get(&format!("/api/v1/proofs/heads{query}")).is(200).json()["heads"].clone()
     };
 
-    let mut server = node::start_in(dir.path(), &setup(false));
+    let server = node::start_in(dir.path(), &setup(false));
     let mut client = server.client();
     put_many(&mut client, 520);
     let problem = client.get(&path_of("key-7")).is_problem(409, "conflict");
@@ -66,7 +66,7 @@ fn key_proofs_are_off_until_they_are_turned_on_and_heads_outlive_the_setting() {
     drop(client);
     server.stop();
 
-    let mut server = node::start_in(dir.path(), &setup(true));
+    let server = node::start_in(dir.path(), &setup(true));
     let mut client = server.client();
     assert_eq!(proven(&mut client, "absent", None, 1), (0, vec![]));
     assert_eq!(proven(&mut client, "key-7", None, 1), (507, vec![(507, Op::Put)]));

@@ -10,8 +10,6 @@
 
 mod keys;
 mod mapping;
-#[cfg(test)]
-mod tests;
 
 use std::{cmp::min, collections::VecDeque, path::PathBuf, sync::Arc, time::Duration};
 
@@ -257,3 +255,6 @@ impl Worker for MapKeys {
 const fn whole_steps(records: u64) -> u64 {
     records - records % HEAD_STEP
 }
+
+#[cfg(test)]
+mod tests;
