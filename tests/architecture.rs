@@ -243,8 +243,10 @@ fn formats_and_proofs_do_no_io() {
 /// them.
 #[test]
 fn a_verifier_needs_nothing_of_the_server() {
-    let trusted =
-        ["verify", "proof", "segment", "archive", "data_dir", "env", "events", "wire", "error", "types"];
+    let trusted = [
+        "verify", "proof", "segment", "key_map", "archive", "data_dir", "env", "events", "wire", "error",
+        "types",
+    ];
     let files = source_files(&src().join("verify"));
     assert!(!files.is_empty(), "the verifier is gone: name what took its place");
     for file in files {

@@ -23,12 +23,14 @@ mod monitor;
 mod patience;
 mod place;
 mod print;
+mod prove;
 mod records;
 mod recover;
 mod reindex;
 mod reload;
 mod restore;
 mod verify;
+mod visitor;
 mod witness;
 
 use std::{
@@ -238,6 +240,12 @@ fn execute(cli: Cli) -> Result<(), Failure> {
         tls: cli.tls,
     };
     match cli.command {
+        Command::Call(Call::Get(args)) if args.proof.prove => {
+            runtime()?.block_on(prove::get(&asking, &mut printer, args))?
+        }
+        Command::Call(Call::History(args)) if args.proof.prove => {
+            runtime()?.block_on(prove::history(&asking, &mut printer, args))?
+        }
         Command::Call(call) => runtime()?.block_on(ask(&asking.client()?, &mut printer, call))?,
         Command::Import(args) => import::run(&args, &asking, &mut printer)?,
         Command::ImportEtcd(args) => import_etcd::run(args, &asking, &mut printer)?,
@@ -347,6 +355,11 @@ mod tests {
             &["verify", "--checkpoint", "f"],
             &["verify", "--key", "not-a-key"],
             &["verify", "--samples", "-1"],
+            &["verify", "dir", "--accept-head", "3"],
+            &["monitor", "--key-map", "--from-now"],
+            &["monitor", "--key-map", "--hashes-only"],
+            &["get", "k", "--state", "f"],
+            &["get", "k", "--prove", "--max-age", "60"],
             &["reindex"],
             &["watch", "--from", "-1"],
             &["watch", "--limit", "0"],
@@ -356,6 +369,8 @@ mod tests {
         for arguments in [
             &["--server", "ftp://h", "health"][..],
             &["get", ""],
+            &["get", "", "--prove"],
+            &["verify", "--key-map"],
             &["verify", "/nowhere/at/all"],
             &["verify", "dir", "--checkpoint", "f"],
             &["verify", "--url", "ftp://h"],

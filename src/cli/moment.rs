@@ -65,18 +65,26 @@ impl From<Moment> for Bound {
 }
 
 impl Moment {
+    /// Fails with [`Failure::Usage`] for a time that is still to come.
+    pub(super) fn refuse_future(self) -> Result<(), Failure> {
+        match self {
+            Self::Time(time) if time > real_env().clock.now_ms() => Err(Failure::Usage(format!(
+                "{} is still to come: nobody can say what the ledger will hold then",
+                Iso(time)
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// The last position at or before this moment. `prefix` is any that the caller may read.
     ///
     /// # Errors
     /// [`Failure::Failed`] where nothing was written by then, [`Failure::Usage`] for a time that is still to come; otherwise
     /// what a server answers.
     pub(super) async fn last_by(self, client: &Client, prefix: &[u8]) -> Result<Seq, Failure> {
+        self.refuse_future()?;
         match self {
             Self::Seq(seq) => Ok(seq),
-            Self::Time(time) if time > real_env().clock.now_ms() => Err(Failure::Usage(format!(
-                "{} is still to come: nobody can say what the ledger will hold then",
-                Iso(time)
-            ))),
             Self::Time(time) => {
                 let next = first_from(client, prefix, time + 1).await?;
                 let last = next.0.checked_sub(1).map(Seq);

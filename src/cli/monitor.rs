@@ -4,8 +4,10 @@
 //! /checkpoint ─► signature ─► grown? (tiles) ─► entries, a stretch at a time ─► root? (tiles) ─► hits, state file
 //! ```
 //!
-//! What is asked and printed is here, how servers are asked in `source`; the judgement is `crate::verify`'s.
+//! What is asked and printed is here, how servers are asked in `source`, `--key-map` in `heads`;
+//! the judgement is `crate::verify`'s.
 
+mod heads;
 mod source;
 mod state;
 
@@ -16,12 +18,14 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::{
+    heads::Heads,
     source::Source,
     state::{StateFile, pin_origin},
 };
@@ -29,6 +33,7 @@ use super::{
     Asking, Failure, lag,
     print::{Hit, Monitored, Printer, printable},
     runtime, seconds,
+    visitor::quorum_of,
 };
 use crate::{
     client::ClientError,
@@ -51,6 +56,9 @@ use crate::{
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
 const STRETCH: u64 = 64 * TILE_WIDTH as u64;
 
+/// Entries after which the hash tiles so far are dropped, so that memory does not grow with the log.
+const TILES_KEPT_FOR: u64 = 256 * STRETCH;
+
 /// Bundles that are fetched at a time.
 const FETCHED_AT_ONCE: usize = 8;
 
@@ -64,7 +72,7 @@ const ASK_EVERY: Duration = Duration::from_millis(200);
 const EXIT_CODES: &str = "\
 Exit codes:
   0  everything held; what was watched for has been printed
-  1  wrong: the log has changed its history, or shows something else than it has signed; the evidence is kept
+  1  wrong: the log has changed its history, shows something else than it has signed, or has a false head; the evidence is kept
   2  the arguments make no sense
   3  inconclusive or incomplete: something that the log has signed for was not to be had
   4  no server answered in time";
@@ -98,6 +106,12 @@ pub(super) struct MonitorArgs {
     /// On the first run, skip existing entries.
     #[arg(long)]
     from_now: bool,
+    /// Recompute every head of the key map, on which key proofs rest. The map is kept beside the state file.
+    #[arg(long, conflicts_with_all = ["from_now", "hashes_only"])]
+    key_map: bool,
+    /// Let the key map's head at this position pass unchecked, to get past a false one; repeatable.
+    #[arg(long, value_name = "SEQ", requires = "key_map")]
+    accept_head: Vec<u64>,
     /// Run continuously, polling at this interval in seconds.
     #[arg(long, value_name = "SECS", value_parser = seconds)]
     every: Option<Duration>,
@@ -154,13 +168,7 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    let quorum = match args.witness.is_empty() {
-        true => None,
-        false => {
-            let quorum = Quorum::new(args.witness.clone(), args.quorum);
-            Some(quorum.map_err(|error| Failure::Usage(error.to_string()))?)
-        }
-    };
+    let quorum = quorum_of(&args.witness, args.quorum)?;
     let named = if args.url.is_empty() { std::slice::from_ref(&asking.server) } else { &args.url };
     let urls: Vec<&str> = named.iter().flat_map(|urls| urls.split(',')).collect();
     let monitor = Monitor {
@@ -186,9 +194,9 @@ struct Monitor<'a> {
 
 impl Monitor<'_> {
     async fn follow<W: Write>(&self, printer: &mut Printer<W>) -> Result<(), Failure> {
-        let mut said = None;
+        let (mut said, mut heads) = (None, None);
         loop {
-            let looked = self.look(printer).await;
+            let looked = self.look(&mut heads, printer).await;
             let Some(every) = self.args.every else { return looked };
             match looked {
                 Ok(()) => said = None,
@@ -210,10 +218,14 @@ impl Monitor<'_> {
         }
     }
 
-    /// Looks once: everything that is new since the last time.
-    async fn look<W: Write>(&self, printer: &mut Printer<W>) -> Result<(), Failure> {
+    /// Looks once: everything that is new since the last time. `held` keeps the check of heads between looks.
+    async fn look<W: Write>(
+        &self,
+        held: &mut Option<Heads>,
+        printer: &mut Printer<W>,
+    ) -> Result<(), Failure> {
         let mut seen = Seen::default();
-        match self.try_look(&mut seen, printer).await {
+        match self.try_look(&mut seen, held, printer).await {
             Ok(()) => Ok(()),
             Err(Trouble::Failure(failure)) => Err(failure),
             Err(Trouble::Distrust(why, answers)) => {
@@ -238,7 +250,12 @@ impl Monitor<'_> {
         }
     }
 
-    async fn try_look<W: Write>(&self, seen: &mut Seen, printer: &mut Printer<W>) -> Result<(), Trouble> {
+    async fn try_look<W: Write>(
+        &self,
+        seen: &mut Seen,
+        held: &mut Option<Heads>,
+        printer: &mut Printer<W>,
+    ) -> Result<(), Trouble> {
         let first = self.source.get("/checkpoint").await?;
         let origin = self.args.origin.clone().map_or_else(|| Visit::origin_of(&first), Ok)?;
         if self.args.state.is_none() && self.args.key.is_empty() && self.args.origin.is_none() {
@@ -284,10 +301,17 @@ impl Monitor<'_> {
         // Without entries the edge stays, so that a later run can still check them.
         let began =
             if has_entries { edge.size() } else { visit.earlier().map_or(edge.size(), Checkpoint::size) };
+        // A look that fails drops the check, and the next one resumes from its files.
+        let mut heads = match self.args.key_map {
+            true => Some(Heads::open(self, held.take(), &path, now).await?),
+            false => None,
+        };
         while has_entries && edge.size() < now.size() {
-            let end = (edge.size() / STRETCH + 1).saturating_mul(STRETCH).min(now.size());
-            let hits = self.check_stretch(now, &mut tiles, &mut edge, end).await?;
-            hits.iter().try_for_each(|hit| printer.hit(hit))?;
+            let entries = self.check_stretch(now, &mut tiles, &mut edge).await?;
+            for (index, entry) in &entries {
+                let mut hits = self.args.watch.iter().filter_map(|key| hit(*index, entry, key));
+                hits.try_for_each(|hit| printer.hit(&hit))?;
+            }
             // Only what was printed is never printed again.
             printer.flush()?;
             Followed::new(visit.clone().remember(), edge.clone()).store(
@@ -295,10 +319,18 @@ impl Monitor<'_> {
                 &*self.env.rng,
                 &path,
             )?;
+            if let Some(heads) = &mut heads {
+                heads.follow(self, now, &mut tiles, &entries, edge.size()).await?;
+            }
         }
         if !has_entries || edge.size() == began {
             Followed::new(visit.clone().remember(), edge).store(&*self.env.io, &*self.env.rng, &path)?;
         }
+        if let Some(heads) = &mut heads {
+            heads.follow(self, now, &mut tiles, &[], now.size()).await?;
+        }
+        let tally = heads.as_mut().map(Heads::save).transpose()?;
+        *held = heads;
         if !self.args.quiet && (self.args.every.is_none() || now.size() > began) {
             printer.monitored(&Monitored {
                 origin: &origin,
@@ -307,6 +339,7 @@ impl Monitor<'_> {
                 signers: visit.signers(),
                 new: now.size() - began,
                 has_entries,
+                heads: tally.as_ref(),
                 state: &path,
             })?;
             printer.flush()?;
@@ -407,15 +440,18 @@ impl Monitor<'_> {
         Ok(bytes[..bytes.len().min(usize::from(tile.width()) * 32)].to_vec())
     }
 
-    /// Checks the entries from the edge to before `end`, and moves the edge there; what was watched for in them.
+    /// Proves the entries from the edge to the end of its stretch, and moves the edge there; those entries, by position.
     async fn check_stretch(
         &self,
         now: &Checkpoint,
         tiles: &mut Tiles,
         edge: &mut Frontier,
-        end: u64,
-    ) -> Result<Vec<Hit>, Trouble> {
+    ) -> Result<Vec<(u64, Bytes)>, Trouble> {
         let (width, size) = (u64::from(TILE_WIDTH), now.size());
+        let end = (edge.size() / STRETCH + 1).saturating_mul(STRETCH).min(size);
+        if end.is_multiple_of(TILES_KEPT_FOR) {
+            *tiles = Tiles::default();
+        }
         let places: Vec<Tile> = (edge.size() / width..end.div_ceil(width))
             .filter_map(|index| Tile::of_tree(0, index, size))
             .collect();
@@ -428,16 +464,16 @@ impl Monitor<'_> {
                 false => error,
             })
         };
-        let bundles: Vec<(Tile, bytes::Bytes)> =
+        let bundles: Vec<(Tile, Bytes)> =
             stream::iter(places).map(fetch).buffered(FETCHED_AT_ONCE).try_collect().await?;
-        let (mut hits, mut grown) = (Vec::new(), edge.clone());
+        let (mut new, mut grown) = (Vec::new(), edge.clone());
         for (tile, bundle) in &bundles {
             let entries =
                 entries_of(*tile, bundle).map_err(|error| wrong_bundle(error.into(), *tile, bundle, None))?;
             for (index, entry) in (tile.index() * width..).zip(entries) {
                 if index >= grown.size() {
                     grown.append(leaf_hash(entry));
-                    hits.extend(self.args.watch.iter().filter_map(|key| hit(index, entry, key)));
+                    new.push((index, bundle.slice_ref(entry)));
                 }
             }
         }
@@ -452,7 +488,7 @@ impl Monitor<'_> {
         match proven {
             Ok(()) => {
                 *edge = grown;
-                Ok(hits)
+                Ok(new)
             }
             Err(Trouble::Distrust(why, _)) => Err(self.culprit(now, &bundles, why).await),
             Err(failure) => Err(failure),
@@ -460,7 +496,7 @@ impl Monitor<'_> {
     }
 
     /// Finds the entry that is not the one in the log's tree.
-    async fn culprit(&self, now: &Checkpoint, bundles: &[(Tile, bytes::Bytes)], why: Distrust) -> Trouble {
+    async fn culprit(&self, now: &Checkpoint, bundles: &[(Tile, Bytes)], why: Distrust) -> Trouble {
         for (tile, bundle) in bundles {
             let Ok(bytes) = self.tile(now, *tile).await else { break };
             let (Ok(hashes), Ok(entries)) = (tile.decode(&bytes), entries_of(*tile, bundle)) else { break };

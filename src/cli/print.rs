@@ -9,6 +9,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::ValueEnum;
 use serde_json::{Map, Value as Json, json};
 
+mod heads;
 mod looks;
 mod monitored;
 mod status;

@@ -5,7 +5,7 @@ use std::{
     fs,
     io::{self, IsTerminal, Read, Write},
     os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -19,6 +19,7 @@ use super::{
     moment::Moment,
     positive,
     print::{Format, Printer, printable, printable_lines},
+    prove::ProofArgs,
 };
 use crate::{
     client::{BatchBody, Client, ClientError, Frames, ReadOptions, ScanQuery, Watch, WriteOptions},
@@ -44,15 +45,19 @@ enum Freshness {
 }
 
 #[derive(Debug, Args)]
-struct ConsistencyArg {
+pub(super) struct ConsistencyArg {
     /// Read consistency level.
     #[arg(long, value_enum)]
     consistency: Option<Freshness>,
 }
 
 impl ConsistencyArg {
+    pub const fn is_stale(&self) -> bool {
+        matches!(self.consistency, Some(Freshness::Stale))
+    }
+
     /// The client as it has to ask.
-    fn of(&self, client: &Client) -> Client {
+    pub fn of(&self, client: &Client) -> Client {
         client.clone().with_consistency(self.consistency.map(|freshness| match freshness {
             Freshness::Linearizable => Consistency::Linearizable,
             Freshness::Lease => Consistency::Lease,
@@ -91,15 +96,26 @@ pub(super) struct PutArgs {
 pub(super) struct GetArgs {
     /// One key gives its value as it is (a terminal gets control characters escaped), several give a table.
     #[arg(required = true)]
-    key: Vec<OsString>,
+    pub key: Vec<OsString>,
     /// Point-in-time read at this position or time, inclusive.
     #[arg(long, value_name = "SEQ|TIME")]
-    at: Option<Moment>,
+    pub at: Option<Moment>,
     #[command(flatten)]
-    consistency: ConsistencyArg,
+    pub consistency: ConsistencyArg,
     /// Write the value to a file instead of standard output.
     #[arg(long, value_name = "FILE")]
-    output: Option<PathBuf>,
+    pub output: Option<PathBuf>,
+    #[command(flatten)]
+    pub proof: ProofArgs,
+}
+
+impl GetArgs {
+    pub fn check_output(&self) -> Result<(), Failure> {
+        match self.output.is_some() && self.key.len() > 1 {
+            true => Err(Failure::Usage("--output takes the value of a single key".to_owned())),
+            false => Ok(()),
+        }
+    }
 }
 
 #[derive(Debug, Args)]
@@ -150,15 +166,17 @@ pub(super) struct ListArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct HistoryArgs {
-    key: OsString,
+    pub key: OsString,
     /// At most this many versions.
     #[arg(long, default_value_t = 100, value_parser = positive)]
-    limit: usize,
+    pub limit: usize,
     /// Only versions before this position, or this time.
     #[arg(long, value_name = "SEQ|TIME")]
-    before: Option<Moment>,
+    pub before: Option<Moment>,
     #[command(flatten)]
-    consistency: ConsistencyArg,
+    pub consistency: ConsistencyArg,
+    #[command(flatten)]
+    pub proof: ProofArgs,
 }
 
 #[derive(Debug, Args)]
@@ -246,6 +264,7 @@ pub(super) async fn get<W: Write>(
     printer: &mut Printer<W>,
     args: GetArgs,
 ) -> Result<(), Failure> {
+    args.check_output()?;
     let client = args.consistency.of(client);
     let at = match args.at {
         None => None,
@@ -254,28 +273,28 @@ pub(super) async fn get<W: Write>(
         }
     };
     let options = ReadOptions { consistency: None, at };
-    let mut keys: Vec<Vec<u8>> = args.key.into_iter().map(OsString::into_vec).collect();
-    let key = match (keys.pop(), &args.output) {
-        (Some(key), _) if keys.is_empty() => key,
-        (_, Some(_)) => return Err(Failure::Usage("--output takes the value of a single key".to_owned())),
-        (last, None) => {
-            keys.extend(last);
-            return get_many(&client, printer, &keys, &options).await;
-        }
+    let keys: Vec<Vec<u8>> = args.key.into_iter().map(OsString::into_vec).collect();
+    let [key] = &keys[..] else { return get_many(&client, printer, &keys, &options).await };
+    match (args.output, printer.format()) {
+        (None, Format::Json) => Ok(printer.item(&client.get_item(key, &options).await?)?),
+        (output, _) => show_value(printer, output.as_deref(), &client.get(key, &options).await?.bytes),
+    }
+}
+
+/// Writes a bare value to `output`, or else to standard output.
+pub(super) fn show_value<W: Write>(
+    printer: &mut Printer<W>,
+    output: Option<&Path>,
+    value: &[u8],
+) -> Result<(), Failure> {
+    let path = match output {
+        Some(path) => path,
+        // Not `Looks`: CLICOLOR_FORCE must not change the bytes that a pipe gets.
+        None if io::stdout().is_terminal() => return Ok(printer.text(&printable_lines(value))?),
+        None => return Ok(printer.raw(value)?),
     };
-    let Some(path) = args.output else {
-        return match printer.format() {
-            // Not `Looks`: CLICOLOR_FORCE must not change the bytes that a pipe gets.
-            Format::Table if io::stdout().is_terminal() => {
-                Ok(printer.text(&printable_lines(&client.get(&key, &options).await?.bytes))?)
-            }
-            Format::Table => Ok(printer.raw(&client.get(&key, &options).await?.bytes)?),
-            Format::Json => Ok(printer.item(&client.get_item(&key, &options).await?)?),
-        };
-    };
-    let value = client.get(&key, &options).await?;
-    let file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&path);
-    file.and_then(|mut file| file.write_all(&value.bytes))
+    let file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+    file.and_then(|mut file| file.write_all(value))
         .map_err(|error| Failure::Undecided(format!("writing {}: {error}", path.display())))
 }
 

@@ -110,7 +110,10 @@ pub(super) fn run<W: Write>(
         }))?),
         Format::Table => {
             let is_held = report.epoch.is_none() && !report.checkpoints.is_empty();
-            printer.report(&report, &Terms { named: &named, is_held, doubt: None, archive: None })?;
+            printer.report(
+                &report,
+                &Terms { named: &named, is_held, doubt: None, archive: None, heads: None },
+            )?;
             let proven = match report.checkpoints.iter().max_by_key(|note| note.size) {
                 Some(note) => format!("proven up to record {} by a checkpoint of {}", note.size, note.origin),
                 None => "proven by its roots alone: no checkpoint covers it".to_owned(),

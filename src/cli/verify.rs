@@ -5,10 +5,15 @@
 mod archive;
 mod directory;
 mod evidence;
+mod heads;
 mod receipt;
 mod server;
 
-use std::{fs, io::Write, path::PathBuf};
+use std::{
+    fs,
+    io::Write,
+    path::{Path, PathBuf},
+};
 
 use clap::Args;
 use serde_json::{Value as Json, json};
@@ -20,6 +25,7 @@ pub(super) use self::{
 use super::{
     Asking, Failure, bar, place,
     print::{Format, Printer, printable},
+    visitor::quorum_of,
 };
 use crate::{
     proof::{
@@ -38,7 +44,8 @@ Exit codes:
   2  the arguments make no sense, or DIR holds no ledger, or the place no archive
   3  cannot tell yet: what is there is whole, but a checkpoint is newer: it covers records that are not sealed in DIR, \
 where perhaps none is; or a restore into DIR has not ended; or an earlier epoch of an archive holds records that the newest does not go on from; or a \
-server, or the disk, did not answer; or evidence is checked without --key, or its checkpoint ends before --until";
+server, or the disk, did not answer; or evidence is checked without --key, or its checkpoint ends before --until; or --key-map needs records \
+that are only in the archive";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -78,6 +85,12 @@ pub(super) struct VerifyArgs {
     /// Number of random records of a server to verify, in addition to the newest.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000))]
     samples: u64,
+    /// Also recompute every head of the key map in DIR or the archive, in a temporary directory.
+    #[arg(long)]
+    key_map: bool,
+    /// Let the key map's head at this position pass unchecked, to get past a false one; repeatable.
+    #[arg(long, value_name = "SEQ", requires = "key_map")]
+    accept_head: Vec<u64>,
     #[command(flatten)]
     expected: evidence::Expected,
 }
@@ -87,15 +100,19 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    let quorum = match args.witness.is_empty() {
-        true => None,
-        false => {
-            let quorum = Quorum::new(args.witness.clone(), args.quorum);
-            Some(quorum.map_err(|error| Failure::Usage(error.to_string()))?)
-        }
-    };
+    let quorum = quorum_of(&args.witness, args.quorum)?;
     let is_receipt = args.dir.as_deref().is_some_and(|path| path.exists() && !path.is_dir());
     let is_evidence = args.expected.is_given() || args.dir.as_deref().is_some_and(is_bundle);
+    if args.key_map {
+        let files = args.dir.as_deref().or(args.archive.as_deref().map(Path::new));
+        let Some(files) = files.filter(|_| !is_receipt && !is_evidence) else {
+            return Err(Failure::Usage(
+                "--key-map needs all records: give a data directory or --archive; for a server, run scribe monitor --key-map"
+                    .to_owned(),
+            ));
+        };
+        heads::check_place(files)?;
+    }
     if is_receipt || is_evidence {
         if !args.checkpoint.is_empty() {
             return Err(Failure::Usage(

@@ -123,7 +123,7 @@ struct RawSeq {
     seq: u64,
 }
 
-fn parse<'a, T: Deserialize<'a>>(what: &str, body: &'a [u8]) -> Result<T, ClientError> {
+pub(super) fn parse<'a, T: Deserialize<'a>>(what: &str, body: &'a [u8]) -> Result<T, ClientError> {
     serde_json::from_slice(body).map_err(|error| {
         ClientError::local(BAD_ANSWER, format!("the answer to {what} is not what was expected: {error}"))
     })

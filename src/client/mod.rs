@@ -23,6 +23,7 @@ pub(crate) mod etcd;
 mod exchange;
 mod failover;
 mod grpc;
+mod key_proofs;
 mod matching;
 mod path;
 mod records;
@@ -40,7 +41,6 @@ use hyper::{
 };
 use serde_json::Value as Json;
 
-pub(crate) use self::records::RecordFilter;
 pub use self::{
     answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},
     credentials::{API_KEY_VARIABLE, find_api_key},
@@ -53,6 +53,10 @@ use self::{
     error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},
     exchange::{Pool, pool},
     failover::Failover,
+};
+pub(crate) use self::{
+    key_proofs::{heads_path, read_heads},
+    records::RecordFilter,
 };
 pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{

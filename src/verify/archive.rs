@@ -41,7 +41,7 @@ use crate::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, Store, Tip, Trouble,
         fence::{self, Claim},
-        layout,
+        fetched, layout,
         manifest::{self, Fork},
     },
     error::{Code, Error, Result},
@@ -302,6 +302,18 @@ impl Archived {
             left_behind: self.left_behind(),
             damaged_earlier: self.damaged_earlier(),
         })
+    }
+
+    /// Fetches the segment with this number. Its bytes are those that its entry names.
+    pub(crate) fn segment(&self, runtime: &Handle, number: u64) -> Result<Segment> {
+        let entry = self.entry(number)?;
+        let file = runtime.block_on(fetched::fetch(&*self.store, &entry.object))?;
+        Segment::from_file(file, &self.path(entry), Arc::clone(&self.cache))
+    }
+
+    fn entry(&self, number: u64) -> Result<&Entry> {
+        let entry = usize::try_from(number).ok().and_then(|at| self.entries.get(at));
+        entry.ok_or_else(|| Error::new(Code::Internal, format!("there is no entry {number}")))
     }
 
     /// Records of earlier epochs that this one does not go on from.

@@ -12,12 +12,14 @@
 //!
 //! server      Remembered ─► Visit: signature ─► consistency ─► samples ─► Remembered
 //!             state file     /checkpoint       /proofs/…      /proofs/…, /records/…
+//!
+//! heads       proven leaves or records ─► key map ─► each head again      with --key-map, after any of the first three
 //! ```
 //!
 //! Takes files through the seam of `env`, or a server's answers as bytes, and gives a verdict that names the first
 //! thing that is wrong. This module changes nothing in a directory that it checks, takes no lock and runs no stage. Of
 //! the project it uses `proof` (hashes, proofs, signatures), `segment` (the file format), `archive` (objects and their
-//! names), `env` (the disk), and the spellings of `events` and `wire`, and nothing that a server runs:
+//! names), `key_map` (runs of key hashes), `env` (the disk), and the spellings of `events` and `wire`, and nothing that a server runs:
 //! `tests/architecture.rs` sees to it.
 
 mod answers;
@@ -25,6 +27,7 @@ mod archive;
 mod chain;
 mod directory;
 pub(crate) mod evidence;
+pub(crate) mod heads;
 mod in_turn;
 mod links;
 mod listing;

@@ -9,11 +9,13 @@ use serde_json::json;
 
 use super::{
     Format, Printer,
+    heads::heads_json,
     verdict::{escaped, utc},
 };
 use crate::{
     proof::Hash,
     types::{Op, TimestampMs},
+    verify::heads::Tally,
 };
 
 /// An entry that was watched for.
@@ -42,6 +44,8 @@ pub struct Monitored<'a> {
     pub new: u64,
     /// Whether they could be looked at, and not only their hashes.
     pub has_entries: bool,
+    /// The heads of the key map, where they were checked.
+    pub(crate) heads: Option<&'a Tally>,
     /// Where the checkpoint is remembered.
     pub state: &'a Path,
 }
@@ -66,12 +70,16 @@ impl<W: Write> Printer<W> {
 
     /// What was checked.
     pub(in crate::cli) fn monitored(&mut self, seen: &Monitored<'_>) -> io::Result<()> {
-        let Monitored { origin, size, root, signers, new, has_entries, state } = seen;
+        let Monitored { origin, size, root, signers, new, has_entries, heads, state } = seen;
         if self.format == Format::Json {
-            return self.line(&json!({
+            let mut document = json!({
                 "verified": true, "origin": origin, "size": size, "root": root, "signers": signers, "new": new,
                 "entries_checked": has_entries, "state": state.display().to_string(),
-            }));
+            });
+            if let Some(heads) = heads {
+                document["key_map"] = heads_json(heads);
+            }
+            return self.line(&document);
         }
         writeln!(self.out, "verified {size} entries of {}, {new} of them new, root {root}", escaped(origin))?;
         writeln!(self.out, "  signed by {}", escaped(&signers.join(", ")))?;
@@ -80,6 +88,9 @@ impl<W: Write> Printer<W> {
                 self.out,
                 "  not covered: what is in the entries, since --hashes-only checks their hashes only"
             )?;
+        }
+        if let Some(heads) = heads {
+            self.heads(heads)?;
         }
         writeln!(self.out, "  state saved in {}", escaped(&state.display().to_string()))
     }

@@ -9,10 +9,10 @@ use std::{
 
 use serde_json::{Value as Json, json};
 
-use super::{Format, Printer, printable};
+use super::{Format, Printer, heads::heads_json, printable};
 use crate::{
     proof::{Hash, key::VerifierKey},
-    verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report},
+    verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, heads::Tally},
 };
 
 /// A visit to a server in which everything held.
@@ -52,12 +52,14 @@ pub(in crate::cli) struct Terms<'a> {
     pub(in crate::cli) doubt: Option<&'a str>,
     /// An archive that lies in the directory and was not looked at.
     pub(in crate::cli) archive: Option<&'a Path>,
+    /// The heads of the key map, where they were checked.
+    pub(in crate::cli) heads: Option<&'a Tally>,
 }
 
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
-        let Terms { named, is_held, doubt, archive } = terms;
+        let Terms { named, is_held, doubt, archive, heads } = terms;
         if self.format == Format::Json {
             let mut document = report_json(report, named);
             if let Some(doubt) = doubt {
@@ -66,6 +68,9 @@ impl<W: Write> Printer<W> {
             }
             if let Some(archive) = archive {
                 document["not_covered"]["archive"] = archive.display().to_string().into();
+            }
+            if let Some(heads) = heads {
+                document["key_map"] = heads_json(heads);
             }
             return self.line(&document);
         }
@@ -97,6 +102,9 @@ impl<W: Write> Printer<W> {
                 "  trusting the {} verifier keys that the ledger itself names: compare them, or pin them with --key",
                 named.len()
             )?;
+        }
+        if let Some(heads) = heads {
+            self.heads(heads)?;
         }
         if let (Some(first), Some(last)) = (report.cold.first(), report.cold.last()) {
             writeln!(

@@ -7,6 +7,7 @@ use tokio::runtime::Runtime;
 use super::{
     VerifyArgs,
     directory::{cannot_tell, failure, keys_named_by, note},
+    heads,
 };
 use crate::{
     archive::Epoch,
@@ -42,6 +43,8 @@ pub(super) fn verify<W: Write>(
         archived.verify(runtime.handle(), &notes, threads, progress, &LookOnly)
     };
     let report = bar::beside(archived.records(), check).map_err(failure)?;
+    let segment = |number| archived.segment(runtime.handle(), number);
+    let heads = args.key_map.then(|| heads::check(args, &report, segment)).transpose()?;
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));
     }
@@ -56,6 +59,7 @@ pub(super) fn verify<W: Write>(
             is_held: !args.checkpoint.is_empty(),
             doubt: doubt.as_deref(),
             archive: None,
+            heads: heads.as_ref(),
         },
     )?;
     doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use super::VerifyArgs;
+use super::{VerifyArgs, heads};
 use crate::{
     cli::{
         Failure, bar,
@@ -62,6 +62,10 @@ pub(super) fn verify<W: Write>(
     }
     let check = |threads, progress: &Progress| plan.verify(&notes, threads, progress);
     let report = bar::beside(plan.records(), check).map_err(failure)?;
+    // A stub has leaf hashes, which do not show whose keys they are of.
+    let heads = (args.key_map && report.cold.is_empty())
+        .then(|| heads::check(args, &report, |number| plan.segment(number)));
+    let heads = heads.transpose()?;
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));
     }
@@ -72,10 +76,25 @@ pub(super) fn verify<W: Write>(
             dir.display()
         )
     });
+    let doubt = doubt.or_else(|| {
+        (args.key_map && heads.is_none()).then(|| {
+            format!(
+                "cannot tell whether the key map's heads are true: the records of {} segments are only in the archive. Run \
+                 scribe verify --archive --key-map, or scribe monitor --key-map",
+                report.cold.len()
+            )
+        })
+    });
     let is_held = !report.checkpoints.is_empty();
     // A node's own, where it is not told of another place.
     let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());
-    let terms = Terms { named: &named, is_held, doubt: doubt.as_deref(), archive: archive.as_deref() };
+    let terms = Terms {
+        named: &named,
+        is_held,
+        doubt: doubt.as_deref(),
+        archive: archive.as_deref(),
+        heads: heads.as_ref(),
+    };
     printer.report(&report, &terms)?;
     doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))
 }

@@ -2,13 +2,13 @@
 //!
 //! Threads take segments in order and finish them in any; the chain is followed behind them without a gap.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use tokio::runtime::Handle;
 
 use super::{Archived, Keeper};
 use crate::{
-    archive::{Entry, fetched, layout},
+    archive::{Entry, layout},
     error::{Code, Error, Result},
     proof::Hash,
     segment::{Segment, SegmentSummary},
@@ -41,7 +41,7 @@ pub(super) fn all(
 ) -> Result<Walked> {
     let walk = Walk { archived, runtime, keeper, sizes, progress };
     let mut found = Walked::default();
-    let segment = |number| walk.segment(walk.entry(number)?);
+    let segment = |number| walk.segment(number);
     in_turn::all(archived.entries.len() as u64, threads.max(THREADS_MIN), segment, |number, verified| {
         let (summary, roots, links) = verified;
         found.roots.extend(roots);
@@ -77,23 +77,19 @@ pub(super) struct Walked {
 }
 
 impl<K: Keeper> Walk<'_, K> {
-    fn entry(&self, number: u64) -> Result<&Entry> {
-        let entry = usize::try_from(number).ok().and_then(|at| self.archived.entries.get(at));
-        entry.ok_or_else(|| Error::new(Code::Internal, format!("there is no entry {number}")))
-    }
-
     /// Goes on behind the last one without a gap.
     fn follow(&self, found: &mut Walked) -> Result<(), (u64, Error)> {
         loop {
             let number = found.chain.segments;
             let Some(summary) = found.waiting.remove(&number) else { return Ok(()) };
-            let path = self.entry(number).map(|entry| self.archived.path(entry));
+            let path = self.archived.entry(number).map(|entry| self.archived.path(entry));
             path.and_then(|path| found.chain.follow(&summary, &path)).map_err(|error| (number, error))?;
         }
     }
 
-    /// Verifies an entry's segment.
-    fn segment(&self, entry: &Entry) -> Result<Verified> {
+    /// Verifies a segment.
+    fn segment(&self, number: u64) -> Result<Verified> {
+        let entry = self.archived.entry(number)?;
         if let Some(segment) = self.keeper.at_hand(entry)? {
             match self.verify(entry, &segment) {
                 Err(error) if error.code() == Code::Corrupt => {
@@ -102,9 +98,7 @@ impl<K: Keeper> Walk<'_, K> {
                 outcome => return outcome,
             }
         }
-        let Archived { store, cache, .. } = self.archived;
-        let file = self.runtime.block_on(fetched::fetch(&**store, &entry.object))?;
-        let segment = Segment::from_file(file, &self.archived.path(entry), Arc::clone(cache))?;
+        let segment = self.archived.segment(self.runtime, number)?;
         let outcome = self.verify(entry, &segment)?;
         self.keeper.keep(entry, &segment)?;
         Ok(outcome)

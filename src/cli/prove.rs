@@ -1,0 +1,140 @@
+//! `scribe get --prove` and `scribe history --prove`: answers that are proven complete, or none.
+//!
+//! Nothing is printed before all of it is proven. Positions, operations and times come from proven leaves.
+
+mod leaves;
+mod session;
+
+use std::{io::Write, path::PathBuf, time::Duration};
+
+use clap::Args;
+
+use self::session::{Session, Until};
+use super::{
+    Asking, Failure,
+    print::{Format, Printer, printable},
+    records::{GetArgs, HistoryArgs, show_value},
+    seconds,
+};
+use crate::{
+    client::{ClientError, Item, Version},
+    proof::{cosignature::WitnessKey, key::VerifierKey},
+};
+
+#[derive(Debug, Args)]
+pub(super) struct ProofArgs {
+    /// Prove that the answer is complete: the newest value, the key's absence, or every version. Needs
+    /// ledger.key_proofs on the server.
+    #[arg(long)]
+    pub prove: bool,
+    /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
+    #[arg(long = "key", value_name = "VKEY", requires = "prove")]
+    verifier_keys: Vec<VerifierKey>,
+    /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
+    #[arg(long, value_name = "VKEY", requires = "prove")]
+    witness: Vec<WitnessKey>,
+    /// Number of witness cosignatures required; defaults to all.
+    #[arg(long, value_name = "N", requires = "witness")]
+    quorum: Option<usize>,
+    /// Maximum age of the cosignatures, which bounds how old the answer can be.
+    #[arg(long, value_name = "SECS", value_parser = seconds, requires = "witness")]
+    max_age: Option<Duration>,
+    /// Where the newest checkpoint is remembered; default the file that `scribe verify` uses.
+    #[arg(long, value_name = "FILE", requires = "prove")]
+    state: Option<PathBuf>,
+}
+
+pub(super) async fn get<W: Write>(
+    asking: &Asking,
+    printer: &mut Printer<W>,
+    args: GetArgs,
+) -> Result<(), Failure> {
+    args.check_output()?;
+    let keys: Vec<&[u8]> = args.key.iter().map(|key| key.as_encoded_bytes()).collect();
+    refuse_empty(&keys)?;
+    let read = async |session: &mut Session<'_>| {
+        let until = match args.at {
+            Some(moment) => session.until_after(moment, keys[0]).await?,
+            None => Until::Newest,
+        };
+        let mut found = Vec::new();
+        for key in &keys {
+            let (versions, to) = session.versions(key, until, 1).await?;
+            found.push(item(key, versions.into_iter().next(), to));
+        }
+        Ok(found)
+    };
+    let is_told = printer.format() == Format::Table;
+    let found = session::run(asking, &args.consistency, &args.proof, is_told, read).await?;
+    if let [one] = &found[..] {
+        let item = one.as_ref().map_err(|why| not_found(why))?;
+        return match (&args.output, printer.format()) {
+            (None, Format::Json) => Ok(printer.item(item)?),
+            (output, _) => show_value(printer, output.as_deref(), item.value.as_deref().unwrap_or_default()),
+        };
+    }
+    printer.begin_items(false)?;
+    let mut without = Vec::new();
+    for (key, item) in keys.iter().zip(&found) {
+        match item {
+            Ok(item) => printer.list_item(item)?,
+            Err(why) => without.push(format!("{} is {why}", printable(key, usize::MAX))),
+        }
+    }
+    printer.end_items(None)?;
+    if without.is_empty() { Ok(()) } else { Err(not_found(&without.join("; "))) }
+}
+
+pub(super) async fn history<W: Write>(
+    asking: &Asking,
+    printer: &mut Printer<W>,
+    args: HistoryArgs,
+) -> Result<(), Failure> {
+    let key = args.key.as_encoded_bytes();
+    refuse_empty(&[key])?;
+    let read = async |session: &mut Session<'_>| {
+        let until = match args.before {
+            Some(moment) => session.until_before(moment, key).await?,
+            None => Until::Newest,
+        };
+        session.versions(key, until, args.limit).await
+    };
+    let is_told = printer.format() == Format::Table;
+    let (versions, to) = session::run(asking, &args.consistency, &args.proof, is_told, read).await?;
+    // With `--before`, the proof says nothing of later versions: the key may exist.
+    if versions.is_empty() && args.before.is_none() {
+        return Err(not_found(&never_written(to)));
+    }
+    Ok(printer.history(key, &versions)?)
+}
+
+fn refuse_empty(keys: &[&[u8]]) -> Result<(), Failure> {
+    match keys.iter().any(|key| key.is_empty()) {
+        true => Err(Failure::Usage("a key has at least one byte".to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// The key's value, given its newest version among the first `to` records; or why it has none.
+fn item(key: &[u8], newest: Option<Version>, to: u64) -> Result<Item, String> {
+    match newest {
+        Some(Version { seq, timestamp_ms, value: value @ Some(_), .. }) => {
+            Ok(Item { key: key.to_vec().into(), value, seq, timestamp_ms })
+        }
+        Some(Version { seq, .. }) => {
+            Err(format!("proven absent, deleted at position {seq} of the first {to} records"))
+        }
+        None => Err(never_written(to)),
+    }
+}
+
+fn never_written(to: u64) -> String {
+    format!("proven absent, never written in the first {to} records")
+}
+
+/// The failure of an unproven `get`. Scripts tell it from a lie, which has the same exit code, by its problem type: no
+/// server's 404 is passed on as one.
+fn not_found(why: &str) -> Failure {
+    let problem = serde_json::json!({ "type": "not-found", "detail": format!("key not found: {why}") });
+    Failure::Call(ClientError::from_answer(404, None, problem.to_string().as_bytes()))
+}

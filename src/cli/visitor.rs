@@ -1,0 +1,352 @@
+//! What the commands that verify a server share: whose signatures count, the remembered checkpoint, witnesses, evidence.
+//!
+//! The calls are here, the judgement is `crate::verify`'s. What cannot be asked (no connection, an overloaded
+//! server) is a failure and no verdict; what is answered and does not hold is, and both notes are kept.
+
+use std::{
+    io::ErrorKind,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use serde_json::Value as Json;
+use tokio::time::{Instant, sleep};
+
+use super::{Failure, home, lag, patience::within_rate_limit};
+use crate::{
+    client::{Client, ClientError, error::BAD_ANSWER},
+    env::{Env, real::real_env},
+    error::{Code, Error},
+    proof::{
+        ProofError,
+        cosignature::{Quorum, WitnessKey},
+        key::VerifierKey,
+    },
+    verify::{
+        ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
+    },
+};
+
+/// How long a server has, at most, to have its newest checkpoint cosigned.
+const WITNESSES_PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long a member may take to catch up, and another verifier to unlock the state file.
+const LAG_PATIENCE: Duration = Duration::from_secs(2);
+
+/// The pause between two tries.
+pub(super) const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// Why a visit ended early.
+pub(super) enum Trouble {
+    /// The server cannot be believed.
+    Distrust(Distrust),
+    /// The server could not be asked.
+    Failure(Failure),
+}
+
+impl From<Distrust> for Trouble {
+    fn from(why: Distrust) -> Self {
+        Self::Distrust(why)
+    }
+}
+
+impl From<ProofError> for Trouble {
+    fn from(error: ProofError) -> Self {
+        Self::Distrust(error.into())
+    }
+}
+
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Self {
+        Self::Failure(failure)
+    }
+}
+
+impl From<ClientError> for Trouble {
+    fn from(error: ClientError) -> Self {
+        // A missing key or grant says nothing about the ledger.
+        let refused =
+            error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));
+        if error.slug() == BAD_ANSWER || (refused && !error.is_retryable()) {
+            // The server has signed for what it was asked about.
+            return Self::Distrust(Distrust(format!("it does not show what it has signed for: {error}")));
+        }
+        Self::Failure(no_verdict(error))
+    }
+}
+
+/// A server's checkpoint, and what is remembered of its log.
+pub(super) struct Visitor<'a> {
+    client: &'a Client,
+    url: &'a str,
+    /// The keys that the user has pinned.
+    keys: &'a [VerifierKey],
+    pub env: Env,
+    /// The state file.
+    pub path: PathBuf,
+    remembered: Option<Remembered>,
+    note: Bytes,
+}
+
+impl<'a> Visitor<'a> {
+    /// Fetches the checkpoint and reads the state file. A member that is behind gets a moment to catch up.
+    pub async fn begin(
+        client: &'a Client,
+        url: &'a str,
+        keys: &'a [VerifierKey],
+        state: Option<&Path>,
+        patience: Duration,
+    ) -> Result<Self, Failure> {
+        let env = real_env();
+        let mut note = checkpoint(client).await?;
+        let origin = Visit::origin_of(&note)
+            .map_err(|why| Failure::Failed(format!("verification of {url} failed: {why}")))?;
+        let path = match state {
+            Some(path) => path.to_owned(),
+            None => home::directory("checkpoints")?.join(Remembered::file_name(&origin)),
+        };
+        let remembered = Remembered::load(&*env.io, &path).map_err(state_failure)?;
+        if let Some(remembered) = &remembered {
+            // Another client may have advanced the state since `note` was fetched: only a later answer counts as too small.
+            let keys = if keys.is_empty() { remembered.keys() } else { keys };
+            let deadline = Instant::now() + LAG_PATIENCE.min(patience);
+            while Instant::now() < deadline && lag::smaller_size(&note, keys, remembered).is_some() {
+                sleep(LOOK_EVERY).await;
+                note = checkpoint(client).await?;
+            }
+            lag::rule_out(&note, keys, remembered, async |path| client.get_bytes(path).await).await?;
+        }
+        Ok(Self { client, url, keys, env, path, remembered, note })
+    }
+
+    /// Checks that the checkpoint is signed, and continues the remembered one.
+    pub async fn visit(&self) -> Result<Visit, Trouble> {
+        let believed = match (self.keys, &self.remembered) {
+            ([], Some(remembered)) => remembered.keys().to_vec(),
+            ([], None) => keys(get(self.client, "/api/v1/keys").await?)?,
+            (given, _) => given.to_vec(),
+        };
+        let visit = Visit::open(&self.note, believed, self.remembered.as_ref())?;
+        check_growth(self.client, &visit).await?;
+        Ok(visit)
+    }
+
+    /// Puts a later checkpoint into the evidence, in place of the first.
+    pub fn served(&mut self, later: &Visit) {
+        self.note = later.clone().remember().note().to_owned().into();
+    }
+
+    /// Stores the checkpoint of [`Visitor::visit`], or one that continues it. Call it once.
+    pub async fn remember(&mut self, visit: &Visit) -> Result<(), Trouble> {
+        remember(self.client, &self.env, &self.path, &mut self.remembered, &visit.clone().remember()).await
+    }
+
+    /// What a command ends with. Of a lie the evidence is kept, with the server's `answers` unless they are null.
+    pub fn verdict(&self, trouble: Trouble, answers: Json) -> Failure {
+        let why = match trouble {
+            Trouble::Failure(failure) => return failure,
+            Trouble::Distrust(why) => why,
+        };
+        let served = String::from_utf8_lossy(&self.note);
+        let remembered = self.remembered.as_ref();
+        let evidence = Evidence { server: self.url, found: &why.0, remembered, served: &served, answers };
+        let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, &self.path, &evidence).map_or_else(
+            |error| error.to_string(),
+            |kept| format!("what it has signed, and what is remembered, is kept in {}", kept.display()),
+        );
+        Failure::Failed(format!("verification of {} failed: {why}; {kept}", self.url))
+    }
+}
+
+/// The quorum of `--witness` and `--quorum`; none without witnesses.
+pub(super) fn quorum_of(witnesses: &[WitnessKey], count: Option<usize>) -> Result<Option<Quorum>, Failure> {
+    let quorum = (!witnesses.is_empty()).then(|| Quorum::new(witnesses.to_vec(), count));
+    quorum.transpose().map_err(|error| Failure::Usage(error.to_string()))
+}
+
+/// Replaces `known` with `verified` in the state file, which other verifiers share. A checkpoint that one of them has
+/// stored meanwhile must be consistent with `verified`, and the larger of the two stays.
+async fn remember(
+    client: &Client,
+    env: &Env,
+    path: &Path,
+    known: &mut Option<Remembered>,
+    verified: &Remembered,
+) -> Result<(), Trouble> {
+    let open = |newer: &Remembered, older: &Remembered| {
+        Visit::open(newer.note().as_bytes(), newer.keys().to_vec(), Some(older))
+    };
+    loop {
+        let lock = lock_state(env, path).await?;
+        let stored = Remembered::load(&*env.io, path).map_err(state_failure)?;
+        let Some(stored) = stored.filter(|stored| Some(stored) != known.as_ref()) else {
+            return Ok(verified.store(&*env.io, &*env.rng, path).map_err(state_failure)?);
+        };
+        drop(lock);
+        let stored = &*known.insert(stored);
+        if stored.checkpoint().size() <= verified.checkpoint().size() {
+            check_growth(client, &open(verified, stored)?).await?;
+            continue;
+        }
+        let visit = open(stored, verified)?;
+        if let Some((from, to)) = visit.growth() {
+            // This member has not signed the larger checkpoint, so a missing proof is no lie.
+            let answer = get(client, &consistency_path(from, to)).await.map_err(no_verdict)?;
+            visit.check_growth(&ConsistencyAnswer::read(answer)?)?;
+        }
+        return Ok(());
+    }
+}
+
+async fn lock_state(env: &Env, path: &Path) -> Result<Box<dyn Send + Sync>, Failure> {
+    let failed = |error| state_failure(Error::io(format!("locking {}", path.display()), &error));
+    path.parent().map_or(Ok(()), |dir| env.io.create_dir_all(dir)).map_err(failed)?;
+    let deadline = Instant::now() + LAG_PATIENCE;
+    loop {
+        match env.io.lock(&path.with_added_extension("lock")) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock && Instant::now() < deadline => {
+                sleep(Duration::from_millis(2)).await;
+            }
+            locked => return locked.map_err(failed),
+        }
+    }
+}
+
+/// A state file that cannot be read or written says nothing about the ledger.
+fn state_failure(error: Error) -> Failure {
+    match error.code() {
+        Code::Corrupt => Failure::Failed(error.to_string()),
+        _ => Failure::Undecided(error.to_string()),
+    }
+}
+
+/// Waits for a checkpoint that enough witnesses have cosigned and that covers what the server has shown. With `age_max`, older
+/// cosignatures do not count.
+pub(super) async fn look_for_cosigned(
+    client: &Client,
+    visit: &Visit,
+    quorum: &Quorum,
+    age_max: Option<Duration>,
+    patience: Duration,
+) -> Result<CosignedCheckpoint, Trouble> {
+    let (patience, clock) = (patience.min(WITNESSES_PATIENCE), real_env().clock);
+    let shown = visit.checkpoint().size();
+    let deadline = Instant::now() + patience;
+    loop {
+        let answer = get(client, "/api/v1/checkpoints/cosigned").await?;
+        let notes = answer["checkpoints"].as_array().into_iter().flatten().filter_map(Json::as_str);
+        // The newest one that has enough of these witnesses; those before it have others.
+        let mut why = Distrust("the server has no checkpoint that witnesses have cosigned".to_owned());
+        let cosigned = notes.into_iter().find_map(|note| {
+            let cosigned = visit.open_cosigned(note.as_bytes(), quorum);
+            let fresh = cosigned
+                .and_then(|cosigned| check_age(cosigned, quorum.count_min(), age_max, clock.now_ms()));
+            fresh.map_err(|distrust| why = distrust).ok()
+        });
+        if let Some(cosigned) = &cosigned {
+            let size = cosigned.checkpoint.size();
+            if size >= shown {
+                // Every tree goes on from the empty one.
+                let answer = match size > shown && shown > 0 {
+                    true => {
+                        let path = consistency_path(shown, size);
+                        Some(ConsistencyAnswer::read(get(client, &path).await?)?)
+                    }
+                    false => None,
+                };
+                if size == shown || answer.is_some() {
+                    visit.check_cosigned(cosigned, answer.as_ref())?;
+                }
+                return Ok(cosigned.clone());
+            }
+            why = Distrust(format!("witnesses have cosigned {size} of its {shown} records"));
+        }
+        if Instant::now() > deadline {
+            return Err(Trouble::Failure(Failure::Undecided(format!(
+                "cannot tell whether others see the same log: {why}, and no more within {} s; `witnesses` in the server's \
+                 status says why",
+                patience.as_secs_f64()
+            ))));
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Passes a checkpoint on if `count_min` of its cosignatures are at most `age_max` old.
+fn check_age(
+    cosigned: CosignedCheckpoint,
+    count_min: usize,
+    age_max: Option<Duration>,
+    now_ms: u64,
+) -> Result<CosignedCheckpoint, Distrust> {
+    let Some(age_max) = age_max else { return Ok(cosigned) };
+    // Cosignatures have whole seconds.
+    let age = |secs: u64| Duration::from_secs((now_ms / 1_000).saturating_sub(secs));
+    let fresh = cosigned.by.iter().filter(|(_, secs)| age(*secs) <= age_max).count();
+    if fresh < count_min {
+        return Err(Distrust(format!(
+            "{fresh} cosignatures are within --max-age, and {count_min} are needed"
+        )));
+    }
+    Ok(cosigned)
+}
+
+pub(super) async fn check_growth(client: &Client, visit: &Visit) -> Result<(), Trouble> {
+    let Some((from, to)) = visit.growth() else { return Ok(()) };
+    let answer = get(client, &consistency_path(from, to)).await?;
+    Ok(visit.check_growth(&ConsistencyAnswer::read(answer)?)?)
+}
+
+fn consistency_path(from: u64, to: u64) -> String {
+    format!("/api/v1/proofs/consistency?from={from}&to={to}")
+}
+
+pub(super) async fn checkpoint(client: &Client) -> Result<Bytes, Failure> {
+    within_rate_limit(|| client.get_bytes("/checkpoint")).await.map_err(no_verdict)
+}
+
+pub(super) async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
+    despite_lag(|| client.get_json(path)).await
+}
+
+/// Retries a refusal briefly: behind a load balancer, the member that answers may lag the one that served the checkpoint.
+pub(super) async fn despite_lag<T, F>(call: impl Fn() -> F) -> Result<T, ClientError>
+where
+    F: Future<Output = Result<T, ClientError>>,
+{
+    let deadline = Instant::now() + LAG_PATIENCE;
+    loop {
+        match within_rate_limit(&call).await {
+            Err(error) if matches!(error.status(), Some(400 | 404)) && Instant::now() < deadline => {
+                sleep(LOOK_EVERY).await;
+            }
+            answer => return answer,
+        }
+    }
+}
+
+/// A server that does not answer is no liar.
+pub(super) fn no_verdict(error: ClientError) -> Failure {
+    match error.into() {
+        Failure::Call(error) => Failure::Undecided(format!("cannot tell: {error}")),
+        usage => usage,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proof::{Hash, checkpoint::Checkpoint};
+
+    #[test]
+    fn a_quorum_of_cosignatures_has_to_be_fresh() {
+        let checkpoint = Checkpoint::new("log", 1, Hash::of(b"root")).unwrap();
+        let cosigned = CosignedCheckpoint { checkpoint, by: vec![("a".into(), 940), ("b".into(), 990)] };
+        let passes = |count_min, secs: Option<u64>| {
+            check_age(cosigned.clone(), count_min, secs.map(Duration::from_secs), 1_000_500).is_ok()
+        };
+        assert!(passes(2, None) && passes(2, Some(60)) && passes(1, Some(10)));
+        assert!(!passes(2, Some(59)) && !passes(1, Some(9)));
+    }
+}
