@@ -17,6 +17,9 @@ use support::programs;
 pub const SEGMENTS: u64 = 4;
 pub const SEGMENT_RECORDS: u64 = 700;
 
+/// A record's operation, key and value.
+pub type Row = (Op, Vec<u8>, Vec<u8>);
+
 /// A directory of segments and what is in it.
 pub struct Built {
     pub dir: tempfile::TempDir,
@@ -32,11 +35,21 @@ impl Built {
 
     /// Another ledger of the same shape.
     pub fn with_seed(seed: u64) -> Self {
+        let row = |seq: u64| {
+            let op = if seq % 11 == 5 { Op::Delete } else { Op::Put };
+            let key = format!("key-{}", seq * 7919 % 1_000).into_bytes();
+            (op, key, if op == Op::Put { value(seq, seed) } else { Vec::new() })
+        };
+        Self::of(&(0..SEGMENTS * SEGMENT_RECORDS).map(row).collect::<Vec<_>>())
+    }
+
+    /// These records, which fill the four segments.
+    pub fn of(rows: &[Row]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mut tree = Growth::default();
         let mut roots = vec![tree.root()];
         for id in 0..SEGMENTS {
-            write_segment(dir.path(), id, seed, &mut tree, &mut roots);
+            write_segment(dir.path(), id, rows, &mut tree, &mut roots);
         }
         Self { dir, roots }
     }
@@ -67,7 +80,7 @@ fn value(seq: u64, seed: u64) -> Vec<u8> {
     (0..bytes as u64).map(|at| (at * 31 + seq * 7 + seed) as u8).collect()
 }
 
-fn write_segment(dir: &Path, id: u64, seed: u64, tree: &mut Growth, roots: &mut Vec<Hash>) {
+fn write_segment(dir: &Path, id: u64, rows: &[Row], tree: &mut Growth, roots: &mut Vec<Hash>) {
     let first = id * SEGMENT_RECORDS;
     let head =
         SegmentHead { id: SegmentId(id), first_seq: Seq(first), feature_level: 1, segment_bytes: 1 << 16 };
@@ -76,13 +89,11 @@ fn write_segment(dir: &Path, id: u64, seed: u64, tree: &mut Growth, roots: &mut 
     let frontier_before = tree.frontier().encode();
     let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
     for seq in first..first + SEGMENT_RECORDS {
-        let op = if seq % 11 == 5 { Op::Delete } else { Op::Put };
-        let key = format!("key-{}", seq * 7919 % 1_000);
-        let value = if op == Op::Put { value(seq, seed) } else { Vec::new() };
+        let (op, key, value) = &rows[seq as usize];
+        let (op, key, value) = (*op, &key[..], &value[..]);
         let timestamp_ms = 1_700_000_000_000 + seq / 10;
-        let leaf = Leaf::of(op, Seq(seq), timestamp_ms, key.as_bytes(), &value);
+        let leaf = Leaf::of(op, Seq(seq), timestamp_ms, key, value);
         let value_commitment = (value.len() >= COMMITMENT_BYTES_MIN).then_some(&leaf.value_commit.0);
-        let (key, value) = (key.as_bytes(), &value[..]);
         let record = RecordRef { seq: Seq(seq), op, timestamp_ms, key, value, value_commitment };
         writer.push(&record, &leaf.hash().0).unwrap();
         tree.append(leaf.hash(), |level, root| match level {

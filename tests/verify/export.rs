@@ -6,7 +6,7 @@ use std::{
     net::{Shutdown, TcpListener, TcpStream},
     os::unix::fs::PermissionsExt,
     path::PathBuf,
-    process::Output,
+    process::{Command, Output},
     thread,
 };
 
@@ -28,19 +28,28 @@ pub struct Site {
 
 impl Site {
     pub fn start() -> Self {
+        Self::with(&[])
+    }
+
+    pub fn with(settings: &[(&str, &str)]) -> Self {
         let home = tempfile::tempdir().unwrap();
-        Self { node: Spec::new(home.path(), 1).start_ready(), home }
+        Self { node: Spec::new(home.path(), 1).with(settings).start_ready(), home }
     }
 
     pub fn append(&self, stream: &str, lines: &[u8]) {
         self.node.call("POST", &format!("/api/v1/events/{stream}"), &[], lines).is(200);
     }
 
-    #[track_caller]
-    pub fn scribe(&self, arguments: &str, code: i32) -> Output {
+    pub fn command(&self, arguments: &str) -> Command {
         let mut command = programs::scribe();
         command.env("SCRIBE_SERVER", self.node.url()).current_dir(self.home.path());
-        let output = command.args(arguments.split_whitespace()).output().unwrap();
+        command.args(arguments.split_whitespace());
+        command
+    }
+
+    #[track_caller]
+    pub fn scribe(&self, arguments: &str, code: i32) -> Output {
+        let output = self.command(arguments).output().unwrap();
         exits_with(&output, code);
         output
     }

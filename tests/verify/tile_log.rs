@@ -1,12 +1,12 @@
 //! A public log as C2SP's tlog-tiles describes one: signed checkpoints, tiles and bundles of entries, and nothing else. Or one
-//! that lies in one way at a time.
+//! that lies in one way at a time, or a ledger with its list of heads.
 
 use std::{
     io::{BufRead, BufReader, Write},
     net::{Shutdown, SocketAddr, TcpListener, TcpStream},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     thread,
 };
@@ -17,6 +17,8 @@ use scribe_ledger::proof::{
     checkpoint::Checkpoint,
     hash::{leaf_hash, node_hash},
     key::Signer,
+    key_map::HeadAt,
+    leaf::Leaf,
     note::Note,
 };
 
@@ -40,10 +42,19 @@ pub enum Lie {
     KeyName,
 }
 
-#[derive(Clone, Copy, Debug)]
+/// The leaves of a Scribe ledger, and the heads that its server lists.
+#[derive(Debug)]
+pub struct Ledger {
+    pub leaves: Vec<Leaf>,
+    pub heads: Vec<HeadAt>,
+}
+
+#[derive(Clone, Debug)]
 struct Shown {
     size: u64,
     lie: Lie,
+    ledger: Option<Arc<Ledger>>,
+    bundles_served: Arc<AtomicU64>,
 }
 
 /// Serves below `/mock` until it is dropped. `/moved` redirects there, and other paths to themselves.
@@ -57,7 +68,12 @@ impl TileLog {
     pub fn start(size: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap();
-        let shown = Arc::new(Mutex::new(Shown { size, lie: Lie::Nothing }));
+        let shown = Arc::new(Mutex::new(Shown {
+            size,
+            lie: Lie::Nothing,
+            ledger: None,
+            bundles_served: Arc::default(),
+        }));
         let ends = Arc::new(AtomicBool::new(false));
         let (log, ending) = (shown.clone(), ends.clone());
         thread::spawn(move || {
@@ -65,9 +81,9 @@ impl TileLog {
                 if ending.load(Ordering::Acquire) {
                     return;
                 }
-                let shown = *log.lock().unwrap();
+                let shown = log.lock().unwrap().clone();
                 // A client that goes away is no concern of the log's.
-                let _ = stream.and_then(|stream| answer(&stream, shown));
+                let _ = stream.and_then(|stream| answer(&stream, &shown));
             }
         });
         Self { shown, ends, addr }
@@ -78,7 +94,17 @@ impl TileLog {
     }
 
     pub fn show(&self, size: u64, lie: Lie) {
-        *self.shown.lock().unwrap() = Shown { size, lie };
+        let mut shown = self.shown.lock().unwrap();
+        (shown.size, shown.lie) = (size, lie);
+    }
+
+    pub fn show_ledger(&self, ledger: Ledger) {
+        let mut shown = self.shown.lock().unwrap();
+        (shown.size, shown.ledger) = (ledger.leaves.len() as u64, Some(Arc::new(ledger)));
+    }
+
+    pub fn bundles_served(&self) -> u64 {
+        self.shown.lock().unwrap().bundles_served.load(Ordering::Relaxed)
     }
 }
 
@@ -98,7 +124,7 @@ pub fn renamed_signer() -> Signer {
     Signer::from_seed("logs.example", &[7; 32]).unwrap()
 }
 
-fn answer(stream: &TcpStream, shown: Shown) -> std::io::Result<()> {
+fn answer(stream: &TcpStream, shown: &Shown) -> std::io::Result<()> {
     let mut reader = BufReader::new(stream);
     let mut first = String::new();
     reader.read_line(&mut first)?;
@@ -128,6 +154,9 @@ fn answer(stream: &TcpStream, shown: Shown) -> std::io::Result<()> {
 
 impl Shown {
     fn entry(&self, index: u64) -> Vec<u8> {
+        if let Some(ledger) = &self.ledger {
+            return ledger.leaves[index as usize].encode().to_vec();
+        }
         let history = if matches!(self.lie, Lie::Fork(from) if index >= from) { "other" } else { "module" };
         format!("example.com/{history}/{index} v1.0.{index}").into_bytes()
     }
@@ -154,6 +183,11 @@ impl Shown {
             let checkpoint = Checkpoint::new(ORIGIN, self.size, self.root(0, self.size)).unwrap();
             return Some(Note::sign(checkpoint.to_string(), &signer).unwrap().to_string().into_bytes());
         }
+        if let Some(query) = path.strip_prefix("api/v1/proofs/heads?from=") {
+            let listed = query.split('&').next()?.parse().ok()?..self.size;
+            let heads = self.ledger.as_ref()?.heads.iter().filter(|head| listed.contains(&head.seq));
+            return Some(serde_json::json!({ "heads": heads.collect::<Vec<_>>() }).to_string().into_bytes());
+        }
         let (level, place) = path.strip_prefix("tile/")?.split_once('/')?;
         let (index, width) = match place.split_once(".p/") {
             Some((index, width)) => (index, width.parse().ok()?),
@@ -169,6 +203,7 @@ impl Shown {
         if !is_there || self.lie == Lie::NoTiles || (is_entries && self.lie == Lie::NoEntries) {
             return None;
         }
+        self.bundles_served.fetch_add(is_entries.into(), Ordering::Relaxed);
         let mut out = Vec::new();
         for n in first..first + width {
             if is_entries {
