@@ -4,6 +4,7 @@
 
 mod leaves;
 mod session;
+mod values;
 
 use std::{io::Write, path::PathBuf, time::Duration};
 
@@ -14,10 +15,10 @@ use super::{
     Asking, Failure,
     print::{Format, Printer, printable},
     records::{GetArgs, HistoryArgs, show_value},
-    seconds,
 };
 use crate::{
     client::{ClientError, Item, Version},
+    config::value::parse_duration_or_seconds,
     proof::{cosignature::WitnessKey, key::VerifierKey},
 };
 
@@ -37,7 +38,7 @@ pub(super) struct ProofArgs {
     #[arg(long, value_name = "N", requires = "witness")]
     quorum: Option<usize>,
     /// Maximum age of the cosignatures, which bounds how old the answer can be.
-    #[arg(long, value_name = "SECS", value_parser = seconds, requires = "witness")]
+    #[arg(long, value_name = "SECS", value_parser = age, requires = "witness")]
     max_age: Option<Duration>,
     /// Where the newest checkpoint is remembered; default the file that `scribe verify` uses.
     #[arg(long, value_name = "FILE", requires = "prove")]
@@ -106,6 +107,10 @@ pub(super) async fn history<W: Write>(
         return Err(not_found(&never_written(to)));
     }
     Ok(printer.history(key, &versions)?)
+}
+
+fn age(text: &str) -> Result<Duration, &'static str> {
+    parse_duration_or_seconds(text).ok_or("expected a number of seconds or a duration, such as 60 or 5m")
 }
 
 fn refuse_empty(keys: &[&[u8]]) -> Result<(), Failure> {

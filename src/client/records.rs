@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     events::StreamName,
-    types::Seq,
     verify::evidence::{Bound, LINE_BYTES_MAX},
     wire::{SCRIBE_END, SCRIBE_START},
 };
@@ -74,11 +73,6 @@ impl Client {
             partial_line: BytesMut::new(),
             unread: Bytes::new(),
         }
-    }
-
-    /// The path of one record, with this client's consistency.
-    pub(crate) fn record_path(&self, seq: Seq) -> String {
-        self.read_of(&format!("/api/v1/records/{seq}")).text
     }
 
     fn records_path(

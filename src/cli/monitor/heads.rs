@@ -165,7 +165,7 @@ impl Heads {
 
     /// The size that the server's list gives for the head at `seq`. A member that lags may not have the head yet.
     async fn listed_size(&mut self, monitor: &Monitor<'_>, seq: u64, entry: &[u8]) -> Result<u64, Trouble> {
-        let (source, path) = (&monitor.source, heads_path(seq, LIMIT_MAX));
+        let source = &monitor.source;
         let deadline = Instant::now() + monitor.patience;
         // Whether the server had signed for this position before it was asked for its list.
         let mut has_signed = false;
@@ -173,9 +173,13 @@ impl Heads {
             if let Some(size) = self.listed.get(&seq) {
                 return Ok(*size);
             }
-            let page = source.get(&path).await.and_then(|body| read_heads(&body));
-            let page =
-                page.map_err(|error| error.with_advice(&format!("the head at position {seq} needs {path}")))?;
+            let page = match source.get(&heads_path(seq, LIMIT_MAX)).await {
+                // A later head that the server cannot read must not hide this one.
+                Err(error) if error.status() == Some(500) => source.get(&heads_path(seq, 1)).await,
+                page => page,
+            };
+            let advice = format!("the head at position {seq} cannot be checked without /api/v1/proofs/heads");
+            let page = page.and_then(|body| read_heads(&body)).map_err(|error| error.with_advice(&advice))?;
             self.listed = page.iter().take(LIMIT_MAX).map(|head| (head.seq, head.size)).collect();
             if self.listed.contains_key(&seq) {
                 continue;

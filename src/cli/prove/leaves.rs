@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Requests in flight.
-pub(super) const FETCHED_AT_ONCE: usize = 8;
+const FETCHED_AT_ONCE: usize = 8;
 
 /// The leaves of `tree` at these positions, which ascend and are within it.
 pub(super) async fn proven(

@@ -7,14 +7,10 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
-use super::{
-    ProofArgs,
-    leaves::{self, FETCHED_AT_ONCE},
-};
+use super::{ProofArgs, leaves, values};
 use crate::{
     cli::{
         Asking, Failure, bar,
@@ -22,8 +18,7 @@ use crate::{
         patience::within_rate_limit,
         records::ConsistencyArg,
         visitor::{
-            LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, get, look_for_cosigned, no_verdict,
-            quorum_of,
+            LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict, quorum_of,
         },
     },
     client::{Client, ClientError, Version, error::BAD_ANSWER},
@@ -35,8 +30,8 @@ use crate::{
         leaf::Leaf,
         note::Note,
     },
-    types::{Op, Seq, TimestampMs},
-    verify::{Distrust, RecordAnswer, Visit},
+    types::{Seq, TimestampMs},
+    verify::{Distrust, Visit},
 };
 
 /// How long a member may take to map its records, or to sign what it has mapped.
@@ -152,8 +147,7 @@ impl Session<'_> {
             from = older_from;
         }
         leaves.truncate(limit);
-        let versions = stream::iter(leaves).map(|leaf| version(self.client, key, leaf));
-        Ok((versions.buffered(FETCHED_AT_ONCE).try_collect().await?, to))
+        Ok((values::versions(self.client, key, &leaves, self.is_stale).await?, to))
     }
 
     /// All of a key's leaves in a range that ends at `to`, newest first, and that range's ends.
@@ -183,14 +177,15 @@ impl Session<'_> {
     /// Asks for a key proof, and again for a while where the member has to catch up.
     async fn ask(&self, key_hash: &Hash, to: Option<u64>, limit: usize) -> Result<KeyProof, Trouble> {
         let deadline = Instant::now() + CATCH_UP_PATIENCE.min(self.patience);
+        let is_beyond = to.is_some_and(|to| to > self.known);
         loop {
             let answer = within_rate_limit(|| self.client.key_proof(key_hash, 0, to, limit)).await;
             let may_lag = match &answer {
-                Ok(proof) => self.is_stale && to.is_none() && proof.to < self.known,
-                Err(error) => error.status() == Some(503),
+                Ok(proof) => to.is_none() && proof.to < self.known,
+                Err(error) => error.status() == Some(503) || (error.status() == Some(400) && !is_beyond),
             };
             if !may_lag || Instant::now() > deadline {
-                return answer.map_err(|error| refusal(error, to.is_some_and(|to| to > self.known)));
+                return answer.map_err(|error| refusal(error, is_beyond));
             }
             sleep(LOOK_EVERY).await;
         }
@@ -269,20 +264,4 @@ fn refusal(error: ClientError, is_beyond: bool) -> Trouble {
         }
         _ => no_verdict(error).into(),
     }
-}
-
-/// The version that a proven leaf stands for. The value is read by position, so that no later write can overtake it.
-async fn version(client: &Client, key: &[u8], leaf: Leaf) -> Result<Version, Trouble> {
-    let Leaf { seq, op, timestamp_ms, .. } = leaf;
-    let value = match op {
-        Op::Put => RecordAnswer::read(get(client, &client.record_path(seq)).await?)?.value,
-        Op::Delete => None,
-    };
-    if !leaf.commits_to(key, value.as_deref()) {
-        return Err(Distrust(format!(
-            "record {seq}: the value that it gives is not the one that its leaf commits to"
-        ))
-        .into());
-    }
-    Ok(Version { seq, op, timestamp_ms: Some(timestamp_ms), value: value.map(Into::into) })
 }
