@@ -1,5 +1,7 @@
 //! The vectors that clients' verifiers are tested with, judged by the library's own: all of them agree.
 
+use std::collections::BTreeMap;
+
 use base64::{Engine, engine::general_purpose::STANDARD};
 use scribe_ledger::proof::{
     Hash, ProofError,
@@ -8,11 +10,12 @@ use scribe_ledger::proof::{
     cosignature::{Quorum, WitnessKey},
     inclusion::verify_inclusion,
     key::VerifierKey,
+    key_map::{KeyProof, KeyQuery, cover},
     leaf::Leaf,
     note::Note,
     receipt::Receipt,
 };
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Fewer would be a file that has lost some.
 const CASES_MIN: usize = 90;
@@ -54,11 +57,14 @@ fn receipt(case: &Value, keys: &[VerifierKey]) -> Result<(), ProofError> {
     commits(&text(case, "receipt").parse::<Receipt>()?.verify(keys)?.leaf, case)
 }
 
-fn inclusion(case: &Value) -> Result<(), ProofError> {
-    let hex = text(case, "leaf");
+fn leaf(hex: &str) -> Result<Leaf, ProofError> {
     let leaf: Vec<u8> =
         (0..hex.len() / 2).map(|n| u8::from_str_radix(&hex[2 * n..2 * n + 2], 16).unwrap()).collect();
-    let leaf = Leaf::decode(&leaf)?;
+    Leaf::decode(&leaf)
+}
+
+fn inclusion(case: &Value) -> Result<(), ProofError> {
+    let leaf = leaf(text(case, "leaf"))?;
     let (seq, size) = (number(case, "seq"), number(case, "size"));
     if leaf.seq.0 != seq {
         return Err(ProofError::Refused("it is the leaf of another record".to_owned()));
@@ -120,4 +126,49 @@ fn the_library_judges_cosigned_vectors_as_they_say() {
         }
     }
     assert!(cases >= 20, "{cases}");
+}
+
+fn key_proof_vectors() -> Value {
+    serde_json::from_str(include_str!("../../clients/vectors/key_proofs.json")).unwrap()
+}
+
+#[test]
+fn covers_are_those_of_the_vectors() {
+    for case in key_proof_vectors()["covers"].as_array().unwrap() {
+        let lengths: Vec<u64> = cover(number(case, "size")).map(|run| run.end - run.start).collect();
+        let runs: Vec<Value> = lengths.chunk_by(u64::eq).map(|same| json!([same[0], same.len()])).collect();
+        assert_eq!(json!(runs), case["runs"], "{}", case["size"]);
+    }
+}
+
+/// The positions that a case needs, and those of the key's records.
+fn key_proof(case: &Value, leaves: &BTreeMap<(&str, u64), Leaf>) -> Result<Value, ProofError> {
+    let asked = &case["query"];
+    let query = match asked["to"].as_u64() {
+        Some(to) => KeyQuery::before(hash(asked, "key_hash"), to),
+        None => KeyQuery::newest(hash(asked, "key_hash"), number(asked, "known_size")),
+    };
+    let proof: KeyProof = serde_json::from_value(case["proof"].clone())
+        .map_err(|error| ProofError::Refused(error.to_string()))?;
+    let claim = proof.check(&query.from(number(asked, "from")))?;
+    // Indexing panics: a missing leaf must not be why a case is refused.
+    let records = claim.records(|seq| Some(leaves[&(text(case, "ledger"), seq)]))?;
+    Ok(json!([claim.positions(), records.iter().map(|leaf| leaf.seq.0).collect::<Vec<_>>()]))
+}
+
+#[test]
+fn the_library_judges_key_proofs_as_they_say() {
+    let vectors = key_proof_vectors();
+    let mut leaves = BTreeMap::new();
+    for pair in vectors["leaves"].as_array().unwrap() {
+        let leaf = leaf(pair[1].as_str().unwrap()).unwrap();
+        leaves.insert((pair[0].as_str().unwrap(), leaf.seq.0), leaf);
+    }
+    let cases = vectors["proofs"].as_array().unwrap();
+    for case in cases {
+        let expected = case["refused"].is_null().then(|| json!([case["positions"], case["records"]]));
+        let verdict = key_proof(case, &leaves);
+        assert_eq!(verdict.as_ref().ok(), expected.as_ref(), "{}: {verdict:?}", case["name"]);
+    }
+    assert!(cases.len() >= 50, "{}", cases.len());
 }

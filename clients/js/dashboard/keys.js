@@ -4,9 +4,10 @@
  * @module
  */
 
-import { withQuery } from '../src/records.js';
-import { fill, part, say } from './elements.js';
+import { asBytes, withQuery } from '../src/records.js';
+import { element, fill, part, say } from './elements.js';
 import { here, linkTo, numberOf } from './place.js';
+import { proveAbsence } from './proof.js';
 import { rowElement, rowOf } from './rows.js';
 import { count } from './units.js';
 
@@ -28,6 +29,12 @@ export function beginKeys(server) {
     location.hash = linkTo('keys', { prefix, at: at.trim() });
   });
   part('keys-more').addEventListener('click', () => list(server));
+  part('keys-verify').addEventListener('click', () => {
+    const { query } = here();
+    const verdict = element('div', {});
+    fill(part('keys-verdict'), verdict);
+    proveAbsence(server, asBytes(query.get('prefix') ?? ''), numberOf(query, 'at'), verdict);
+  });
 }
 
 /** @param {Server} server */
@@ -36,6 +43,8 @@ export async function showKeys(server) {
   fieldOf('keys-prefix').value = query.get('prefix') ?? '';
   fieldOf('keys-at').value = query.get('at') ?? '';
   fill(part('keys-rows'));
+  fill(part('keys-verdict'));
+  part('keys-verify').hidden = true;
   cursor = null;
   await list(server);
 }
@@ -73,6 +82,7 @@ async function list(server) {
     } while (rows.children.length === before && cursor !== null && pages < EMPTY_PAGES_MAX);
     const shown = rows.children.length;
     more.hidden = cursor === null;
+    part('keys-verify').hidden = shown > 0 || cursor !== null || !query.get('prefix');
     say(said, cursor !== null ? `${count(shown)} keys so far` : shown === 0 ? 'No keys found.' : `${count(shown)} in all`);
   } catch (error) {
     if (question === asked) say(said, String(error instanceof Error ? error.message : error));

@@ -1,5 +1,5 @@
 /**
- * Checks a record in this browser, by the files of the JavaScript client, and says what that has shown.
+ * Checks a record, or that a key is absent, in this browser, by the files of the JavaScript client, and says what that has shown.
  *
  * Nothing that the node says is believed: its answers have to lead to a checkpoint that is signed by a key of the ledger, and
  * that goes on from what this browser saw before.
@@ -8,59 +8,138 @@
  */
 
 import { VerificationError } from '../src/errors.js';
+import { NoKeyProofs, ProvenKeys } from '../src/key-proofs.js';
 import { inBrowser } from '../src/memory.js';
 import { Checkpoint } from '../src/proof/note.js';
 import { Verifier } from '../src/verifying.js';
 import { element, fill } from './elements.js';
+import { linkTo } from './place.js';
 import { count, counted } from './units.js';
 
+/** @import { Leaf } from '../src/proof/leaf.js' */
 /** @import { Record } from '../src/records.js' */
 /** @import { Server } from './server.js' */
 
-/** @type {Verifier | undefined} It remembers what it has seen proven. */
-let verifier;
+/** @typedef {{ verifier: Verifier, keys: ProvenKeys }} Checker */
+
+/** @type {Checker | undefined} It remembers what it has seen proven. */
+let checker;
+
+/** As all of the page's reads: also where nobody leads. */
+const consistency = 'stale';
 
 /**
- * Checks that the ledger has exactly this record, and shows the verdict.
+ * Checks that the ledger has exactly this record, and whether it is its key's newest, and shows the verdict.
  *
  * @param {Server} server
  * @param {Record} record
  * @param {Element} verdict Where to say it.
  */
-export async function prove(server, record, verdict) {
-  verifier ??= new Verifier({
-    get: async (path) => (await server.get(path)).body,
-    pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
-    keys: [],
-    storage: inBrowser,
+export function prove(server, record, verdict) {
+  return judge(server, verdict, async (by) => {
+    await by.verifier.checkRecords([record], true);
+    return [
+      element('li', {}, `Record ${count(record.seq)} has this key, this value and this time, at this position.`),
+      ...(await standing(by, record)),
+    ];
   });
+}
+
+/**
+ * Checks that a key has no value, now or as of record `at`, and shows the verdict.
+ *
+ * @param {Server} server
+ * @param {Uint8Array} key
+ * @param {number | undefined} at
+ * @param {Element} verdict Where to say it.
+ */
+export function proveAbsence(server, key, at, verdict) {
+  return judge(server, verdict, async ({ keys }) => {
+    const { leaf, size } = await keys.newest(key, { at, consistency });
+    if (leaf?.valueCommit) throw new Error(`The key has a value, in record ${count(leaf.seq)}. It was written meanwhile, or the node’s list omits it.`);
+    return [
+      ...byKeyMap(size, 'This exact key is absent: ', ...(leaf ? [linkOf(leaf), ' deletes it.'] : ['it was never written.'])),
+      element('li', {}, element('strong', {}, 'Not proven: '), 'that no other key has this prefix.'),
+    ];
+  });
+}
+
+/**
+ * @param {Server} server
+ * @param {Element} verdict
+ * @param {(by: Checker) => Promise<Element[]>} check Gives a list item for each finding.
+ */
+async function judge(server, verdict, check) {
+  const get = async (/** @type {string} */ path) => (await server.get(path)).body;
+  if (!checker) {
+    const verifier = new Verifier({ get, pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)), keys: [], storage: inBrowser });
+    checker = { verifier, keys: new ProvenKeys(get, verifier) };
+  }
   const before = remembered();
   verdict.setAttribute('data-state', 'asking');
   fill(verdict, 'Checking…');
   try {
-    await verifier.checkRecords([record], true);
-    const checkpoint = await verifier.checkGrowth();
+    const findings = await check(checker);
+    const checkpoint = await checker.verifier.checkGrowth();
     verdict.setAttribute('data-state', 'well');
-    fill(verdict, ...proven(record, checkpoint, before));
+    fill(verdict, ...proven(findings, checkpoint, before));
   } catch (error) {
     verdict.setAttribute('data-state', error instanceof VerificationError ? 'bad' : 'warned');
-    fill(verdict, ...(error instanceof VerificationError ? refuted(error) : [element('strong', {}, 'Not verified'), element('p', {}, error instanceof Error ? error.message : String(error))]));
+    fill(verdict, ...(error instanceof VerificationError ? refuted(error) : [element('strong', {}, 'Not verified'), element('p', {}, reason(error))]));
   }
 }
 
 /**
+ * Says whether a proven record is its key's newest, or why that is not proven.
+ *
+ * @param {Checker} by
  * @param {Record} record
+ */
+async function standing({ verifier, keys }, { seq, key, value }) {
+  try {
+    const { leaf, size } = await keys.newest(key, { consistency });
+    if (!leaf || leaf.seq < seq) return await verifier.reject(`the key map omits record ${seq}`, { seq, size });
+    if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value ? '' : ', so the key is absent'}.`);
+    return byKeyMap(size, element('strong', {}, 'It is not the newest version: '), linkOf(leaf), leaf.valueCommit ? ' is.' : ' deletes the key.');
+  } catch (error) {
+    if (error instanceof VerificationError) throw error;
+    return [element('li', {}, element('strong', {}, 'Not proven: '), `that it is the newest version of its key. ${reason(error)}`)];
+  }
+}
+
+/**
+ * What a key proof has shown, and what it rests on.
+ *
+ * @param {number} size
+ * @param {(Element | string)[]} finding
+ */
+const byKeyMap = (size, ...finding) => [
+  element('li', {}, ...finding),
+  element('li', {}, `That holds for the first ${counted(size, 'record')}, if the ledger’s key map is true: “scribe monitor --key-map” checks the map.`),
+];
+
+/** @param {Leaf} leaf */
+const linkOf = ({ seq }) => element('a', { href: linkTo('record', { seq }) }, `record ${count(seq)}`);
+
+/** @param {unknown} error */
+function reason(error) {
+  if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
+  return error instanceof Error ? error.message : String(error);
+}
+
+/**
+ * @param {Element[]} findings
  * @param {Checkpoint} checkpoint
  * @param {Map<string, number>} before
  */
-function proven({ seq }, { origin, size, note }, before) {
+function proven(findings, { origin, size, note }, before) {
   const known = before.get(origin);
   const others = [...before.keys()].filter((name) => name !== origin);
   return [
     element('strong', {}, 'Verified in this browser'),
     element('ul', {},
-      element('li', {}, `Record ${count(seq)} has this key, this value and this time, at this position.`),
-      element('li', {}, `It is one of ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
+      ...findings,
+      element('li', {}, `The ledger has ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
       element('li', {}, known === undefined
         ? 'This browser has not seen this ledger before. The node’s signing keys are trusted on first use, and saved with the checkpoint.'
         : `The ledger has only grown since this browser last saw it, with ${counted(known, 'record')}.`),
@@ -77,7 +156,7 @@ function refuted({ why, evidence }) {
   return [
     element('strong', {}, 'Verification failed'),
     element('p', {}, `What the node answers contradicts itself, or what it said before: ${why}.`),
-    element('p', {}, 'Do not trust this record. Ask another member, and check any proxy between you and the node; “scribe verify” checks the whole ledger.'),
+    element('p', {}, 'Do not trust this answer. Ask another member, and check any proxy between you and the node; “scribe verify” checks the whole ledger.'),
     file !== undefined && element('p', {}, element('a', { href: file, download: 'evidence.json' }, 'Save the evidence')),
   ];
 }

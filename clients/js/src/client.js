@@ -6,6 +6,7 @@
 
 import { checkEvents, checkGaps } from './completeness.js';
 import { NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError } from './errors.js';
+import { ProvenKeys } from './key-proofs.js';
 import { inBrowser } from './memory.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
@@ -30,10 +31,15 @@ export { Record } from './records.js';
  * @typedef {object} ClientOptions
  * @property {boolean} [verify] Check the receipt of every write and the proof of every read; what does not hold throws a
  *   {@link VerificationError}.
+ * @property {boolean} [complete] With `verify`, also prove that `get` gives the newest version or rightly null, and that
+ *   `history` omits nothing. Both fail unless the ledger has `ledger.key_proofs` on. Scans and watches are no more complete
+ *   than with `verify` alone.
  * @property {string[]} [keys] Whose signatures are believed, as `GET /api/v1/keys` writes them. Without them the first
  *   contact believes the server, and later ones what was believed then.
  * @property {string[]} [witnesses] Who has to have cosigned what is believed, as `scribe witness --print-key` writes their keys.
  * @property {number} [quorum] How many of them; all unless it is given.
+ * @property {number} [maxAgeMs] With `complete` and `witnesses`: "newest" is as of a checkpoint that the quorum has cosigned
+ *   at most so long ago, or as of a later one.
  * @property {string} [state] What remembers the newest checkpoint: with Node.js a file, by default the one of `scribe
  *   verify`; in a browser the name of an item of `localStorage`.
  * @property {number} [timeoutMs] How long a call may take with all its retries; 30,000 unless set. The ledger recognises a
@@ -79,6 +85,8 @@ export class Client {
   #headers = {};
   /** @type {Verifier | undefined} */
   #verifier;
+  /** @type {ProvenKeys | undefined} */
+  #proven;
   #receipt = 'true';
 
   /**
@@ -88,7 +96,7 @@ export class Client {
    * @param {Storage} [storage] Where this kind of program remembers.
    */
   constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser) {
-    const { verify = false, keys = [], witnesses = [], quorum, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
+    const { verify = false, complete = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
     if (this.#servers.length === 0) throw new TypeError('name at least one server');
@@ -97,6 +105,10 @@ export class Client {
     if (!verify && (keys.length > 0 || witnesses.length > 0 || state !== undefined)) {
       throw new TypeError('keys, witnesses and state are for verify: true');
     }
+    if (complete && !verify) throw new TypeError('complete: true needs verify: true');
+    if (maxAgeMs !== undefined && !(complete && witnesses.length > 0 && maxAgeMs > 0)) {
+      throw new TypeError('maxAgeMs is more than 0, and needs complete: true and witnesses');
+    }
     if (quorum !== undefined && witnesses.length === 0) throw new TypeError('a quorum is one of witnesses: name them');
     this.#timeoutMs = timeoutMs;
     if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey.trim()}`;
@@ -104,6 +116,7 @@ export class Client {
       const get = async (/** @type {string} */ path) => (await this.#call({ method: 'GET', path })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
       this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state });
+      if (complete) this.#proven = new ProvenKeys(get, this.#verifier, maxAgeMs);
       if (policy) this.#receipt = `witnesses=${policy.count}`;
     }
   }
@@ -161,6 +174,7 @@ export class Client {
   async get(key, { at, consistency, ...unknown } = {}) {
     refuse(unknown);
     const bytes = asBytes(key);
+    if (this.#proven) return this.#proven.get(bytes, { at: at ?? undefined, consistency });
     const answer = await this.#find(withQuery(keyPath(bytes), { at, consistency }));
     if (!answer) return null;
     const record = readRecord(await this.#documentAbout(answer, bytes), { key: bytes });
@@ -169,7 +183,8 @@ export class Client {
   }
 
   /**
-   * All keys with a value that begin with `prefix`, in the order of their bytes, as of the moment of the first page.
+   * All keys with a value that begin with `prefix`, in the order of their bytes, as of the moment of the first page. That no
+   * key is omitted is not proven, even with `complete`.
    *
    * @param {Bytes} [prefix]
    * @param {ScanOptions} [options]
@@ -208,6 +223,11 @@ export class Client {
    */
   async *history(key) {
     const bytes = asBytes(key);
+    yield* this.#proven ? this.#proven.history(bytes) : this.#history(bytes);
+  }
+
+  /** @param {Uint8Array} bytes */
+  async *#history(bytes) {
     for (let before; ; ) {
       const answer = await this.#find(withQuery(`${keyPath(bytes)}/history`, { before }));
       if (!answer) return;

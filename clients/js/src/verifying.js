@@ -16,7 +16,8 @@
 import { ServerError, VerificationError } from './errors.js';
 import { Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
-import { toBase64 } from './proof/hash.js';
+import { toBase64, toHex } from './proof/hash.js';
+import { checkKeyProof } from './proof/key-map.js';
 import { Leaf, LEAF_BYTES } from './proof/leaf.js';
 import { Checkpoint, UnknownSigner, VerifierKey } from './proof/note.js';
 import { Receipt } from './proof/receipt.js';
@@ -25,6 +26,7 @@ import { readJson, readRecord } from './records.js';
 
 /** @import { Storage } from './memory.js' */
 /** @import { Quorum } from './proof/cosignature.js' */
+/** @import { KeyQuery } from './proof/key-map.js' */
 /** @import { Record } from './records.js' */
 
 /** @typedef {{ [path: string]: unknown }} Answers What a server has answered, in case that it does not hold. */
@@ -185,12 +187,60 @@ export class Verifier {
   }
 
   /**
+   * As {@link Verifier.knownSize}, and never without a checkpoint that has the required signatures.
+   *
+   * @param {number} [maxAgeMs] Witnesses have cosigned that checkpoint at most so long ago.
+   */
+  async signedSize(maxAgeMs) {
+    if (maxAgeMs !== undefined || !this.#trusted) {
+      await this.#withEvidence((answers) => this.#look(answers, 0, maxAgeMs));
+      this.#isReady = true;
+    }
+    return this.knownSize();
+  }
+
+  /**
+   * Checks a key proof, and returns the key's leaves in its range, newest first.
+   *
+   * @param {unknown} proof
+   * @param {KeyQuery} query
+   */
+  checkKey(proof, query) {
+    return this.#withEvidence(async (answers) => {
+      const memory = await this.#begin(answers);
+      Object.assign(answers, { key_hash: toHex(query.keyHash), key_proof: proof });
+      const claim = checkKeyProof(proof, query);
+      const positions = claim.positions();
+      return { claim, leaves: claim.records(positions.length > 0 ? await this.#leaves(answers, memory, positions) : new Map()) };
+    });
+  }
+
+  /**
+   * What the server says about records that it has signed. The caller verifies it.
+   *
+   * @param {string} path
+   */
+  fetch(path) {
+    return this.#withEvidence((answers) => this.#document(answers, path));
+  }
+
+  /**
    * What the server says is at this position. The caller verifies it.
    *
    * @param {number} seq
    */
-  fetchRecord(seq) {
-    return this.#withEvidence(async (answers) => readRecord(await this.#document(answers, `/api/v1/records/${seq}`), { valueIsText: true }));
+  async fetchRecord(seq) {
+    return readRecord(await this.fetch(`/api/v1/records/${seq}`), { valueIsText: true });
+  }
+
+  /** A wait for a server that lags: each call pauses and turns to another one, or says that time is up. */
+  patience() {
+    const deadline = performance.now() + LAG_MS;
+    return async () => {
+      if (performance.now() > deadline) return false;
+      await this.#pause(PAUSE_MS);
+      return true;
+    };
   }
 
   /**
@@ -350,13 +400,14 @@ export class Verifier {
   }
 
   /**
-   * Asks for the newest checkpoint, until one holds that covers so many records.
+   * Asks for the newest checkpoint, until one holds that covers so many records and is fresh enough.
    *
    * @param {Answers} answers
    * @param {number} size
+   * @param {number} [maxAgeMs]
    * @returns {Promise<Checkpoint>}
    */
-  async #look(answers, size) {
+  async #look(answers, size, maxAgeMs = Infinity) {
     const memory = await this.#begin(answers);
     const deadline = performance.now() + this.#lagMs;
     for (;;) {
@@ -364,7 +415,7 @@ export class Verifier {
       for (const note of await this.#notes(answers)) {
         try {
           const signed = await Checkpoint.open(note, this.#keys);
-          await this.#quorum?.check(note);
+          await this.#quorum?.check(note, { since: (Date.now() - maxAgeMs) / 1000 });
           const held = await this.#believe(memory, signed, answers);
           if (held.size >= size) return held;
           why = `no such checkpoint covers ${size} records: the newest has ${held.size}`;
@@ -502,7 +553,7 @@ export class Verifier {
    * @returns {Promise<Uint8Array>}
    */
   async #show(answers, path) {
-    const deadline = performance.now() + LAG_MS;
+    const wait = this.patience();
     for (;;) {
       try {
         const body = await this.#get(path);
@@ -510,12 +561,11 @@ export class Verifier {
         return body;
       } catch (error) {
         if (!(error instanceof ServerError && [400, 404].includes(error.status))) throw error;
-        if (performance.now() > deadline) {
+        if (!(await wait())) {
           answers[path] = error.message;
           throw new VerificationError(`the server does not show what was signed: ${error.message}`);
         }
       }
-      await this.#pause(PAUSE_MS);
     }
   }
 

@@ -72,6 +72,7 @@ test('keys are found, read and verified, and stay text', { skip }, async (t) => 
   await page.getByRole('button', { name: 'Verify' }).click();
   await says(page, '#record-verdict', 'This browser has not seen this ledger before');
   await says(page, '#record-verdict [data-state=well]', 'Verified in this browser');
+  await says(page, '#record-verdict', /Not proven: that it is the newest version.*ledger\.key_proofs/);
   await ledger.put('b', 'later');
   await page.reload();
   await page.getByRole('button', { name: 'Verify' }).click();
@@ -83,6 +84,30 @@ test('keys are found, read and verified, and stay text', { skip }, async (t) => 
     await page.getByRole('button', { name: 'Verify' }).click();
     await says(page, '#record-verdict [data-state=well]', `Record ${seq} has this key`);
   }
+});
+
+test('key proofs show the newest version, a later one and an absent key, and refuse a lie', { skip }, async (t) => {
+  const node = await startNode(t, { env: { SCRIBE_LEDGER_KEY_PROOFS: 'true' } });
+  const others = Array.from({ length: 300 }, (_, n) => [`other/${n}`, '']);
+  await new Client(node.url).batch([['account', '100'], ['account', '200'], ['gone', 'here'], ['gone', null], ...others]);
+  let lie = (_, text) => text;
+  const url = await startProxy(t, () => node.url, { change: (path, text) => lie(path, text) });
+  const page = await open(t, url);
+  const verdict = async (place, state, text) => {
+    await page.goto(`${url}/ui#/${place}`);
+    await page.reload();
+    await page.getByRole('button', { name: 'Verify' }).click();
+    await says(page, `.verdict [data-state=${state}]`, text);
+  };
+  await verdict('record?seq=1', 'well', 'It is the newest version of its key.');
+  await verdict('record?seq=0', 'well', 'It is not the newest version: record 1 is');
+  await verdict('record?seq=3', 'well', 'so the key is absent');
+  await verdict('keys?prefix=never', 'well', 'This exact key is absent: it was never written');
+  await verdict('keys?prefix=gone', 'well', 'record 3 deletes it');
+  lie = (path, text) => (path.startsWith('/api/v1/kv?') ? '{"items":[],"next_cursor":null}' : text);
+  await verdict('keys?prefix=account', 'warned', 'The key has a value, in record 1');
+  lie = (path, text) => (path.startsWith('/api/v1/proofs/key/') ? JSON.stringify({ ...JSON.parse(text), runs: [] }) : text);
+  await verdict('record?seq=0', 'bad', 'Verification failed');
 });
 
 test('records are seen as they come', { skip }, async (t) => {

@@ -12,14 +12,14 @@ const camelCased = (options) =>
   Object.fromEntries(Object.entries(options).map(([name, value]) => [name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]));
 
 for await (const line of createInterface(process.stdin)) {
-  const { url, home, patient, client: { timeout = 30, ...client }, method, args = [], options = {} } = JSON.parse(line);
+  const { url, home, patient, client: { timeout = 30, max_age: maxAge, ...client }, method, args = [], options = {} } = JSON.parse(line);
   process.env.XDG_CONFIG_HOME = home;
   // A client waits seconds for a member that lags before it calls an answer a lie. A fast clock skips that wait.
   const speed = patient ? 1 : 50_000;
   performance.now = () => realNow() * speed;
   const outcome = { items: [] };
   try {
-    const ledger = new Client(url, { ...camelCased(client), timeoutMs: timeout * 1000 * speed });
+    const ledger = new Client(url, { ...camelCased(client), timeoutMs: timeout * 1000 * speed, maxAgeMs: maxAge && maxAge * 1000 });
     const result = await ledger[method](...args, camelCased(options));
     if (result?.receipts) {
       Object.assign(outcome, { items: [result.seq, result.count, result.replayed], receipts: result.receipts });

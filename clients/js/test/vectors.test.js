@@ -6,6 +6,7 @@ import { test } from 'node:test';
 
 import { VerificationError } from '../src/errors.js';
 import {
+  checkKeyProof,
   Checkpoint,
   Leaf,
   Quorum,
@@ -15,6 +16,7 @@ import {
   verifyInclusion,
   WitnessKey,
 } from '../src/proof/index.js';
+import { cover } from '../src/proof/key-map.js';
 
 const read = async (name) => JSON.parse(await readFile(new URL(`../../vectors/${name}`, import.meta.url), 'utf8'));
 const vectors = await read('proofs.json');
@@ -66,3 +68,27 @@ for (const [name, { cases, judge }] of Object.entries({
     });
   }
 }
+
+const keyProofs = await read('key_proofs.json');
+
+test('covers are those of the vectors', () => {
+  for (const { size, runs } of keyProofs.covers) {
+    const spans = [...cover(size)];
+    assert.deepEqual(spans.map(({ start, end }) => end - start), runs.flatMap(([length, count]) => Array(count).fill(length)));
+    assert.deepEqual([...spans.map(({ start }) => start), size], [0, ...spans.map(({ end }) => end)]);
+  }
+});
+
+test('key proofs are judged as they say', () => {
+  for (const { name, refused, ledger, query, proof, positions, records } of keyProofs.proofs) {
+    const leaves = keyProofs.leaves.filter(([of]) => of === ledger).map(([, leaf]) => Leaf.decode(hex(leaf)));
+    const proven = new Map(leaves.map((leaf) => [leaf.seq, leaf]));
+    const check = () => {
+      const claim = checkKeyProof(proof, { keyHash: hex(query.key_hash), start: query.from, end: query.to ?? undefined, knownSize: query.known_size });
+      assert.ok(claim.positions().every((seq) => proven.has(seq)), 'a missing leaf must not be why a case is refused');
+      return [claim.positions(), claim.records(proven).map(({ seq }) => seq)];
+    };
+    if (refused) assert.throws(check, VerificationError, name);
+    else assert.deepEqual(check(), [positions, records], name);
+  }
+});

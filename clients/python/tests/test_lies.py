@@ -65,7 +65,7 @@ def test_only_the_listed_forgeries_are_accepted(world: World, name: str, player:
     tape: Tape = {}
     world.reset(call)
     truth = world.play(player, call, Playback(world.node, tape), patient=True)
-    assert truth.items, truth.message
+    assert bool(truth.items) != call.get("is_absent", False), truth.message
     assert not truth.error, truth.message
     assert set(call["forge"]) <= {key[0] for key in tape}
     accepted = []

@@ -8,7 +8,8 @@ import pytest
 from nodes import ROOT
 
 from scribe_ledger import Checkpoint, Quorum, Receipt, VerificationError, VerifierKey, WitnessKey
-from scribe_ledger.proof import Leaf, verify_consistency, verify_inclusion
+from scribe_ledger.proof import KeyQuery, Leaf, check_key_proof, verify_consistency, verify_inclusion
+from scribe_ledger.proof.key_map import cover
 
 VECTORS = json.loads((ROOT / "clients" / "vectors" / "proofs.json").read_text(encoding="utf-8"))
 LISTS = ["keys", "checkpoints", "receipts", "inclusion", "consistency"]
@@ -77,3 +78,32 @@ def test_cosigned_vectors_are_judged_as_they_say(kind: str, case: Dict[str, Any]
     else:
         with pytest.raises(VerificationError):
             _check_cosigned(kind, case)
+
+
+KEY_PROOFS = json.loads((ROOT / "clients" / "vectors" / "key_proofs.json").read_text(encoding="utf-8"))
+
+
+def test_covers_are_those_of_the_vectors() -> None:
+    for case in KEY_PROOFS["covers"]:
+        runs = list(cover(case["size"]))
+        assert [len(run) for run in runs] == [length for length, count in case["runs"] for _ in range(count)]
+        assert [*(run.start for run in runs), case["size"]] == [0, *(run.stop for run in runs)]
+
+
+def _check_key_proof(case: Dict[str, Any]) -> List[List[int]]:
+    asked = case["query"]
+    query = KeyQuery(bytes.fromhex(asked["key_hash"]), asked["from"], asked["to"], asked["known_size"])
+    leaves = [Leaf.decode(bytes.fromhex(leaf)) for ledger, leaf in KEY_PROOFS["leaves"] if ledger == case["ledger"]]
+    proven = {leaf.seq: leaf for leaf in leaves}
+    claim = check_key_proof(case["proof"], query)
+    assert set(claim.positions()) <= proven.keys(), "a missing leaf must not be why a case is refused"
+    return [claim.positions(), [leaf.seq for leaf in claim.records(proven)]]
+
+
+@pytest.mark.parametrize("case", KEY_PROOFS["proofs"], ids=lambda case: case["name"])
+def test_key_proofs_are_judged_as_they_say(case: Dict[str, Any]) -> None:
+    if case["refused"] is None:
+        assert _check_key_proof(case) == [case["positions"], case["records"]]
+    else:
+        with pytest.raises(VerificationError):
+            _check_key_proof(case)

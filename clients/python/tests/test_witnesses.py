@@ -23,7 +23,8 @@ def witnessed(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tuple[Node, 
     key = subprocess.check_output([*witness, "--name", "example.com/w", "--print-key"], text=True).strip()
     (port,) = free_ports(1)
     address = f"http://127.0.0.1:{port}"
-    node = Node(directory, environment={"SCRIBE_LEDGER_WITNESSES": f"{key} {address}"}).ready()
+    environment = {"SCRIBE_LEDGER_WITNESSES": f"{key} {address}", "SCRIBE_LEDGER_KEY_PROOFS": "true"}
+    node = Node(directory, environment=environment).ready()
     witness += ["--listen", f"127.0.0.1:{port}", "--log", node.url]
     process = subprocess.Popen(witness, stderr=subprocess.DEVNULL)
     wait_for(lambda: urllib.request.urlopen(address, timeout=5).status == 200)
@@ -45,6 +46,14 @@ def test_what_is_written_and_read_is_cosigned(witnessed: Tuple[Node, str], conne
     checkpoint = Receipt.parse(written.receipts[0]).verify(keys, b"k", b"v", quorum)
     assert len(quorum.check(ledger.checkpoint().note)) == 1
     assert checkpoint.size > written.seq
+
+
+def test_the_newest_value_is_proven_under_fresh_cosignatures(witnessed: Tuple[Node, str], connect: Connect) -> None:
+    node, key = witnessed
+    connect(node.url).batch([("fresh", str(n)) for n in range(300)])
+    record = connect(node.url, verify=True, complete=True, witnesses=[key], max_age=60).get("fresh")
+    assert record is not None
+    assert record.text == "299"
 
 
 def test_cosignatures_of_others_do_not_do(

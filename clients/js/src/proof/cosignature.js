@@ -86,12 +86,14 @@ export class Quorum {
 
   /**
    * Which of the witnesses have cosigned a signed checkpoint, and when, in seconds since 1970. Throws a
-   * {@link VerificationError} if they are too few. The log's own signature is another matter: {@link Checkpoint.open}.
+   * {@link VerificationError} if they are too few, or too few have done so at `since` or later. The log's own signature is
+   * another matter: {@link Checkpoint.open}.
    *
    * @param {string} note
+   * @param {{ since?: number }} [options]
    * @returns {Promise<Map<WitnessKey, number>>}
    */
-  async check(note) {
+  async check(note, { since = 0 } = {}) {
     const { text, signatures } = parseNote(note);
     /** @type {Map<WitnessKey, number>} */
     const times = new Map();
@@ -107,10 +109,14 @@ export class Quorum {
       }
       if (!isTheirs) throw new VerificationError(`the cosignature of ${name}+${id} is not over this text`);
     }
-    if (times.size >= this.count) return times;
-    throw new TooFewWitnesses(
-      `${times.size} of ${this.witnesses.length} witnesses have cosigned the checkpoint, and ${this.count} are needed`,
-    );
+    if (times.size < this.count) {
+      throw new TooFewWitnesses(
+        `${times.size} of ${this.witnesses.length} witnesses have cosigned the checkpoint, and ${this.count} are needed`,
+      );
+    }
+    const cosignedAt = [...times.values()].sort((one, other) => other - one)[this.count - 1];
+    if (cosignedAt < since) throw new TooFewWitnesses(`the checkpoint's cosignatures are ${Math.ceil(since - cosignedAt)} s too old`);
+    return times;
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 export { Quorum, WitnessKey } from './cosignature.js';
+export { checkKeyProof, Claim } from './key-map.js';
 export { Leaf } from './leaf.js';
 export { Checkpoint, VerifierKey } from './note.js';
 export { Receipt } from './receipt.js';

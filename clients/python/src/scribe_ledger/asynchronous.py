@@ -27,6 +27,7 @@ from typing import (
 
 from .completeness import check_events, check_gaps
 from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
+from .key_proofs import ProvenKeys
 from .proof import Checkpoint, Quorum, VerifierKey, WitnessKey
 from .records import (
     Bytes,
@@ -75,10 +76,15 @@ class AsyncClient:
         sequence. Any of them takes any call, and the next one is asked when one does not answer.
     :param verify: check the receipt of every write and the proof of every read; what does not hold raises
         :class:`~scribe_ledger.VerificationError`.
+    :param complete: with ``verify``, also prove that :meth:`get` gives the newest version or rightly None, and that
+        :meth:`history` omits nothing. Both fail unless the ledger has ``ledger.key_proofs`` on. Scans and watches are
+        no more complete than with ``verify`` alone.
     :param keys: whose signatures are believed, as ``GET /api/v1/keys`` writes them. Without them the first contact
         believes the server, and later ones what was believed then.
     :param witnesses: who has to have cosigned what is believed, as ``scribe witness --print-key`` writes their keys.
     :param quorum: how many of them; all unless it is given.
+    :param max_age: with ``complete`` and ``witnesses``: "newest" is as of a checkpoint that the quorum has cosigned at
+        most so many seconds ago, or as of a later one.
     :param state: the file that remembers the newest checkpoint; by default the one of ``scribe verify``.
     :param timeout: seconds that a call may take with all its retries. The ledger recognises a repeated write for
         ``limits.idempotency_window_secs`` (300): stay well below.
@@ -94,9 +100,11 @@ class AsyncClient:
         servers: Union[str, Sequence[str]] = "http://127.0.0.1:8001",
         *,
         verify: bool = False,
+        complete: bool = False,
         keys: Sequence[str] = (),
         witnesses: Sequence[str] = (),
         quorum: Optional[int] = None,
+        max_age: Optional[float] = None,
         state: Union[str, PathLike[str], None] = None,
         timeout: float = 30.0,
         api_key: Optional[str] = None,
@@ -115,6 +123,10 @@ class AsyncClient:
             raise ValueError("an API key is printable ASCII")
         if not verify and (keys or witnesses or state):
             raise ValueError("keys, witnesses and state are for verify=True")
+        if complete and not verify:
+            raise ValueError("complete=True needs verify=True")
+        if max_age is not None and not (complete and witnesses and max_age > 0):
+            raise ValueError("max_age is more than 0 seconds, and needs complete=True and witnesses")
         if quorum is not None and not witnesses:
             raise ValueError("a quorum is one of witnesses: name them")
         if cacert or cert or cert_key:
@@ -134,6 +146,7 @@ class AsyncClient:
             policy = Quorum([WitnessKey.parse(key) for key in witnesses], quorum) if witnesses else None
             self._verifier = Verifier(self._get, self._turn, self._transport.work, believed, policy, path)
             self._receipt = f"witnesses={policy.count}" if policy else "true"
+        self._proven = ProvenKeys(self._get, self._verifier, max_age) if self._verifier and complete else None
 
     async def put(
         self, key: Bytes, value: Bytes, *, expect: Expected = None, idempotency_key: Optional[str] = None
@@ -175,6 +188,8 @@ class AsyncClient:
         ``consistency`` is ``"linearizable"``, ``"lease"`` or ``"stale"``.
         """
         key = as_bytes(key)
+        if self._proven:
+            return await self._proven.get(key, at, consistency)
         try:
             answer = await self._call(Request("GET", with_query(key_path(key), at=at, consistency=consistency)))
         except ServerError as error:
@@ -189,7 +204,7 @@ class AsyncClient:
         self, prefix: Bytes = b"", *, start: Optional[Bytes] = None, end: Optional[Bytes] = None, page: int = 1_000
     ) -> AsyncGenerator[Record, None]:
         """All keys with a value that begin with ``prefix``, from ``start`` on and before ``end``, in the order of their
-        bytes, as of the moment of the first page."""
+        bytes, as of the moment of the first page. That no key is omitted is not proven, even with ``complete``."""
         prefix, first, last = as_bytes(prefix), as_bytes(start or b""), None if end is None else as_bytes(end)
         query = {"prefix": prefix or None, "start": first or None, "end": last, "limit": page}
         cursor: Optional[str] = None
@@ -213,7 +228,14 @@ class AsyncClient:
 
     async def history(self, key: Bytes) -> AsyncGenerator[Record, None]:
         """All versions of a key, newest first; deletes are among them."""
-        key = as_bytes(key)
+        versions = (self._proven.history if self._proven else self._history)(as_bytes(key))
+        try:
+            async for version in versions:
+                yield version
+        finally:
+            await versions.aclose()
+
+    async def _history(self, key: bytes) -> AsyncGenerator[Record, None]:
         before: Optional[int] = None
         while True:
             try:

@@ -17,13 +17,14 @@ from collections import defaultdict
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
-from time import monotonic
+from time import monotonic, time
 from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, NoReturn, Optional, Sequence, Tuple
 
 from .errors import ScribeError, ServerError, VerificationError
 from .memory import Memory, Remembered
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
+from .proof.key_map import Claim, KeyQuery, check_key_proof
 from .proof.leaf import LEAF_BYTES, hash_leaves
 from .proof.note import UnknownSigner
 from .proof.tree import leaf_hash
@@ -117,8 +118,8 @@ class Verifier:
                 await self._believe(answers, memory, checkpoint)
             if len(operations) > 2:
                 # One request has one time, so that its leaves can be told from its operations.
-                time, tree = read[0].leaf.timestamp_ms, signed[0]
-                leaves = hash_leaves(seq, time, operations)
+                tree = signed[0]
+                leaves = hash_leaves(seq, read[0].leaf.timestamp_ms, operations)
                 verify_run(seq, leaves, tree.size, [(seq, read[0].hashes), (last, read[-1].hashes)], tree.root)
             return receipts
 
@@ -148,10 +149,46 @@ class Verifier:
             self._is_ready = True
             return self._size_in(memory)
 
+    async def signed_size(self, max_age: Optional[float]) -> int:
+        """As :meth:`known_size`, and never without a checkpoint that has the required signatures.
+
+        With ``max_age``, witnesses have cosigned that checkpoint at most so many seconds ago.
+        """
+        if max_age is not None or self._trusted is None:
+            with self._evidence() as answers:
+                await self._look(answers, 0, max_age)
+                self._is_ready = True
+        return await self.known_size()
+
+    async def check_key(self, proof: Dict[str, Any], query: KeyQuery) -> Tuple[Claim, List[Leaf]]:
+        """Checks a key proof, and returns the key's leaves in its range, newest first."""
+        with self._evidence() as answers:
+            memory = await self._begin(answers)
+            answers.update(key_hash=query.key_hash.hex(), key_proof=proof)
+            claim = check_key_proof(proof, query)
+            positions = claim.positions()
+            return claim, claim.records(await self._leaves(answers, memory, positions) if positions else {})
+
+    async def fetch(self, path: str) -> Dict[str, Any]:
+        """What the server says about records that it has signed. The caller verifies it."""
+        with self._evidence() as answers:
+            return await self._document(answers, path)
+
     async def fetch_record(self, seq: int) -> Record:
         """What the server says is at this position. The caller verifies it."""
-        with self._evidence() as answers:
-            return read_record(await self._document(answers, f"/api/v1/records/{seq}"), value_is_text=True)
+        return read_record(await self.fetch(f"/api/v1/records/{seq}"), value_is_text=True)
+
+    def patience(self) -> Callable[[], Awaitable[bool]]:
+        """A wait for a server that lags: each call pauses and turns to another one, or says that time is up."""
+        deadline = monotonic() + _LAG_SECONDS
+
+        async def wait() -> bool:
+            if monotonic() > deadline:
+                return False
+            await self._pause(_PAUSE_SECONDS)
+            return True
+
+        return wait
 
     async def check_range(
         self, start: int, end: int, fault: Callable[[Leaf], Optional[str]], records: Sequence[Record] = ()
@@ -257,8 +294,8 @@ class Verifier:
             return trusted
         return await self._look(answers, size)
 
-    async def _look(self, answers: Dict[str, Any], size: int) -> Checkpoint:
-        """Asks for the newest checkpoint, until one holds that covers so many records."""
+    async def _look(self, answers: Dict[str, Any], size: int, max_age: Optional[float] = None) -> Checkpoint:
+        """Asks for the newest checkpoint, until one holds that covers so many records and is fresh enough."""
         memory = await self._begin(answers)
         deadline = monotonic() + self._lag
         while True:
@@ -267,7 +304,7 @@ class Verifier:
                 try:
                     signed = Checkpoint.open(note, self._keys)
                     if self._quorum:
-                        self._quorum.check(note)
+                        self._quorum.check(note, since=None if max_age is None else time() - max_age)
                     newest = await self._believe(answers, memory, signed)
                     if newest.size >= size:
                         return newest
@@ -353,7 +390,7 @@ class Verifier:
 
     async def _show(self, answers: Dict[str, Any], path: str) -> bytes:
         """What a server shows of what was signed."""
-        deadline = monotonic() + _LAG_SECONDS
+        wait = self.patience()
         while True:
             try:
                 body = await self._get(path)
@@ -362,10 +399,9 @@ class Verifier:
             except ServerError as error:
                 if error.status not in (400, 404):
                     raise
-                if monotonic() > deadline:
+                if not await wait():
                     answers[path] = str(error)
                     raise VerificationError(f"the server does not show what was signed: {error}") from error
-            await self._pause(_PAUSE_SECONDS)
 
     @contextmanager
     def _evidence(self) -> Iterator[Dict[str, Any]]:
@@ -391,8 +427,7 @@ def _base64(data: bytes) -> str:
 def _shown(record: Record) -> Dict[str, Any]:
     """A record as evidence has it."""
     value = None if record.value is None else _base64(record.value)
-    key, time = _base64(record.key), record.timestamp_ms
-    return {"seq": record.seq, "key_b64": key, "value_b64": value, "timestamp_ms": time}
+    return {"seq": record.seq, "key_b64": _base64(record.key), "value_b64": value, "timestamp_ms": record.timestamp_ms}
 
 
 def _text(body: bytes) -> str:

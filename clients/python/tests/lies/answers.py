@@ -18,6 +18,7 @@ _KINDS = {
     r"GET /api/v1/checkpoints/cosigned": "cosigned",
     r"GET /api/v1/proofs/inclusion": "inclusion",
     r"GET /api/v1/proofs/consistency": "consistency",
+    r"GET /api/v1/proofs/key/": "keyproof",
     r"GET /api/v1/keys": "keys",
     r"GET /api/v1/kv/.*/history": "history",
     r"GET /api/v1/kv/": "value",

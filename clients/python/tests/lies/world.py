@@ -13,6 +13,7 @@ from nodes import PROGRAM, ROOT, Node, wait_for
 
 from scribe_ledger import Checkpoint, Client, Receipt, VerifierKey
 from scribe_ledger.proof import verify_inclusion
+from scribe_ledger.proof.key_map import HEAD_KEY, HEAD_STEP
 
 from .answers import map_leaves
 from .players import Call, Outcome, Player, python, scribe
@@ -27,7 +28,7 @@ class World:
     """
     ::
 
-        true      ──┬── round 1 ── the older responses, remembered ── round 2 ── …
+        true      ──┬── round 1 ── the older responses, remembered ── round 2 ── a head ── …
         past        ├── (nothing more)
         fork        └── other records, more of them
         stranger  another ledger
@@ -56,6 +57,7 @@ class World:
         self.older = {name: self.record(call) for name, call in TABLE["calls"].items()}
         self._remember()
         self._write_round(2)
+        self._reach_a_head()
 
     def play(self, player: Player, call: Call, script: Script, patient: bool = False) -> Outcome:
         """Makes a call through the relay, and checks what holds for every outcome."""
@@ -99,6 +101,8 @@ class World:
 
     def _start(self, name: str, is_open: bool = False) -> Node:
         environment = {} if is_open else {"SCRIBE_SECURITY_AUTH_ENABLED": "true"}
+        if name in ("true", "past"):
+            environment["SCRIBE_LEDGER_KEY_PROOFS"] = "true"
         node = self.nodes[name] = Node(self._directory / name, environment=environment)
         self._stack.callback(node.kill)
         return node
@@ -132,13 +136,21 @@ class World:
                 assert ledger.get("no such key") is None
 
     def _write_round(self, number: int) -> None:
-        keys = ["door", "gate", "room/a", "room/b", "room/c", "yard/a", "yard/b", "yard/c"]
+        keys = ["door", "gate", "room/a", "room/b", "room/c", "yard/a", "yard/b", "yard/c", "busy", "gone"]
         self._ledger.batch([(key, f"{key} {number}") for key in keys])
         for stream in ("audit", "other"):
             written = self._ledger.append(stream, [f"{stream} {number}.{n}" for n in range(3)])
             time_ms = Receipt.parse(written.receipts[0]).leaf.timestamp_ms
             time = datetime.fromtimestamp(0, timezone.utc) + timedelta(milliseconds=time_ms)
             self.names.update({f"{stream}{number}": written.seq, f"{stream}{number}_time": time.isoformat()})
+
+    def _reach_a_head(self) -> None:
+        """``busy`` gets rows on three pages and a record in the tail. A client copies the head's value."""
+        seq = self._ledger.batch([("gone", None), *(("busy", f"busy {n}") for n in range(64))]).seq + 65
+        self._ledger.batch([(f"pad/{n}", "") for n in range(seq, HEAD_STEP)])
+        head = wait_for(lambda: self._ledger.get(HEAD_KEY))
+        self.names["false_head"] = self._ledger.put("keymap/1", head.value).seq
+        self._ledger.put("busy", "in the tail")
 
     def _remember(self) -> None:
         for name in ("verify", "monitor"):

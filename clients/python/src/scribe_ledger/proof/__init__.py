@@ -6,6 +6,7 @@
 """
 
 from .cosignature import Quorum, WitnessKey
+from .key_map import Claim, KeyQuery, check_key_proof
 from .leaf import Leaf
 from .note import Checkpoint, VerifierKey
 from .receipt import Receipt
@@ -13,11 +14,14 @@ from .tree import verify_consistency, verify_inclusion, verify_run
 
 __all__ = [
     "Checkpoint",
+    "Claim",
+    "KeyQuery",
     "Leaf",
     "Quorum",
     "Receipt",
     "VerifierKey",
     "WitnessKey",
+    "check_key_proof",
     "verify_consistency",
     "verify_inclusion",
     "verify_run",

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from base64 import b64encode
 from dataclasses import dataclass
+from math import ceil
 from typing import Dict, Optional, Sequence
 
 from ..errors import VerificationError
@@ -60,11 +61,11 @@ class Quorum:
         if len({witness.public for witness in self.witnesses}) < len(self.witnesses):
             raise ValueError("the key of a witness is given twice")
 
-    def check(self, note: str) -> Dict[WitnessKey, int]:
+    def check(self, note: str, *, since: Optional[float] = None) -> Dict[WitnessKey, int]:
         """Which of the witnesses have cosigned a signed checkpoint, and when, in seconds since 1970.
 
-        Raises :class:`~scribe_ledger.VerificationError` if they are too few. The log's own signature is another matter:
-        :meth:`Checkpoint.open <scribe_ledger.Checkpoint.open>`.
+        Raises :class:`~scribe_ledger.VerificationError` if they are too few, or too few have done so at ``since`` or
+        later. The log's own signature is another matter: :meth:`Checkpoint.open <scribe_ledger.Checkpoint.open>`.
         """
         text, signatures = parse_note(note)
         times: Dict[WitnessKey, int] = {}
@@ -77,4 +78,7 @@ class Quorum:
         if len(times) < self.count:
             have, of = len(times), len(self.witnesses)
             raise TooFewWitnesses(f"{have} of {of} witnesses have cosigned the checkpoint, and {self.count} are needed")
+        cosigned_at = sorted(times.values())[-self.count]
+        if since is not None and cosigned_at < since:
+            raise TooFewWitnesses(f"the checkpoint's cosignatures are {ceil(since - cosigned_at)} s too old")
         return times
