@@ -576,7 +576,8 @@ impl Start<'_> {
             tasks.push(watch.spawn("enrol-key", enrol));
             let shown = background.checkpoint.clone();
             if !self.witnesses.is_empty() {
-                let ask = have_cosigned(self.witnesses.clone(), consensus(), proofs.clone(), shown.clone());
+                let (witnesses, renews) = (self.witnesses.clone(), self.options.extra.key_proofs);
+                let ask = have_cosigned(witnesses, consensus(), proofs.clone(), shown.clone(), renews);
                 tasks.push(watch.spawn("witnesses", ask));
             }
             let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());

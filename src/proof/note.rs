@@ -108,6 +108,11 @@ impl Note {
         self.signatures.push(signature);
     }
 
+    /// Drops all signatures but these, of which there has to be one.
+    pub(crate) fn retain(&mut self, keep: impl Fn(&NoteSignature) -> bool) {
+        self.signatures.retain(keep);
+    }
+
     /// Adds a signature that one of these keys has made over this text, and says which.
     ///
     /// # Errors

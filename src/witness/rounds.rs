@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{join, join_all};
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::asked::{Asked, Witnesses};
@@ -29,6 +29,9 @@ use crate::{
 /// The least time between two rounds.
 const ROUND_EVERY: Duration = Duration::from_secs(1);
 
+/// Between two rounds about the same checkpoint, where verifiers need to see that it is still the newest.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
+
 /// How long a round waits for the lines of the other members: a witness, or a verifier, may know one of them only.
 const MEMBERS_PATIENCE: Duration = Duration::from_millis(150);
 
@@ -41,12 +44,13 @@ const REST_MAX: Duration = Duration::from_secs(60);
 /// The checkpoint that witnesses are asked about; none before the first, and while another member leads.
 type Round = Option<Arc<Signed>>;
 
-/// Has checkpoints cosigned while this member leads, until the task is ended.
+/// Has checkpoints cosigned while this member leads, until the task is ended. With `renews`, also those of an idle ledger again.
 pub async fn have_cosigned(
     witnesses: Arc<Witnesses>,
     consensus: Consensus,
     proofs: Proofs,
     shown: ShowCheckpoint,
+    renews: bool,
 ) {
     let begun = watch::Sender::new(None);
     let ask = witnesses.all.iter().map(|witness| {
@@ -54,23 +58,29 @@ pub async fn have_cosigned(
         let add = |signed: &Signed, line| add_line(&witnesses, shown, signed, line);
         ask(witness, rounds, proofs, add)
     });
-    join(begin_rounds(&consensus, &shown, &begun), join_all(ask)).await;
+    join(begin_rounds(&consensus, &shown, &begun, renews), join_all(ask)).await;
 }
 
-async fn begin_rounds(consensus: &Consensus, shown: &ShowCheckpoint, begun: &watch::Sender<Round>) {
-    let mut checkpoints = shown.subscribe();
+async fn begin_rounds(
+    consensus: &Consensus,
+    shown: &ShowCheckpoint,
+    begun: &watch::Sender<Round>,
+    renews: bool,
+) {
+    let (mut checkpoints, mut began) = (shown.subscribe(), Instant::now());
     loop {
         let newest = checkpoints.borrow_and_update().as_ref().map(|signed| (signed.size, signed.root));
         let last = begun.borrow().as_ref().map(|signed| (signed.size, signed.root));
         if !consensus.is_leader() {
             // The next leader submits whatever is newest then.
             begun.send_if_modified(|round| round.take().is_some());
-        } else if newest != last {
+        } else if newest != last || (renews && began.elapsed() >= RENEW_EVERY) {
             let others = consensus.positions().members.len().saturating_sub(1);
             let has_all =
                 |signed: &Round| signed.as_ref().is_some_and(|signed| signed.cosigners.len() >= others);
             let _ = timeout(MEMBERS_PATIENCE, checkpoints.wait_for(has_all)).await;
             begun.send_replace(shown.borrow().clone());
+            began = Instant::now();
             sleep(ROUND_EVERY).await;
             continue;
         }
@@ -109,7 +119,10 @@ fn add_line(witnesses: &Witnesses, shown: &ShowCheckpoint, signed: &Signed, line
         note.add(line.clone());
         Some(note)
     };
-    if let Some(note) = with_line(&signed.note) {
+    if let Some(mut note) = with_line(&signed.note) {
+        // The other witnesses' lines are from an earlier round, and would replace their newer ones.
+        let origin = note.text().lines().next().unwrap_or_default().to_owned();
+        note.retain(|other| other.name() == origin || *other == line);
         // The note has been parsed before, so this cannot fail.
         let _ = witnesses.cosigned.add(&note);
     }

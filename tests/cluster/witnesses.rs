@@ -13,6 +13,7 @@ use std::{
 use scribe_ledger::proof::{
     cosignature::{Quorum, WitnessKey, WitnessSigner},
     key::VerifierKey,
+    note::Note,
     receipt::Receipt,
 };
 use serde_json::Value;
@@ -189,6 +190,30 @@ fn witnesses_cosign_through_deaths_of_theirs_and_of_the_leader() {
     assert_eq!((code, said.lines().count()), (Some(0), 1), "the monitor goes on at another member: {said}");
     assert!(said.contains("put later"), "{said}");
     others.clear();
+}
+
+#[test]
+fn every_witness_renews_its_cosignature_of_an_idle_ledger_with_key_proofs() {
+    let home = tempfile::tempdir().unwrap();
+    let mut witnesses = ["a", "b"].map(|name| Witness::new(home.path(), name));
+    let entries = witnesses.iter().map(Witness::entry).collect::<Vec<_>>().join(",");
+    let specs = specs(home.path(), &[("LEDGER_WITNESSES", &entries), ("LEDGER_KEY_PROOFS", "true")]);
+    let nodes: Vec<Node> = specs.iter().map(Spec::start).collect();
+    nodes.iter().for_each(Node::wait_ready);
+    witnesses.iter_mut().for_each(|witness| witness.start(&specs.iter().collect::<Vec<_>>()));
+    let follower = &nodes[(leader(&nodes) + 1) % 3];
+    follower.call("PUT", "/k", &[("Scribe-Receipt", "witnesses=2")], b"v").is(201);
+    let times = || -> Vec<u64> {
+        let shown = follower.look("/api/v1/checkpoints/cosigned").unwrap();
+        let note = Note::parse(shown["checkpoints"][0].as_str().unwrap().as_bytes()).unwrap();
+        let time_of = |witness: &Witness| {
+            let key: WitnessKey = witness.key.parse().unwrap();
+            note.signatures().iter().find_map(|line| key.time_of(note.text(), line)).unwrap()
+        };
+        witnesses.iter().map(time_of).collect()
+    };
+    let first = times();
+    wait_until("both have cosigned again", || times().iter().zip(&first).all(|(now, first)| now > first));
 }
 
 /// Two servers have the same past and the same key, and tell two audiences different things.
