@@ -10,7 +10,7 @@ import socket
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
@@ -101,6 +101,7 @@ class Node:
         peers: list[str],
         more: dict[str, object] | None = None,
         env: dict[str, str] | None = None,
+        flags: Sequence[str] = (),
     ) -> None:
         settings: dict[str, object] = {
             "node.id": self.id,
@@ -115,7 +116,7 @@ class Node:
         config = self.dir / "node.toml"
         config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
         with (self.dir / "log").open("w") as log:
-            process = subprocess.Popen([BIN / "scribe-node", "--config", config], env=env or {}, stderr=log)
+            process = subprocess.Popen([BIN / "scribe-node", "--config", config, *flags], env=env or {}, stderr=log)
         self.process = stack.enter_context(process)
         stack.callback(self.process.kill)
 

@@ -1,0 +1,149 @@
+"""Nodes with key proofs, and their clients, for scripts/key-proofs and scripts/key-proofs-cost."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import subprocess
+import sys
+from collections.abc import Iterable, Sequence
+from contextlib import ExitStack, closing
+from hashlib import sha256
+from pathlib import Path
+from tempfile import mkdtemp
+
+from key_map_oracle import listed_heads
+from local_nodes import BIN, Node, wait_until
+
+ROOT = Path(__file__).resolve().parent.parent
+sys.path.insert(0, str(ROOT / "clients/python/src"))
+
+from scribe_ledger import Client as Client  # noqa: E402
+
+ON: dict[str, object] = {"ledger.key_proofs": True}
+HEAD_STEP = 256
+
+
+def proof_path(key: bytes, query: str = "limit=1") -> str:
+    return f"/api/v1/proofs/key/{sha256(key).hexdigest()}?{query}"
+
+
+def scribe(*arguments: object, programs: Path = BIN, api_key: str | None = None) -> str:
+    """Runs the command line, which has to succeed, and returns what it prints."""
+    env = {name: value for name, value in os.environ.items() if name in ("PATH", "HOME", "XDG_CONFIG_HOME")}
+    env |= {"SCRIBE_API_KEY": api_key} if api_key else {}
+    command = [str(programs / "scribe"), *map(str, arguments)]
+    done = subprocess.run(command, capture_output=True, text=True, env=env, check=False)
+    assert done.returncode == 0, f"{' '.join(command)} exits with {done.returncode}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+class Member(Node):
+    """A node that keeps its settings over restarts, with one connection for the thread that made it."""
+
+    def __init__(self, stack: ExitStack, place: Path, node_id: int = 1, settings: dict[str, object] | None = None):
+        super().__init__(place, node_id)
+        self.stack, self.settings, self.data = stack, dict(settings or {}), self.dir / "data"
+        self.peers: list[str] = []
+        self.api_key: str | None = None
+        self._connection = stack.enter_context(closing(http.client.HTTPConnection("127.0.0.1", self.port, 60)))
+
+    def launch(self, flags: Sequence[str] = ()) -> None:
+        self._connection.close()
+        self.start(self.stack, self.peers, self.settings, flags=flags)
+
+    def wait_ready(self) -> None:
+        def is_ready() -> bool:
+            assert self.process.poll() is None, f"node {self.id} has ended: {(self.dir / 'log').read_text()[-2000:]}"
+            return self.ask("/readyz")[0] == 200
+
+        wait_until(f"node {self.id} is ready", is_ready)
+
+    def run(self) -> Member:
+        self.launch()
+        self.wait_ready()
+        return self
+
+    def stop(self) -> None:
+        self.process.terminate()
+        assert self.process.wait(60) == 0, f"node {self.id} exits with {self.process.returncode}"
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def restart(self, settings: dict[str, object]) -> None:
+        self.stop()
+        self.settings |= settings
+        self.run()
+
+    def call(self, path: str) -> tuple[int, bytes]:
+        headers = {"X-API-Key": self.api_key} if self.api_key else {}
+        try:
+            self._connection.request("GET", path, headers=headers)
+            answer = self._connection.getresponse()
+        except ConnectionError:
+            # The node closes a connection that has been idle.
+            self._connection.close()
+            self._connection.request("GET", path, headers=headers)
+            answer = self._connection.getresponse()
+        return answer.status, answer.read()
+
+    def get(self, path: str) -> bytes:
+        status, body = self.call(path)
+        assert status == 200, f"node {self.id} answers {path} with {status}: {body[:500]!r}"
+        return body
+
+    def records(self, stage: str = "applied") -> int:
+        return int(json.loads(self.get("/api/v1/status"))["records"][stage])
+
+    def settle(self) -> int:
+        """Waits until no head is due and all records are signed, and returns their number."""
+        end = 0
+
+        def is_settled() -> bool:
+            nonlocal end
+            # The listing is a linearizable read, so the status behind it has every answered write.
+            size = max(listed_heads(self.get).values(), default=0)
+            end = self.records()
+            return size + HEAD_STEP > end and int(self.get("/checkpoint").split(b"\n")[1]) == end
+
+        wait_until(f"node {self.id} has a head for its last records", is_settled)
+        return end
+
+    def client(self, verify: bool = True, complete: bool = True) -> Client:
+        """A client of this member alone, which has seen no checkpoint yet."""
+        state = Path(mkdtemp(dir=self.dir)) / "client.json" if verify else None
+        client = Client(self.url, verify=verify, complete=verify and complete, state=state, api_key=self.api_key)
+        return self.stack.enter_context(client)
+
+    def fill(self, keys: Iterable[bytes]) -> None:
+        """Writes each key with itself as the value."""
+        pairs = [(key, key) for key in keys]
+        with self.client(verify=False) as client:
+            for at in range(0, len(pairs), 4096):
+                client.batch(pairs[at : at + 4096])
+
+    def scribe(self, *arguments: object, programs: Path = BIN) -> str:
+        return scribe("--server", self.url, *arguments, programs=programs, api_key=self.api_key)
+
+
+def run_together(members: list[Member]) -> list[Member]:
+    for member in members:
+        member.peers = [peer.address for peer in members]
+        member.launch()
+    for member in members:
+        member.wait_ready()
+    return members
+
+
+def leader_of(members: list[Member]) -> Member:
+    leaders: list[Member] = []
+
+    def has_one() -> bool:
+        leaders[:] = [member for member in members if member.status().get("role") == "leader"]
+        return len(leaders) == 1
+
+    wait_until("one member leads", has_one)
+    return leaders[0]
