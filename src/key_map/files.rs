@@ -1,7 +1,7 @@
 //! The map's directory: one file for each merged run, named `START-END.run`.
 //!
 //! ```text
-//! tile … ‖ for each tile: first row (16), root (32), checksum of its table (8) ‖ start (8) ‖ "SCRKMAP1" ‖ xxh3 (8)
+//! tile … ‖ for each tile: first row (16), root (32), two checksums (16) ‖ start (8) ‖ "SCRKMAP1" ‖ xxh3 (8)
 //! ```
 //!
 //! The last checksum is of all that follows the tiles. A file of another version counts as damaged, and is rebuilt.

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, fmt, ops::Range};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 use super::{
     files::RunFile,
     tile::{self, ENTRY_BYTES, Summary, TILE_BYTES, TILE_PAGES, TILE_ROWS, Table, hash_pages, root_of},
@@ -69,7 +71,11 @@ impl Run {
 
     /// Appends the rows of a tile.
     pub fn read_tile(&self, tile: usize, rows: &mut Vec<Row>) -> Result<()> {
-        rows.extend(Row::all_in(&self.read_pages(tile, &self.table(tile)?, 0..self.pages_in(tile))?));
+        let pages = self.read(tile * TILE_BYTES, self.pages_in(tile) * PAGE_BYTES)?;
+        if xxh3_64(&pages) != self.tiles[tile].pages_checksum {
+            return Err(self.damaged("a tile fails its checksum"));
+        }
+        rows.extend(Row::all_in(&pages));
         Ok(())
     }
 

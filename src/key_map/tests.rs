@@ -100,7 +100,8 @@ fn a_damaged_file_is_never_used_and_is_rebuilt() {
         io.flip_bit(&path, offset, 3).unwrap();
         let mut map = open(&io, SIZE);
         if let Ok(run) = map.run(1 << 18..2 << 18) {
-            assert_eq!(run.rows().unwrap_err().code(), Code::Corrupt);
+            assert_eq!(run.prove(0..1).unwrap_err().code(), Code::Corrupt);
+            assert_eq!(run.rows().is_err(), offset == 77, "a merge reads the rows, and no table");
             map = open(&io, SIZE);
         }
         assert_eq!(map.size(), 1 << 18, "byte {offset}");

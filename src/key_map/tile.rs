@@ -27,21 +27,30 @@ pub struct Summary {
     pub first: Row,
     /// Of the tree of its pages.
     pub root: Hash,
+    /// xxh3 of its pages, which spares a merge hashing them again.
+    pub pages_checksum: u64,
     /// xxh3 of its table.
-    pub checksum: u64,
+    pub table_checksum: u64,
 }
 
 impl Summary {
-    pub const BYTES: usize = ENTRY_BYTES + 8;
+    pub const BYTES: usize = ENTRY_BYTES + 16;
 
     pub fn encode(&self, out: &mut Vec<u8>) {
         encode_entry(self.first, &self.root, out);
-        out.extend_from_slice(&self.checksum.to_be_bytes());
+        out.extend_from_slice(&self.pages_checksum.to_be_bytes());
+        out.extend_from_slice(&self.table_checksum.to_be_bytes());
     }
 
     pub fn decode(bytes: &[u8; Self::BYTES]) -> Self {
         let (first, root) = decode_entry(&std::array::from_fn(|at| bytes[at]));
-        Self { first, root, checksum: u64::from_be_bytes(std::array::from_fn(|at| bytes[ENTRY_BYTES + at])) }
+        let number_at = |start: usize| u64::from_be_bytes(std::array::from_fn(|at| bytes[start + at]));
+        Self {
+            first,
+            root,
+            pages_checksum: number_at(ENTRY_BYTES),
+            table_checksum: number_at(ENTRY_BYTES + 8),
+        }
     }
 }
 
@@ -52,7 +61,7 @@ pub struct Table(pub Vec<(Row, Hash)>);
 impl Table {
     /// None unless these are the bytes that the summary was made of.
     pub fn decode(bytes: &[u8], summary: &Summary) -> Option<Self> {
-        (xxh3_64(bytes) == summary.checksum)
+        (xxh3_64(bytes) == summary.table_checksum)
             .then(|| Self(bytes.as_chunks().0.iter().map(decode_entry).collect()))
     }
 
@@ -64,14 +73,14 @@ impl Table {
 /// Appends the tile of these sorted rows, which fill at least one page and only whole ones.
 pub fn encode(rows: &[Row], out: &mut Vec<u8>) -> Summary {
     let start = out.len();
-    out.reserve(rows.len() / PAGE_ROWS * (PAGE_BYTES + ENTRY_BYTES));
-    rows.iter().for_each(|row| out.extend_from_slice(&row.to_bytes()));
+    out.extend(rows.iter().flat_map(|row| row.to_bytes()));
     let (hashes, table_start) = (hash_pages(&out[start..]), out.len());
     rows.chunks(PAGE_ROWS).zip(&hashes).for_each(|(page, hash)| encode_entry(page[0], hash, out));
     Summary {
         first: rows[0],
         root: root_of(&hashes.into_iter().collect()),
-        checksum: xxh3_64(&out[table_start..]),
+        pages_checksum: xxh3_64(&out[start..table_start]),
+        table_checksum: xxh3_64(&out[table_start..]),
     }
 }
 
