@@ -393,6 +393,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
             high_water,
             wal: wal.clone(),
             compression: self.extra.compression,
+            key_proofs: false,
             driver,
             tasks: &self.env.tasks,
         };

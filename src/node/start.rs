@@ -283,6 +283,7 @@ impl Start<'_> {
             high_water,
             wal: wal.clone(),
             compression: options.extra.compression,
+            key_proofs: options.extra.key_proofs,
             driver: options.wal.driver,
             tasks: &env.tasks,
         };

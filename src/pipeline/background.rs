@@ -18,7 +18,7 @@ use crate::{
     error::Result,
     proof::key::Signer,
     raft::{Boundaries, Boundary},
-    runtime::Tasks,
+    runtime::{Priority, Tasks},
     state::{State, boundary},
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Tree},
     types::Seq,
@@ -41,6 +41,8 @@ pub struct BackgroundDeps<'a> {
     pub wal: Wal,
     /// How `seal` compresses segments.
     pub compression: Compression,
+    /// Whether reads wait for the key map and for `prove`, which then go before `seal` and `index`.
+    pub key_proofs: bool,
     /// Whether stages get threads.
     pub driver: Driver,
     /// Reports a stage that panics.
@@ -72,7 +74,19 @@ impl Background {
     /// # Errors
     /// [`Code::Corrupt`](crate::error::Code::Corrupt) when the newest segment has no boundary.
     pub fn start(deps: BackgroundDeps<'_>, gauges: &Gauges) -> Result<Self> {
-        let BackgroundDeps { state, tree, signer, mark, high_water, wal, compression, driver, tasks } = deps;
+        let BackgroundDeps {
+            state,
+            tree,
+            signer,
+            mark,
+            high_water,
+            wal,
+            compression,
+            key_proofs,
+            driver,
+            tasks,
+        } = deps;
+        let priority = key_proofs.then_some(Priority::Low);
         let [notifier, to_seal, to_index, to_merge]: [Notifier; 4] = Default::default();
         let newest = match state.sealed().segments().last().map(|segment| segment.summary()) {
             None => None,
@@ -88,7 +102,7 @@ impl Background {
         // An embedded ledger has nobody to take a segment from.
         let (sealed, is_alone) = (state.sealed().clone(), signer.is_none());
         let start_repair: RepairHook = Arc::new(move |error| !is_alone && sealed.start_repair(error));
-        let index = worker::spawn(index, to_index.clone(), driver, start_repair.clone(), tasks);
+        let index = worker::spawn_at(priority, index, to_index.clone(), driver, start_repair.clone(), tasks);
         let merge = worker::spawn(merge, to_merge.clone(), driver, start_repair.clone(), tasks);
         let (seal_gauge, prove_gauge) = (gauges.seal.clone(), gauges.prove.clone());
         let disk_is_full = Arc::<AtomicBool>::default();
@@ -102,7 +116,7 @@ impl Background {
             disk_is_full.clone(),
         )
         .compressing(compression);
-        let seal = worker::spawn(seal, to_seal.clone(), driver, start_repair.clone(), tasks);
+        let seal = worker::spawn_at(priority, seal, to_seal.clone(), driver, start_repair.clone(), tasks);
         let recovered = Arc::<OnceLock<Seq>>::default();
         let (prove, checkpoint) = Prove::new(
             state.clone(),

@@ -144,6 +144,21 @@ pub fn spawn<W: Worker>(
     start_repair: RepairHook,
     tasks: &Tasks,
 ) -> Running {
+    spawn_at(None, worker, notifier, driver, start_repair, tasks)
+}
+
+/// As [`spawn`], at this priority instead of the worker's own, if one is given.
+///
+/// # Panics
+/// As [`spawn`].
+pub fn spawn_at<W: Worker>(
+    priority: Option<Priority>,
+    worker: W,
+    notifier: Notifier,
+    driver: Driver,
+    start_repair: RepairHook,
+    tasks: &Tasks,
+) -> Running {
     let worker = Retrying { worker, start_repair };
     let (end, ended) = watch::channel(None);
     let notified = notifier.clone();
@@ -152,6 +167,7 @@ pub fn spawn<W: Worker>(
     let thread = match driver {
         Driver::Thread => {
             let run = move || {
+                priority.or(W::PRIORITY).into_iter().for_each(give_way_to_others);
                 let why = tasks.guard(W::NAME, || run_thread(worker, &notified));
                 drop(end.send(Some(why.unwrap_or_else(|panicked| Some(panicked.to_string())))));
             };
@@ -170,7 +186,6 @@ pub fn spawn<W: Worker>(
 }
 
 fn run_thread<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Option<String> {
-    W::PRIORITY.into_iter().for_each(give_way_to_others);
     let mut time_max = None;
     while !notifier.is_closed() {
         notifier.sleep(time_max, W::LINGER);
