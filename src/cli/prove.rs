@@ -20,6 +20,7 @@ use crate::{
     client::{ClientError, Item, Version},
     config::value::parse_duration_or_seconds,
     proof::{cosignature::WitnessKey, key::VerifierKey},
+    types::KEY_BYTES_MAX,
 };
 
 #[derive(Debug, Args)]
@@ -52,7 +53,7 @@ pub(super) async fn get<W: Write>(
 ) -> Result<(), Failure> {
     args.check_output()?;
     let keys: Vec<&[u8]> = args.key.iter().map(|key| key.as_encoded_bytes()).collect();
-    refuse_empty(&keys)?;
+    refuse_invalid(&keys)?;
     let read = async |session: &mut Session<'_>| {
         let until = match args.at {
             Some(moment) => session.until_after(moment, keys[0]).await?,
@@ -92,7 +93,7 @@ pub(super) async fn history<W: Write>(
     args: HistoryArgs,
 ) -> Result<(), Failure> {
     let key = args.key.as_encoded_bytes();
-    refuse_empty(&[key])?;
+    refuse_invalid(&[key])?;
     let read = async |session: &mut Session<'_>| {
         let until = match args.before {
             Some(moment) => session.until_before(moment, key).await?,
@@ -113,10 +114,11 @@ fn age(text: &str) -> Result<Duration, &'static str> {
     parse_duration_or_seconds(text).ok_or("expected a number of seconds or a duration, such as 60 or 5m")
 }
 
-fn refuse_empty(keys: &[&[u8]]) -> Result<(), Failure> {
-    match keys.iter().any(|key| key.is_empty()) {
-        true => Err(Failure::Usage("a key has at least one byte".to_owned())),
-        false => Ok(()),
+/// The server sees only hashes, and would prove malformed input absent.
+fn refuse_invalid(keys: &[&[u8]]) -> Result<(), Failure> {
+    match keys.iter().map(|key| key.len()).find(|bytes| !(1..=KEY_BYTES_MAX).contains(bytes)) {
+        Some(bytes) => Err(Failure::Usage(format!("a key has 1 to {KEY_BYTES_MAX} bytes, not {bytes}"))),
+        None => Ok(()),
     }
 }
 

@@ -286,7 +286,7 @@ fn check_age(
     let fresh = cosigned.by.iter().filter(|(_, secs)| age(*secs) <= age_max).count();
     if fresh < count_min {
         return Err(Distrust(format!(
-            "{fresh} cosignatures are within --max-age, and {count_min} are needed"
+            "{fresh} of the {count_min} required cosignatures are within --max-age"
         )));
     }
     Ok(cosigned)

@@ -79,7 +79,10 @@ impl KeyProofs {
         let malformed = |why: String| Err(Error::new(Code::Malformed, why));
         check_limit(limit)?;
         if to > end {
-            return malformed(format!("the ledger has {end} records, not {to}: ask for a smaller \"to\""));
+            return malformed(format!(
+                "position {} is not written yet: the ledger has {end} records",
+                to - 1
+            ));
         }
         if from > to {
             return malformed(format!("\"from\" cannot be more than \"to\", which is {to}"));

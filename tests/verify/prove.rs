@@ -22,6 +22,7 @@ fn proven_answers_are_the_plain_ones() {
         problem["detail"].as_str().unwrap().to_owned()
     };
     assert!(absent("get door").contains("proven absent, never written"));
+    prove(&format!("get {}", "k".repeat(1_025)), 2);
     let first = site.node.put("door", "open");
     site.node.put("gate", "open");
     assert_eq!(stdout(&prove("get door", 0)), "open");

@@ -473,6 +473,7 @@ export class Client {
     const patience = this.#timeoutMs / (this.#servers.length === 1 ? 1 : 3);
     let mayBeWritten = false;
     let mayHaveArrived = false;
+    let refused;
     for (let attempt = 0; ; attempt += 1) {
       const server = this.#server;
       // Each server is asked at once before one is asked again. A first failure may only be a connection that had been
@@ -483,6 +484,7 @@ export class Client {
         const [answer, stream] = await send(this.#servers[server], sent, Math.max(Math.min(patience, deadline - performance.now()), 1));
         if (answer.status >= 200 && answer.status < 300) return [answer, stream];
         failure = refusal(answer);
+        refused = failure;
         if (this.#servers.length === 1) wait = Math.max(wait, failure.retryAfterMs ?? 0);
       } catch (error) {
         if (!(error instanceof NoAnswer)) throw error;
@@ -497,7 +499,9 @@ export class Client {
         if (FINAL_STATUSES.includes(failure.status) || !mayHaveArrived) throw failure;
       }
       if ((failure instanceof ServerError && !failure.isPassing) || performance.now() + wait >= deadline) {
-        throw mayBeWritten ? new NoAnswer(`${failure.message}: the write may have happened`, { cause: failure }) : failure;
+        if (mayBeWritten) throw new NoAnswer(`${failure.message}: the write may have happened`, { cause: failure });
+        // The last attempt had only what was left of the time, so an earlier answer says more. Timers may fire early.
+        throw refused && performance.now() + PAUSE_MS >= deadline ? refused : failure;
       }
       if (this.#server === server) this.#server = (server + 1) % this.#servers.length;
       if (wait > 0) await sleep(wait);

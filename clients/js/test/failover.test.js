@@ -1,6 +1,8 @@
 // Three nodes whose leader is killed while a client writes, reads and watches.
 
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { test } from 'node:test';
 
 import { Client } from '../src/node.js';
@@ -43,4 +45,16 @@ test('a member that came later is believed once another one has signed, too', as
   for (const key of ['a', 'b', 'c']) await ledger.put(key, 'second');
   await ledger.batch([['a', 'third'], ['b', 'third'], ['c', 'third']]);
   assert.equal((await ledger.get('c')).text, 'third');
+});
+
+test('a retry that runs out of time keeps the reason of the refusal before it', async (t) => {
+  let asked = 0;
+  const server = createServer((_, response) => {
+    asked += 1;
+    if (asked === 1) response.writeHead(503).end(JSON.stringify({ type: 'unavailable', detail: 'the disk is full' }));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close().closeAllConnections());
+  const ledger = new Client(`http://127.0.0.1:${server.address().port}`, { timeoutMs: 1500 });
+  await assert.rejects(ledger.get('door'), /the disk is full/);
 });

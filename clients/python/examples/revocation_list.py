@@ -30,7 +30,8 @@ def status(ledger: Client, serial: str) -> str:
     try:
         record = ledger.get(f"revoked/{serial}")
     except VerificationError:
-        # The error says which check failed, and names a file with the evidence.
+        # The error says which check failed, and names a file with the evidence. A client that requires witnesses
+        # also gets it when they are down.
         return "the server is caught: its proof is false"
     return f"revoked ({record.text})" if record else "not revoked"
 

@@ -1,5 +1,6 @@
 """Three nodes whose leader is killed while clients write, read and watch."""
 
+import socket
 from itertools import islice
 from pathlib import Path
 from threading import Thread
@@ -8,6 +9,8 @@ from typing import Iterator, List
 import pytest
 from conftest import Connect
 from nodes import Node, cluster, leader_of
+
+from scribe_ledger import ServerError
 
 _WRITES = 120
 
@@ -48,3 +51,18 @@ def test_each_write_happens_once_though_the_leader_dies(
         watch.close()
         leader.start()
         leader.ready()
+
+
+def test_a_retry_that_runs_out_of_time_keeps_the_reason_of_the_refusal_before_it(connect: Connect) -> None:
+    body = b'{"type":"unavailable","detail":"the disk is full"}'
+
+    def refuse_once() -> None:
+        with server.accept()[0] as connection:
+            connection.recv(65536)
+            connection.sendall(b"HTTP/1.1 503 \r\nConnection: close\r\nContent-Length: %d\r\n\r\n" % len(body) + body)
+
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        Thread(target=refuse_once).start()
+        ledger = connect(f"http://127.0.0.1:{server.getsockname()[1]}", timeout=1.5)
+        with pytest.raises(ServerError, match="the disk is full"):
+            ledger.get("door")

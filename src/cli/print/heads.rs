@@ -21,7 +21,7 @@ impl<W: Write> Printer<W> {
             )?,
             None if tally.accepted.is_empty() => writeln!(
                 self.out,
-                "  key map: these records have no heads; a ledger writes them with ledger.key_proofs, from 256 records on"
+                "  key map: no heads in the records that were checked (in files, only sealed ones); heads need ledger.key_proofs"
             )?,
             None => writeln!(self.out, "  key map: 0 heads checked")?,
         }

@@ -259,7 +259,7 @@ fn refusal(error: ClientError, is_beyond: bool) -> Trouble {
         None if error.slug() == BAD_ANSWER => Distrust(error.to_string()).into(),
         Some(400) if is_beyond => Failure::Call(error).into(),
         // A release without the route answers 404.
-        Some(404 | 409) => {
+        Some(404) => {
             no_verdict(error.with_advice("--prove needs ledger.key_proofs = true on all members")).into()
         }
         _ => no_verdict(error).into(),

@@ -440,6 +440,7 @@ class AsyncClient:
         # One that hangs leaves time for the others.
         patience = self._timeout / (1 if len(self._servers) == 1 else 3)
         may_be_written = may_have_arrived = False
+        refusal: Optional[ServerError] = None
         for attempt in count():
             server = self._server
             # Each server is asked at once before one is asked again. A first failure may only be a connection that had
@@ -454,7 +455,7 @@ class AsyncClient:
                     answer, stream = await self._transport.exchange(self._servers[server], request, seconds), None
                 if 200 <= answer.status < 300:
                     return answer, stream
-                failure = _refusal(answer)
+                failure = refusal = _refusal(answer)
                 if len(self._servers) == 1:
                     wait = max(wait, failure.retry_after or 0.0)
             except NoAnswer as error:
@@ -479,7 +480,8 @@ class AsyncClient:
             if is_refused or monotonic() + wait >= deadline:
                 if may_be_written:
                     raise NoAnswer(f"{failure}: the write may have happened") from failure
-                raise failure
+                # The last attempt had only what was left of the time, so an earlier answer says more.
+                raise refusal if refusal and monotonic() >= deadline else failure
             if self._server == server:
                 self._server = (server + 1) % len(self._servers)
             if wait:
