@@ -5,6 +5,7 @@
 //! wait. Until it is in, those segments' filters and key tables answer.
 
 use std::{
+    cell::OnceCell,
     path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
@@ -69,7 +70,7 @@ impl Sealed {
             self.note_index_works();
             return Ok(false);
         }
-        match ingest(&index, waiting) {
+        match ingest(self, &index, waiting) {
             Ok(()) => {
                 self.note_index_works();
                 Ok(!waiting.is_empty())
@@ -114,7 +115,7 @@ impl Sealed {
             if waiting.is_empty() {
                 return Ok(());
             }
-            ingest(&index, waiting)?;
+            ingest(self, &index, waiting)?;
             while index.merge_runs()? {}
         }
     }
@@ -167,14 +168,37 @@ fn close_files(index: Arc<Index>) {
 }
 
 /// Feeds one run of the segments that wait.
-fn ingest(index: &Index, waiting: &[Arc<Segment>]) -> index::Result<()> {
+fn ingest(sealed: &Sealed, index: &Index, waiting: &[Arc<Segment>]) -> index::Result<()> {
     let run = &waiting[..waiting.len().min(RUN_SEGMENTS_MAX)];
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
     let (from, last) = (first.summary().head.first_seq, last.summary());
     let to = Position { end_seq: last.end_seq, segment: last.head.id };
-    let rows = merge(run.iter().map(|segment| segment.keys().map(|entry| entry.map(row))))
-        .map_err(IndexError::Source)?;
-    index.ingest(from, to, rows).map(drop)
+    let successors = vec![OnceCell::new(); run.len()];
+    let rows = run.iter().zip(&successors).map(|(segment, successor)| rows_of(sealed, segment, successor));
+    index.ingest(from, to, merge(rows).map_err(IndexError::Source)?).map(drop)
+}
+
+/// The rows of a segment. A run takes seconds, in which tiering may remove the segment's file: the rows then go on in the
+/// stub that has taken its place, which `successor` holds.
+fn rows_of<'a>(
+    sealed: &'a Sealed,
+    segment: &'a Arc<Segment>,
+    successor: &'a OnceCell<Arc<Segment>>,
+) -> impl Iterator<Item = Result<Row>> {
+    let (mut keys, mut given) = (segment.keys(), 0);
+    std::iter::from_fn(move || {
+        let mut entry = keys.next()?;
+        if entry.is_err()
+            && successor.get().is_none()
+            && let Some(now) = sealed.segment_of(segment.summary().head.first_seq)
+            && !Arc::ptr_eq(&now, segment)
+        {
+            keys = successor.get_or_init(|| now).keys();
+            entry = keys.by_ref().enumerate().find(|(nth, entry)| *nth == given || entry.is_err())?.1;
+        }
+        given += 1;
+        Some(entry.map(row))
+    })
 }
 
 pub(super) fn row(entry: KeyEntry) -> Row {

@@ -64,7 +64,7 @@ impl Sealed {
         self.io.sync_dir(&self.dir).map_err(named)?;
         self.swap(stub, &path)?;
         // From here on readers need the archive; a start does once the file's name is gone, too. Those who are at the
-        // file finish with it.
+        // file finish with it, unless `OpenFiles` has closed it: they then read again, or go on in the stub.
         let file = self.dir.join(file_name(id));
         remove(&*self.io, &file)?;
         self.io

@@ -69,12 +69,15 @@ impl Archived {
         io
     }
 
-    async fn evict(&self, sealed: &Sealed, id: u64) -> Result<u64> {
+    async fn packed(&self, id: u64) -> Result<Segment> {
         let object = &self.objects[id as usize];
         let file = fetched::fetch(&*self.store, object).await?;
         let name = object.name();
-        let packed = Segment::from_file(file, Path::new(name.as_str()), Arc::new(BlockCache::new(1 << 20)))?;
-        sealed.evict(SegmentId(id), &packed, &stub_object(object))
+        Segment::from_file(file, Path::new(name.as_str()), Arc::new(BlockCache::new(1 << 20)))
+    }
+
+    async fn evict(&self, sealed: &Sealed, id: u64) -> Result<u64> {
+        sealed.evict(SegmentId(id), &self.packed(id).await?, &stub_object(&self.objects[id as usize]))
     }
 
     fn record(&self, seq: u64) -> Record {
@@ -116,6 +119,30 @@ async fn read(sealed: &Sealed, thaw: &RemoteBlocks, seq: u64) -> Result<Record> 
             found => return found.map(Option::unwrap),
         }
     }
+}
+
+/// Under a load with tiering on, every run of the index broke off at a file that had been closed and removed.
+#[test]
+fn the_index_is_fed_from_segments_whose_files_leave_meanwhile() {
+    sim::runtime(1).block_on(async {
+        // More segments than files are kept open.
+        let archived = archived(&[20; 40], Packing::None).await;
+        let sealed = open(&archived.node(1), 1 << 20).unwrap();
+        let mut leaving = Vec::new();
+        for (object, id) in archived.objects.iter().zip(0..) {
+            leaving.push((SegmentId(id), archived.packed(id).await.unwrap(), stub_object(object)));
+        }
+        // It is told when a run has chosen its segments.
+        let told = |_| {
+            leaving.drain(..).for_each(|(id, packed, object)| _ = sealed.evict(id, &packed, &object).unwrap())
+        };
+        sealed.reindex(told).unwrap();
+        assert_eq!((sealed.unindexed(), sealed.index_trouble()), (0, None));
+        for seq in 0..archived.records() {
+            let (newest, _) = sealed.newest(&archived.record(seq).key).unwrap().unwrap();
+            assert!(newest >= Seq(seq));
+        }
+    });
 }
 
 #[test]
