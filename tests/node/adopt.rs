@@ -17,7 +17,7 @@ fn a_server_takes_an_embedded_ledger_over_when_it_is_told_to() {
     ledger.put("a", "2").unwrap();
     ledger.close().unwrap();
 
-    let refused = Command::new(env!("CARGO_BIN_EXE_scribe-node"))
+    let refused = Command::new(support::programs::path("scribe-node"))
         .args(["--http-port", "0", "--data-dir"])
         .arg(dir.path())
         .output()

@@ -185,7 +185,7 @@ fn whole_files_of_published_manuals_start_a_node_or_say_what_to_write() {
         // Its paths lead nowhere.
         ("tls", "security.tls."),
     ] {
-        let mut node = Command::new(env!("CARGO_BIN_EXE_scribe-node"));
+        let mut node = Command::new(support::programs::path("scribe-node"));
         let file = file(&format!("tests/golden/manuals/{name}.toml"));
         let refused = node.args(["--validate-config", "--config", &file]).output().unwrap();
         let message = String::from_utf8_lossy(&refused.stderr);

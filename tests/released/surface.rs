@@ -129,7 +129,7 @@ fn takes_settings_of(release: &str) {
         .collect();
     assert!(all.iter().filter(|line| !line.starts_with('#') && line.contains(" = ")).count() > 60);
     std::fs::write(&path, all.join("\n")).unwrap();
-    let output = Command::new(env!("CARGO_BIN_EXE_scribe-node"))
+    let output = Command::new(support::programs::path("scribe-node"))
         .args(["--validate-config", "--config"])
         .arg(&path)
         .output()
@@ -139,8 +139,10 @@ fn takes_settings_of(release: &str) {
 
 #[test]
 fn flags_are_there() {
-    let programs =
-        [("scribe", env!("CARGO_BIN_EXE_scribe")), ("scribe-node", env!("CARGO_BIN_EXE_scribe-node"))];
+    let programs = [
+        ("scribe", support::programs::path("scribe")),
+        ("scribe-node", support::programs::path("scribe-node")),
+    ];
     let flags = RELEASES.map(|release| text(release, "flags.txt")).concat();
     for (name, program) in programs {
         let ours = flags.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
@@ -154,7 +156,7 @@ fn flags_are_there() {
         }
         assert!(!verbs.is_empty(), "{name} had flags");
         for (verb, flags) in verbs {
-            let mut command = Command::new(program);
+            let mut command = Command::new(&program);
             command.args(verb.split_whitespace()).arg("--help");
             let help = String::from_utf8(command.output().unwrap().stdout).unwrap();
             let now: BTreeSet<&str> = help.split([' ', ',', '\n', '=', '[']).collect();

@@ -59,7 +59,7 @@ fn check(dir: &Path, node: &Path, more: &[&str]) -> Child {
 fn check_these(text: &str, dir: &Path, node: &Path, more: &[&str]) -> Child {
     let targets = dir.join("targets.toml");
     fs::write(&targets, text).unwrap();
-    Command::new(env!("CARGO_BIN_EXE_scribe-loadgen"))
+    Command::new(support::programs::path("scribe-loadgen"))
         .args(["check", "--targets", targets.to_str().unwrap(), "--node-binary", node.to_str().unwrap()])
         .args(more)
         .env("TMPDIR", dir)

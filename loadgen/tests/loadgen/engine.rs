@@ -496,8 +496,8 @@ async fn what_cannot_be_is_said_before_anything_is_sent() {
         assert!(stderr(&output).contains(says), "{words:?}: {}", stderr(&output));
     }
     let limited = "ulimit -n 100; exec \"$0\" put --connections 200 --url \"$1\"";
-    let program = env!("CARGO_BIN_EXE_scribe-loadgen");
-    let limited = Command::new("sh").args(["-c", limited, program, &url]).output().unwrap();
+    let program = support::programs::path("scribe-loadgen");
+    let limited = Command::new("sh").args(["-c", limited, program.to_str().unwrap(), &url]).output().unwrap();
     assert_eq!(limited.status.code(), Some(2));
     assert!(stderr(&limited).contains("needs 228 open files, 100 are allowed"), "{}", stderr(&limited));
     assert_eq!((stub.total(), fs::read(Path::new(&there)).unwrap()), (0, b"somebody's evidence".to_vec()));

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::stub::Stub;
 
 async fn loadgen(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scribe-loadgen"));
+    let mut command = Command::new(support::programs::path("scribe-loadgen"));
     command.args(arguments).env_remove("SCRIBE_SERVER");
     tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
 }

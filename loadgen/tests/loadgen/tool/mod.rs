@@ -5,7 +5,7 @@ use std::process::{Child, Command, Output, Stdio};
 use serde_json::Value;
 
 pub fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_scribe-loadgen"));
+    let mut command = Command::new(support::programs::path("scribe-loadgen"));
     command.args(arguments).env_remove("SCRIBE_SERVER").env_remove("SCRIBE_API_KEY");
     command
 }
