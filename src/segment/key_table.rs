@@ -184,6 +184,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(support::sim::seed_count(256) as u32))]
+
         #[test]
         fn every_version_of_every_key_is_found(keys in any_keys(), other in prop::collection::vec(0u8..2, 1..4)) {
             let (blocks, end) = table(&keys);

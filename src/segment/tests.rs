@@ -115,6 +115,8 @@ fn read_all(path: &Path) {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(support::sim::seed_count(256) as u32))]
+
     #[test]
     fn a_forged_segment_is_read_without_a_panic(
         records in 0u64..60, places in prop::collection::vec((any::<prop::sample::Index>(), 1u8..), 1..20),

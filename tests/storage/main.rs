@@ -2,6 +2,7 @@
 
 mod flips;
 mod index;
+mod key_map;
 mod raft_log;
 mod sealing;
 mod segment;

@@ -103,8 +103,8 @@ fn list(state: &State, from: u32, to: u32, position: Seq, limit: usize) -> Vec<S
 #[test]
 fn reads_of_any_position_agree_with_the_records() {
     const KEYS: u32 = 200;
-    let mut skipped = 0;
-    for seed in 0..30 {
+    let (seeds, mut skipped) = (support::sim::seed_count(30), 0);
+    for seed in 0..seeds {
         let (rng, mut ledger) = (SimRng::new(seed), Ledger::new(TINY));
         let below = |end: u32| (rng.next_u64() % u64::from(end)) as u32;
         ledger.write(Op::Delete, 0..KEYS);
@@ -131,7 +131,7 @@ fn reads_of_any_position_agree_with_the_records() {
             assert!(ranges.by_start.values().zip(ranges.by_start.keys().skip(1)).all(|(a, b)| a.end <= *b));
         }
     }
-    assert!(skipped > 30 * 80 * 10, "dead ranges were used: {skipped}");
+    assert!(skipped > seeds as usize * 80 * 10, "dead ranges were used: {skipped}");
 }
 
 #[test]

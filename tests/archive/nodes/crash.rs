@@ -50,7 +50,7 @@ fn archive_some(seed: u64, prepare: impl FnOnce(&Group)) -> u64 {
 fn every_operation_of_the_archives_disk_fails_in_every_way() {
     let ops = archive_some(1, |_| {});
     assert!(ops > 40, "{ops}");
-    for nth in 0..ops {
+    for nth in support::sim::fault_points(0..ops) {
         for failure in [Failure::NotDone, Failure::Done, Failure::NoSpace, Failure::Crash] {
             archive_some(1, |group| {
                 group.disks[0].archive.arm(Fault { op: Op::Any, nth, failure });

@@ -4,7 +4,7 @@
 
 use std::{process::Command, sync::Arc};
 
-use support::{process::Node, s3::Server, wait::wait_for};
+use support::{process::Node, s3::Server, sim::fault_points, wait::wait_for};
 
 use super::{
     real::wait_archived,
@@ -54,7 +54,7 @@ fn a_node_that_is_killed_at_any_request_leaves_a_shorter_archive_and_goes_on_wit
     let (mut written, mut deaths) = (RECORDS, [0, 0]);
 
     // While it archives: one request later each time, until a life gets to its end.
-    for (at, done) in (0..60).flat_map(|at| [(at, false), (at, true)]) {
+    for (at, done) in fault_points(0..60).flat_map(|at| [(at, false), (at, true)]) {
         die_at(&server, &node, at, done);
         // It may die before it has answered; what it has not answered may be there or not.
         let sent = written + RECORDS;
@@ -77,7 +77,7 @@ fn a_node_that_is_killed_at_any_request_leaves_a_shorter_archive_and_goes_on_wit
     is_whole(&server, written);
 
     // While it starts, with something left to archive.
-    for (at, done) in (0..STARTS).flat_map(|at| [(at, false), (at, true)]) {
+    for (at, done) in fault_points(0..STARTS).flat_map(|at| [(at, false), (at, true)]) {
         // The store is away: what is written stays behind.
         server.die_after(0, false);
         write(&node, written..written + RECORDS);
@@ -92,6 +92,10 @@ fn a_node_that_is_killed_at_any_request_leaves_a_shorter_archive_and_goes_on_wit
         wait_archived(&node, written);
     }
     let segments = is_whole(&server, written);
-    assert!(deaths[0] >= 16 && deaths[1] == 2 * STARTS && segments >= deaths[1], "{deaths:?} {segments}");
+    let [archiving, starting] = [8, STARTS].map(|requests| 2 * fault_points(0..requests).count() as u64);
+    assert!(
+        deaths[0] >= archiving && deaths[1] == starting && segments >= deaths[1],
+        "{deaths:?} {segments}"
+    );
     node.stop();
 }

@@ -7,7 +7,16 @@ use std::{
 
 /// How many of `all` seeds to play: a tenth, or with `ALL_SEEDS=1`, as in `scripts/verify`, all of them.
 pub fn seed_count(all: u64) -> u64 {
-    if std::env::var_os("ALL_SEEDS").is_some() { all } else { all.div_ceil(10) }
+    if plays_all() { all } else { all.div_ceil(10) }
+}
+
+/// The steps at which a slow test injects its fault: every third, or with `ALL_SEEDS=1` all of them.
+pub fn fault_points(all: Range<u64>) -> impl Iterator<Item = u64> {
+    all.step_by(if plays_all() { 1 } else { 3 })
+}
+
+fn plays_all() -> bool {
+    std::env::var_os("ALL_SEEDS").is_some()
 }
 
 /// `SIM_SEED` alone, with the log that `RUST_LOG` asks for; or `SIM_SEEDS`, by default [`seed_count`], from `SIM_SEED_FIRST` on.
