@@ -62,7 +62,7 @@ fn every_operation_of_the_archives_disk_fails_in_every_way() {
 #[test]
 fn a_node_dies_at_every_step_of_archiving() {
     let ops = archive_some(2, |_| {});
-    for nth in 1..=ops {
+    for nth in support::sim::fault_points(1..ops + 1) {
         archive_some(2, |group| group.disks[0].route.dies_after.store(nth, Relaxed));
     }
 }

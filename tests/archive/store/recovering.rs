@@ -131,7 +131,7 @@ fn a_recovery_that_breaks_off_anywhere_is_gone_on_with_and_loses_nothing() {
         steps
     };
     let mut broke_off = 0;
-    for nth in 0..steps {
+    for nth in support::sim::fault_points(0..steps) {
         for failure in [Failure::NotDone, Failure::Done, Failure::Crash] {
             let disk = copied(&left, nth);
             disk.arm(Fault { op: Op::Any, nth, failure });
@@ -152,6 +152,7 @@ fn a_recovery_that_breaks_off_anywhere_is_gone_on_with_and_loses_nothing() {
             is_recovered(&disk, id);
         }
     }
+    let steps = support::sim::fault_points(0..steps).count();
     assert!(broke_off > steps, "faults were met: {broke_off} in {steps} steps");
 }
 

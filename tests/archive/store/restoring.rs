@@ -96,7 +96,7 @@ fn a_restore_that_breaks_off_anywhere_is_gone_on_with() {
         disk.ops()
     };
     let mut broke_off = 0;
-    for nth in 0..steps {
+    for nth in support::sim::fault_points(0..steps) {
         for failure in [Failure::NotDone, Failure::Done, Failure::Crash] {
             let disk = SimIo::new(nth);
             disk.arm(Fault { op: Op::Any, nth, failure });
@@ -113,6 +113,7 @@ fn a_restore_that_breaks_off_anywhere_is_gone_on_with() {
             is_restored(&disk, &ledger);
         }
     }
+    let steps = support::sim::fault_points(0..steps).count() as u64;
     assert!(broke_off > steps, "faults were met: {broke_off} of {steps} steps");
 }
 

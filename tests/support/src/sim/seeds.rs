@@ -5,9 +5,9 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// How many of `all` seeds to play: a tenth, or with `ALL_SEEDS=1`, as in `scripts/verify`, all of them.
+/// How many of `all` seeds to play: a twentieth, or with `ALL_SEEDS=1`, as in `scripts/verify`, all of them.
 pub fn seed_count(all: u64) -> u64 {
-    if plays_all() { all } else { all.div_ceil(10) }
+    if plays_all() { all } else { all.div_ceil(20) }
 }
 
 /// The steps at which a slow test injects its fault: every third, or with `ALL_SEEDS=1` all of them.
