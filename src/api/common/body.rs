@@ -266,6 +266,14 @@ pub fn identity_only(headers: &HeaderMap) -> Result<(), Problem> {
         let detail = "only POST /api/v1/batch and /api/v1/events take a Content-Encoding";
         return Err(Problem::unsupported_coding(detail, "identity"));
     }
+    refuse_form(headers)
+}
+
+/// Keeps the boundaries and headers of a form upload out of the ledger.
+///
+/// # Errors
+/// 415 for `multipart/form-data`.
+pub fn refuse_form(headers: &HeaderMap) -> Result<(), Problem> {
     if let Some(value) = headers.get(CONTENT_TYPE)
         && is_form(value.as_bytes())
     {

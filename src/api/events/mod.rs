@@ -25,7 +25,7 @@ use crate::{
     api::{
         common::{
             app::{App, Reply},
-            body::RequestBody,
+            body::{RequestBody, refuse_form},
             headers::WriteOptions,
             json,
             problem::Problem,
@@ -65,6 +65,7 @@ async fn receive(
     parts: &Parts,
     body: &mut RequestBody<Body>,
 ) -> Reply {
+    refuse_form(&parts.headers)?;
     let options = WriteOptions::from_headers(&parts.headers)?;
     let patience = parts.extensions.get().copied().unwrap_or_default();
     let mut append = Append::begin(app, scope, stream, patience).await?;

@@ -5,7 +5,10 @@ mod reads;
 mod senders;
 
 use serde_json::Value;
-use support::process::{Node, Spec};
+use support::{
+    Server,
+    process::{Node, Spec},
+};
 use tempfile::TempDir;
 
 const STREAM: &str = "/api/v1/events/s";
@@ -26,4 +29,17 @@ fn lines(node: &Node, query: &str) -> Vec<Value> {
 /// The events of the stream `s`, as text.
 fn values(node: &Node) -> Vec<String> {
     lines(node, "stream=s").iter().map(|line| line["value"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_form_upload_is_refused() {
+    let (_home, node) = start(&[]);
+    let form = [("Content-Type", "multipart/form-data; boundary=x")];
+    let refused = node.client().call("POST", STREAM, &form, b"--x\r\n\r\n{}\r\n--x--\r\n");
+    refused.is_problem(415, "unsupported-media-type");
+    // What `curl --data-binary` sends is no such form.
+    node.client()
+        .call("POST", STREAM, &[("Content-Type", "application/x-www-form-urlencoded")], b"{}")
+        .is(200);
+    assert_eq!(values(&node), ["{}"]);
 }
