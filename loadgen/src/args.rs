@@ -66,7 +66,7 @@ pub enum Command {
     Verify(VerifyArgs),
     /// Start nodes and measure the performance targets in a file; exits 1 if one is missed.
     Check(CheckArgs),
-    /// Try settings on this machine with your records, and write a TOML file of those that gain more than the noise.
+    /// Try settings on this machine with your records, and write a TOML file of those that help beyond measurement noise.
     Tune(TuneArgs),
     /// Measure each profile against `balanced`, on the workload that it is made for.
     Profiles(ProfilesArgs),

@@ -73,7 +73,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  everything held; what was watched for has been printed
   1  wrong: the log has changed its history, shows something else than it has signed, or has a false head; the evidence is kept
-  2  the arguments make no sense
+  2  invalid arguments
   3  inconclusive or incomplete: something that the log has signed for was not to be had
   4  no server answered in time";
 

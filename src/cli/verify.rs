@@ -41,7 +41,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  verified
   1  wrong: something is damaged, missing, or not what was signed
-  2  the arguments make no sense, or DIR holds no ledger, or the place no archive
+  2  invalid arguments, no ledger in DIR, or no archive found
   3  cannot tell yet: what is there is whole, but a checkpoint is newer: it covers records that are not sealed in DIR, \
 where perhaps none is; or a restore into DIR has not ended; or an earlier epoch of an archive holds records that the newest does not go on from; or a \
 server, or the disk, did not answer; or evidence is checked without --key, or its checkpoint ends before --until; or --key-map needs records \

@@ -153,7 +153,7 @@ impl<'a> Visitor<'a> {
         let evidence = Evidence { server: self.url, found: &why.0, remembered, served: &served, answers };
         let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, &self.path, &evidence).map_or_else(
             |error| error.to_string(),
-            |kept| format!("what it has signed, and what is remembered, is kept in {}", kept.display()),
+            |kept| format!("the evidence is kept in {}", kept.display()),
         );
         Failure::Failed(format!("verification of {} failed: {why}; {kept}", self.url))
     }

@@ -91,7 +91,7 @@ impl Membership {
         let (here, data_dir) = (env.clone(), config.node.data_dir.clone());
         let incarnation = behind_others(move || incarnation(&here, &data_dir)).await??;
         let listener = bind(config).await?;
-        let bound = listener.local_addr().map_err(|e| Error::io("binding node traffic", &e))?;
+        let bound = listener.local_addr().map_err(|e| Error::io("binding the Raft listener", &e))?;
         let raft_addr = config.network.raft_advertised(bound);
         let report = Report {
             id: config.node.id,
@@ -552,7 +552,7 @@ async fn bind(config: &Config) -> Result<TcpListener> {
         "" => "network.raft_listen_addr, network.raft_tcp_port",
         given_by => given_by,
     };
-    let failed = |e| Error::io(format!("binding node traffic to {wanted} ({given_by})"), &e);
+    let failed = |e| Error::io(format!("binding the Raft listener to {wanted} ({given_by})"), &e);
     match TcpListener::bind(&wanted).await {
         Err(error) if error.kind() == std::io::ErrorKind::AddrInUse && is_on_its_own(config) => {
             let listener = TcpListener::bind((config.network.raft_listen_addr.as_str(), 0)).await;

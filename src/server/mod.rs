@@ -101,8 +101,8 @@ fn log_connection_limit(wanted: u64) {
     let for_clients = all.saturating_sub(reserved_descriptors(all));
     if for_clients < wanted {
         tracing::info!(
-            "fewer than {for_clients} clients can be connected at a time, not limits.max_connections = {wanted}: this \
-             process may have {all} files open (ulimit -n, LimitNOFILE=)"
+            "the open file limit of {all} (ulimit -n, LimitNOFILE=) allows fewer than {for_clients} client connections, \
+             below limits.max_connections = {wanted}"
         );
     }
 }

@@ -89,8 +89,7 @@ impl Remembered {
         };
         Self::decode(&bytes).map(Some).map_err(|why| {
             let what = format!(
-                "{} is not what a verification has remembered ({why}): restore it, or remove it to begin anew, \
-                 believing the server once more",
+                "{} is not a valid state file ({why}): restore it, or remove it to trust the server on first use again",
                 path.display()
             );
             Error::new(Code::Corrupt, what)

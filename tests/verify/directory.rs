@@ -306,7 +306,7 @@ fn a_directory_in_the_place_of_a_segment_is_named() {
 #[test]
 fn the_exit_codes_are_told() {
     let help = stdout(&scribe(&["verify", "--help"]));
-    for says in ["0  verified", "1  wrong", "2  the arguments", "3  cannot tell yet"] {
+    for says in ["0  verified", "1  wrong", "2  invalid arguments", "3  cannot tell yet"] {
         assert!(help.contains(says), "{help}");
     }
 }

@@ -185,7 +185,7 @@ fn a_state_file_that_was_changed_is_not_begun_anew_in_silence() {
     fs::write(visitor.state(), text.replace("\\n3\\n", "\\n2\\n")).unwrap();
     let output = visitor.visit(&[]);
     exits_with(&output, 1);
-    assert!(stderr(&output).contains("is not what a verification has remembered"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("is not a valid state file"), "{}", stderr(&output));
 }
 
 #[test]

@@ -154,7 +154,7 @@ impl<W: Write> Printer<W> {
             let archive = escaped(&archive.display().to_string());
             writeln!(
                 self.out,
-                "  not covered: the archive in it; look at that by: scribe verify --archive {archive}"
+                "  not covered: the archive in it; verify it with: scribe verify --archive {archive}"
             )?;
         }
         Ok(())
