@@ -9,7 +9,7 @@ use support::{
     unpacked::file_of,
 };
 
-const RELEASES: [&str; 2] = ["0e96a9c", "a0b798a"];
+const RELEASES: [&str; 3] = ["0e96a9c", "a0b798a", "7e6f873"];
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()
