@@ -102,6 +102,7 @@ class Node:
         more: dict[str, object] | None = None,
         env: dict[str, str] | None = None,
         flags: Sequence[str] = (),
+        programs: Path = BIN,
     ) -> None:
         settings: dict[str, object] = {
             "node.id": self.id,
@@ -116,7 +117,8 @@ class Node:
         config = self.dir / "node.toml"
         config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
         with (self.dir / "log").open("w") as log:
-            process = subprocess.Popen([BIN / "scribe-node", "--config", config, *flags], env=env or {}, stderr=log)
+            node = programs / "scribe-node"
+            process = subprocess.Popen([node, "--config", config, *flags], env=env or {}, stderr=log)
         self.process = stack.enter_context(process)
         stack.callback(self.process.kill)
 

@@ -149,6 +149,16 @@ impl Scope {
         if let Self::Of(identity) = self { Some(&identity.name) } else { None }
     }
 
+    /// What an authenticated client's events are stored under: its name, and the id of its key if the ledger has that.
+    #[must_use]
+    pub fn sender(&self) -> Option<String> {
+        let Self::Of(identity) = self else { return None };
+        Some(match identity.source {
+            super::Source::Ledger(id, _) => format!("{}#{id}", identity.name),
+            _ => identity.name.clone(),
+        })
+    }
+
     /// Counts a read for the audit log.
     pub fn count_read(&self, kind: ReadKind) {
         if let Self::Of(identity) = self {

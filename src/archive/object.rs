@@ -250,6 +250,7 @@ pub struct Cold {
     store: Arc<dyn Store>,
     object: ObjectRef,
     summary: SegmentSummary,
+    keyless: u32,
 }
 
 impl fmt::Debug for Cold {
@@ -286,17 +287,23 @@ impl Cold {
         let header =
             if end_at == 0 { end.clone() } else { read(&*store, &name, 0..HEADER_BYTES as u64).await? };
         let header = header.first_chunk::<HEADER_BYTES>().ok_or_else(too_short)?;
-        let summary = stored::summary(header, &footer, trailer, object.bytes).map_err(damaged)?;
+        let (summary, keyless) =
+            stored::summary_and_keyless(header, &footer, trailer, object.bytes).map_err(damaged)?;
         if summary.digest != *digest || summary.id() != object.segment {
             return Err(damaged("it is another segment"));
         }
-        Ok(Self { store, object: *object, summary })
+        Ok(Self { store, object: *object, summary, keyless })
     }
 
     /// What the segment is and holds.
     #[must_use]
     pub const fn summary(&self) -> &SegmentSummary {
         &self.summary
+    }
+
+    /// See [`Segment::keyless_events`].
+    pub(crate) const fn keyless_events(&self) -> u32 {
+        self.keyless
     }
 
     /// Downloads the object, writes the file that a node keeps of its segment, and syncs it. The file is new; when this

@@ -318,7 +318,7 @@ impl Archive {
         };
         let last = tip.next.0.checked_sub(1).and_then(|last| segments.get(usize::try_from(last).ok()?));
         if let Some(last) = last.filter(|_| !has_gap) {
-            let keep = keep_checkpoint(manifest, self.store, tip.end_seq, self.checkpoint(last)?);
+            let keep = keep_checkpoint(manifest, self.store, tip.end_seq, self.checkpoint(&*last.open()?)?);
             let wrong = match self.deps.executor.run(keep).await {
                 Ok(()) => None,
                 Err(error) if error.code() == Code::Corrupt => Some(error),
@@ -404,7 +404,7 @@ impl Archive {
     async fn add(&mut self, id: SegmentId) -> Result<()> {
         let segments = self.deps.state.sealed().segments();
         let at = |id: u64| usize::try_from(id).ok().and_then(|at| segments.get(at));
-        let Some(segment) = at(id.0) else { return Ok(()) };
+        let Some(segment) = at(id.0).map(|segment| segment.open()).transpose()? else { return Ok(()) };
         let before = id.0.checked_sub(1).and_then(at).map_or([0; 32], |before| before.summary().digest);
         let bytes = segment.summary().file_bytes;
         let _stay = self.deps.gauge.enter(1, bytes);
@@ -414,7 +414,7 @@ impl Archive {
             self.tip,
             segment.clone(),
             before,
-            self.checkpoint(segment)?,
+            self.checkpoint(&segment)?,
             self.staging(),
         );
         match self.deps.executor.run(add).await? {

@@ -131,6 +131,7 @@ fn pack(object: &ObjectRef, segments: &Segments, staging: &Staging) -> Result<Ag
     let Some(segment) = segment.filter(|segment| segment.stub().is_none()) else {
         return Ok(Again::Cannot("this node does not have its segment's file"));
     };
+    let segment = &*segment.open()?;
     staging.check_room(segment.summary().file_bytes)?;
     // The object may have been packed by another configuration, or from another member's file.
     let others = [Packing::AsSealed, Packing::Fast, Packing::Best, Packing::None]

@@ -25,8 +25,8 @@ use crate::{
     env::Clock,
     error::{Code, Error, Result},
     raft::Consensus,
-    sealed::Sealed,
-    segment::{BlockCache, KeyHash, Segment},
+    sealed::{ListedSegment, Lookup, Sealed},
+    segment::{BlockCache, Segment},
     state::{State, link::Link},
     types::{NodeId, SegmentId, TimestampMs},
 };
@@ -159,8 +159,8 @@ impl Tier {
     fn due(&self) -> Option<SegmentId> {
         let TierDeps { state, clock, epoch, .. } = &self.deps;
         let segments = state.sealed().segments();
-        let link = (*epoch != Epoch::FIRST).then(|| KeyHash::of(&Link::key(epoch.0)));
-        let row = |segment: &Arc<Segment>| {
+        let link = (*epoch != Epoch::FIRST).then(|| Lookup::of(&Link::key(epoch.0)));
+        let row = |segment: &Arc<ListedSegment>| {
             let summary = segment.summary();
             Row {
                 id: summary.id(),
@@ -176,7 +176,7 @@ impl Tier {
         loop {
             let id = decide(&rows, SegmentId(state.archived().end), now_ms, &self.options)?;
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
-            if link.is_none_or(|link| !segments[id.0 as usize].may_contain(link)) {
+            if link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true)) {
                 return Some(id);
             }
             rows[id.0 as usize].may_go = false;

@@ -27,6 +27,7 @@ use crate::{
     node::{Origin, Restore, Restored},
     proof::key::{VerifierKey, check_key_name},
     segment::parse_name,
+    transfer::{from_archive, room::KeyedShare},
     types::NodeId,
     verify::{Archived, Plan, Progress, Report},
     wal::{Driver, WalOptions},
@@ -162,7 +163,7 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
     let (store, runtime, env) =
         (place::open(&args.from, &args.config, timeout)?, runtime_beside()?, real_env());
     let epoch = args.epoch.map(Epoch);
-    let archived = runtime.block_on(Archived::open_epoch(store, epoch)).map_err(failure)?;
+    let archived = runtime.block_on(Archived::open_epoch(store.clone(), epoch)).map_err(failure)?;
     let named = if args.key.is_empty() { keys_named_by(archived.boundary()) } else { Vec::new() };
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let notes = notes_within(&runtime, &archived, keys)?;
@@ -171,7 +172,8 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
         .and_then(|environment| TieringConfig::load(args.config.file().as_deref(), environment.into_iter()))
         .map_err(|error| Failure::Usage(error.to_string()))?;
     let restore = begin(&env, args, origin)?;
-    plan_room(&restore, &archived, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
+    let share = runtime.block_on(from_archive::sample(&store, archived.entries()));
+    plan_room(&restore, &archived, share, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
     let check =
         |threads, progress: &Progress| archived.verify(runtime.handle(), &notes, threads, progress, &restore);
     let report = bar::beside(archived.records(), check).map_err(failed)?;
@@ -183,10 +185,11 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
 fn plan_room(
     restore: &Restore,
     archived: &Archived,
+    share: KeyedShare,
     local_bytes_max: u64,
     tiering: &TieringConfig,
 ) -> Result<(), Failure> {
-    let need = restore.within(archived.entries(), local_bytes_max);
+    let need = restore.within(archived.entries(), share, local_bytes_max);
     let available = restore.available_bytes().map_err(failed)?;
     // Uncompressed objects say little about the size of their files.
     if tiering.enable_compression {

@@ -114,12 +114,13 @@ fn stopping() -> Error {
 fn list(sealed: &Sealed, from: SegmentId) -> Vec<Listed> {
     let segments = sealed.segments();
     let from = usize::try_from(from.0).unwrap_or(usize::MAX);
-    let listed = segments
-        .get(from..)
-        .unwrap_or_default()
-        .iter()
-        .take(LISTED_MAX)
-        .map(|segment| Listed { file_bytes: segment.stored_bytes(), digest: segment.summary().digest });
+    let listed = segments.get(from..).unwrap_or_default().iter().take(LISTED_MAX).map(|segment| {
+        // The catalog does not know of a file that an operator has replaced.
+        let path = sealed.dir().join(file_name(segment.summary().id()));
+        let file = segment.stub().is_none().then(|| sealed.io().open(&path, OpenMode::Read)?.len());
+        let file_bytes = file.and_then(Result::ok).unwrap_or(segment.stored_bytes());
+        Listed { file_bytes, digest: segment.summary().digest }
+    });
     listed.collect()
 }
 

@@ -18,6 +18,8 @@ pub const HIGH_WATER_FILE: &str = "proven";
 pub const WAL_DIR: &str = "wal";
 /// Sealed segments and their stubs.
 pub const SEGMENTS_DIR: &str = "segments";
+/// Among the segments: a row for each, so that a start need not open them.
+pub const CATALOG_FILE: &str = "catalog";
 /// The index of sealed keys.
 pub const INDEX_DIR: &str = "index";
 /// The key map, where `ledger.key_proofs` is or was on.

@@ -46,7 +46,7 @@ impl StreamName {
     /// The key of the stream's event at this position.
     #[must_use]
     pub fn key(&self, seq: Seq) -> Vec<u8> {
-        [self.prefix(), &seq_digits(seq)].concat()
+        key_of(self.prefix(), seq)
     }
 
     /// Whether the record with this key and position is an event of the stream.
@@ -59,20 +59,58 @@ impl StreamName {
     #[must_use]
     pub fn of_key(key: &[u8]) -> Option<Self> {
         seq_in_key(key)?;
-        str::from_utf8(&key[..key.len() - SEQ_DIGITS - 1]).ok().filter(|name| is_name(name))?.parse().ok()
+        Self::of_prefix(&key[..key.len() - SEQ_DIGITS])
+    }
+
+    /// The stream with this name and slash.
+    pub(crate) fn of_prefix(prefix: &[u8]) -> Option<Self> {
+        str::from_utf8(prefix)
+            .ok()
+            .filter(|_| is_stream_prefix(prefix))
+            .map(|prefix| Self { prefix: prefix.into() })
     }
 }
 
-fn is_name(name: &str) -> bool {
+fn is_name(name: &[u8]) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
+        && name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(byte))
+}
+
+/// Whether these bytes are a stream's name and a slash.
+pub(crate) fn is_stream_prefix(prefix: &[u8]) -> bool {
+    prefix.strip_suffix(b"/").is_some_and(is_name)
+}
+
+/// The key of the event at a position, in the stream with this prefix.
+pub(crate) fn key_of(prefix: &[u8], seq: Seq) -> Vec<u8> {
+    [prefix, &seq_digits(seq)].concat()
+}
+
+/// What stands before the digits of a key that ends in a slash and this position. It may be no stream's prefix.
+#[inline]
+pub(crate) fn own_prefix(key: &[u8], seq: Seq) -> Option<&[u8]> {
+    let (prefix @ [.., b'/'], digits) = key.split_last_chunk::<SEQ_DIGITS>()? else { return None };
+    (*digits == seq_digits(seq)).then_some(prefix)
+}
+
+/// The first position whose key in the stream with this prefix is not below `start`; `u64::MAX` if there is none.
+pub(crate) fn first_position_from(prefix: &[u8], start: &[u8]) -> Seq {
+    let Some(rest) = start.strip_prefix(prefix) else {
+        return Seq(if start < prefix { 0 } else { u64::MAX });
+    };
+    let (mut low, mut high) = (0, u64::MAX);
+    while low < high {
+        let middle = low.midpoint(high);
+        if seq_digits(Seq(middle))[..] < *rest { low = middle + 1 } else { high = middle }
+    }
+    Seq(low)
 }
 
 impl FromStr for StreamName {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self> {
-        if !is_name(name) {
+        if !is_name(name.as_bytes()) {
             let rule = format!("invalid stream name: use 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ -");
             return Err(Error::new(Code::InvalidKey, rule));
         }
@@ -90,7 +128,16 @@ impl fmt::Display for StreamName {
 #[must_use]
 #[inline]
 pub fn seq_digits(seq: Seq) -> [u8; SEQ_DIGITS] {
-    std::array::from_fn(|at| b"0123456789abcdef"[(seq.0 >> (60 - 4 * at)) as usize & 15])
+    // Spreads eight nibbles over eight bytes, and turns all of them into digits at once.
+    let digits = |half: u32| {
+        let mut nibbles = u64::from(half);
+        nibbles = (nibbles | nibbles << 16) & 0x0000_ffff_0000_ffff;
+        nibbles = (nibbles | nibbles << 8) & 0x00ff_00ff_00ff_00ff;
+        nibbles = (nibbles | nibbles << 4) & 0x0f0f_0f0f_0f0f_0f0f;
+        let letters = (nibbles + 0x0606_0606_0606_0606) >> 4 & 0x0101_0101_0101_0101;
+        u128::from(nibbles + 0x3030_3030_3030_3030 + letters * u64::from(b'a' - b'0' - 10))
+    };
+    (digits((seq.0 >> 32) as u32) << 64 | digits(seq.0 as u32)).to_be_bytes()
 }
 
 /// The position that a key names, if the key ends in a slash and 16 lower-case hex digits.

@@ -55,7 +55,7 @@ impl IndexError {
         Self::Refused { path: path.to_owned(), why: why.to_string() }
     }
 
-    pub(super) fn bad_run(why: impl fmt::Display) -> Self {
+    pub(crate) fn bad_run(why: impl fmt::Display) -> Self {
         Self::BadRun { why: why.to_string() }
     }
 

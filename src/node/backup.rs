@@ -32,7 +32,7 @@ use crate::{
     transfer::install::Incoming,
     tree::HighWater,
     types::{SegmentId, Seq},
-    verify::{CHECKPOINT_FILE, COPY_LOCK_FILE, Listing},
+    verify::{CHECKPOINT_FILE, COPY_LOCK_FILE, COPY_VERSION_FILE, Listing},
 };
 
 const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";
@@ -83,7 +83,8 @@ impl Backup {
         let is_ours = |name: &String| {
             parse_name(name).is_some()
                 || is_unfinished(name)
-                || [CHECKPOINT_FILE, CHECKPOINT_DRAFT, COPY_LOCK_FILE].contains(&name.as_str())
+                || [CHECKPOINT_FILE, CHECKPOINT_DRAFT, COPY_LOCK_FILE, COPY_VERSION_FILE]
+                    .contains(&name.as_str())
         };
         if let Some(other) = names.iter().find(|name| !is_ours(name)) {
             return Err(refused(&format!(
@@ -158,6 +159,11 @@ impl Backup {
             .file
             .len()
             .map_err(|e| Error::io(format!("measuring {}", incoming.path.display()), &e))?;
+        if incoming.open()?.has_streams() {
+            let marked = self.io.open(&self.to.join(COPY_VERSION_FILE), OpenMode::Buffered);
+            let marked = marked.and_then(|_| self.io.sync_dir(&self.to));
+            marked.map_err(|e| Error::io(format!("writing into {}", self.to.display()), &e))?;
+        }
         incoming.install()?;
         self.done.copied += 1;
         self.done.copied_bytes += bytes;

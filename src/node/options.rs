@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// What the read caches have of `storage.max_cache_size`, in sixteenths: segments that were just sealed, as they were in
-/// memory before; single records that are read again and again; rows of the index; blocks and tables of segments.
+/// memory before; single records that are read again and again; rows of the index; blocks and tables of segments. The
+/// first two lend to each other what they do not use, and the tables lend to the second.
 const RECENT_PARTS: u64 = 5;
 const HOT_PARTS: u64 = 5;
 const INDEX_PARTS: u64 = 2;

@@ -362,7 +362,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
         state.settings().map_or(Ok(()), |settings| settings.check_known(FEATURE_LEVEL))?;
         let segments = sealed.segments();
         let newest = segments.last().map(|newest| {
-            let membership = Boundary::decode(&newest.summary().boundary)?.membership;
+            let membership = Boundary::decode(&newest.open()?.summary().boundary)?.membership;
             Ok::<_, Error>(LogEnd { log: newest.summary().last_log, membership })
         });
         Ok((state, newest.transpose()?))

@@ -41,7 +41,7 @@ use crate::{
     state::{boundary::Boundary, link::Link},
     transfer::{
         install::{Incoming, free_bytes, has_key_under},
-        room::{Need, Room, ample_file_bytes_of, file_bytes_of},
+        room::{KeyedShare, Need, Room},
     },
     types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
     verify::{self, Keeper, Report},
@@ -162,12 +162,14 @@ impl Restore {
 
     /// Keeps the oldest of an archive's segments as stubs, so that all take `local_bytes_max` at most; 0 keeps all files.
     /// Gives the disk that they need then.
-    pub fn within(&self, entries: &[Entry], local_bytes_max: u64) -> Need {
+    pub fn within(&self, entries: &[Entry], share: KeyedShare, local_bytes_max: u64) -> Need {
         let bound = (local_bytes_max > 0).then_some(local_bytes_max);
-        let size = if bound.is_some() { ample_file_bytes_of } else { file_bytes_of };
-        let room = Room::new(entries.iter().map(size).collect(), bound);
-        let need =
-            room.need(entries.len().saturating_sub(1), entries.last().map_or(0, |last| last.first_seq.0));
+        let size = if bound.is_some() { KeyedShare::ample_file_bytes_of } else { KeyedShare::file_bytes_of };
+        let room = Room::new(entries.iter().map(|entry| size(share, entry)).collect(), bound);
+        let need = room.need(
+            entries.len().saturating_sub(1),
+            share.stub_bytes_min(entries.last().map_or(0, |last| last.first_seq.0)),
+        );
         *self.room.lock() = room;
         need
     }

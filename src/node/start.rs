@@ -578,7 +578,14 @@ impl Start<'_> {
             let shown = background.checkpoint.clone();
             if !self.witnesses.is_empty() {
                 let (witnesses, renews) = (self.witnesses.clone(), self.options.extra.key_proofs);
-                let ask = have_cosigned(witnesses, consensus(), proofs.clone(), shown.clone(), renews);
+                let ask = have_cosigned(
+                    witnesses,
+                    consensus(),
+                    proofs.clone(),
+                    info.repairs.clone(),
+                    shown.clone(),
+                    renews,
+                );
                 tasks.push(watch.spawn("witnesses", ask));
             }
             let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());

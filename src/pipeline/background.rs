@@ -88,9 +88,10 @@ impl Background {
         } = deps;
         let priority = key_proofs.then_some(Priority::Low);
         let [notifier, to_seal, to_index, to_merge]: [Notifier; 4] = Default::default();
-        let newest = match state.sealed().segments().last().map(|segment| segment.summary()) {
+        let newest = match state.sealed().segments().last().map(|segment| segment.open()).transpose()? {
             None => None,
             Some(newest) => {
+                let newest = newest.summary();
                 let membership = boundary::Boundary::decode(&newest.boundary)?.membership;
                 Some(Boundary { log: newest.last_log, membership })
             }

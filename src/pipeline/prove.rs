@@ -132,7 +132,12 @@ impl Prove {
         let Some(HighWater { size, root, .. }) = expected else {
             return Ok(());
         };
-        if self.tree.root_at(size)? == root {
+        let is_same = match self.tree.root_at(size) {
+            // The segment was fetched as a stub, and verified then. Signing must not wait for the archive.
+            Err(error) if !error.cold_blocks().is_empty() => true,
+            here => here? == root,
+        };
+        if is_same {
             self.expected = None;
             return Ok(());
         }

@@ -96,15 +96,15 @@ impl Seal {
             self.tree.of_segment(first, end)?;
         let commitments = self.tree.commitments(first, end);
         let mut commitments = commitments.iter().peekable();
-        let mut writer =
-            SegmentWriter::create(Arc::clone(sealed.io()), &path, head)?.compressing(self.packing);
+        let mut writer = SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams())?
+            .compressing(self.packing);
         writer.reserve(leaves.len());
         let mut leaves = leaves.iter();
         let mut next = first;
         while next < end {
             let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
             let span = closed.span(next, count_max);
-            for (seq, timestamp_ms, op) in span.iter() {
+            for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
                 let value_commitment = commitments.next_if(|(at, _)| *at == seq).map(|(_, commit)| &commit.0);
                 let record = RecordRef {
                     seq,
@@ -115,7 +115,7 @@ impl Seal {
                     value_commitment,
                 };
                 let leaf = leaves.next().expect("a segment has a leaf for every record");
-                writer.push(&record, &leaf.0)?;
+                writer.push_sent(&record, &leaf.0, span.sender(n))?;
             }
             next = next.plus(span.len() as u64);
         }

@@ -83,6 +83,14 @@ impl Growth {
         after.iter().for_each(|leaf| self.append(*leaf, &mut closed));
     }
 
+    /// Adds a level-0 tile by its root, in place of the leaves of it that the tree has already.
+    pub(crate) fn append_tile(&mut self, root: Hash, closed: impl FnMut(u8, Hash)) {
+        if let Some(leaves) = self.edges.first_mut() {
+            *leaves = Frontier::default();
+        }
+        self.append_at(1, root, closed);
+    }
+
     /// Adds an entry to a tile level; the levels below it are at the start of a tile.
     fn append_at(&mut self, lowest: usize, mut entry: Hash, mut closed: impl FnMut(u8, Hash)) {
         for level in lowest.. {

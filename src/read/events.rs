@@ -1,8 +1,8 @@
 //! Reads by time and by stream.
 //!
-//! Time never goes back along positions, so a time is found by bisection. The events of a stream are found in each
-//! segment's key table, so a small stream costs no reads of the other records. Where many follow each other,
-//! the walk goes on by position, which costs no reads of keys.
+//! Time never goes back along positions, so a time is found by bisection. A small stream costs no reads of the other
+//! records. The index names the version 2 segments that have its events, and their runs name the positions. In version 1 they
+//! are found in each segment's key table; where many follow each other, the walk goes on by position.
 
 use std::ops::{ControlFlow, Range};
 
@@ -13,7 +13,7 @@ use super::{
 use crate::{
     error::{Code, Error, Result},
     events::{StreamName, seq_in_key},
-    segment::{Caching, KeyEntry, LentRecord, RecordWalk, Segment},
+    segment::{Caching, KeptBlocks, KeyEntry, Keys, LentRecord, RecordWalk, Segment},
     state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
 };
@@ -66,12 +66,26 @@ impl Reader {
         &self,
         stream: &StreamName,
         step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
+        kept: &mut KeptBlocks,
     ) -> Result<()> {
+        let sealed = self.state.sealed();
         for _ in 0..SEGMENTS_MAX {
-            let Some(segment) = self.state.sealed().segment_of(step.left.start) else { break };
-            let walked = walk_segment(&segment, stream, step);
+            if step.left.is_empty() {
+                break;
+            }
+            step.left.start = sealed.skip_to_stream(stream, step.left.start)?.min(step.left.end);
+            let Some(segment) = sealed.segment_of(step.left.start).filter(|_| !step.left.is_empty()) else {
+                break;
+            };
+            let segment = segment.open()?;
+            let walked = match segment.has_streams() {
+                true => RecordWalk::step(&segment, step.caching, kept, |walk| {
+                    walk_by_runs(&segment, walk, stream, step)
+                }),
+                false => walk_by_keys(&segment, stream, step),
+            };
             // What was read is handed over first; the next step begins at the block that is cold or damaged.
-            if step.has_found || step.left.is_empty() {
+            if step.has_found {
                 break;
             }
             walked?;
@@ -80,7 +94,33 @@ impl Reader {
     }
 }
 
-fn walk_segment(
+fn walk_by_runs(
+    segment: &Segment,
+    walk: &mut RecordWalk<'_>,
+    stream: &StreamName,
+    step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
+) -> Result<()> {
+    let end = step.left.end.min(segment.summary().end_seq);
+    if let Some(part) = segment.stream(stream.prefix())? {
+        // Large events are in the key table.
+        let large = (part.events > part.keyless)
+            .then(|| positions(segment, stream, step.left.start..end, step.caching));
+        for next in large.transpose()?.into_iter().flatten().chain([Ok(end)]) {
+            let next = next?;
+            walk.visit_stream(&part, step.left.start..next, |record| step.pass(record, true))?;
+            if !step.is_full {
+                walk.visit(next..next.plus(1).min(end), |record| step.pass(record, true))?;
+            }
+            if step.is_full {
+                return Ok(());
+            }
+        }
+    }
+    step.left.start = end;
+    Ok(())
+}
+
+fn walk_by_keys(
     segment: &Segment,
     stream: &StreamName,
     step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
@@ -115,7 +155,7 @@ fn walk_segment(
     }
 }
 
-/// The positions of a stream's events within a segment and `range`, in order.
+/// The positions of a stream's events that a segment's key table has within `range`, in order.
 pub(super) fn positions<'a>(
     segment: &'a Segment,
     stream: &StreamName,
@@ -124,7 +164,7 @@ pub(super) fn positions<'a>(
 ) -> Result<impl Iterator<Item = Result<Seq>> + use<'a>> {
     let end = stream.key(range.end);
     let key_len = end.len();
-    let keys = segment.keys_from_with(&stream.key(range.start), caching)?;
+    let keys = Keys::from(segment, &stream.key(range.start), caching)?;
     let keys = keys.take_while(move |entry| !entry.as_ref().is_ok_and(|entry| entry.key >= end));
     Ok(keys.filter_map(move |entry| match entry {
         Ok(entry) if entry.key.len() != key_len => None,
@@ -132,10 +172,13 @@ pub(super) fn positions<'a>(
     }))
 }
 
-/// The position that a key names, if the segment has a put of that key there.
+/// The position that a key names, if the key table has a put of that key there.
 pub(super) fn own_position(segment: &Segment, entry: &KeyEntry) -> Result<Option<Seq>> {
     let possible = segment.summary().head.first_seq..=entry.newest.seq;
     let Some(seq) = seq_in_key(&entry.key).filter(|seq| possible.contains(seq)) else { return Ok(None) };
+    if segment.keyless_event(&entry.key)?.is_some() {
+        return Ok(None);
+    }
     // A client may have overwritten or deleted the key since.
     let version =
         if entry.newest.seq == seq { Some(entry.newest) } else { segment.newest(&entry.key, seq.plus(1))? };

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     error::Result,
-    segment::{Caching, LentRecord},
+    segment::{Caching, KeptBlocks, LentRecord},
     types::{Record, Seq},
 };
 
@@ -69,7 +69,7 @@ impl Reader {
     /// One step of a walk, with its records kept.
     pub(super) fn gather(&self, wanted: Wanted<'_>, range: Range<Seq>) -> Result<Stretch> {
         let mut records = Vec::new();
-        let next = self.walk(wanted, range, Caching::Fill, |record| {
+        let next = self.walk(wanted, range, Caching::Fill, &mut KeptBlocks::default(), |record| {
             records.push(detached(record));
             ControlFlow::Continue(())
         })?;

@@ -179,7 +179,7 @@ impl PendingKeyProof {
             span.iter().for_each(|(seq, _, op)| look(seq, op.key));
             left.start = left.start.plus(span.len() as u64);
             if span.is_empty() {
-                let Some(segment) = self.state.sealed().segment_of(left.start) else { break };
+                let Some(segment) = self.state.sealed().open_at(left.start)? else { break };
                 RecordWalk::new(&segment, Caching::Fill).visit(left.clone(), |record| {
                     look(record.seq, record.key);
                     ControlFlow::Continue(())

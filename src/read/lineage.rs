@@ -49,7 +49,7 @@ impl RangeAt {
 pub(super) struct Caches {
     lineages: LazyLock<Cache<Seq, Lineage>>,
     counts: LazyLock<Cache<RangeAt, u64>>,
-    pub streams: parking_lot::Mutex<super::streams::Catalog>,
+    pub streams: parking_lot::Mutex<super::streams::KnownStreams>,
 }
 
 impl Default for Caches {
@@ -109,7 +109,7 @@ impl Reader {
         if let Some(count) = self.caches.counts.get(range) {
             return Ok((count, None));
         }
-        self.state.count_clients_keys(&range.keys(), range.position, |_| ())
+        self.state.sum_clients_keys(&range.keys(), range.position)
     }
 
     /// As [`Reader::count_some`], with the keys in place of their number.

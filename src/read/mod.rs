@@ -34,7 +34,7 @@ pub use self::{
 use crate::{error::Result, raft::Consensus, state::State, types::Seq};
 pub use crate::{
     raft::Consistency,
-    segment::{Caching, LentRecord},
+    segment::{Caching, KeptBlocks, LentRecord},
     state::{
         Subscriber, Subscription, Values,
         record::{Page, Record, Scan},
@@ -108,7 +108,7 @@ impl Reader {
         self.state.record(seq)
     }
 
-    /// How many keys are live now. It goes through all of them, some million a second.
+    /// How many keys are live now. It goes through all but keyless events, some million a second.
     ///
     /// # Errors
     /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.

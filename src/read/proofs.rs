@@ -134,11 +134,10 @@ impl Proofs {
     /// A segment.
     ///
     /// # Errors
-    /// [`Code::NotFound`] when it is not sealed here.
+    /// [`Code::NotFound`] when it is not sealed here; [`Code::Io`], [`Code::Corrupt`].
     pub fn segment(&self, id: SegmentId) -> Result<Arc<Segment>> {
-        let at = usize::try_from(id.0).ok();
-        let segment = at.and_then(|at| self.segments().get(at).cloned());
-        segment.ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} is not sealed on this node")))
+        let not_sealed = || Error::new(Code::NotFound, format!("segment {id} is not sealed on this node"));
+        self.state.sealed().segment(id).ok_or_else(not_sealed)?.open()
     }
 
     /// A segment's file as it lies on this member's disk, not looked into.
@@ -275,7 +274,7 @@ impl Proofs {
         while at < range.end {
             let span = self.state.span(at, (range.end.0 - at.0) as usize);
             if span.is_empty() {
-                let Some(segment) = self.state.sealed().segment_of(at) else { break };
+                let Some(segment) = self.state.sealed().open_at(at)? else { break };
                 let end = segment.summary().end_seq.min(range.end);
                 for stored in segment.records(at..end) {
                     let stored = stored?;

@@ -5,7 +5,7 @@ use std::future::Future;
 
 use crate::{
     error::{Error, Result},
-    transfer::repair::Repairs,
+    transfer::repair::{PinnedBlocks, Repairs},
 };
 
 /// The most segments that are repaired for one answer: a page goes through many.
@@ -44,7 +44,10 @@ where
         }
         match error.damaged_segment() {
             // Kept until the answer is there: the next try finds all that was fetched for the ones before.
-            None if fetched.len() < FETCHES_MAX => fetched.push(repairs.repair_or_fetch(error).await?),
+            None if fetched.len() < FETCHES_MAX => {
+                fetched.iter_mut().for_each(PinnedBlocks::release_those_on_disk);
+                fetched.push(repairs.repair_or_fetch(error).await?);
+            }
             segment @ Some(_) if !repaired.contains(&segment) && repaired.len() < REPAIRS_MAX => {
                 drop(repairs.repair_or_fetch(error).await?);
                 repaired.push(segment);

@@ -9,7 +9,7 @@ use crate::{
     access::{Act, Scope},
     error::Result,
     events::StreamName,
-    segment::{Caching, LentRecord, Note},
+    segment::{Caching, KeptBlocks, LentRecord, Note},
     types::{Op, Seq, TimestampMs},
 };
 
@@ -92,10 +92,11 @@ impl ScopedReader {
         wanted: Wanted<'_>,
         range: Range<Seq>,
         caching: Caching,
+        kept: &mut KeptBlocks,
         visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Result<Seq> {
         self.scope.allow_below(wanted.prefix())?;
-        self.reader.walk(wanted, range, caching, visit)
+        self.reader.walk(wanted, range, caching, kept, visit)
     }
 
     /// Leaves out the streams that the caller may not read.

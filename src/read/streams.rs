@@ -1,9 +1,10 @@
-//! Which streams there are. Streams are not created, so the list is derived from keys when somebody asks, and kept: each
-//! segment is looked at once after a start.
+//! Which streams there are. Streams are not created, so the list is derived when somebody asks. The index and the version
+//! 2 segments list theirs. Those of memtables and of version 1 segments are found by their keys, once after a start, and kept.
 
 use std::{
+    cmp::{max_by_key, min_by_key},
     collections::BTreeMap,
-    ops::Bound::{Excluded, Unbounded},
+    ops::Bound::{Excluded, Included, Unbounded},
 };
 
 use super::{
@@ -14,10 +15,14 @@ use super::{
 use crate::{
     error::Result,
     events::{StreamName, seq_in_key},
-    segment::{Caching, Segment},
-    state::{boundary::Boundary, settings::LEVEL_EVENTS},
+    sealed::may_have_keyed_events,
+    segment::{Caching, Keys, Segment},
+    state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
 };
+
+/// Streams that are taken from the index at a time: the largest page of the API, and one more.
+const PAGE_STREAMS: usize = 1_001;
 
 /// The first and the last event of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,29 +47,25 @@ struct Mark {
     timestamp_ms: Option<TimestampMs>,
 }
 
-/// The first and last events of all streams among the records before `end`.
+/// The first and last events of the streams that were found by their keys before `end`.
 #[derive(Debug, Default)]
-pub(super) struct Catalog {
+pub(super) struct KnownStreams {
     streams: BTreeMap<StreamName, [Mark; 2]>,
     end: Seq,
 }
 
-impl Catalog {
+impl KnownStreams {
     fn note(&mut self, stream: StreamName, [first, last]: [Mark; 2]) {
         self.streams.entry(stream).or_insert([first, last])[1] = last;
     }
 
     fn add_segment(&mut self, segment: &Segment) -> Result<()> {
-        let settings = Boundary::decode(&segment.summary().boundary)?.settings;
-        if settings.is_some_and(|settings| settings.feature_level < LEVEL_EVENTS) {
-            return Ok(());
-        }
         let mut keys = segment.keys();
         while let Some(entry) = keys.next().transpose()? {
             let Some(first) = own_position(segment, &entry)? else { continue };
             let Some(stream) = StreamName::of_key(&entry.key) else { continue };
             let last = last_event(segment, &stream, first)?;
-            keys = segment.keys_from(&stream.key(last.plus(1)))?;
+            keys = Keys::from(segment, &stream.key(last.plus(1)), Caching::Fill)?;
             self.note(stream, [first, last].map(|seq| Mark { seq, timestamp_ms: None }));
         }
         Ok(())
@@ -96,32 +97,67 @@ impl Reader {
         wanted: impl Fn(&StreamName) -> bool,
     ) -> Result<Vec<StreamSummary>> {
         let end = self.next_seq();
-        let mut catalog = self.caches.streams.lock();
-        while catalog.end < end {
-            self.advance(&mut catalog)?;
+        let mut known = self.caches.streams.lock();
+        while known.end < end {
+            self.advance(&mut known)?;
         }
-        let streams = catalog.streams.range_mut((after.map_or(Unbounded, Excluded), Unbounded));
-        let summaries =
-            streams.filter(|(stream, _)| wanted(stream)).take(limit).map(|(stream, [first, last])| {
-                Ok(StreamSummary {
-                    stream: stream.clone(),
-                    first_seq: first.seq,
-                    last_seq: last.seq,
-                    first_timestamp_ms: self.time_of(first)?,
-                    last_timestamp_ms: self.time_of(last)?,
-                })
-            });
-        summaries.collect()
+        let (mut after, mut summaries) = (after.cloned(), Vec::new());
+        while summaries.len() < limit {
+            let listed = self.state.sealed().streams(after.as_ref(), PAGE_STREAMS)?;
+            let last = listed.get(PAGE_STREAMS - 1).map(|(stream, _)| stream.clone());
+            let mark = |(seq, time)| Mark { seq, timestamp_ms: Some(time) };
+            let mut page: BTreeMap<_, _> =
+                listed.into_iter().map(|(stream, ends)| (stream, ends.map(mark))).collect();
+            let range =
+                (after.as_ref().map_or(Unbounded, Excluded), last.as_ref().map_or(Unbounded, Included));
+            let found =
+                known.streams.range(range).filter(|(stream, _)| wanted(stream)).take(limit - summaries.len());
+            for (stream, [first, last]) in found {
+                let ends = page.entry(stream.clone()).or_insert([*first, *last]);
+                *ends = [
+                    min_by_key(ends[0], *first, |mark| mark.seq),
+                    max_by_key(*last, ends[1], |mark| mark.seq),
+                ];
+            }
+            for (stream, ends) in
+                page.into_iter().filter(|(stream, _)| wanted(stream)).take(limit - summaries.len())
+            {
+                let mut time_of = |at: usize| match (ends[at].timestamp_ms, known.streams.get_mut(&stream)) {
+                    (None, Some(kept)) => self.time_of(&mut kept[at]),
+                    (time, _) => Ok(time.unwrap_or_default()),
+                };
+                let (first_timestamp_ms, last_timestamp_ms) = (time_of(0)?, time_of(1)?);
+                let [first_seq, last_seq] = ends.map(|mark| mark.seq);
+                summaries.push(StreamSummary {
+                    stream,
+                    first_seq,
+                    last_seq,
+                    first_timestamp_ms,
+                    last_timestamp_ms,
+                });
+            }
+            let Some(last) = last else { break };
+            after = Some(last);
+        }
+        Ok(summaries)
     }
 
-    /// Adds the next segment, or the next records in memory.
-    fn advance(&self, catalog: &mut Catalog) -> Result<()> {
-        if let Some(segment) = self.state.sealed().segment_of(catalog.end) {
-            catalog.add_segment(&segment)?;
-            catalog.end = segment.summary().end_seq;
+    /// Adds the next segments, or the next records in memory.
+    fn advance(&self, known: &mut KnownStreams) -> Result<()> {
+        let segments = self.state.sealed().segments();
+        let at = segments.partition_point(|segment| segment.summary().end_seq <= known.end);
+        if let (Some(segment), Some(newest)) = (segments.get(at), segments.last()) {
+            if !may_have_keyed_events(&segments, at) {
+                known.end = newest.summary().end_seq;
+                return Ok(());
+            }
+            if segment.summary().head.feature_level >= LEVEL_EVENTS {
+                known.add_segment(&*segment.open()?)?;
+            }
+            known.end = segment.summary().end_seq;
             return Ok(());
         }
-        let span = self.state.span(catalog.end, RECORDS_MAX);
+        let span = self.state.span(known.end, RECORDS_MAX);
         let mut events = span
             .iter()
             .filter(|(seq, _, op)| op.op == Op::Put && seq_in_key(op.key) == Some(*seq))
@@ -130,9 +166,9 @@ impl Reader {
             let Some(stream) = StreamName::of_key(first.2.key) else { continue };
             let run = std::iter::from_fn(|| events.next_if(|(seq, _, op)| stream.has_event(op.key, *seq)));
             let last = run.last().unwrap_or(first);
-            catalog.note(stream, [first, last].map(|(seq, time, _)| Mark { seq, timestamp_ms: Some(time) }));
+            known.note(stream, [first, last].map(|(seq, time, _)| Mark { seq, timestamp_ms: Some(time) }));
         }
-        catalog.end = catalog.end.plus(span.len() as u64);
+        known.end = known.end.plus(span.len() as u64);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use super::Reader;
 use crate::{
     error::Result,
     events::StreamName,
-    segment::{Caching, LentRecord, RecordWalk},
+    segment::{Caching, KeptBlocks, LentRecord, RecordWalk},
     types::{Op, Seq, is_hidden_key},
 };
 
@@ -76,6 +76,7 @@ impl<V: FnMut(&LentRecord<'_>) -> ControlFlow<()>> Step<V> {
 impl Reader {
     /// Visits the first wanted records of `range`: some, or none while other records are passed. A record at which `visit`
     /// breaks is the last one. Returns where to go on, which is the start of `range` if nothing is written there yet.
+    /// A caller that bypasses the cache brings the same `kept` to every step.
     ///
     /// # Errors
     /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment. What was visited is void.
@@ -84,6 +85,7 @@ impl Reader {
         wanted: Wanted<'_>,
         range: Range<Seq>,
         caching: Caching,
+        kept: &mut KeptBlocks,
         visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Result<Seq> {
         let count_max = range.end.0.saturating_sub(range.start.0).min(RECORDS_MAX as u64);
@@ -100,10 +102,11 @@ impl Reader {
                 }
             }
         } else if let Wanted::Stream(stream) = wanted {
-            self.walk_sealed_events(stream, &mut step)?;
-        } else if let Some(segment) = self.state.sealed().segment_of(step.left.start) {
-            RecordWalk::new(&segment, caching)
-                .visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))?;
+            self.walk_sealed_events(stream, &mut step, kept)?;
+        } else if let Some(segment) = self.state.sealed().open_at(step.left.start)? {
+            RecordWalk::step(&segment, caching, kept, |walk| {
+                walk.visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))
+            })?;
         }
         Ok(step.left.start)
     }

@@ -1,22 +1,21 @@
-//! Feeding the index: the key tables of several segments, merged into one run.
+//! Feeding the index: the key tables and streams of several segments, merged into one run.
 //!
 //! The larger the runs the less the index merges, and the fewer there are to look a key up in. So a run takes all that
 //! waits, and is due when enough keys do: soon on a quiet ledger, while many records come in only when many segments
 //! wait. Until it is in, those segments' filters and key tables answer.
 
 use std::{
-    cell::OnceCell,
     path::Path,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
-use super::{Pinned, Sealed};
+use super::{ListedSegment, Pinned, Sealed, stream_rows};
 use crate::{
     error::Result,
     index::{self, Index, IndexError, IndexOptions, Newest, Position, Row, merge},
     runtime::rest,
-    segment::{KeyEntry, Segment},
+    segment::{KeyEntry, Keys, Segment},
     types::Op,
 };
 
@@ -63,7 +62,7 @@ impl Sealed {
         if is_closed() || self.doubted.load(Ordering::Acquire) && !self.recover_index() {
             return Ok(false);
         }
-        let Pinned { segments, index, indexed } = self.pin();
+        let Pinned { segments, index, indexed, .. } = self.pin();
         let waiting = segments.get(indexed..).unwrap_or_default();
         let keys: u64 = waiting.iter().map(|segment| segment.summary().keys).sum();
         if keys < keys_min && waiting.len() < segments_min {
@@ -109,7 +108,7 @@ impl Sealed {
     pub fn reindex(&self, mut told: impl FnMut(usize)) -> Result<()> {
         self.renew_index(Index::rebuild_from_scratch)?;
         loop {
-            let Pinned { segments, index, indexed } = self.pin();
+            let Pinned { segments, index, indexed, .. } = self.pin();
             told(indexed);
             let waiting = segments.get(indexed..).unwrap_or_default();
             if waiting.is_empty() {
@@ -168,37 +167,92 @@ fn close_files(index: Arc<Index>) {
 }
 
 /// Feeds one run of the segments that wait.
-fn ingest(sealed: &Sealed, index: &Index, waiting: &[Arc<Segment>]) -> index::Result<()> {
+fn ingest(sealed: &Sealed, index: &Index, waiting: &[Arc<ListedSegment>]) -> index::Result<()> {
     let run = &waiting[..waiting.len().min(RUN_SEGMENTS_MAX)];
     let (Some(first), Some(last)) = (run.first(), run.last()) else { return Ok(()) };
     let (from, last) = (first.summary().head.first_seq, last.summary());
     let to = Position { end_seq: last.end_seq, segment: last.head.id };
-    let successors = vec![OnceCell::new(); run.len()];
-    let rows = run.iter().zip(&successors).map(|(segment, successor)| rows_of(sealed, segment, successor));
-    index.ingest(from, to, merge(rows).map_err(IndexError::Source)?).map(drop)
+    let mut sources = Vec::new();
+    for listed in run {
+        let segment = listed.open().map_err(IndexError::Source)?;
+        if segment.has_streams() {
+            sources.push(Source::new(sealed, listed, Rows::of_streams, Arc::clone(&segment)));
+        }
+        sources.push(Source::new(sealed, listed, Rows::of_keys, segment));
+    }
+    index.ingest(from, to, merge(sources).map_err(IndexError::Source)?).map(drop)
 }
 
-/// The rows of a segment. A run takes seconds, in which tiering may remove the segment's file: the rows then go on in the
-/// stub that has taken its place, which `successor` holds.
-fn rows_of<'a>(
-    sealed: &'a Sealed,
-    segment: &'a Arc<Segment>,
-    successor: &'a OnceCell<Arc<Segment>>,
-) -> impl Iterator<Item = Result<Row>> {
-    let (mut keys, mut given) = (segment.keys(), 0);
-    std::iter::from_fn(move || {
-        let mut entry = keys.next()?;
-        if entry.is_err()
-            && successor.get().is_none()
-            && let Some(now) = sealed.segment_of(segment.summary().head.first_seq)
-            && !Arc::ptr_eq(&now, segment)
-        {
-            keys = successor.get_or_init(|| now).keys();
-            entry = keys.by_ref().enumerate().find(|(nth, entry)| *nth == given || entry.is_err())?.1;
+/// One kind of rows of one segment.
+enum Rows {
+    Keys(Keys<Arc<Segment>>),
+    Streams(Box<dyn Iterator<Item = Result<Row>>>),
+}
+
+impl Rows {
+    fn of_keys(segment: Arc<Segment>) -> Self {
+        Self::Keys(Keys::new(segment))
+    }
+
+    fn of_streams(segment: Arc<Segment>) -> Self {
+        Self::Streams(Box::new(stream_rows::of_segment(segment)))
+    }
+
+    #[inline]
+    fn next(&mut self) -> Option<Result<Row>> {
+        match self {
+            Self::Keys(keys) => Some(keys.next()?.map(row)),
+            Self::Streams(rows) => rows.next(),
         }
-        given += 1;
-        Some(entry.map(row))
-    })
+    }
+}
+
+/// Rows on their way into a run. That takes seconds, in which tiering may remove the segment's file: the rows then go on in
+/// the stub that has taken its place.
+struct Source<'a> {
+    sealed: &'a Sealed,
+    listed: Arc<ListedSegment>,
+    begin: fn(Arc<Segment>) -> Rows,
+    rows: Rows,
+    given: usize,
+}
+
+impl<'a> Source<'a> {
+    fn new(
+        sealed: &'a Sealed,
+        listed: &Arc<ListedSegment>,
+        begin: fn(Arc<Segment>) -> Rows,
+        segment: Arc<Segment>,
+    ) -> Self {
+        Self { sealed, listed: Arc::clone(listed), begin, rows: begin(segment), given: 0 }
+    }
+
+    #[cold]
+    fn go_on_in(&mut self, successor: Arc<ListedSegment>) -> Result<Option<Row>> {
+        self.listed = successor;
+        self.rows = (self.begin)(self.listed.open()?);
+        for _ in 0..self.given {
+            self.rows.next().transpose()?;
+        }
+        self.rows.next().transpose()
+    }
+}
+
+impl Iterator for Source<'_> {
+    type Item = Result<Row>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Self::Item> {
+        let mut row = self.rows.next()?;
+        if row.is_err()
+            && let Some(now) = self.sealed.segment(self.listed.summary().id())
+            && !Arc::ptr_eq(&now, &self.listed)
+        {
+            row = self.go_on_in(now).transpose()?;
+        }
+        self.given += 1;
+        Some(row)
+    }
 }
 
 pub(super) fn row(entry: KeyEntry) -> Row {

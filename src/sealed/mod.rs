@@ -2,33 +2,37 @@
 //!
 //! ```text
 //! newest(key)   hot records ─► segments that are not in the index yet, newest first, by their filters
-//!               ─► index ─► record
+//!               ─► index ─► record; or the keyless event at the position that the key names, if that is newer
 //! older(key)    segments from the position or the newest version downwards, by their filters
 //! record(seq)   the segment that holds it
-//! keys(range)   index ⊕ key tables of the segments that are not in it
+//! keys(range)   index ⊕ key tables of the segments that are not in it ⊕ keyless events, by the index's rows of streams
 //!
-//! install(segment) ─► list of segments (ArcSwap) … feed_index: several key tables merged into one run
+//! install(segment) ─► list of segments (ArcSwap), catalog … feed_index: several key tables merged into one run
 //! ```
 //!
 //! Nothing in here ever changes, so a reader that has the list needs no lock. This module does not own what is not
 //! sealed yet (`state`), the tree, or when a segment is cut. The index may be lost at any time: it is built again from
 //! the segments, whose key tables answer meanwhile.
 
+mod catalog;
 pub mod cold;
 mod feed;
 mod hot;
 mod index_outage;
+mod listed;
+mod lookup;
 mod open;
 mod recent;
 mod scan;
+mod stream_rows;
+mod streams;
 
 use std::{
     fmt,
-    ops::ControlFlow,
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -37,25 +41,29 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use self::{
+    catalog::Catalog,
     cold::{access_records::AccessRecords, cache::ColdCache},
     hot::HotRecords,
     index_outage::Outage,
+    listed::Opener,
 };
 pub use self::{
     feed::UNINDEXED_MAX,
+    listed::{Flags, ListedSegment, Lookup},
     open::{ExistingSegments, SealedOptions},
     scan::Keys,
+    streams::{StreamEnds, may_have_keyed_events},
 };
 use crate::{
     env::Io,
     error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
-    segment::{BlockCache, KeyHash, OpenFiles, Segment, Version, file_name, remove, stub_name},
-    types::{ColdBlock, Op, Record, SegmentId, Seq, Versions},
+    segment::{BlockCache, Segment, file_name, remove, stub_name},
+    types::{ColdBlock, Record, SegmentId, Seq},
 };
 
 /// The segments in order: number `n` is at `n`, and each begins where the one before ends.
-pub type Segments = Arc<Vec<Arc<Segment>>>;
+pub type Segments = Arc<Vec<Arc<ListedSegment>>>;
 
 /// Has the segment repaired that an error is about; whether that is being tried.
 pub type StartRepair = Box<dyn Fn(&Error) -> bool + Send + Sync>;
@@ -65,12 +73,17 @@ pub struct Sealed {
     io: Arc<dyn Io>,
     dir: PathBuf,
     cache: Arc<BlockCache>,
-    files: Arc<OpenFiles>,
+    opener: Arc<Opener>,
+    catalog: Catalog,
     /// Copies of blocks whose segments are in the archive alone.
     cold: Arc<ColdCache>,
     access_records: AccessRecords,
     hot: HotRecords,
-    segments: ArcSwap<Vec<Arc<Segment>>>,
+    /// Memory for hot records, before they borrow or lend any.
+    hot_bytes: u64,
+    segments: ArcSwap<Vec<Arc<ListedSegment>>>,
+    /// The place of the first segment of version 2; `usize::MAX` without one.
+    first_with_streams: AtomicUsize,
     /// Memory for the tables of the newest segments.
     tables_bytes_max: u64,
     /// Held by whoever changes the list.
@@ -96,11 +109,20 @@ pub struct Pinned {
     index: Arc<Index>,
     /// Segments below this are in the index.
     indexed: usize,
+    first_with_streams: usize,
 }
 
 impl Pinned {
     fn end_seq(&self) -> Seq {
         end_of(&self.segments)
+    }
+
+    fn unindexed(&self) -> &[Arc<ListedSegment>] {
+        self.segments.get(self.indexed..).unwrap_or_default()
+    }
+
+    fn segment_of(&self, seq: Seq) -> Option<&Arc<ListedSegment>> {
+        segment_of(&self.segments, seq)
     }
 }
 
@@ -153,7 +175,11 @@ impl Missing {
     }
 }
 
-fn end_of(segments: &[Arc<Segment>]) -> Seq {
+fn segment_of(segments: &[Arc<ListedSegment>], seq: Seq) -> Option<&Arc<ListedSegment>> {
+    segments.get(segments.partition_point(|segment| segment.summary().end_seq <= seq))
+}
+
+fn end_of(segments: &[Arc<ListedSegment>]) -> Seq {
     segments.last().map_or(Seq(0), |segment| segment.summary().end_seq)
 }
 
@@ -199,16 +225,20 @@ impl Sealed {
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`]: the disk did not
     /// give back what was written.
-    pub fn install(&self, id: SegmentId) -> Result<Arc<Segment>> {
+    pub fn install(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
         let path = self.dir.join(file_name(id));
-        let segment = Arc::new(self.files.manage(Segment::open(&*self.io, &path, Arc::clone(&self.cache))?));
+        let segment = self.opener.list_open(Segment::open(&*self.io, &path, Arc::clone(&self.cache))?);
         let _nobody_else = self.changing.lock();
         let segments = self.segments.load();
         open::check_follows(segments.last().map(|last| last.summary()), segment.summary(), &path)?;
         let all: Vec<_> = segments.iter().cloned().chain([Arc::clone(&segment)]).collect();
         recent::release_older(&all, self.tables_bytes_max);
+        if segment.flags().has_streams {
+            self.first_with_streams.fetch_min(segments.len(), Ordering::AcqRel);
+        }
         // From here on readers find its records here.
         self.segments.store(Arc::new(all));
+        self.catalog.append(&segment.row);
         Ok(segment)
     }
 
@@ -232,12 +262,13 @@ impl Sealed {
         let _nobody_else = self.changing.lock();
         let mut segments = self.segments.load().to_vec();
         let place = usize::try_from(segment.summary().id().0).ok().and_then(|at| segments.get_mut(at));
-        match place.filter(|place| place.summary() == segment.summary()) {
+        match place.filter(|place| place.summary().digest == segment.summary().digest) {
             Some(place) => {
-                if !place.holds_tables() {
+                if !place.opened().is_some_and(|old| old.holds_tables()) {
                     segment.release_tables();
                 }
-                *place = Arc::new(self.files.manage(segment));
+                *place = self.opener.list_open(segment);
+                self.catalog.append(&place.row);
             }
             None => {
                 let what = format!("{} is not the segment that was there", path.display());
@@ -261,39 +292,18 @@ impl Sealed {
             && self.start_repair.get().is_none_or(|start_repair| start_repair(error))
     }
 
-    /// The newest sealed version of a key, tombstones included.
-    ///
-    /// # Errors
-    /// [`Code::Io`], [`Code::Corrupt`].
-    pub fn newest(&self, key: &[u8]) -> Result<Option<(Seq, Op)>> {
-        self.newest_in(&self.pin(), key)
-    }
-
     /// What is sealed now.
     #[must_use]
     pub fn pin(&self) -> Pinned {
         let index = self.index.load_full();
         // The position first: segments that come in meanwhile are then looked at in vain, never passed over.
         let indexed = index.position().map_or(0, |position| position.segment.0 as usize + 1);
-        Pinned { segments: self.segments(), index, indexed }
-    }
-
-    fn newest_in(&self, pinned: &Pinned, key: &[u8]) -> Result<Option<(Seq, Op)>> {
-        let hash = KeyHash::of(key);
-        let Pinned { segments, index, indexed } = pinned;
-        for segment in segments.get(*indexed..).unwrap_or_default().iter().rev() {
-            if segment.ask_filter(hash)?
-                && let Some(version) = segment.newest(key, Seq(u64::MAX))?
-            {
-                return Ok(Some((version.seq, version.op)));
-            }
-        }
-        match index.newest(key) {
-            Ok(newest) => Ok(newest.map(|newest| (newest.seq, op_of(newest.is_tombstone)))),
-            Err(error) => {
-                self.doubt(&error);
-                self.newest_without_index(segments, *indexed, key, hash)
-            }
+        let segments = self.segments();
+        Pinned {
+            segments,
+            index,
+            indexed,
+            first_with_streams: self.first_with_streams.load(Ordering::Acquire),
         }
     }
 
@@ -318,97 +328,6 @@ impl Sealed {
         self.outage.rest()
     }
 
-    /// A key's newest version from the key tables alone: slow, and right whatever has become of the index.
-    fn newest_without_index(
-        &self,
-        segments: &Segments,
-        below: usize,
-        key: &[u8],
-        hash: KeyHash,
-    ) -> Result<Option<(Seq, Op)>> {
-        for segment in segments.iter().take(below).rev() {
-            if segment.ask_filter(hash)?
-                && let Some(version) = segment.newest(key, Seq(u64::MAX))?
-            {
-                return Ok(Some((version.seq, version.op)));
-            }
-        }
-        Ok(None)
-    }
-
-    /// The newest version of a key below `position`, tombstones included.
-    ///
-    /// # Errors
-    /// As [`Sealed::newest`].
-    pub fn version_below(&self, key: &[u8], position: Seq) -> Result<Option<Record>> {
-        let pinned = self.pin();
-        if pinned.end_seq() <= position {
-            if let Some(record) = self.hot.get(key, &pinned.segments) {
-                return Ok(Some(record));
-            }
-            match self.newest_in(&pinned, key)? {
-                None => return Ok(None),
-                Some((seq, _)) if seq < position => {
-                    let record = self.record(seq)?;
-                    record.iter().for_each(|record| self.hot.keep(record, &pinned.segments));
-                    return Ok(record);
-                }
-                // The index has come further meanwhile, and knows a newer one than was asked for.
-                Some(_) => {}
-            }
-        }
-        let mut versions = Versions::at_most(1, usize::MAX);
-        self.versions_below(key, position, &mut versions)?;
-        Ok(versions.into_records().pop())
-    }
-
-    /// Adds a key's versions below `position` to `versions`, newest first, until it is full.
-    ///
-    /// # Errors
-    /// As [`Sealed::newest`].
-    pub fn versions_below(&self, key: &[u8], position: Seq, versions: &mut Versions) -> Result<()> {
-        if versions.is_full() {
-            return Ok(());
-        }
-        let mut missing = Missing::default();
-        self.visit_versions(key, position, |segment, version| {
-            if let Some(stored) = missing.without(segment.record(version.seq))? {
-                versions.push(stored.record);
-            }
-            let is_done = versions.is_full() || missing.is_full();
-            Ok(if is_done { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
-        })?;
-        missing.done()
-    }
-
-    /// Shows `visit` a key's versions below `position`, newest first, until it breaks. No record is read.
-    ///
-    /// # Errors
-    /// As [`Sealed::newest`], and those of `visit`.
-    pub fn visit_versions(
-        &self,
-        key: &[u8],
-        position: Seq,
-        mut visit: impl FnMut(&Segment, Version) -> Result<ControlFlow<()>>,
-    ) -> Result<()> {
-        let pinned = self.pin();
-        // The index spares the filters of all segments behind the newest version.
-        let Some((newest, _)) = self.newest_in(&pinned, key)? else { return Ok(()) };
-        let (position, hash) = (position.min(newest.plus(1)), KeyHash::of(key));
-        let below = pinned.segments.partition_point(|segment| segment.summary().head.first_seq < position);
-        for segment in pinned.segments[..below].iter().rev() {
-            if !segment.ask_filter(hash)? {
-                continue;
-            }
-            for version in segment.versions(key, position) {
-                if visit(segment, version?)?.is_break() {
-                    return Ok(());
-                }
-            }
-        }
-        Ok(())
-    }
-
     /// The record at a sealed position; `None` beyond the last.
     ///
     /// # Errors
@@ -420,21 +339,48 @@ impl Sealed {
         {
             return Ok(Some(copy));
         }
-        Ok(Some(segment.record(seq)?.record))
+        Ok(Some(segment.open()?.record(seq)?.record))
     }
 
     /// The segment that holds a position; `None` beyond the last.
     #[must_use]
-    pub fn segment_of(&self, seq: Seq) -> Option<Arc<Segment>> {
-        let segments = self.segments.load();
-        let at = segments.partition_point(|segment| segment.summary().end_seq <= seq);
-        segments.get(at).cloned()
+    pub fn segment_of(&self, seq: Seq) -> Option<Arc<ListedSegment>> {
+        segment_of(&self.segments.load(), seq).cloned()
+    }
+
+    /// As [`Sealed::segment_of`], to read.
+    ///
+    /// # Errors
+    /// As [`ListedSegment::open`].
+    pub fn open_at(&self, seq: Seq) -> Result<Option<Arc<Segment>>> {
+        self.segment_of(seq).map(|segment| segment.open()).transpose()
+    }
+
+    /// The segment with this number, if it is sealed.
+    #[must_use]
+    pub fn segment(&self, id: SegmentId) -> Option<Arc<ListedSegment>> {
+        self.segments.load().get(usize::try_from(id.0).ok()?).cloned()
+    }
+
+    /// Shares memory with the sealed memtables that are kept: hot records get their own share, what the segments' tables do
+    /// not use, and `spare_bytes` that the memtables leave of theirs. Below zero, the memtables borrow.
+    pub fn lend_to_hot_records(&self, spare_bytes: i64) {
+        let of_tables = self.tables_bytes_max.saturating_sub(recent::held_bytes(&self.segments.load()));
+        if self.hot_bytes > 0 {
+            self.hot.resize((self.hot_bytes + of_tables).saturating_add_signed(spare_bytes).max(1));
+        }
+    }
+
+    /// What hot records do not use of their own share of memory.
+    #[must_use]
+    pub fn spare_hot_bytes(&self) -> u64 {
+        self.hot_bytes.saturating_sub(self.hot.bytes())
     }
 
     /// Sizes for status and metrics.
     #[must_use]
     pub fn sizes(&self) -> SealedSizes {
-        let Pinned { segments, index, indexed } = self.pin();
+        let Pinned { segments, index, indexed, .. } = self.pin();
         SealedSizes {
             segments: segments.len() as u64,
             segment_bytes: segments.iter().map(|segment| segment.stored_bytes()).sum(),
@@ -476,10 +422,6 @@ pub struct SealedSizes {
     pub index_bytes: u64,
     /// Bytes of cached blocks and records.
     pub cache_bytes: u64,
-}
-
-fn op_of(is_tombstone: bool) -> Op {
-    if is_tombstone { Op::Delete } else { Op::Put }
 }
 
 impl fmt::Debug for Sealed {

@@ -1,26 +1,32 @@
 //! Opening what is sealed: the segments follow each other without a gap, or the node does not start.
 //!
+//! The newest segments are opened; the others are known by their rows in the catalog until they are read.
+//!
 //! In two steps, for whoever has more to ask before anything on disk changes: [`Sealed::find`] reads the segments,
 //! [`ExistingSegments::open`] removes what a crash left unfinished and opens the index, which is begun anew where it is
 //! not of these segments.
 
 use std::{
-    collections::BTreeSet,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock, atomic::AtomicBool},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize},
+    },
 };
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use super::{
-    Sealed,
+    ListedSegment, Sealed,
+    catalog::Catalog,
     cold::{
         access_records::AccessRecords,
         cache::{ColdCache, ColdCacheOptions},
     },
     hot::HotRecords,
     index_outage::Outage,
+    listed::{Opener, Row},
     recent,
 };
 use crate::{
@@ -29,7 +35,7 @@ use crate::{
     error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
     segment::{
-        BlockCache, OpenFiles, Segment, SegmentSummary, file_name, parse_name, parse_stub_name, remove,
+        BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name, remove,
         remove_unfinished, stub_name,
     },
     types::{SegmentId, Seq},
@@ -52,6 +58,11 @@ impl SealedOptions {
     const fn tables_bytes_max(&self) -> u64 {
         self.block_cache_bytes / 2
     }
+
+    /// Memory for the footers of open segments, at 1 to 6 KB each. Reading one again costs as much as 25 blocks do.
+    fn footers_bytes_max(&self) -> u64 {
+        self.block_cache_bytes.max(16 << 20)
+    }
 }
 
 /// The segments of a data directory, read and not changed.
@@ -60,9 +71,14 @@ pub struct ExistingSegments {
     data_dir: PathBuf,
     options: SealedOptions,
     cache: Arc<BlockCache>,
-    files: Arc<OpenFiles>,
+    opener: Arc<Opener>,
+    catalog: Catalog,
     cold: Arc<ColdCache>,
-    segments: Vec<Arc<Segment>>,
+    segments: Vec<Arc<ListedSegment>>,
+    /// Whether the catalog has these segments' rows, and few others.
+    is_catalog_current: bool,
+    /// Stubs that a crash has left beside their files.
+    leftovers: Vec<String>,
 }
 
 impl Sealed {
@@ -75,12 +91,32 @@ impl Sealed {
         let cold = ColdCache::new(io.clone(), data_dir, options.cold);
         let block_bytes_max = options.block_cache_bytes - options.tables_bytes_max();
         let cache = Arc::new(BlockCache::new(block_bytes_max).with_cold(cold.clone()));
-        let files = OpenFiles::new(io.clone());
-        let segments = open_segments(&*io, &data_dir.join(SEGMENTS_DIR), &cache, &files)?;
-        for segment in recent::newest(&segments, options.tables_bytes_max()) {
-            segment.hold_tables()?;
+        let dir = data_dir.join(SEGMENTS_DIR);
+        let opener = Opener::new(io.clone(), dir.clone(), cache.clone(), options.footers_bytes_max());
+        let catalog = Catalog::new(io.clone(), &dir);
+        let (are_stubs, leftovers) = list_directory(&*io, &dir)?;
+        let open = |id| Segment::open_ends_in(&*io, &dir, id, Arc::clone(&cache));
+        let (segments, is_catalog_current) = list_segments(&are_stubs, &catalog, &opener, open)?;
+        for (at, segment) in segments.iter().enumerate() {
+            let before = at.checked_sub(1).map(|before| segments[before].summary());
+            check_follows(before, segment.summary(), &dir.join(file_name(SegmentId(at as u64))))?;
         }
-        Ok(ExistingSegments { io, data_dir: data_dir.to_path_buf(), options, cache, files, cold, segments })
+        for segment in recent::newest(&segments, options.tables_bytes_max()) {
+            segment.open()?.hold_tables()?;
+        }
+        let data_dir = data_dir.to_path_buf();
+        Ok(ExistingSegments {
+            io,
+            data_dir,
+            options,
+            cache,
+            opener,
+            catalog,
+            cold,
+            segments,
+            is_catalog_current,
+            leftovers,
+        })
     }
 
     /// [`Sealed::find`] and [`ExistingSegments::open`] in one.
@@ -95,7 +131,7 @@ impl Sealed {
 impl ExistingSegments {
     /// All segments, in order.
     #[must_use]
-    pub fn all(&self) -> &[Arc<Segment>] {
+    pub fn all(&self) -> &[Arc<ListedSegment>] {
         &self.segments
     }
 
@@ -110,16 +146,16 @@ impl ExistingSegments {
     /// # Errors
     /// [`Code::Io`] when the disk fails. An index that is damaged is begun anew.
     pub fn open(self) -> Result<Sealed> {
-        let Self { io, data_dir, options, cache, files, cold, segments } = self;
+        let Self { io, data_dir, options, cache, opener, catalog, cold, segments, .. } = self;
         let dir = data_dir.join(SEGMENTS_DIR);
         let in_dir = |what: &str| format!("{what} {}", dir.display());
         io.create_dir_all(&dir).map_err(|e| Error::io(in_dir("creating"), &e))?;
         io.sync_dir(&data_dir).map_err(|e| Error::io(in_dir("making durable the name of"), &e))?;
         remove_unfinished(&*io, &dir)?;
+        self.leftovers.iter().try_for_each(|name| remove(&*io, &dir.join(name)))?;
         cold.clear()?;
-        // A crash came before the file was gone, or while it came back: nothing is cold of it.
-        for segment in segments.iter().filter(|segment| segment.stub().is_none()) {
-            remove(&*io, &dir.join(stub_name(segment.summary().id())))?;
+        if !self.is_catalog_current {
+            catalog.rewrite(segments.iter().map(|segment| segment.row.clone()));
         }
         let index_dir = data_dir.join(INDEX_DIR);
         // The index does its own I/O: where only a simulated disk is, it is in memory.
@@ -128,15 +164,19 @@ impl ExistingSegments {
             Some(path) => open_index(path, options.index, &segments)?,
             None => (Index::in_memory(options.index), None),
         };
+        let first_with_streams = segments.iter().position(|segment| segment.flags().has_streams);
         let sealed = Sealed {
             io,
             dir,
             cache,
-            files,
+            opener,
+            catalog,
             cold,
             access_records: AccessRecords::new(&data_dir),
             hot: HotRecords::new(options.hot_cache_bytes, options.index.hash_seed),
+            hot_bytes: options.hot_cache_bytes,
             segments: ArcSwap::from_pointee(segments),
+            first_with_streams: AtomicUsize::new(first_with_streams.unwrap_or(usize::MAX)),
             tables_bytes_max: options.tables_bytes_max(),
             changing: Mutex::default(),
             start_repair: OnceLock::new(),
@@ -156,39 +196,63 @@ impl ExistingSegments {
     }
 }
 
-fn open_segments(
-    io: &dyn Io,
-    dir: &Path,
-    cache: &Arc<BlockCache>,
-    files: &Arc<OpenFiles>,
-) -> Result<Vec<Arc<Segment>>> {
-    let names = io.list(dir).map_err(|e| Error::io(format!("listing {}", dir.display()), &e))?;
-    let ids: BTreeSet<SegmentId> =
-        names.iter().filter_map(|name| parse_name(name).or_else(|| parse_stub_name(name))).collect();
-    let mut segments: Vec<Arc<Segment>> = Vec::new();
-    for id in ids {
-        let expected = SegmentId(segments.len() as u64);
-        if id != expected {
-            let missing = dir.join(file_name(expected));
-            return Err(Error::new(
-                Code::Corrupt,
-                format!(
-                    "{} is missing, and later segments are there: restore it from a backup, another member or \
-                     the archive",
-                    missing.display()
-                ),
-            )
-            .of_damage(Some(expected)));
+/// For each segment of a directory whether it is a stub, and the stubs that a crash has left beside their files.
+fn list_directory(io: &dyn Io, dir: &Path) -> Result<(Vec<bool>, Vec<String>)> {
+    let (mut are_stubs, mut leftovers) = (Vec::new(), Vec::new());
+    // Names come sorted, and numbers have one width: a file comes before its stub.
+    for name in io.list(dir).map_err(|e| Error::io(format!("listing {}", dir.display()), &e))? {
+        let (stub, expected) = (parse_stub_name(&name), SegmentId(are_stubs.len() as u64));
+        match stub.or_else(|| parse_name(&name)) {
+            Some(id) if id == expected => are_stubs.push(stub.is_some()),
+            // The crash came before the file was gone, or while it came back: nothing is cold of it.
+            Some(id) if id < expected => leftovers.push(stub_name(id)),
+            Some(_) => {
+                let what = format!(
+                    "{} is missing, and later segments are there: restore it from a backup, another member or the archive",
+                    dir.join(file_name(expected)).display()
+                );
+                return Err(Error::new(Code::Corrupt, what).of_damage(Some(expected)));
+            }
+            None => {}
         }
-        let segment = Segment::open_ends_in(io, dir, id, Arc::clone(cache))?;
-        check_follows(
-            segments.last().map(|last| last.summary()),
-            segment.summary(),
-            &dir.join(file_name(id)),
-        )?;
-        segments.push(Arc::new(files.manage(segment)));
     }
-    Ok(segments)
+    Ok((are_stubs, leftovers))
+}
+
+/// All segments: the newest ones opened, the others by the catalog where it has their rows. Whether the catalog is current.
+fn list_segments(
+    are_stubs: &[bool],
+    catalog: &Catalog,
+    opener: &Arc<Opener>,
+    open: impl Fn(SegmentId) -> Result<Segment>,
+) -> Result<(Vec<Arc<ListedSegment>>, bool)> {
+    let mut known: Vec<Option<Arc<ListedSegment>>> = vec![None; are_stubs.len()];
+    let (mut rows, mut has_others) = (0, false);
+    let is_whole = catalog.read(|row| {
+        rows += 1;
+        let at = usize::try_from(row.summary.id().0).unwrap_or(usize::MAX);
+        match are_stubs.get(at) {
+            Some(is_stub) => known[at] = (*is_stub == row.stub.is_some()).then(|| opener.list(row)),
+            None => has_others = true,
+        }
+    });
+    // Tiering adds a second row for each segment.
+    let mut is_current = is_whole && !has_others && rows <= 3 * known.len();
+    let older = known.len().saturating_sub(recent::SEGMENTS_MAX);
+    for at in older..known.len() {
+        let segment = open(SegmentId(at as u64))?;
+        let (row, listed) = (Row::of(&segment), known[at].take());
+        if listed.as_ref().is_some_and(|listed| listed.summary().digest != row.summary.digest) {
+            // The segments were restored from elsewhere: no row is believed.
+            known[..older].fill(None);
+        }
+        is_current &= listed.is_some_and(|listed| listed.row == row);
+        known[at].insert(opener.list(row)).keep_open(segment);
+    }
+    is_current &= known.iter().all(Option::is_some);
+    let by_footer = |id| open(SegmentId(id)).map(|segment| opener.list(Row::of(&segment)));
+    let segments = (0..).zip(known).map(|(id, listed)| listed.map_or_else(|| by_footer(id), Ok));
+    Ok((segments.collect::<Result<_>>()?, is_current))
 }
 
 /// Checks that a segment continues the one before it: positions, log and tree.
@@ -216,7 +280,7 @@ pub(super) fn check_follows(last: Option<&SegmentSummary>, next: &SegmentSummary
 fn open_index(
     path: &Path,
     options: IndexOptions,
-    segments: &[Arc<Segment>],
+    segments: &[Arc<ListedSegment>],
 ) -> Result<(Index, Option<IndexError>)> {
     let why = match Index::open(path, options) {
         Ok(index) if covers(&index, segments) => {
@@ -238,7 +302,7 @@ fn open_index(
 }
 
 /// Whether the index ends with one of these segments.
-fn covers(index: &Index, segments: &[Arc<Segment>]) -> bool {
+fn covers(index: &Index, segments: &[Arc<ListedSegment>]) -> bool {
     index.position().is_none_or(|position| {
         let last = segments.get(position.segment.0 as usize);
         last.is_some_and(|last| last.summary().end_seq == position.end_seq)

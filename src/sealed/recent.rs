@@ -3,18 +3,19 @@
 
 use std::sync::Arc;
 
-use crate::segment::Segment;
+use super::ListedSegment;
 
 /// More segments than ever wait for an index that works.
-const SEGMENTS_MAX: usize = 2 * super::UNINDEXED_MAX;
+pub(super) const SEGMENTS_MAX: usize = 2 * super::UNINDEXED_MAX;
 
 /// What the tables may take however small the cache is.
 const BYTES_MIN: u64 = 1 << 20;
 
-/// The newest segments, as many as have tables within `bytes_max`.
-pub(super) fn newest(segments: &[Arc<Segment>], bytes_max: u64) -> &[Arc<Segment>] {
+/// The newest segments, as many as are open and have tables within `bytes_max`.
+pub(super) fn newest(segments: &[Arc<ListedSegment>], bytes_max: u64) -> &[Arc<ListedSegment>] {
     let mut bytes = 0;
-    let fitting = segments.iter().rev().take(SEGMENTS_MAX).take_while(|segment| {
+    let open = segments.iter().rev().take(SEGMENTS_MAX).map_while(|segment| segment.opened());
+    let fitting = open.take_while(|segment| {
         bytes += segment.tables_bytes();
         bytes <= bytes_max.max(BYTES_MIN)
     });
@@ -22,7 +23,16 @@ pub(super) fn newest(segments: &[Arc<Segment>], bytes_max: u64) -> &[Arc<Segment
 }
 
 /// Releases the tables of the segments that one more has pushed out of the [`newest`].
-pub(super) fn release_older(segments: &[Arc<Segment>], bytes_max: u64) {
-    let older = &segments[..segments.len() - newest(segments, bytes_max).len()];
-    older.iter().rev().take(SEGMENTS_MAX + 1).for_each(|segment| segment.release_tables());
+pub(super) fn release_older(segments: &[Arc<ListedSegment>], bytes_max: u64) {
+    let older = segments[..segments.len() - newest(segments, bytes_max).len()].iter().rev();
+    older
+        .take(SEGMENTS_MAX + 1)
+        .filter_map(|segment| segment.opened())
+        .for_each(|segment| segment.release_tables());
+}
+
+/// The memory of the tables that are held.
+pub(super) fn held_bytes(segments: &[Arc<ListedSegment>]) -> u64 {
+    let open = segments.iter().rev().take(SEGMENTS_MAX).filter_map(|segment| segment.opened());
+    open.filter(|segment| segment.holds_tables()).map(|segment| segment.tables_bytes()).sum()
 }

@@ -3,13 +3,16 @@
 //! Takes the two archives of [`contents`](super::contents), gives a [`BlockIndex`] in which every number has been
 //! checked against the others, so that whoever follows it stays within the file and within bounded memory.
 
+use std::ops::Range;
+
 use rkyv::{Archived, rancor};
 
 use super::{
     LEAF_HASH_BYTES, LEAVES_PER_BLOCK, RECORDS_MAX, SegmentHead, SegmentSummary,
     codec::Codec,
     contents::{BlockSum, Contents, Facts, Kind, Place, Places},
-    format::{HEADER_BYTES, TRAILER_BYTES, align},
+    events::STREAMS_PER_BLOCK,
+    format::{HEADER_BYTES, TRAILER_BYTES, align, has_streams},
 };
 
 /// One block, ready to be loaded.
@@ -62,6 +65,12 @@ pub(super) struct BlockIndex {
     pub(super) key_index: u32,
     pub(super) filter: u32,
     pub(super) subtrees: u32,
+    /// Only in version 2.
+    pub(super) tail: Option<u32>,
+    /// Numbers of the blocks of streams.
+    pub(super) streams: Range<u32>,
+    /// How many of the records are keyless events.
+    pub(super) keyless: u32,
     /// Size of the segment's file when no block is compressed or left out.
     pub(super) plain_bytes: u64,
 }
@@ -71,7 +80,12 @@ impl BlockIndex {
     ///
     /// # Errors
     /// What does not fit together.
-    pub(super) fn decode(contents: &[u8], places: &[u8], contents_offset: u64) -> Result<Self, &'static str> {
+    pub(super) fn decode(
+        header: &[u8; HEADER_BYTES],
+        contents: &[u8],
+        places: &[u8],
+        contents_offset: u64,
+    ) -> Result<Self, &'static str> {
         let footer_bytes = (contents.len() + places.len() + TRAILER_BYTES) as u64;
         let no_contents = |_: rancor::Error| "the contents are not an archive of this version";
         let no_places = |_: rancor::Error| "the places are not an archive of this version";
@@ -101,6 +115,9 @@ impl BlockIndex {
         if align(end) != contents_offset {
             return Err("the contents do not follow the last block");
         }
+        if has_streams(header) != blocks.iter().any(|block| block.kind.is_of_streams()) {
+            return Err("the blocks are of another version than the header");
+        }
         Self::sort_out(contents.facts, blocks, arrays, footer_bytes)
     }
 
@@ -122,25 +139,38 @@ impl BlockIndex {
         if facts.records > RECORDS_MAX || facts.keys > facts.records || facts.deletes > facts.records {
             return Err("the counts of records and keys cannot be true");
         }
-        let records = numbers(Kind::Records);
-        let firsts: Vec<u32> = records.iter().map(|number| blocks[*number as usize].first).collect();
-        let starts_well = firsts.first().is_none_or(|first| *first == 0);
-        let ends_well = firsts.last().map_or(facts.records == 0, |last| *last < facts.records);
-        if !starts_well || !ends_well || !firsts.is_sorted_by(|a, b| a < b) {
-            return Err("the record blocks do not cover the records");
-        }
-        let leaves = numbers(Kind::Leaves);
-        let mut leaf = 0;
-        for number in &leaves {
-            let block = &blocks[*number as usize];
-            let count = (facts.records.saturating_sub(leaf)).min(LEAVES_PER_BLOCK as u32);
-            if count == 0 || block.first != leaf || block.bytes as usize != count as usize * LEAF_HASH_BYTES {
+        let firsts = |kind| numbers(kind).into_iter().map(|number| blocks[number as usize].first);
+        let cover = |kind, count: u32| {
+            firsts(kind).next().is_none_or(|first| first == 0)
+                && firsts(kind).next_back().map_or(count == 0, |last| last < count)
+                && firsts(kind).is_sorted_by(|a, b| a < b)
+        };
+        let mut keyed = 0;
+        for block in blocks.iter().filter(|block| block.kind == Kind::Leaves) {
+            let count = block.bytes / LEAF_HASH_BYTES as u32;
+            let is_whole = count > 0 && (block.bytes as usize).is_multiple_of(LEAF_HASH_BYTES);
+            let follows = block.first == keyed && (keyed as usize).is_multiple_of(LEAVES_PER_BLOCK);
+            if !is_whole || !follows || count > facts.records - keyed {
                 return Err("the leaf blocks do not cover the records");
             }
-            leaf += count;
+            keyed += count;
         }
-        if leaf != facts.records {
-            return Err("the leaf blocks do not cover the records");
+        if !cover(Kind::Records, keyed) || !cover(Kind::Events, facts.records - keyed) {
+            return Err("the record blocks do not cover the records");
+        }
+        let (mut tail, mut streams) = (None, 0..0);
+        if blocks.iter().any(|block| block.kind.is_of_streams()) {
+            if !cover(Kind::Runs, facts.records) || !firsts(Kind::Senders).eq(firsts(Kind::Runs)) {
+                return Err("the stripes do not cover the records");
+            }
+            let of_streams = numbers(Kind::Streams);
+            streams = of_streams.first().map_or(0..0, |first| *first..first + of_streams.len() as u32);
+            let rows_before = (0..).step_by(STREAMS_PER_BLOCK).take(streams.len());
+            if streams.is_empty() || !streams.clone().eq(of_streams) || !firsts(Kind::Streams).eq(rows_before)
+            {
+                return Err("the blocks of streams are missing or out of order");
+            }
+            tail = Some(only(Kind::Tail)?);
         }
         let (notes, leases) = (numbers(Kind::Notes), numbers(Kind::Leases));
         if leases.len() > 1
@@ -150,6 +180,9 @@ impl BlockIndex {
         }
         Ok(Self {
             arrays,
+            tail,
+            streams,
+            keyless: facts.records - keyed,
             leases: leases.first().copied(),
             idempotency: only(Kind::Idempotency)?,
             key_index: only(Kind::KeyIndex)?,
@@ -241,7 +274,7 @@ mod tests {
 
     fn decode(records: u32, blocks: &[(Kind, u32, u32)]) -> Result<BlockIndex, &'static str> {
         let (contents, places, offset) = footer(records, blocks);
-        BlockIndex::decode(&contents, &places, offset)
+        BlockIndex::decode(&[0; HEADER_BYTES], &contents, &places, offset)
     }
 
     #[test]
@@ -267,8 +300,8 @@ mod tests {
             assert!(decode(records, &[&blocks, &ENDS[..]].concat()).is_err(), "{records} {blocks:?}");
         }
         let (contents, places, offset) = footer(0, &ENDS);
-        assert!(BlockIndex::decode(&contents, &places, offset + 16).is_err());
-        assert!(BlockIndex::decode(&contents, &footer(0, &ENDS[..2]).1, offset).is_err());
+        assert!(BlockIndex::decode(&[0; HEADER_BYTES], &contents, &places, offset + 16).is_err());
+        assert!(BlockIndex::decode(&[0; HEADER_BYTES], &contents, &footer(0, &ENDS[..2]).1, offset).is_err());
     }
 
     proptest! {
@@ -284,10 +317,10 @@ mod tests {
                 bytes[at] ^= 1 << bit;
                 bytes
             };
-            let _ = BlockIndex::decode(&flip(&contents), &places, offset);
-            let _ = BlockIndex::decode(&contents, &flip(&places), offset);
-            let _ = BlockIndex::decode(&contents[..cut.index(contents.len())], &places, offset);
-            let _ = BlockIndex::decode(&contents, &places[..cut.index(places.len())], offset);
+            let _ = BlockIndex::decode(&[0; HEADER_BYTES], &flip(&contents), &places, offset);
+            let _ = BlockIndex::decode(&[0; HEADER_BYTES], &contents, &flip(&places), offset);
+            let _ = BlockIndex::decode(&[0; HEADER_BYTES], &contents[..cut.index(contents.len())], &places, offset);
+            let _ = BlockIndex::decode(&[0; HEADER_BYTES], &contents, &places[..cut.index(places.len())], offset);
         }
     }
 }

@@ -14,9 +14,12 @@ use std::{
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use quick_cache::{Weighter, sync::Cache};
+use quick_cache::{OptionsBuilder, Weighter, sync::Cache};
 
-use super::BLOCK_BYTES;
+use super::{
+    BLOCK_BYTES,
+    events::{EventBlock, STRIPE_BYTES, Stripe},
+};
 use crate::{error::Result, types::ColdBlock};
 
 /// Blocks that are in the archive, as far as copies of them are on this node.
@@ -40,12 +43,20 @@ pub enum Caching {
 /// What a block costs beside its bytes: its row in the cache, the head of its allocation.
 const BLOCK_OVERHEAD_BYTES: u64 = 128;
 
+/// A shard admits nothing larger than itself, and the runs of a stripe can take a megabyte or two.
+const SHARD_BYTES_MIN: u64 = 2 << 20;
+
+/// More shards than this do not lessen contention.
+const SHARDS_MAX: u64 = 64;
+
 /// What of a segment is cached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Part {
     Blocks,
     Directory,
     Filter,
+    /// Computed leaf hashes, by the number of their first record.
+    Tiles,
 }
 
 /// A block of an open segment file.
@@ -61,17 +72,64 @@ pub(super) struct BlockKey {
 #[derive(Clone, Debug)]
 struct Weight;
 
-impl Weighter<BlockKey, Bytes> for Weight {
-    fn weight(&self, _: &BlockKey, block: &Bytes) -> u64 {
-        block.len() as u64 + BLOCK_OVERHEAD_BYTES
+impl Weighter<BlockKey, Cached> for Weight {
+    fn weight(&self, _: &BlockKey, block: &Cached) -> u64 {
+        let bytes = match block {
+            Cached::Bytes(bytes) => bytes.len(),
+            Cached::Events(block) => block.memory_bytes(),
+            Cached::Stripe(stripe) => stripe.memory_bytes(),
+        };
+        bytes as u64 + BLOCK_OVERHEAD_BYTES
+    }
+}
+
+/// A block in the form in which it is read.
+#[derive(Clone, Debug)]
+pub(super) enum Cached {
+    Bytes(Bytes),
+    Events(Arc<EventBlock>),
+    Stripe(Arc<Stripe>),
+}
+
+/// What a variant of [`Cached`] holds.
+pub(super) trait Cacheable: Sized {
+    fn wrap(self) -> Cached;
+    fn unwrap(cached: Cached) -> Option<Self>;
+}
+
+macro_rules! cacheable {
+    ($($variant:ident($type:ty)),*) => {$(
+        impl Cacheable for $type {
+            fn wrap(self) -> Cached {
+                Cached::$variant(self)
+            }
+
+            fn unwrap(cached: Cached) -> Option<Self> {
+                if let Cached::$variant(block) = cached { Some(block) } else { None }
+            }
+        }
+    )*};
+}
+
+cacheable!(Bytes(Bytes), Events(Arc<EventBlock>), Stripe(Arc<Stripe>));
+
+/// Lets one long walk keep a stripe outside the cache.
+#[derive(Debug)]
+pub(super) struct WalkPermit(Arc<AtomicU64>);
+
+impl Drop for WalkPermit {
+    fn drop(&mut self) {
+        self.0.fetch_add(1, Relaxed);
     }
 }
 
 /// The cache of all segments' blocks; bounded in bytes.
 #[derive(Debug)]
 pub struct BlockCache {
-    blocks: Cache<BlockKey, Bytes, Weight, FixedState>,
+    blocks: Cache<BlockKey, Cached, Weight, FixedState>,
     files: AtomicU64,
+    /// How many more [`WalkPermit`]s there are. Their stripes take at most as much as the cache.
+    permits: Arc<AtomicU64>,
     cold: Option<Arc<dyn ColdBlocks>>,
 }
 
@@ -81,8 +139,16 @@ impl BlockCache {
     #[must_use]
     pub fn new(bytes_max: u64) -> Self {
         let blocks = usize::try_from(bytes_max).unwrap_or(usize::MAX) / BLOCK_BYTES;
+        let shards = 1 << (bytes_max / SHARD_BYTES_MIN).clamp(1, SHARDS_MAX).ilog2();
+        let options = OptionsBuilder::new()
+            .shards(shards)
+            .estimated_items_capacity(blocks)
+            .weight_capacity(bytes_max)
+            .build();
+        let options = options.expect("both capacities are given");
         Self {
-            blocks: Cache::with(blocks, bytes_max, Weight, FixedState::default(), Default::default()),
+            blocks: Cache::with_options(options, Weight, FixedState::default(), Default::default()),
+            permits: Arc::new((bytes_max / STRIPE_BYTES as u64).max(2).into()),
             files: AtomicU64::new(0),
             cold: None,
         }
@@ -123,13 +189,20 @@ impl BlockCache {
     }
 
     /// The block, from here or from `load`.
-    pub(super) fn get(&self, key: BlockKey, load: impl FnOnce() -> Result<Bytes>) -> Result<Bytes> {
-        self.blocks.get_or_insert_with(&key, load)
+    pub(super) fn get<T: Cacheable>(&self, key: BlockKey, load: impl FnOnce() -> Result<T>) -> Result<T> {
+        let cached = self.blocks.get_or_insert_with(&key, || load().map(T::wrap))?;
+        Ok(T::unwrap(cached).expect("a block's kind decides the form in which it is read"))
+    }
+
+    /// A permit, if one is left.
+    pub(super) fn permit(&self) -> Option<WalkPermit> {
+        let taken = self.permits.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1));
+        taken.ok().map(|_| WalkPermit(Arc::clone(&self.permits)))
     }
 
     /// The block if it is here; that does not count as a use of it.
-    pub(super) fn peek(&self, key: BlockKey) -> Option<Bytes> {
-        self.blocks.peek(&key)
+    pub(super) fn peek<T: Cacheable>(&self, key: BlockKey) -> Option<T> {
+        self.blocks.peek(&key).and_then(T::unwrap)
     }
 }
 
@@ -151,7 +224,8 @@ mod tests {
             assert!(cache.bytes() <= 1 << 20);
         }
         assert!(cache.blocks() >= 8);
-        let held = (0..200).filter(|block| cache.get(key(*block), || Err(missing())).is_ok()).count();
+        let held =
+            (0..200).filter(|block| cache.get::<Bytes>(key(*block), || Err(missing())).is_ok()).count();
         assert_eq!(held, cache.blocks());
     }
 
@@ -162,7 +236,7 @@ mod tests {
     #[test]
     fn a_load_that_fails_leaves_nothing_behind() {
         let cache = BlockCache::new(1 << 20);
-        cache.get(key(1), || Err(missing())).unwrap_err();
+        cache.get::<Bytes>(key(1), || Err(missing())).unwrap_err();
         assert_eq!((cache.blocks(), cache.bytes()), (0, 0));
         cache.get(key(1), || Ok(Bytes::from_static(b"block"))).unwrap();
         assert_ne!(cache.next_file(), cache.next_file());

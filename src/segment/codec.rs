@@ -19,7 +19,7 @@ use zstd::{
     zstd_safe::{DCtx, find_frame_compressed_size},
 };
 
-use super::contents::Kind;
+use super::{contents::Kind, events::EVENT_BLOCK_BYTES};
 
 /// How a block is stored; its byte in the block directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,6 +55,9 @@ pub enum Packing {
 /// zstd's `--fast=1`. Of JSON it leaves 60 % of what LZ4 does, and it skips the Huffman coding that slows each read.
 const FAST_LEVEL: i32 = -1;
 
+/// For the blocks of version 2. On their size it leaves a fifth less than [`FAST_LEVEL`], for about the same CPU.
+const FAST_EVENTS_LEVEL: i32 = 1;
+
 /// On blocks of 16 KiB level 15 gains another 5 %, for eight times the CPU.
 const BEST_LEVEL: i32 = 9;
 
@@ -65,7 +68,7 @@ const SAVING_PARTS: usize = 8;
 const CHECKSUM_HEAD: [u8; 8] = [0x50, 0x2a, 0x4d, 0x18, 8, 0, 0, 0];
 
 /// A compressor that has seen a larger block is not kept: its tables have grown with the block.
-const REUSED_BYTES_MAX: usize = 128 << 10;
+const REUSED_BYTES_MAX: usize = 2 * EVENT_BLOCK_BYTES;
 
 /// No LZ4 block grows by more than this when it is decoded: 255 bytes for each byte of a match's length.
 const LZ4_RATIO_MAX: u64 = 255;
@@ -148,6 +151,9 @@ impl Packing {
             Self::Lz4 => (Codec::Lz4, lz4_flex::block::compress(block)),
             Self::Zstd(level) => (Codec::Zstd, zstd::bulk::compress(block, i32::from(level)).ok()?),
             _ if kind.is_hashes() => return None,
+            Self::Fast | Self::AsSealed if kind.is_of_streams() => {
+                (Codec::Zstd, with_checksum(block, FAST_EVENTS_LEVEL, hash)?)
+            }
             Self::Fast | Self::AsSealed if is_noise(block) => return None,
             Self::Fast | Self::AsSealed => (Codec::Zstd, with_checksum(block, FAST_LEVEL, hash)?),
             Self::Best => (Codec::Zstd, with_checksum(block, BEST_LEVEL, hash)?),

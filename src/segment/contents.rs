@@ -16,6 +16,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::{
     BLOCK_BYTES, IDEMPOTENCY_BYTES_MAX, INLINE_VALUE_BYTES_MAX, KEY_BLOCK_BYTES, LEAF_HASH_BYTES,
     LEAVES_PER_BLOCK, RECORDS_MAX, SUBTREE_LEAVES, SegmentHead, SegmentSummary,
+    events::{EVENT_BLOCK_BYTES, STREAMS_PER_BLOCK, STRIPE_BYTES},
     notes::{NOTE_BYTES, NOTES_PER_BLOCK},
 };
 use crate::types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
@@ -44,6 +45,18 @@ pub(super) enum Kind {
     Notes = 9,
     /// What the caller says of leases, opaque. From feature level 5 on, at most once.
     Leases = 10,
+    /// Keyless events. This kind and the following ones are those of version 2.
+    Events = 11,
+    /// Which positions of a stripe are whose.
+    Runs = 12,
+    /// What the segment holds of each stream.
+    Streams = 13,
+    /// The leaf hashes behind the last full level-0 tile.
+    Tail = 14,
+    /// Who sent the events of a stripe.
+    Senders = 15,
+    /// A hash over each stream's events and senders.
+    Pieces = 16,
 }
 
 impl Kind {
@@ -59,19 +72,30 @@ impl Kind {
             8 => Some(Self::Subtrees),
             9 => Some(Self::Notes),
             10 => Some(Self::Leases),
+            11 => Some(Self::Events),
+            12 => Some(Self::Runs),
+            13 => Some(Self::Streams),
+            14 => Some(Self::Tail),
+            15 => Some(Self::Senders),
+            16 => Some(Self::Pieces),
             _ => None,
         }
     }
 
-    /// Whether it leaves this node with a segment's file: records and their values do, and nothing that proofs, keys
-    /// or a start need.
+    /// Whether only version 2 has such blocks.
+    pub(super) const fn is_of_streams(self) -> bool {
+        self as u8 >= Self::Events as u8
+    }
+
+    /// Whether it leaves this node with a segment's file: records and what is kept for each event do, and nothing that
+    /// keys, checkpoints or a start need.
     pub(super) const fn is_payload(self) -> bool {
-        matches!(self, Self::Records | Self::Value)
+        matches!(self, Self::Records | Self::Value | Self::Events | Self::Senders | Self::Pieces)
     }
 
     /// Whether the block holds hashes, which no compressor shrinks.
     pub(super) const fn is_hashes(self) -> bool {
-        matches!(self, Self::Leaves | Self::Filter | Self::Subtrees)
+        matches!(self, Self::Leaves | Self::Filter | Self::Subtrees | Self::Tail | Self::Pieces)
     }
 
     /// Whether an archived object can do without the block: it follows from the records, and no cold read fetches it.
@@ -94,6 +118,13 @@ impl Kind {
             Self::Notes => NOTES_PER_BLOCK * NOTE_BYTES,
             // The most keys that leases may have, at their longest, take half of this.
             Self::Leases => 1 << 30,
+            // A run of times may take five times what it counts as.
+            Self::Events => 5 * EVENT_BLOCK_BYTES,
+            // Every record has a byte of key, and a run of one takes six at most.
+            Self::Runs => 8 * STRIPE_BYTES,
+            Self::Streams => STREAMS_PER_BLOCK * 256,
+            Self::Tail => SUBTREE_LEAVES as usize * LEAF_HASH_BYTES,
+            Self::Senders | Self::Pieces => 1 << 27,
         }
     }
 }
@@ -161,7 +192,8 @@ impl From<LogPlace> for LogId {
 #[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BlockSum {
     pub(super) kind: u8,
-    /// Of records, leaves and notes: the first one's number within the segment. Else zero.
+    /// Of notes, runs and senders: the first record's number within the segment. Of records, leaves and events: the first
+    /// one's ordinal. Of streams and pieces: the rows before. Else zero.
     pub(super) first: u32,
     /// Its size, decoded.
     pub(super) bytes: u32,

@@ -5,7 +5,7 @@
 //!       | kind | codec | first | bytes | stored bytes | offset | hash |        in memory only
 //! ```
 //!
-//! A [`Directory`] is made of a footer that was checked against the segment's digest. It keeps 32 bytes for each page of
+//! A [`Directory`] is made of a footer that was checked against the segment's digest. It keeps 48 bytes for each page of
 //! rows: what leads to the right page, and a checksum by which a page that is read again is known to be the same.
 
 use std::ops::Range;
@@ -33,16 +33,20 @@ const PLACE_BYTES: usize = size_of::<Archived<Place>>();
 
 type Row = [u8; ROW_BYTES];
 
-/// The kinds of blocks that are found by the number of a record.
+/// The kinds of blocks that are found by the number or the ordinal of a record.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum ByRecord {
     Records,
     Leaves,
     Notes,
+    Events,
+    Runs,
+    Senders,
 }
 
 /// In the order of [`ByRecord`].
-const BY_RECORD: [Kind; 3] = [Kind::Records, Kind::Leaves, Kind::Notes];
+const BY_RECORD: [Kind; 6] =
+    [Kind::Records, Kind::Leaves, Kind::Notes, Kind::Events, Kind::Runs, Kind::Senders];
 
 /// What stays in memory of a page.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +56,7 @@ struct Page {
     kept_end: u64,
     /// For each of [`BY_RECORD`], the first record of the first such block from this page on; the number of records if
     /// there is no such block.
-    firsts: [u32; 3],
+    firsts: [u32; BY_RECORD.len()],
     key_blocks_before: u32,
 }
 
@@ -60,7 +64,8 @@ struct Page {
 #[derive(Debug)]
 pub(super) struct Directory {
     pages: Box<[Page]>,
-    records: u32,
+    /// For each of [`BY_RECORD`], how many records such blocks cover.
+    totals: [u32; BY_RECORD.len()],
     /// Where the arrays of the footer begin in the file. Only some stubs have places of their own.
     sums_at: u64,
     places_at: u64,
@@ -75,11 +80,18 @@ pub(super) struct Directory {
     pub(super) key_index: u32,
     pub(super) filter: u32,
     pub(super) subtrees: u32,
+    /// Only in version 2.
+    pub(super) tail: Option<u32>,
+    /// Numbers of the blocks of streams.
+    pub(super) streams: Range<u32>,
+    /// How many of the records are keyless events.
+    pub(super) keyless: u32,
     pub(super) filter_block: Block,
     /// Size of all rows, the key index and the filter.
     pub(super) tables_bytes: u64,
     /// Whether no block is compressed or left out.
     pub(super) is_plain: bool,
+    pub(super) has_idempotency: bool,
 }
 
 impl Directory {
@@ -93,13 +105,15 @@ impl Directory {
             let begin = rows.len();
             blocks.iter().for_each(|block| encode(block, &mut rows));
             let checksum = xxh3_64(&rows[begin..]);
-            pages.push(Page { checksum, kept_end, firsts: [0; 3], key_blocks_before: key_blocks });
+            pages.push(Page { checksum, kept_end, firsts: [0; _], key_blocks_before: key_blocks });
             key_blocks += blocks.iter().filter(|block| block.kind == Kind::Keys).count() as u32;
             if let Some(kept) = blocks.iter().rfind(|block| !block.kind.is_payload()) {
                 kept_end = kept.offset + u64::from(kept.stored_bytes);
             }
         }
-        let mut firsts = [index.facts.records; 3];
+        let (records, keyed) = (index.facts.records, index.facts.records - index.keyless);
+        let totals = [keyed, keyed, records, index.keyless, records, records];
+        let mut firsts = totals;
         for (page, blocks) in pages.iter_mut().zip(index.blocks.chunks(PAGE_ROWS)).rev() {
             for (first, kind) in firsts.iter_mut().zip(BY_RECORD) {
                 *first = blocks.iter().find(|block| block.kind == kind).map_or(*first, |block| block.first);
@@ -112,7 +126,10 @@ impl Directory {
         let key_index_bytes = u64::from(index.block(index.key_index).bytes);
         let directory = Self {
             pages: pages.into(),
-            records: index.facts.records,
+            totals,
+            tail: index.tail,
+            streams: index.streams.clone(),
+            keyless: index.keyless,
             sums_at: contents_at + index.arrays.sums_at,
             places_at,
             own_places_at: parts.has_own_places.then_some(places_at + index.arrays.places_bytes),
@@ -126,6 +143,7 @@ impl Directory {
             subtrees: index.subtrees,
             filter_block,
             tables_bytes: rows.len() as u64 + key_index_bytes + u64::from(filter_block.bytes),
+            has_idempotency: index.block(index.idempotency).bytes > 0,
             is_plain: index.blocks.iter().all(|block| block.codec == Codec::None),
         };
         (directory, rows.into())
@@ -154,7 +172,7 @@ impl Directory {
     /// The page with the last block of a kind that begins at or before a record.
     pub(super) fn page_of_record(&self, kind: ByRecord, record: u32) -> Option<usize> {
         let behind = self.pages.partition_point(|page| page.firsts[kind as usize] <= record);
-        behind.checked_sub(1).filter(|_| record < self.records)
+        behind.checked_sub(1).filter(|_| record < self.totals[kind as usize])
     }
 
     /// That block among the page's `rows`: its number, and the records up to the next block of its kind.
@@ -165,7 +183,8 @@ impl Directory {
         kind: ByRecord,
         record: u32,
     ) -> Option<(u32, Range<u32>)> {
-        let mut end = self.pages.get(page + 1).map_or(self.records, |next| next.firsts[kind as usize]);
+        let mut end =
+            self.pages.get(page + 1).map_or(self.totals[kind as usize], |next| next.firsts[kind as usize]);
         for (number, row) in of_kind(page, rows, BY_RECORD[kind as usize]).rev() {
             let first = (&row[4..]).get_u32_le();
             if first <= record {

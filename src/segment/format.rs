@@ -28,12 +28,18 @@ pub const TRAILER_BYTES: usize = 112;
 /// Every block begins at a multiple of this, with zeros before it.
 pub const ALIGN_BYTES: u64 = 16;
 
-/// The version this code writes, and the only one it reads.
+/// The version of every trailer, and of the header of a segment that stores all keys.
 pub const VERSION: u16 = 1;
+
+/// The version in the header of a segment that lists its streams, and stores their events without keys.
+pub const VERSION_STREAMS: u16 = 2;
 
 /// From this feature level on, members may compress a segment each in their own way, and objects leave blocks out.
 /// Older members expect equal files, and do not read such objects.
 pub const LEVEL_COMPRESSED: u32 = 6;
+
+/// A segment whose first record is applied at this feature level or later, and that has an event, is of version 2.
+pub const LEVEL_STREAMS: u32 = 7;
 
 const HEADER_MAGIC: [u8; 8] = *b"SCRIBSEG";
 const TRAILER_MAGIC: [u8; 8] = *b"SCRIBEND";
@@ -58,12 +64,17 @@ impl SegmentHead {
         self.feature_level >= LEVEL_COMPRESSED
     }
 
-    /// Its bytes.
+    /// Its bytes in version 1.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
+        self.encode_with(false)
+    }
+
+    /// Its bytes, in version 2 if the segment has streams.
+    pub(super) fn encode_with(&self, has_streams: bool) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
         out[0..8].copy_from_slice(&HEADER_MAGIC);
-        out[8..10].copy_from_slice(&VERSION.to_le_bytes());
+        out[8..10].copy_from_slice(&if has_streams { VERSION_STREAMS } else { VERSION }.to_le_bytes());
         out[12..16].copy_from_slice(&self.feature_level.to_le_bytes());
         out[16..24].copy_from_slice(&self.id.0.to_le_bytes());
         out[24..32].copy_from_slice(&self.first_seq.0.to_le_bytes());
@@ -79,7 +90,7 @@ impl SegmentHead {
         if bytes[0..8] != HEADER_MAGIC {
             return Err("this is not the header of a segment");
         }
-        if part(bytes, 8).map(u16::from_le_bytes) != Some(VERSION) {
+        if !matches!(part(bytes, 8).map(u16::from_le_bytes), Some(VERSION | VERSION_STREAMS)) {
             return Err(OTHER_VERSION);
         }
         if bytes[10..12] != [0; 2] || bytes[40..] != [0; 24] {
@@ -93,6 +104,11 @@ impl SegmentHead {
             segment_bytes: word(32),
         })
     }
+}
+
+/// Whether a header is of version 2.
+pub(super) fn has_streams(header: &[u8; HEADER_BYTES]) -> bool {
+    header[8..10] == VERSION_STREAMS.to_le_bytes()
 }
 
 const OTHER_VERSION: &str = "the file has a version that this build does not read";

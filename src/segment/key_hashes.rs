@@ -1,16 +1,17 @@
-//! The SHA-256 of each record's key, from the key table alone: a stub answers without its archive.
+//! The SHA-256 of each record's key, from key table, runs and streams alone: a stub answers without its archive.
 
 use std::ops::Range;
 
-use super::{Segment, key_block::KeyBlockView};
+use super::{KeptBlocks, Segment, key_block::KeyBlockView};
 use crate::{
     error::Result,
+    events::key_of,
     proof::{Hash, sha256_pair::sha256_pair},
     types::Seq,
 };
 
 impl Segment {
-    /// Visits every record of a range that is here, in the order of keys. Reads the whole key table, around the cache.
+    /// Visits every record of a range that is here, in no order. Reads the whole key table, around the cache.
     ///
     /// # Errors
     /// As [`Segment::subtrees`].
@@ -33,6 +34,19 @@ impl Segment {
                 }
             }
             nth += 1;
+        }
+        let (mut left, mut kept) = (wanted.clone(), KeptBlocks::default());
+        while !left.is_empty() {
+            let run = kept.first_run(self, &left)?;
+            left.start = run.end();
+            if run.is_keyed() {
+                continue;
+            }
+            let prefix = kept.prefix(self, run.stream)?;
+            for seq in (run.first..run.end()).map(|number| first_seq.plus(number.into())) {
+                visit(seq, &Hash::of(&key_of(prefix, seq)));
+            }
+            visited += run.count as usize;
         }
         if visited != wanted.len() {
             return Err(self.corrupt(self.contents_offset(), "the key table does not have each record once"));

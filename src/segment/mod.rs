@@ -24,6 +24,8 @@
 //! among the record blocks they belong to, and a large value before the block of its record, so that a writer
 //! holds few blocks.
 //!
+//! Version 2 stores `events` without keys and leaf hashes, in blocks of their own; `leaves` computes their hashes.
+//!
 //! A segment whose file has gone to the archive leaves a `stub`: all of it but records and values.
 //!
 //! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
@@ -36,11 +38,13 @@ mod cache;
 mod codec;
 mod contents;
 mod directory;
+mod events;
 pub mod filter;
 pub mod format;
 mod key_block;
 mod key_hashes;
 mod key_table;
+mod leaves;
 mod names;
 mod notes;
 mod open_files;
@@ -61,6 +65,7 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
+pub use events::{AllKeys, EventKeys, KeptBlocks, StreamPart};
 pub use filter::KeyHash;
 pub use format::SegmentHead;
 pub use names::{
@@ -148,7 +153,7 @@ pub struct SegmentSummary {
     pub first_timestamp_ms: TimestampMs,
     /// Time of its last record; 0 when it holds none.
     pub last_timestamp_ms: TimestampMs,
-    /// Distinct keys.
+    /// Distinct keys of its key table, which has none of the events that version 2 stores without keys.
     pub keys: u64,
     /// Tombstones among its records.
     pub deletes: u64,

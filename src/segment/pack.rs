@@ -66,7 +66,7 @@ impl Segment {
         let failed = |error: io::Error| Error::io(format!("copying {}", self.path.display()), &error);
         let blocks = &self.entries()?;
         let keeps = packing == Packing::AsSealed && blocks.iter().any(|at| at.codec == Codec::Zstd);
-        let mut packer = Packer::begin(&self.summary().head.encode(), out).map_err(failed)?;
+        let mut packer = Packer::begin(&self.header(), out).map_err(failed)?;
         for (number, at) in (0..).zip(blocks) {
             budget::pause();
             if leaves_out && at.kind.is_derivable() {

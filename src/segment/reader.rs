@@ -17,13 +17,14 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 
 use super::{
-    BlockCache, Caching, HIGH_SUBTREE_LEAVES, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, SUBTREE_LEAVES, SegmentHead,
-    SegmentSummary, Version,
+    AllKeys, BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeptBlocks, LEAF_HASH_BYTES, SUBTREE_LEAVES,
+    SegmentHead, SegmentSummary, Version,
     block_index::{Block, BlockIndex},
     cache::{BlockKey, Part},
     codec::Codec,
     contents::Kind,
-    directory::{ByRecord, Directory},
+    directory::Directory,
+    events::STREAMS_PER_BLOCK,
     filter,
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::{KeyBlockView, KeyIndexView},
@@ -37,8 +38,9 @@ use super::{
 use crate::{
     env::{File, Io, OpenMode},
     error::{Code, Error, Result},
+    events::key_of,
     runtime::{HEAVY_BYTES, memory, without_blocking_others},
-    types::{Record, SegmentId, Seq},
+    types::{Op, Record, SegmentId, Seq},
 };
 
 /// A record as a segment has it.
@@ -46,7 +48,7 @@ use crate::{
 pub struct StoredRecord {
     /// The record. Key and value are slices of a block: copy them to keep them long.
     pub record: Record,
-    /// SHA-256 of a value over 4 KiB, so that its leaf can be rebuilt without hashing it again.
+    /// SHA-256 of a value over 4 KiB, so that its leaf can be rebuilt without hashing it again. A keyless event has none.
     pub value_commitment: Option<[u8; 32]>,
 }
 
@@ -128,7 +130,7 @@ impl Segment {
         if *blake3::hash(&places).as_bytes() != trailer.places_hash {
             return Err(source.corrupt(places_at, "the places of blocks do not match their hash"));
         }
-        let block_index = BlockIndex::decode(&contents, &places, trailer.contents_offset)
+        let block_index = BlockIndex::decode(&header, &contents, &places, trailer.contents_offset)
             .map_err(|what| source.corrupt(trailer.contents_offset, what))?;
         if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
             return Err(source.corrupt(0, "the segment's positions go beyond the last one"));
@@ -178,6 +180,12 @@ impl Segment {
             return Err(
                 source.corrupt(subtrees_at.offset, "there are more or fewer subtrees than close here")
             );
+        }
+        let tail_leaves = (summary.end_seq.0 % SUBTREE_LEAVES).min(summary.records()) as usize;
+        if let Some(tail) = block_index.tail.map(|number| block_index.block(number))
+            && tail.bytes as usize != tail_leaves * LEAF_HASH_BYTES
+        {
+            return Err(source.corrupt(tail.offset, "the tail has more or fewer leaves than end here"));
         }
         let number = cache.next_file();
         let (directory, rows) = Directory::of(parts);
@@ -269,8 +277,16 @@ impl Segment {
     /// # Errors
     /// [`Code::NotFound`] when the position is not one of this segment's; [`Code::Io`], [`Code::Corrupt`].
     pub fn record(&self, seq: Seq) -> Result<StoredRecord> {
-        let number = self.number_of(seq)?;
-        let (block_number, slot, _) = self.record_block(number)?;
+        let (number, mut kept) = (self.number_of(seq)?, KeptBlocks::default());
+        let run = kept.first_run(self, &(number..number + 1))?;
+        if !run.is_keyed() {
+            let key = key_of(kept.prefix(self, run.stream)?, seq).into();
+            let (ordinals, block) = kept.block(self, run.ordinal, Caching::Fill)?;
+            let (timestamp_ms, value) = block.event(run.ordinal - ordinals.start);
+            let record = Record { seq, op: Op::Put, timestamp_ms, key, value: Bytes::copy_from_slice(value) };
+            return Ok(StoredRecord { record, value_commitment: None });
+        }
+        let (block_number, slot, _) = self.record_block(run.ordinal)?;
         let block = self.block(block_number)?;
         let mut stored = self.stored(seq, block_number, &block, slot)?;
         // A page of scattered records must not keep a block for each of them.
@@ -295,47 +311,6 @@ impl Segment {
         start as u32..end as u32
     }
 
-    /// The leaf hash of the record at a position.
-    ///
-    /// # Errors
-    /// As [`Segment::record`].
-    pub fn leaf_hash(&self, seq: Seq) -> Result<[u8; LEAF_HASH_BYTES]> {
-        let number = self.number_of(seq)? as usize;
-        let hashes = self.leaves(number..number + 1)?;
-        hashes.first_chunk().copied().ok_or_else(|| self.not_here(seq))
-    }
-
-    /// The leaf hashes of a range, one behind the other; without a copy when they are all in one leaf block, as
-    /// a level-0 tile is when the segment begins at a multiple of 256.
-    ///
-    /// # Errors
-    /// [`Code::NotFound`] when not all of the range is this segment's; [`Code::Io`], [`Code::Corrupt`].
-    pub fn leaf_hashes(&self, range: Range<Seq>) -> Result<Bytes> {
-        if range.end <= range.start {
-            return Ok(Bytes::new());
-        }
-        let first = self.number_of(range.start)? as usize;
-        self.leaves(first..self.number_of(Seq(range.end.0 - 1))? as usize + 1)
-    }
-
-    /// The leaf hashes of a range of numbers that are all here.
-    fn leaves(&self, range: Range<usize>) -> Result<Bytes> {
-        let blocks = range.start / LEAVES_PER_BLOCK..range.end.div_ceil(LEAVES_PER_BLOCK);
-        let mut joined = Vec::new();
-        for at in blocks.clone() {
-            // The directory has a leaf block for every record, of the size of its leaves.
-            let found = self.block_before(ByRecord::Leaves, (at * LEAVES_PER_BLOCK) as u32)?;
-            let block = self.block(found.ok_or_else(|| self.no_block())?.0)?;
-            let from = range.start.saturating_sub(at * LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
-            let to = (range.end - at * LEAVES_PER_BLOCK).min(LEAVES_PER_BLOCK) * LEAF_HASH_BYTES;
-            if blocks.len() == 1 {
-                return Ok(block.slice(from..to));
-            }
-            joined.extend_from_slice(&block[from..to]);
-        }
-        Ok(joined.into())
-    }
-
     /// Roots of the complete subtrees of [`SUBTREE_LEAVES`] leaves whose last leaf is here, one behind the other;
     /// the first is that of subtree number first seq / [`SUBTREE_LEAVES`].
     ///
@@ -345,8 +320,7 @@ impl Segment {
         self.block(self.directory.subtrees)
     }
 
-    /// The versions of a key at positions below `before`, newest first. Ask [`Segment::ask_filter`] first: it
-    /// costs less.
+    /// The versions of a key at positions below `before`, newest first, a keyless event included.
     #[must_use]
     pub fn versions<'a>(&'a self, key: &'a [u8], before: Seq) -> Versions<'a> {
         let first = self.summary.head.first_seq.0;
@@ -362,27 +336,31 @@ impl Segment {
         self.versions(key, before).next().transpose()
     }
 
-    /// All keys in byte order, each with its newest version here. Goes around the cache: a run that is merged
-    /// into the index is read once.
+    /// The keys of the key table in byte order, each with its newest version there. Goes around the cache: a run that is
+    /// merged into the index is read once.
     #[must_use]
-    pub fn keys(&self) -> Keys<'_> {
+    pub fn keys(&self) -> Keys<&Self> {
         Keys::new(self)
     }
 
-    /// Keys in byte order from `start` on, each with its newest version here, through the cache.
+    /// All keys in byte order from `start` on, those of keyless events included, each with its newest version here.
     ///
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`] when the first block cannot be read; later errors come as items.
-    pub fn keys_from(&self, start: &[u8]) -> Result<Keys<'_>> {
-        self.keys_from_with(start, Caching::Fill)
+    pub fn keys_from(&self, start: &[u8]) -> Result<AllKeys<&Self>> {
+        AllKeys::from(self, start)
     }
 
-    /// As [`Segment::keys_from`], through the cache or around it.
-    ///
-    /// # Errors
-    /// As [`Segment::keys_from`].
-    pub fn keys_from_with(&self, start: &[u8], caching: Caching) -> Result<Keys<'_>> {
-        Keys::from(self, start, caching)
+    /// Whether the segment has a block of leases.
+    #[must_use]
+    pub const fn has_leases(&self) -> bool {
+        self.directory.leases.is_some()
+    }
+
+    /// Whether the segment carries idempotency outcomes.
+    #[must_use]
+    pub const fn has_idempotency(&self) -> bool {
+        self.directory.has_idempotency
     }
 
     /// The idempotency outcomes, as the caller gave them. Not kept.
@@ -480,19 +458,34 @@ impl Segment {
             Kind::Filter if !filter::fits(&block, self.summary.keys) => {
                 Err("the key filter has another size than its keys")
             }
-            Kind::Value | Kind::Leases | Kind::Leaves | Kind::Idempotency | Kind::Filter | Kind::Subtrees => {
-                Ok(())
-            }
+            Kind::Streams => self
+                .stream_block_of(at.first / STREAMS_PER_BLOCK as u32, block.clone())
+                .check(self.summary.end_seq, number + 1 == self.directory.streams.end),
+            // Checked as they are expanded.
+            Kind::Events | Kind::Runs | Kind::Senders => Ok(()),
+            Kind::Value
+            | Kind::Leases
+            | Kind::Leaves
+            | Kind::Idempotency
+            | Kind::Filter
+            | Kind::Subtrees
+            | Kind::Tail
+            | Kind::Pieces => Ok(()),
         }
         .map_err(|what| self.corrupt(at.offset, what))?;
         Ok(block)
+    }
+
+    /// The header as it stands in the file.
+    pub(super) fn header(&self) -> [u8; HEADER_BYTES] {
+        self.summary.head.encode_with(self.has_streams())
     }
 
     /// The contents as they stand in the file.
     pub(super) fn contents(&self) -> Result<Vec<u8>> {
         let (offset, bytes) = self.contents_at;
         let contents = self.source().read(offset, bytes as usize)?;
-        if digest(&self.summary.head.encode(), &contents) != self.summary.digest {
+        if digest(&self.header(), &contents) != self.summary.digest {
             return Err(self.corrupt(offset, "the contents do not match the segment's digest"));
         }
         Ok(contents)

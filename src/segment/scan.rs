@@ -2,18 +2,18 @@
 //!
 //! Each walk holds one block at a time and ends after its first error.
 
-use std::ops::Range;
+use std::ops::{ControlFlow, Deref, Range};
 
 use bytes::Bytes;
 
 use super::{
-    Caching, Segment, StoredRecord, Version,
+    Caching, LentRecord, RecordWalk, Segment, StoredRecord, Version,
     contents::Kind,
     key_block::{KeyBlockView, PackedVersion},
 };
 use crate::{
     error::{Error, Result},
-    types::{ColdBlock, Seq},
+    types::{ColdBlock, Op, Record, Seq},
 };
 
 /// Stored bytes of cold blocks that are asked for together.
@@ -28,24 +28,43 @@ pub struct Records<'a> {
     segment: &'a Segment,
     /// Numbers still to come.
     left: Range<u32>,
-    /// The block of the next one, if it was that of the last: its number, its bytes, the slots still to come.
+    /// The block of the next keyed one, if it was that of the last: its number, its bytes, the slots still to come.
     block: Option<(u32, Bytes, Range<usize>)>,
+    events: RecordWalk<'a>,
 }
 
 impl<'a> Records<'a> {
     pub(super) fn new(segment: &'a Segment, left: Range<u32>) -> Self {
-        Self { segment, left, block: None }
+        Self { segment, left, block: None, events: RecordWalk::new(segment, Caching::Fill) }
     }
 
     fn read(&mut self, number: u32) -> Result<StoredRecord> {
         let segment = self.segment;
+        let run = self.events.kept.first_run(segment, &(number..number + 1))?;
+        if !run.is_keyed() {
+            let mut record = None;
+            let _ = self.events.visit_events(run, (None, self.left.end), &mut |event| {
+                let LentRecord { seq, op, timestamp_ms, key, share_value, .. } = *event;
+                record = Some(Record {
+                    seq,
+                    op,
+                    timestamp_ms,
+                    key: Bytes::copy_from_slice(key),
+                    value: share_value(),
+                });
+                ControlFlow::Continue(())
+            })?;
+            return Ok(StoredRecord {
+                record: record.ok_or_else(|| segment.no_block())?,
+                value_commitment: None,
+            });
+        }
         let (block_number, block, slots) = match self.block.take() {
             Some(block) => block,
             None => {
-                let (block_number, slot, slots) = segment.record_block(number)?;
-                let block = segment
-                    .block(block_number)
-                    .map_err(|error| segment.ahead(&(number..self.left.end), error))?;
+                let (block_number, slot, slots) = segment.record_block(run.ordinal)?;
+                let ordinals = run.ordinal..run.ordinal + (self.left.end - number);
+                let block = segment.block(block_number).map_err(|error| segment.ahead(&ordinals, error))?;
                 (block_number, block, slot..slots)
             }
         };
@@ -59,7 +78,7 @@ impl<'a> Records<'a> {
 }
 
 impl Segment {
-    /// Where the block of the first of `left` is cold, those that are wanted next are, too: all are asked for at once.
+    /// Where the block of the first of these keyed ordinals is cold, those that are wanted next are, too: all are asked for at once.
     pub(super) fn ahead(&self, left: &Range<u32>, error: Error) -> Error {
         let Some(cold) = error.cold_blocks().first().copied() else { return error };
         // A long walk will soon want the following records, too.
@@ -113,8 +132,16 @@ impl<'a> Versions<'a> {
         Self { segment, key, before: Some(PackedVersion(before << 1)), block: None }
     }
 
-    /// The newest version below `before`: in the block that the index names, or nowhere.
+    /// The newest version below `before`.
     fn find(&mut self, before: PackedVersion) -> Result<Option<PackedVersion>> {
+        let event =
+            self.segment.keyless_event(self.key)?.map(|seq| self.segment.number_of(seq)).transpose()?;
+        let event = event.map(|number| PackedVersion::new(number, Op::Put)).filter(|event| *event < before);
+        Ok(self.find_stored(before)?.max(event))
+    }
+
+    /// The same of the key table: in the block that the index names, or nowhere.
+    fn find_stored(&mut self, before: PackedVersion) -> Result<Option<PackedVersion>> {
         let segment = self.segment;
         let Some(at) = segment.key_block_of(self.key, before)? else { return Ok(None) };
         let number = segment.key_block(at)?;
@@ -153,10 +180,10 @@ pub struct KeyEntry {
     pub newest: Version,
 }
 
-/// Keys in order; [`Segment::keys`], [`Segment::keys_from`].
+/// The keys of a segment's key table in order. `S` borrows or shares the segment.
 #[derive(Debug)]
-pub struct Keys<'a> {
-    segment: &'a Segment,
+pub struct Keys<S> {
+    segment: S,
     /// None where not even cached blocks are used.
     caching: Option<Caching>,
     /// The place of the next block among key blocks, and the rows of this one that are still to come.
@@ -168,15 +195,19 @@ pub struct Keys<'a> {
 /// Where a key lies in its block, and its newest version there.
 type KeyPlace = (Range<usize>, PackedVersion);
 
-impl<'a> Keys<'a> {
-    pub(super) fn new(segment: &'a Segment) -> Self {
+impl<S: Deref<Target = Segment>> Keys<S> {
+    /// All of them, around the cache.
+    pub fn new(segment: S) -> Self {
         Self { segment, caching: None, next_block: 0, block: Bytes::new(), rows: Default::default() }
     }
 
-    /// Goes on at the first key that is not less than `start`.
-    pub(super) fn from(segment: &'a Segment, start: &[u8], caching: Caching) -> Result<Self> {
+    /// Those from `start` on.
+    ///
+    /// # Errors
+    /// As [`Segment::keys_from`].
+    pub fn from(segment: S, start: &[u8], caching: Caching) -> Result<Self> {
         let mut keys = Self { caching: Some(caching), ..Self::new(segment) };
-        keys.next_block = segment.key_block_of(start, PackedVersion(0))?.unwrap_or(0);
+        keys.next_block = keys.segment.key_block_of(start, PackedVersion(0))?.unwrap_or(0);
         while keys.peek()?.is_some_and(|key| key < start) {
             keys.rows.next();
         }
@@ -194,7 +225,7 @@ impl<'a> Keys<'a> {
 
     /// Decodes the next block, if there is one.
     fn load_block(&mut self) -> Result<()> {
-        let segment = self.segment;
+        let segment = &*self.segment;
         let Some(number) = segment.key_block(self.next_block)? else { return Ok(()) };
         let corrupt = |what| segment.corrupt_block(number, what);
         self.block = self
@@ -227,7 +258,7 @@ impl<'a> Keys<'a> {
     }
 }
 
-impl Iterator for Keys<'_> {
+impl<S: Deref<Target = Segment>> Iterator for Keys<S> {
     type Item = Result<KeyEntry>;
 
     #[inline]

@@ -35,6 +35,16 @@ pub fn summary(
     trailer: &[u8; TRAILER_BYTES],
     file_bytes: u64,
 ) -> Result<SegmentSummary, &'static str> {
+    summary_and_keyless(header, footer, trailer, file_bytes).map(|(summary, _)| summary)
+}
+
+/// As [`summary`], and how many of the records are keyless events.
+pub(crate) fn summary_and_keyless(
+    header: &[u8; HEADER_BYTES],
+    footer: &[u8],
+    trailer: &[u8; TRAILER_BYTES],
+    file_bytes: u64,
+) -> Result<(SegmentSummary, u32), &'static str> {
     let trailer = Trailer::decode(trailer, file_bytes)?;
     if footer.len() as u64 != u64::from(trailer.contents_bytes) + u64::from(trailer.places_bytes) {
         return Err("the footer has another size than its trailer says");
@@ -47,9 +57,9 @@ pub fn summary(
         return Err("the places of blocks do not match their hash");
     }
     let head = SegmentHead::decode(header)?;
-    let block_index = BlockIndex::decode(contents, places, trailer.contents_offset)?;
+    let block_index = BlockIndex::decode(header, contents, places, trailer.contents_offset)?;
     if head.first_seq.0.checked_add(u64::from(block_index.facts.records)).is_none() {
         return Err("the segment's positions go beyond the last one");
     }
-    Ok(block_index.summary(head, trailer.digest))
+    Ok((block_index.summary(head, trailer.digest), block_index.keyless))
 }

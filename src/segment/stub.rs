@@ -13,7 +13,7 @@
 //! the other, each at a multiple of 16. `places` say where and how every block is stored in the object, `file bytes` is
 //! the size of the file that went, and object hash with epoch the object's name. `check` is BLAKE3 of the tail before
 //! it: nothing else is believed first. What stays is what a start, proofs, lookups of keys and the index need; what
-//! went can be fetched block by block, and checked against the contents.
+//! went can be fetched block by block, and checked against the contents. Of keyless events only runs and streams stay.
 //!
 //! In version 1 the blocks that stay are uncompressed. Version 2 is written where some are compressed, or a stub could be
 //! larger than its file: behind the object's places it has as many again, which say how blocks are stored here.
@@ -200,7 +200,7 @@ impl Segment {
             return Err(Error::new(Code::Internal, "a stub is written of a segment and its own packed copy"));
         }
         let mut end = HEADER_BYTES as u64;
-        out.write_all(&self.summary().head.encode()).map_err(failed)?;
+        out.write_all(&self.header()).map_err(failed)?;
         let pad = |end: u64, out: &mut dyn Write| out.write_all(&[0; 16][..(align(end) - end) as usize]);
         let blocks = self.entries()?;
         let mut own = Vec::with_capacity(blocks.len());
@@ -290,7 +290,7 @@ impl Segment {
             places.split_at(if tail.has_own_places { places.len() / 2 } else { places.len() });
         let damaged = |what| source.corrupt(places_at, what);
         let mut block_index =
-            BlockIndex::decode(&contents, places, tail.object_contents_at).map_err(damaged)?;
+            BlockIndex::decode(&header, &contents, places, tail.object_contents_at).map_err(damaged)?;
         let end = place_here(&mut block_index.blocks, tail.has_own_places.then_some(own)).map_err(damaged)?;
         if align(end) != tail.contents_offset {
             return Err(source.corrupt(tail.contents_offset, "the contents do not follow the last block"));

@@ -78,15 +78,22 @@ impl Segment {
     /// The memory that the segment takes outside the cache.
     #[must_use]
     pub fn resident_bytes(&self) -> u64 {
+        self.footer_bytes() + if self.holds_tables() { self.tables_bytes() } else { 0 }
+    }
+
+    /// The memory that the segment takes without its tables.
+    #[must_use]
+    pub fn footer_bytes(&self) -> u64 {
         let summary = self.summary();
         let of_summary =
             summary.boundary.len() + summary.frontier_before.len() + size_of_val(&*summary.high_subtrees);
-        let checksums = self.filter_checksums.get().map_or(0, |checksums| size_of_val(&**checksums));
-        let always = size_of::<Self>() + of_summary + self.directory.heap_bytes() + checksums;
-        always as u64 + if self.holds_tables() { self.tables_bytes() } else { 0 }
+        let checksums =
+            (self.directory.filter_block.bytes as usize).div_ceil(FILTER_PAGE_BYTES) * size_of::<u64>();
+        let paths = 2 * self.path.as_os_str().len();
+        (size_of::<Self>() + of_summary + self.directory.heap_bytes() + checksums + paths) as u64
     }
 
-    /// Whether the segment may hold versions of this key; `false` is certain.
+    /// Whether the key table may hold versions of this key; `false` is certain.
     ///
     /// # Errors
     /// Those of [`Segment::subtrees`], where the tables are not held.
@@ -104,7 +111,7 @@ impl Segment {
         let offset = filter::offset_of(at.bytes as usize, key);
         let page = offset / FILTER_PAGE_BYTES;
         let cached = BlockKey { file: self.number, part: Part::Filter, block: page as u32 };
-        let bytes = self.cache.get(cached, || self.load_filter_page(page))?;
+        let bytes: Bytes = self.cache.get(cached, || self.load_filter_page(page))?;
         Ok(filter::block_may_contain(&bytes, offset % FILTER_PAGE_BYTES, key))
     }
 
@@ -153,7 +160,7 @@ impl Segment {
             return find(&tables.rows[self.directory.page_bytes(page)]).ok_or_else(|| self.no_block());
         }
         let cached = BlockKey { file: self.number, part: Part::Directory, block: page as u32 };
-        let rows = self.cache.get(cached, || self.directory.read_page(self.source(), page))?;
+        let rows: Bytes = self.cache.get(cached, || self.directory.read_page(self.source(), page))?;
         find(&rows).ok_or_else(|| self.no_block())
     }
 
@@ -174,7 +181,7 @@ impl Segment {
         self.in_page(page, |rows| self.directory.find_record(page, rows, kind, record)).map(Some)
     }
 
-    /// The block that holds a record, the record's slot in it, and how many slots the block has.
+    /// The block that holds the keyed record with this ordinal, the record's slot in it, and how many slots the block has.
     pub(super) fn record_block(&self, record: u32) -> Result<(u32, usize, usize)> {
         let (number, records) =
             self.block_before(ByRecord::Records, record)?.ok_or_else(|| self.no_block())?;

@@ -50,7 +50,7 @@ fn write(path: &Path, records: u64) {
 }
 
 /// The file with one byte changed and every hash above it made anew; `None` when the change cannot be hidden.
-fn forge(mut bytes: Vec<u8>, at: usize, change: u8) -> Option<Vec<u8>> {
+pub(super) fn forge(mut bytes: Vec<u8>, at: usize, change: u8) -> Option<Vec<u8>> {
     let size = bytes.len() as u64;
     let trailer = Trailer::decode(bytes.last_chunk::<TRAILER_BYTES>()?, size).ok()?;
     let contents_at = trailer.contents_offset as usize;

@@ -6,17 +6,23 @@
 //! of the records, that the tree grows by them from the frontier before to the root after, and that only zeros
 //! lie between blocks. That this frontier is where the last segment ended is for the caller to say.
 //!
+//! The blocks of version 2 are made anew from the records as well, and compared by their hashes.
+//!
 //! Leaf hashes and key table are made anew for that, so this is also how an object gets back the blocks that it leaves out.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::ControlFlow,
+};
 
 use bytes::Bytes;
 
 use super::{
-    LEAF_HASH_BYTES, Segment,
+    Caching, LEAF_HASH_BYTES, RecordWalk, Segment,
     block_index::Block,
     codec::Codec,
     contents::Kind,
+    events::EventCheck,
     format::HEADER_BYTES,
     key_block::PackedVersion,
     key_table::KeyTable,
@@ -38,7 +44,7 @@ const LEAF_BLOCKS_AHEAD_MAX: usize = 8;
 
 impl Segment {
     /// Checks every byte of the file as it is now, and that what it holds belongs together. `on_leaf` gets the
-    /// leaf hash of every record, made anew from it, in order. Memory is one block, every record's key, and
+    /// leaf hash of every record, made anew from it, in order; a stub of version 2 gives none. Memory is one stripe, every record's key, and
     /// the blocks that an object leaves out.
     ///
     /// # Errors
@@ -55,7 +61,9 @@ impl Segment {
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
             .ok_or_else(|| segment.corrupt(HEADER_BYTES as u64, "the tree before its records is not one"))?;
+        let entries = segment.entries()?;
         let mut walk = Walk {
+            events: segment.has_streams().then(|| EventCheck::new(&segment, &entries)).transpose()?,
             segment: &segment,
             on_leaf,
             tree: Growth::from_frontier(&frontier),
@@ -67,18 +75,20 @@ impl Segment {
             leaves: VecDeque::new(),
             derived: BTreeMap::new(),
             records: 0,
+            keyed: 0,
             deletes: 0,
             raw_bytes: 0,
             first_timestamp_ms: 0,
             last_timestamp_ms: 0,
         };
-        let mut end = HEADER_BYTES as u64;
-        for (number, at) in (0..).zip(&segment.entries()?) {
+        let (mut end, mut events) = (HEADER_BYTES as u64, RecordWalk::new(&segment, Caching::Bypass));
+        for (number, at) in (0..).zip(&entries) {
             segment.check_zeros(end, at.offset)?;
-            walk.block(number, at)?;
+            walk.block(number, at, &mut events)?;
             end = at.offset + u64::from(at.stored_bytes);
         }
         segment.check_zeros(end, end.next_multiple_of(super::format::ALIGN_BYTES))?;
+        walk.pass_events(&mut events)?;
         let _ = self.derived.set(walk.finish()?);
         Ok(())
     }
@@ -102,8 +112,9 @@ impl Segment {
         Ok(at.is(expected))
     }
 
-    /// Checks all that is here of a segment whose records are in the archive: that the tree grows by its leaf hashes
-    /// from the frontier before to the root after. That they are those of its records, whoever has these can say.
+    /// Checks all that is here of a segment whose records are in the archive: that the tree grows by its leaf hashes,
+    /// or in version 2 by its subtrees and tail, from the frontier before to the root after. That they are those of its
+    /// records, whoever has these can say.
     fn verify_stub(&self, mut on_leaf: impl FnMut(&Hash)) -> Result<()> {
         let segment = Self::from_stub(self.file.clone(), &self.path, self.cache.clone())?;
         let summary = segment.summary();
@@ -118,7 +129,7 @@ impl Segment {
             segment.check_zeros(end, at.offset)?;
             end = at.offset + u64::from(at.stored_bytes);
             let block = segment.load(number)?;
-            if at.kind != Kind::Leaves {
+            if at.kind != Kind::Leaves || segment.has_streams() {
                 continue;
             }
             for leaf in block.as_chunks::<LEAF_HASH_BYTES>().0.iter().copied().map(Hash) {
@@ -131,6 +142,15 @@ impl Segment {
             }
         }
         segment.check_zeros(end, end.next_multiple_of(super::format::ALIGN_BYTES))?;
+        if let Some(tail) = segment.directory.tail {
+            subtrees = segment.load(segment.directory.subtrees)?.as_chunks().0.to_vec();
+            for root in &subtrees {
+                tree.append_tile(Hash(*root), |level, root| {
+                    high_subtrees.extend((level == 2).then_some(root.0))
+                });
+            }
+            segment.load(tail)?.as_chunks().0.iter().for_each(|leaf| tree.append(Hash(*leaf), |_, _| ()));
+        }
         if segment.load(segment.directory.subtrees)? != subtrees.as_flattened()
             || summary.high_subtrees != high_subtrees
         {
@@ -156,6 +176,8 @@ impl Segment {
 /// What has been seen of a file so far.
 struct Walk<'a, F> {
     segment: &'a Segment,
+    /// Only in version 2.
+    events: Option<EventCheck<'a>>,
     on_leaf: F,
     tree: Growth,
     subtrees: Vec<[u8; LEAF_HASH_BYTES]>,
@@ -170,6 +192,7 @@ struct Walk<'a, F> {
     leaves: VecDeque<u32>,
     derived: BTreeMap<u32, Bytes>,
     records: u32,
+    keyed: u32,
     deletes: u32,
     raw_bytes: u64,
     first_timestamp_ms: u64,
@@ -177,7 +200,7 @@ struct Walk<'a, F> {
 }
 
 impl<F: FnMut(&Hash)> Walk<'_, F> {
-    fn block(&mut self, number: u32, at: &Block) -> Result<()> {
+    fn block(&mut self, number: u32, at: &Block, events: &mut RecordWalk<'_>) -> Result<()> {
         let segment = self.segment;
         match at.kind {
             Kind::Value => self.values.push_back((number, Hash::of(&segment.load(number)?))),
@@ -185,8 +208,10 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 let block = segment.load(number)?;
                 let view = RecordBlockView::open(&block).map_err(|what| segment.corrupt(at.offset, what))?;
                 for slot in 0..segment.record_block(at.first)?.2 {
+                    self.pass_events(events)?;
                     let row = view.row(slot).ok_or("a record points outside its block");
-                    row.and_then(|row| self.record(&row)).map_err(|what| segment.corrupt(at.offset, what))?;
+                    row.and_then(|row| self.keyed_record(&row))
+                        .map_err(|what| segment.corrupt(at.offset, what))?;
                 }
                 if !self.values.is_empty() {
                     return Err(segment.corrupt(at.offset, "a large value before this block has no record"));
@@ -200,7 +225,11 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 self.leaves.push_back(number);
                 self.compare_leaves()?;
             }
-            Kind::Idempotency | Kind::Notes | Kind::Leases => drop(segment.load(number)?),
+            Kind::Idempotency | Kind::Notes | Kind::Leases | Kind::Pieces | Kind::Tail => {
+                drop(segment.load(number)?)
+            }
+            // Read in the order of their records.
+            Kind::Events | Kind::Runs | Kind::Senders | Kind::Streams => {}
             // Compared when all records have been seen.
             Kind::Keys | Kind::KeyIndex | Kind::Filter | Kind::Subtrees => {}
         }
@@ -221,28 +250,68 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
         Ok(())
     }
 
-    fn record(&mut self, row: &Row<'_>) -> Result<(), &'static str> {
-        let (value_commit, value_bytes) = match row.value {
-            ValuePlace::Inline(_) if row.op == Op::Delete => (NO_VALUE, 0),
-            ValuePlace::Inline(value) => (Hash::of(value), value.len() as u32),
+    /// Goes through the keyless events up to the next keyed record.
+    fn pass_events(&mut self, walk: &mut RecordWalk<'_>) -> Result<()> {
+        let (segment, end) = (self.segment, self.segment.summary().records() as u32);
+        while let Some(check) = self.events.as_mut().filter(|_| self.records < end) {
+            check.prepare(self.records)?;
+            let run = walk.kept.first_run(segment, &(self.records..end))?;
+            if run.is_keyed() {
+                return if run.ordinal == self.keyed { Ok(()) } else { Err(segment.no_block()) };
+            }
+            let mut outcome = Ok(());
+            let _ = walk.visit_events(run, (None, end), &mut |event| {
+                let head = (event.op, event.timestamp_ms, event.key);
+                outcome =
+                    self.record(head, (event.value.len(), event.value), Hash::of(event.value)).map(drop);
+                if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            })?;
+            outcome.map_err(|what| segment.corrupt(HEADER_BYTES as u64, what))?;
+        }
+        Ok(())
+    }
+
+    fn keyed_record(&mut self, row: &Row<'_>) -> Result<(), &'static str> {
+        let (value_commit, value) = match row.value {
+            ValuePlace::Inline(_) if row.op == Op::Delete => (NO_VALUE, (0, &[][..])),
+            ValuePlace::Inline(value) => (Hash::of(value), (value.len(), value)),
             ValuePlace::Block(number, bytes) => match self.values.pop_front() {
-                Some((next, commitment)) if next == number => (commitment, bytes),
+                Some((next, commitment)) if next == number => (commitment, (bytes as usize, &[][..])),
                 _ => return Err("large values are not in the order of their records"),
             },
         };
         if row.value_commitment.is_some_and(|stored| *stored != value_commit.0) {
             return Err("a value is not the one that its commitment stands for");
         }
-        if row.timestamp_ms < self.last_timestamp_ms {
-            return Err("a record's time is before that of the one before it");
-        }
         if !self.keys.has_room(row.key.len()) {
             return Err("a segment holds more keys than its format can");
         }
+        if u64::from(self.records) == self.segment.summary().records() {
+            return Err("there are more keyed records than the runs say");
+        }
+        self.keys.push(row.key, PackedVersion::new(self.records, row.op));
+        let hash = self.record((row.op, row.timestamp_ms, row.key), value, value_commit)?;
+        self.hashes.extend_from_slice(&hash.0);
+        self.keyed += 1;
+        Ok(())
+    }
+
+    /// Counts the next record of either kind, and gives its leaf hash.
+    fn record(
+        &mut self,
+        head: (Op, u64, &[u8]),
+        value: (usize, &[u8]),
+        value_commit: Hash,
+    ) -> Result<Hash, &'static str> {
+        let (op, timestamp_ms, key) = head;
+        if timestamp_ms < self.last_timestamp_ms {
+            return Err("a record's time is before that of the one before it");
+        }
         let seq = Seq(self.segment.summary().head.first_seq.0 + u64::from(self.records));
-        let Row { op, timestamp_ms, .. } = *row;
-        let leaf = Leaf { op, seq, timestamp_ms, key_commit: Hash::of(row.key), value_commit };
-        let hash = leaf.hash();
+        let hash = Leaf { op, seq, timestamp_ms, key_commit: Hash::of(key), value_commit }.hash();
+        if let Some(events) = &mut self.events {
+            events.push(self.records, head, value, &hash.0)?;
+        }
         (self.on_leaf)(&hash);
         let Self { tree, subtrees, high_subtrees, .. } = self;
         tree.append(hash, |level, root| match level {
@@ -250,22 +319,21 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             2 => high_subtrees.push(root.0),
             _ => {}
         });
-        self.hashes.extend_from_slice(&hash.0);
-        self.keys.push(row.key, PackedVersion::new(self.records, row.op));
         if self.records == 0 {
-            self.first_timestamp_ms = row.timestamp_ms;
+            self.first_timestamp_ms = timestamp_ms;
         }
-        self.last_timestamp_ms = row.timestamp_ms;
+        self.last_timestamp_ms = timestamp_ms;
         self.records += 1;
-        self.deletes += u32::from(row.op == Op::Delete);
-        self.raw_bytes += row.key.len() as u64 + u64::from(value_bytes);
-        Ok(())
+        self.deletes += u32::from(op == Op::Delete);
+        self.raw_bytes += (key.len() + value.0) as u64;
+        Ok(hash)
     }
 
     /// Compares what only the end of the file can tell. Gives the blocks that the file leaves out.
     fn finish(mut self) -> Result<BTreeMap<u32, Bytes>> {
         let segment = self.segment;
         let directory = &segment.directory;
+        self.events.map(EventCheck::finish).transpose()?;
         let mut key_blocks = 0;
         let table = self.keys.write(|expected| {
             let number = segment.key_block(key_blocks)?;

@@ -1,15 +1,20 @@
 //! Goes through a segment's records in place: nothing is copied or counted for a record.
 
-use std::ops::{ControlFlow, Range};
+use std::{
+    mem,
+    ops::{ControlFlow, Range},
+};
 
 use bytes::Bytes;
 
 use super::{
-    Caching, Segment,
+    Caching, KeptBlocks, Segment, StreamPart,
+    events::Run,
     record_block::{RecordBlockView, Row, ValuePlace},
 };
 use crate::{
     error::Result,
+    events::{SEQ_DIGITS, seq_digits},
     types::{Op, Seq, TimestampMs},
 };
 
@@ -31,19 +36,54 @@ pub struct LentRecord<'a> {
     pub ends_block: bool,
 }
 
-/// Visits ranges of records, and keeps the last block between them.
+/// Visits ranges of records, and keeps the last blocks between them.
 #[derive(Debug)]
 pub struct RecordWalk<'a> {
     segment: &'a Segment,
     caching: Caching,
+    /// The last block of keyed records.
     block: Option<(u32, Bytes)>,
+    /// How blocks of events are read, and those that were.
+    event_caching: Caching,
+    pub(super) kept: KeptBlocks,
+    /// The key of the event that is visited.
+    key: Vec<u8>,
 }
+
+/// Whether a visitor has had enough.
+type Visited = Result<ControlFlow<()>>;
 
 impl<'a> RecordWalk<'a> {
     /// A walk that has loaded nothing yet.
     #[must_use]
-    pub const fn new(segment: &'a Segment, caching: Caching) -> Self {
-        Self { segment, caching, block: None }
+    pub fn new(segment: &'a Segment, caching: Caching) -> Self {
+        Self::with(segment, caching, KeptBlocks::default())
+    }
+
+    pub(super) const fn with(segment: &'a Segment, caching: Caching, kept: KeptBlocks) -> Self {
+        Self { segment, caching, block: None, event_caching: caching, kept, key: Vec::new() }
+    }
+
+    /// Runs one step of a long walk, with what its last step has `kept`. Only so many walks can keep a stripe. The others
+    /// leave its blocks in the cache, whatever `caching` says.
+    pub fn step<T>(
+        segment: &'a Segment,
+        caching: Caching,
+        kept: &mut KeptBlocks,
+        step: impl FnOnce(&mut Self) -> T,
+    ) -> T {
+        if caching == Caching::Bypass && segment.has_streams() && kept.permit.is_none() {
+            kept.permit = segment.cache.permit();
+        }
+        let mut walk = Self::with(segment, caching, mem::take(kept));
+        if walk.kept.permit.is_none() {
+            walk.event_caching = Caching::Fill;
+        }
+        let result = step(&mut walk);
+        if walk.kept.permit.is_some() {
+            *kept = walk.kept;
+        }
+        result
     }
 
     /// Visits the records of a range in order, until `visit` breaks. Positions that are not the segment's are left out.
@@ -55,13 +95,101 @@ impl<'a> RecordWalk<'a> {
         range: Range<Seq>,
         mut visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Result<()> {
-        let (segment, caching) = (self.segment, self.caching);
-        let mut left = segment.numbers(range);
+        let mut left = self.segment.numbers(range);
         while !left.is_empty() {
-            let (number, first_slot, slots) = segment.record_block(left.start)?;
+            let run = self.kept.first_run(self.segment, &left)?;
+            let visited = match run.is_keyed() {
+                true => self.visit_keyed(run, left.end, &mut visit)?,
+                false => self.visit_events(run, (None, left.end), &mut visit)?,
+            };
+            if visited.is_break() {
+                break;
+            }
+            left.start = run.end();
+        }
+        Ok(())
+    }
+
+    /// As [`RecordWalk::visit`], but only the keyless events of one of the segment's streams.
+    ///
+    /// # Errors
+    /// As [`RecordWalk::visit`].
+    pub fn visit_stream(
+        &mut self,
+        part: &StreamPart,
+        range: Range<Seq>,
+        mut visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<()> {
+        let mut left = self.segment.numbers_of(part, range);
+        while let Some(run) = self.kept.first_run_of(self.segment, part.number, left.clone())?
+            && self.visit_events(run, (Some(part.number), left.end), &mut visit)?.is_continue()
+        {
+            left.start = run.end();
+        }
+        Ok(())
+    }
+
+    /// Visits a run of keyless events of the kept stripe. The walk goes on up to `end`, in one `stream` or in all.
+    pub(super) fn visit_events(
+        &mut self,
+        run: Run,
+        (stream, end): (Option<u32>, u32),
+        visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
+    ) -> Visited {
+        let Self { segment, kept, key, event_caching, .. } = self;
+        key.clear();
+        key.extend_from_slice(kept.prefix(segment, run.stream)?);
+        let digits_at = key.len();
+        key.resize(digits_at + SEQ_DIGITS, 0);
+        let mut left = run.ordinals();
+        while !left.is_empty() {
+            let number = run.first + (left.start - run.ordinal);
+            // The first cold block brings all that the walk needs of the stripe, in one request.
+            if segment.stub().is_some() && !kept.has(left.start) {
+                kept.load_ahead(segment, (stream, number..end), *event_caching)?;
+            }
+            let (ordinals, block) = kept.block(segment, left.start, *event_caching)?;
+            let first_seq = segment.summary().head.first_seq.plus(number.into());
+            for (seq, ordinal) in (first_seq.0..).map(Seq).zip(left.start..left.end.min(ordinals.end)) {
+                let (timestamp_ms, value) = block.event(ordinal - ordinals.start);
+                key[digits_at..].copy_from_slice(&seq_digits(seq));
+                let share_value = &|| block.share(value);
+                if visit(&LentRecord {
+                    seq,
+                    op: Op::Put,
+                    timestamp_ms,
+                    key,
+                    value,
+                    share_value,
+                    ends_block: false,
+                })
+                .is_break()
+                {
+                    return Ok(ControlFlow::Break(()));
+                }
+            }
+            left.start = ordinals.end;
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Visits a run of keyed records. The walk goes on up to `end`.
+    fn visit_keyed(
+        &mut self,
+        run: Run,
+        end: u32,
+        visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
+    ) -> Visited {
+        let (segment, caching) = (self.segment, self.caching);
+        let mut left = run.first..run.end();
+        while !left.is_empty() {
+            let ordinal = run.ordinal + (left.start - run.first);
+            let (number, first_slot, slots) = segment.record_block(ordinal)?;
             let block = match self.block.take() {
                 Some((held, block)) if held == number => block,
-                _ => segment.block_with(number, caching).map_err(|error| segment.ahead(&left, error))?,
+                _ => segment
+                    .block_with(number, caching)
+                    .map_err(|error| segment.ahead(&(ordinal..ordinal + (end - left.start)), error))?,
             };
             let block = &self.block.insert((number, block)).1;
             let damaged = |what| segment.corrupt_block(number, what);
@@ -82,10 +210,10 @@ impl<'a> RecordWalk<'a> {
                 if visit(&LentRecord { seq, op, timestamp_ms, key, value, share_value, ends_block })
                     .is_break()
                 {
-                    return Ok(());
+                    return Ok(ControlFlow::Break(()));
                 }
             }
         }
-        Ok(())
+        Ok(ControlFlow::Continue(()))
     }
 }

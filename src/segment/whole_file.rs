@@ -28,7 +28,7 @@ impl Segment {
             return Err(Error::new(Code::NotFound, what));
         }
         let mut part = Part { bytes: vec![0; (range.end - range.start) as usize], range };
-        part.put(0, &self.summary().head.encode());
+        part.put(0, &self.header());
         let mut packer = Packer::behind_header();
         let mut missing: Vec<ColdBlock> = Vec::new();
         for (number, block) in (0..).zip(&self.entries()?) {

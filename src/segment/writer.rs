@@ -3,14 +3,16 @@
 //! Takes records in order and their leaf hashes, gives a durable file under its final name, or nothing that a reader
 //! would take for a segment. Records, values and leaf hashes are written past the page cache: most are in memory as
 //! long as they are new, and are read seldom later. Memory is some 15 megabytes of blocks
-//! on their way to the file, and every record's key (48 bytes and the key). It blocks; it
+//! on their way to the file, a stripe of events, and every keyed record's key (48 bytes and the key). It blocks; it
 //! does not know the tree.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
+use bytes::Bytes;
 use rkyv::rancor;
 
 use super::{
@@ -18,6 +20,7 @@ use super::{
     LEAVES_PER_BLOCK, Packing, RECORDS_MAX, RecordRef, SegmentHead, SegmentSummary,
     block_index::plain_end,
     contents::{Contents, Facts, Kind, Places},
+    events::EventEncoder,
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::PackedVersion,
     key_table::KeyTable,
@@ -29,6 +32,7 @@ use super::{
 use crate::{
     env::{Appender, Io, OpenMode},
     error::{Code, Error, Result},
+    events::StreamName,
     types::{KEY_BYTES_MAX, LogId, Op, TimestampMs, VALUE_BYTES_MAX},
 };
 
@@ -67,8 +71,11 @@ pub struct SegmentWriter {
     block: RecordBlock,
     leaves: Vec<u8>,
     keys: KeyTable,
-    /// Records pushed.
+    /// Only in version 2, until the last record.
+    events: Option<EventEncoder>,
+    /// Records pushed, and those of them that are stored with their keys.
     records: u32,
+    keyed: u32,
     deletes: u32,
     raw_bytes: u64,
     first_timestamp_ms: Option<TimestampMs>,
@@ -76,11 +83,24 @@ pub struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// Begins the segment that will be at `path`.
+    /// Begins the segment of version 1 that will be at `path`.
     ///
     /// # Errors
     /// [`Code::Io`] when the file cannot be created.
     pub fn create(io: Arc<dyn Io>, path: &Path, head: SegmentHead) -> Result<Self> {
+        Self::create_with(io, path, head, &BTreeSet::new())
+    }
+
+    /// Begins a segment of version 2, whose events are of exactly these `streams`. Without streams it is of version 1.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::create`].
+    pub fn create_with(
+        io: Arc<dyn Io>,
+        path: &Path,
+        head: SegmentHead,
+        streams: &BTreeSet<StreamName>,
+    ) -> Result<Self> {
         let unfinished = unfinished(path);
         // An older one may have pages that a failed sync lost and that look clean: never write over it.
         remove(&*io, &unfinished)?;
@@ -93,7 +113,9 @@ impl SegmentWriter {
         // The new file has the unfinished name for good before it gets the final one: a file system that does not
         // keep such steps in order could else give the final name to what an earlier process left half written.
         sync_dir_of(&*io, path)?;
-        let header = head.encode();
+        let prefixes = streams.iter().map(|stream| Bytes::copy_from_slice(stream.prefix()));
+        let events = (!streams.is_empty()).then(|| EventEncoder::new(head.first_seq, prefixes));
+        let header = head.encode_with(events.is_some());
         Ok(Self {
             sink: Sink::new(file, unfinished.clone(), &header)?,
             io,
@@ -104,7 +126,9 @@ impl SegmentWriter {
             block: RecordBlock::default(),
             leaves: Vec::with_capacity(LEAVES_PER_BLOCK * LEAF_HASH_BYTES),
             keys: KeyTable::default(),
+            events,
             records: 0,
+            keyed: 0,
             deletes: 0,
             raw_bytes: 0,
             first_timestamp_ms: None,
@@ -123,7 +147,9 @@ impl SegmentWriter {
 
     /// Makes room for the keys of so many records, so that they are not moved as they come.
     pub fn reserve(&mut self, records: usize) {
-        self.keys.reserve(records);
+        if self.events.is_none() {
+            self.keys.reserve(records);
+        }
     }
 
     /// Appends the next record with its leaf hash.
@@ -132,7 +158,44 @@ impl SegmentWriter {
     /// [`Code::Internal`] when the record is not one that can follow the last, with nothing appended;
     /// [`Code::Io`] when the disk fails: then the writer is of no more use.
     pub fn push(&mut self, record: &RecordRef<'_>, leaf_hash: &[u8; LEAF_HASH_BYTES]) -> Result<()> {
+        self.push_sent(record, leaf_hash, &[])
+    }
+
+    /// As [`SegmentWriter::push`]. Version 2 keeps the `sender` if the record is an event.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::push`].
+    pub fn push_sent(
+        &mut self,
+        record: &RecordRef<'_>,
+        leaf_hash: &[u8; LEAF_HASH_BYTES],
+        sender: &[u8],
+    ) -> Result<()> {
         self.check(record)?;
+        let mut is_keyless = false;
+        if let Some(events) = &mut self.events {
+            let RecordRef { seq, op, timestamp_ms, key, value, .. } = *record;
+            let pushed = events.push((op, timestamp_ms, key), (value.len(), value), leaf_hash, sender);
+            is_keyless = pushed.map_err(|what| refused(&self.path, &format!("record {seq}"), what))?;
+            if !events.ready.is_empty() {
+                events
+                    .ready
+                    .drain(..)
+                    .try_for_each(|(kind, first, block)| self.sink.owned_block(kind, first, block))?;
+            }
+        }
+        if !is_keyless {
+            self.push_keyed(record, leaf_hash)?;
+        }
+        self.records += 1;
+        self.deletes += u32::from(record.op == Op::Delete);
+        self.raw_bytes += (record.key.len() + record.value.len()) as u64;
+        self.first_timestamp_ms.get_or_insert(record.timestamp_ms);
+        self.last_timestamp_ms = record.timestamp_ms;
+        Ok(())
+    }
+
+    fn push_keyed(&mut self, record: &RecordRef<'_>, leaf_hash: &[u8; LEAF_HASH_BYTES]) -> Result<()> {
         let mut value_block = None;
         if record.value.len() > INLINE_VALUE_BYTES_MAX {
             value_block = Some(self.sink.next_block());
@@ -141,11 +204,7 @@ impl SegmentWriter {
         self.block.push(record, value_block);
         self.leaves.extend_from_slice(leaf_hash);
         self.keys.push(record.key, PackedVersion::new(self.records, record.op));
-        self.records += 1;
-        self.deletes += u32::from(record.op == Op::Delete);
-        self.raw_bytes += (record.key.len() + record.value.len()) as u64;
-        self.first_timestamp_ms.get_or_insert(record.timestamp_ms);
-        self.last_timestamp_ms = record.timestamp_ms;
+        self.keyed += 1;
         if self.block.bytes() >= BLOCK_BYTES {
             self.close_block()?;
         }
@@ -162,10 +221,7 @@ impl SegmentWriter {
     }
 
     fn check(&self, record: &RecordRef<'_>) -> Result<()> {
-        let wrong = |what| {
-            let message = format!("record {} cannot go into {}: {what}", record.seq, self.path.display());
-            Err(Error::new(Code::Internal, message))
-        };
+        let wrong = |what| Err(refused(&self.path, &format!("record {}", record.seq), what));
         if self.head.first_seq.0.checked_add(u64::from(self.records)) != Some(record.seq.0) {
             return wrong("it does not follow the last one");
         }
@@ -188,7 +244,7 @@ impl SegmentWriter {
     }
 
     fn close_block(&mut self) -> Result<()> {
-        let first = self.records - self.block.len() as u32;
+        let first = self.keyed - self.block.len() as u32;
         // The archive has a few pointers more than its parts.
         let block = archive(&self.block, Vec::with_capacity(self.block.bytes() + 64))?;
         self.sink.owned_block(Kind::Records, first, block)?;
@@ -197,7 +253,7 @@ impl SegmentWriter {
     }
 
     fn close_leaves(&mut self) -> Result<()> {
-        let first = self.records - (self.leaves.len() / LEAF_HASH_BYTES) as u32;
+        let first = self.keyed - (self.leaves.len() / LEAF_HASH_BYTES) as u32;
         self.sink.block(Kind::Leaves, first, &self.leaves)?;
         self.leaves.clear();
         Ok(())
@@ -210,7 +266,9 @@ impl SegmentWriter {
         if !self.leaves.is_empty() {
             self.close_leaves()?;
         }
-        Ok(())
+        let Some(events) = self.events.take() else { return Ok(()) };
+        let blocks = events.finish().map_err(|what| refused(&self.path, "the streams", what))?;
+        blocks.into_iter().try_for_each(|(kind, first, block)| self.sink.owned_block(kind, first, block))
     }
 
     /// Writes the notes of the records, in their order, and the block of leases unless it is empty. Call it at most once,
@@ -296,6 +354,10 @@ impl SegmentWriter {
         let plain_bytes = plain_end(contents.blocks.iter().map(|block| block.bytes)) + footer_bytes;
         Ok(contents.facts.summary(self.head, trailer.digest, plain_bytes))
     }
+}
+
+fn refused(path: &Path, what: &str, why: &str) -> Error {
+    Error::new(Code::Internal, format!("{what} cannot go into {}: {why}", path.display()))
 }
 
 /// Makes the names in a file's directory durable.

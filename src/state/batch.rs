@@ -5,7 +5,7 @@
 //! numbers, time or conditions' outcomes: `apply` decides those, from these bytes alone.
 //!
 //! ```text
-//! entry  = kind u8 = 1 | rkyv archive of Batch (root at the end)
+//! entry  = kind u8 = 1 | table of senders, mostly empty | rkyv archive of Batch (root at the end)
 //! Batch  = timestamp_ms | ops[] | conditions[] | groups[] | blob
 //! op     = op u8 | mark u8 | key_len u16 | value_len u32 | offset u32  (12 bytes)
 //! blob   = key value key value …                                       (offset points at the key)
@@ -17,18 +17,21 @@
 //! operations has, in place of its key hash, the [`Owner`] of the next group.
 
 mod events;
+mod senders;
 mod view;
 
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize};
 use smallvec::SmallVec;
 
+use self::senders::SenderTable;
 pub use self::{
     events::EventDraft,
     view::{BatchView, OpView},
 };
 use crate::{
     error::{Code, Error, Result},
+    events::seq_in_key,
     state::{
         entry::{self, KIND_BATCH},
         shares::Owner,
@@ -101,6 +104,8 @@ pub struct Batch {
     conditions: Vec<OpCondition>,
     groups: Vec<IdempotencyGroup>,
     blob: Vec<u8>,
+    #[rkyv(with = rkyv::with::Skip)]
+    senders: SenderTable,
 }
 
 /// One client request while its body is being decoded: atomic, in order, not yet proposed.
@@ -111,6 +116,7 @@ pub struct Draft {
     condition: Option<Condition>,
     idempotency_key: Option<String>,
     owner: Option<Owner>,
+    sender: Option<Box<str>>,
     /// From [`Draft::keep_content_hash`], until the content changes.
     kept_hash: Option<blake3::Hash>,
 }
@@ -229,6 +235,17 @@ impl Draft {
     /// Says whose share of the idempotency table the request takes.
     pub fn set_owner(&mut self, owner: Option<Owner>) {
         self.owner = owner;
+    }
+
+    /// Says who sends the request, for those of its operations that become events.
+    pub fn set_sender(&mut self, sender: Option<String>) {
+        self.sender = sender.map(Into::into);
+    }
+
+    /// Whether an operation may become an event: a plain put does, if its key turns out to name its position.
+    #[must_use]
+    pub fn may_have_events(&self) -> bool {
+        self.keys().any(|(op, key)| op == Op::Put && seq_in_key(key).is_some())
     }
 
     /// What it does to which keys, in order.
@@ -371,6 +388,9 @@ impl Batch {
         if let Some(condition) = draft.condition {
             self.conditions.push(OpCondition { op: first_op, condition });
         }
+        if let Some(sender) = &draft.sender {
+            self.senders.push(first_op..first_op + draft.len() as u32, sender.as_bytes());
+        }
         if self.ops.is_empty() {
             // The common bulk case: one request is the whole batch and nothing is moved.
             self.ops = draft.ops;
@@ -414,7 +434,7 @@ impl Batch {
     pub fn encode(mut self, timestamp_ms: TimestampMs) -> Result<Bytes> {
         self.timestamp_ms = timestamp_ms;
         let room = self.bytes() + self.groups.len() * size_of::<IdempotencyGroup>() + 256;
-        entry::encode(KIND_BATCH, &self, room)
+        entry::encode_behind(KIND_BATCH, &self.senders.encode(), &self, room)
     }
 }
 

@@ -47,8 +47,17 @@ pub fn encode<T>(kind: u8, value: &T, room: usize) -> Result<Bytes>
 where
     T: for<'a> Serialize<HighSerializer<AlignedVec, ArenaHandle<'a>, rancor::Error>>,
 {
-    let mut out = AlignedVec::with_capacity(room);
+    encode_behind(kind, &[], value, room)
+}
+
+/// As [`encode`], with `table` between the kind and the archive.
+pub(super) fn encode_behind<T>(kind: u8, table: &[u8], value: &T, room: usize) -> Result<Bytes>
+where
+    T: for<'a> Serialize<HighSerializer<AlignedVec, ArenaHandle<'a>, rancor::Error>>,
+{
+    let mut out = AlignedVec::with_capacity(table.len() + room);
     out.push(kind);
+    out.extend_from_slice(table);
     let out = rkyv::api::high::to_bytes_in::<_, rancor::Error>(value, out)
         .map_err(|error| Error::new(Code::Internal, format!("building an entry failed: {error}")))?;
     Ok(Bytes::from_owner(out))

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    segment::Segment,
+    sealed::ListedSegment,
     types::Seq,
 };
 
@@ -100,12 +100,13 @@ pub struct Leases {
 
 impl Leases {
     /// The table at the end of the newest sealed segment.
-    pub(crate) fn open(segments: &[Arc<Segment>]) -> Result<Self> {
+    pub(crate) fn open(segments: &[Arc<ListedSegment>]) -> Result<Self> {
         let mut blocks: Vec<Block> = Vec::new();
-        for segment in segments.iter().rev() {
+        for segment in segments.iter().rev().filter(|segment| segment.flags().has_leases) {
             if blocks.last().is_some_and(|block| block.is_whole) {
                 break;
             }
+            let segment = segment.open()?;
             let Some(bytes) = segment.leases()? else { continue };
             blocks.push(rkyv::from_bytes::<Block, rancor::Error>(&bytes).map_err(|error| {
                 Error::new(

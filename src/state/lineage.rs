@@ -17,7 +17,7 @@ impl State {
     pub fn note(&self, seq: Seq) -> Result<Note> {
         match self.view.load().memtables().find(|table| table.first_seq() <= seq) {
             Some(table) => Ok(table.notes.get(seq)),
-            None => self.sealed.segment_of(seq).map_or(Ok(Note::plain(seq)), |segment| segment.note(seq)),
+            None => self.sealed.open_at(seq)?.map_or(Ok(Note::plain(seq)), |segment| segment.note(seq)),
         }
     }
 

@@ -148,11 +148,19 @@ pub struct Source<'a> {
     pub timestamp_ms: TimestampMs,
     /// Its number in the memtable, once it is kept.
     number: Option<u32>,
+    /// Whether the memtable has a view of the entry already.
+    is_entry_kept: bool,
 }
 
 impl<'a> Source<'a> {
     pub fn new(batch: &'a BatchView, timestamp_ms: TimestampMs) -> Self {
-        Self { batch, timestamp_ms, number: None }
+        Self { batch, timestamp_ms, number: None, is_entry_kept: false }
+    }
+
+    /// The source for another view of the same entry, which is sure to be kept.
+    pub fn part<'p>(&mut self, view: &'p BatchView) -> Source<'p> {
+        let is_entry_kept = std::mem::replace(&mut self.is_entry_kept, true);
+        Source { is_entry_kept, ..Source::new(view, self.timestamp_ms) }
     }
 }
 
@@ -180,11 +188,13 @@ impl Appending<'_> {
         const PREFETCHED_OPS: usize = 128;
         let (view, records) = (source.batch, &self.table.records);
         if (op as usize).is_multiple_of(PREFETCHED_OPS) {
-            let next = (op as usize + 1..view.len()).take(PREFETCHED_OPS);
+            let next = (op as usize + 1..view.ops_end()).take(PREFETCHED_OPS);
             self.newest.prefetch(next.map(|op| view.op(op).key));
         }
-        let batch =
-            *source.number.get_or_insert_with(|| records.push_batch(source.timestamp_ms, view.clone()));
+        let batch = *source.number.get_or_insert_with(|| {
+            let is_first_view = !std::mem::replace(&mut source.is_entry_kept, true);
+            records.push_batch(source.timestamp_ms, view.clone(), is_first_view)
+        });
         let append = |prev: Option<u32>| {
             let number = records.push(batch, op, prev);
             if prev.is_none() {

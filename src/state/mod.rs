@@ -22,6 +22,7 @@ mod attested;
 pub mod batch;
 pub mod boundary;
 mod candidates;
+mod count;
 mod dead_ranges;
 mod dispatch;
 pub mod entry;
@@ -125,7 +126,8 @@ pub struct State {
 pub struct StateOptions {
     /// Spreads keys over buckets.
     pub hash_seed: u64,
-    /// Sealed segments stay in memory, too, as long as they take no more than this.
+    /// Sealed segments stay in memory, too, as long as they take no more than this. Hot records get what they
+    /// leave of it.
     pub recent_bytes_max: u64,
 }
 
@@ -167,7 +169,7 @@ impl State {
         let mut writer = Writer { filling: Filling::new(sealed.next_id()), ..Writer::default() };
         if let Some(newest) = sealed.segments().last() {
             let Boundary { last_time_ms, settings, attested_end, archived, signers, forwarded, .. } =
-                Boundary::decode(&newest.summary().boundary)?;
+                Boundary::decode(&newest.open()?.summary().boundary)?;
             (writer.settings, writer.last_time_ms) = (settings, last_time_ms);
             writer.attested = Attested::before(SegmentId(attested_end));
             writer.archived = archived;
@@ -179,6 +181,7 @@ impl State {
             writer.idempotency = remembered(&sealed, last_time_ms, &settings)?;
         }
         let open = Arc::new(Memtable::new(first_seq, options.hash_seed));
+        sealed.lend_to_hot_records(options.recent_bytes_max.cast_signed());
         Ok(Self {
             sealed,
             view: ArcSwap::from_pointee(View { open, closed: Arc::new([]), recent: Arc::new([]) }),
@@ -335,6 +338,9 @@ impl State {
 
         let view = self.view.load();
         let into = view.open.append();
+        if into.next_seq() == view.open.first_seq().0 {
+            filling.first_level = settings.feature_level;
+        }
         let bytes_before = view.open.records().bytes();
         let mut run = Run {
             first_seq: into.next_seq(),
@@ -438,7 +444,8 @@ impl State {
             forwarded: writer.forwarded.clone(),
         };
         let next = Filling::new(SegmentId(writer.filling.id.0 + 1));
-        let Filling { id, first_log, answers, .. } = std::mem::replace(&mut writer.filling, next);
+        let Filling { id, first_log, answers, first_level, .. } =
+            std::mem::replace(&mut writer.filling, next);
         let full = ClosedSegment {
             id,
             first_log: first_log.unwrap_or(log),
@@ -446,6 +453,7 @@ impl State {
             settings: writer.settings.unwrap_or(Settings::BUILT_IN),
             boundary: boundary.encode()?,
             answers,
+            first_level,
             leases: writer.leases.end_segment(open)?,
             table: Arc::clone(open),
         };
@@ -467,19 +475,27 @@ impl State {
     /// Lets go of the oldest closed segment: its records are sealed. It may stay readable for a while, until newer
     /// ones need its memory.
     pub fn release_oldest_closed(&self) {
-        let _nobody_applies = self.writer.lock();
+        let nobody_applies = self.writer.lock();
         let View { open, closed, recent } = &**self.view.load();
         let Some((sealed, closed)) = closed.split_last() else { return };
         self.unsealed_bytes.fetch_sub(sealed.bytes(), Ordering::Relaxed);
-        let mut room = self.options.recent_bytes_max;
-        let newest_first = std::iter::once(sealed).chain(recent.iter());
+        let (share, newest_first) =
+            (self.options.recent_bytes_max, std::iter::once(sealed).chain(recent.iter()));
+        // A small ledger of keys stays in memory as a whole, in what hot records do not use.
+        let is_whole = recent.last().unwrap_or(sealed).first_seq() == Seq(0)
+            && self.sealed.segment(sealed.id).is_some_and(|segment| !segment.flags().has_streams)
+            && newest_first.clone().map(|segment| segment.sealed_bytes()).sum::<u64>()
+                <= share + self.sealed.spare_hot_bytes().min(share);
+        let mut bytes = 0;
         let fits = newest_first.take_while(|segment| {
-            let left = room.checked_sub(segment.bytes());
-            room = left.unwrap_or(room);
-            left.is_some()
+            let fits = is_whole || bytes + segment.sealed_bytes() <= share;
+            bytes += if fits { segment.sealed_bytes() } else { 0 };
+            fits
         });
         let recent = fits.cloned().collect();
         self.view.store(Arc::new(View { open: Arc::clone(open), closed: closed.into(), recent }));
+        drop(nobody_applies);
+        self.sealed.lend_to_hot_records(share.cast_signed() - bytes.cast_signed());
     }
 
     /// At most `count_max` records from `from` on that are applied and in memory; none when they are sealed.
@@ -571,18 +587,29 @@ impl State {
 fn remembered(sealed: &Sealed, now: TimestampMs, settings: &Settings) -> Result<Table> {
     let segments = sealed.segments();
     let oldest = now.saturating_sub(settings.idempotency_window_ms);
-    let mut from = segments.len();
-    // A segment's answers are no younger than its end.
-    while from > 0 && Boundary::decode(&segments[from - 1].summary().boundary)?.last_time_ms >= oldest {
-        from -= 1;
+    let mut young = Vec::new();
+    for listed in segments.iter().rev() {
+        if listed.flags().has_idempotency {
+            let segment = listed.open()?;
+            // A segment's answers are no younger than its end.
+            if Boundary::decode(&segment.summary().boundary)?.last_time_ms < oldest {
+                break;
+            }
+            young.push(listed);
+        }
+        if listed.summary().records() > 0 && listed.summary().first_timestamp_ms < oldest {
+            break;
+        }
     }
     let mut table = Table::default();
-    for segment in &segments[from..] {
-        table.restore(&segment.idempotency()?, settings)?;
+    for segment in young.into_iter().rev() {
+        table.restore(&segment.open()?.idempotency()?, settings)?;
     }
     table.expire(now, settings);
     Ok(table)
 }
 
+#[cfg(test)]
+mod event_tests;
 #[cfg(test)]
 mod tests;

@@ -9,7 +9,13 @@ use super::{
     record::Record,
     values::{Values, sealed_below},
 };
-use crate::{error::Result, sealed::Sealed, types::Seq};
+use crate::{
+    error::Result,
+    events::seq_in_key,
+    sealed::Sealed,
+    segment::{Caching, Keys},
+    types::Seq,
+};
 
 /// Asking a segment for its next key costs about as much as asking its filter so many times.
 const IN_A_ROW_MIN: u32 = 16;
@@ -21,7 +27,7 @@ pub(super) struct NewerKeys {
     gap: Option<Gap>,
 }
 
-/// The segments that end at or before the position have no key from the one that came last up to here.
+/// The segments that end at or before the position have no stored key from the one that came last up to here.
 enum Gap {
     Before(Bytes),
     Endless,
@@ -41,9 +47,16 @@ impl NewerKeys {
         position: Seq,
         values: Values,
     ) -> Result<Option<Record>> {
+        // Key tables say nothing of a keyless event, and the index spares it their filters.
+        if seq_in_key(key)
+            .and_then(|seq| sealed.segment_of(seq))
+            .is_some_and(|segment| segment.flags().has_streams)
+        {
+            return sealed_below(sealed, key, position, values);
+        }
         self.gap.take_if(|gap| matches!(gap, Gap::Before(end) if **end <= *key));
         if self.gap.is_some() {
-            let around = sealed.segment_of(position);
+            let around = sealed.open_at(position)?;
             if around.map(|segment| segment.newest(key, position)).transpose()?.flatten().is_none() {
                 return Ok(None);
             }
@@ -59,8 +72,10 @@ impl NewerKeys {
 
 fn gap_from(sealed: &Sealed, key: &[u8], position: Seq) -> Result<Gap> {
     let mut end: Option<Bytes> = None;
-    for segment in sealed.segments().iter().take_while(|segment| segment.summary().end_seq <= position) {
-        let next = segment.keys_from(key)?.next().transpose()?;
+    let segments = sealed.segments();
+    let older = segments.iter().take_while(|segment| segment.summary().end_seq <= position);
+    for segment in older.filter(|segment| segment.summary().keys > 0) {
+        let next = Keys::from(segment.open()?, key, Caching::Fill)?.next().transpose()?;
         end = end.into_iter().chain(next.map(|entry| entry.key)).min();
     }
     Ok(end.map_or(Gap::Endless, Gap::Before))

@@ -1,7 +1,7 @@
 //! The positions of one key's records, oldest first. All other reads of a key go backwards from its newest version.
 
 use super::State;
-use crate::{error::Result, types::Seq};
+use crate::{error::Result, sealed::Lookup, types::Seq};
 
 impl State {
     /// The first `limit` positions of a key from `from` on. Reads no value, and looks only at the segments from `from` to the
@@ -21,11 +21,15 @@ impl State {
             && let Some((newest, _)) = self.sealed.newest(key)?
         {
             let (end, segments) = (sealed_end.min(newest.plus(1)), self.sealed.segments());
+            let lookup = Lookup::of(key);
             let first = segments.partition_point(|segment| segment.summary().end_seq <= from);
             for segment in
                 segments[first..].iter().take_while(|segment| segment.summary().head.first_seq < end)
             {
-                let older = positions.len();
+                if !segment.may_hold(&lookup)? {
+                    continue;
+                }
+                let (segment, older) = (segment.open()?, positions.len());
                 for version in segment.versions(key, end) {
                     match version?.seq {
                         seq if seq < from => break,

@@ -60,7 +60,7 @@ impl State {
     /// As [`State::newest`].
     pub fn count_live(&self, after: Option<&[u8]>, position: Seq) -> Result<(u64, Option<Bytes>)> {
         let range = after.iter().fold(KeyRange::all(), |range, after| range.after(after));
-        self.count_at(&self.view_for_count(position), &range, position, |key| key != HEAD_KEY)
+        self.sum_at(&self.view_for_count(position), &range, position, |key| key != HEAD_KEY)
     }
 
     /// Only the memtables that a count at `position` needs: a count may wait long for a core, and its view keeps them alive.
@@ -72,7 +72,15 @@ impl State {
         View { recent: Arc::default(), ..View::clone(&self.view.load()) }
     }
 
-    /// As [`State::count_live`], within a range and without the ledger's own keys. `visit` sees each key that counts.
+    /// As [`State::count_live`], within a range and without the ledger's own keys.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn sum_clients_keys(&self, range: &KeyRange, position: Seq) -> Result<(u64, Option<Bytes>)> {
+        self.sum_at(&self.view.load(), range, position, |key| !key.starts_with(RESERVED_KEY_PREFIX))
+    }
+
+    /// As [`State::sum_clients_keys`], key by key: `visit` sees each that counts.
     ///
     /// # Errors
     /// As [`State::newest`].

@@ -93,8 +93,15 @@ impl Span {
         let (batch, op) = self.slots[n];
         let (timestamp_ms, view) = &self.batches[batch as usize];
         let op = view.op(op as usize);
-        let (key, value) = (view.share(op.key), view.share(op.value));
+        let (key, value) = (view.share_key(op.key), view.share(op.value));
         Record { seq: self.first_seq.plus(n as u64), op: op.op, timestamp_ms: *timestamp_ms, key, value }
+    }
+
+    /// Who sent the record at a place below [`Span::len`], if it is an event.
+    #[must_use]
+    pub fn sender(&self, n: usize) -> &[u8] {
+        let (batch, op) = self.slots[n];
+        self.batches[batch as usize].1.sender(op)
     }
 
     /// The records: position, time, operation.
@@ -155,9 +162,11 @@ impl Records {
         self.counts.bytes.load(Relaxed)
     }
 
-    /// Adds a batch whose operations will be appended with [`Records::push`]; gives its number.
-    pub fn push_batch(&self, timestamp_ms: TimestampMs, view: BatchView) -> u32 {
-        self.counts.bytes.fetch_add(view.bytes() as u64, Relaxed);
+    /// Adds a batch whose operations will be appended with [`Records::push`]; gives its number. Of several views of one
+    /// entry, only the first counts the entry's bytes.
+    pub fn push_batch(&self, timestamp_ms: TimestampMs, view: BatchView, is_first_view: bool) -> u32 {
+        let bytes = view.own_bytes() + if is_first_view { view.bytes() } else { 0 };
+        self.counts.bytes.fetch_add(bytes as u64, Relaxed);
         let number = self.counts.batches.fetch_add(1, Relaxed);
         self.batches.at(number).get_or_init(|| Applied { timestamp_ms, view });
         number
@@ -244,7 +253,7 @@ impl Records {
             seq: Seq(seq),
             op: op.op,
             timestamp_ms: applied.timestamp_ms,
-            key: applied.view.share(op.key),
+            key: applied.view.share_key(op.key),
             value: applied.view.share(op.value),
         }
     }

@@ -57,7 +57,7 @@ impl Run<'_> {
             }
             if self.source.batch.is_event(number) {
                 ops.start = ops.clone().find(|next| !self.source.batch.is_event(*next)).unwrap_or(ops.end);
-                self.append_events(number..ops.start)?;
+                self.append_events(number..ops.start);
                 continue;
             }
             // The ledger's own keys begin with a zero.
@@ -80,15 +80,15 @@ impl Run<'_> {
         })
     }
 
-    /// Appends events, which have no conditions, from a copy that has their keys: the entry itself is shared with the log.
-    fn append_events(&mut self, ops: Range<u32>) -> Result<()> {
-        let events = self.source.batch.numbered_events(ops, Seq(self.into.next_seq()))?;
-        let mut source = Source::new(&events, self.source.timestamp_ms);
-        for (number, op) in (0..).zip(events.ops()) {
+    /// Appends events, which have no conditions.
+    fn append_events(&mut self, ops: Range<u32>) {
+        let events = self.source.batch.numbered_events(ops.clone(), Seq(self.into.next_seq()));
+        let mut source = self.source.part(&events);
+        for number in ops {
+            let op = events.op(number as usize);
             self.into.push(&mut source, number, op.key);
             self.record_bytes += (op.key.len() + op.value.len()) as u64;
         }
-        Ok(())
     }
 
     /// The key's newest version in the segments before the open one.

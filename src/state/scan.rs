@@ -133,7 +133,7 @@ impl View {
     }
 
     /// Whether [`View::live_version`] has one; makes no record where it can.
-    fn is_live(
+    pub(super) fn is_live(
         &self,
         sealed: &Sealed,
         key: &[u8],
@@ -162,10 +162,11 @@ pub(super) struct KeysInOrder<'a> {
 
 impl<'a> KeysInOrder<'a> {
     pub fn of(view: &'a View, pinned: &'a Pinned, range: &KeyRange, position: Seq) -> Result<Self> {
-        Ok(Self {
-            in_memory: MemoryKeys::of(view, range, position),
-            in_files: pinned.keys(range)?.peekable(),
-        })
+        Ok(Self::with(view, pinned.keys(range)?, range, position))
+    }
+
+    pub fn with(view: &'a View, sealed: sealed::Keys<'a>, range: &KeyRange, position: Seq) -> Self {
+        Self { in_memory: MemoryKeys::of(view, range, position), in_files: sealed.peekable() }
     }
 
     pub fn next(&mut self) -> Result<Option<(Bytes, Option<Newest>)>> {

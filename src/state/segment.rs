@@ -3,12 +3,13 @@
 //! Where a segment ends is decided here, by the log and the cluster's settings alone, so that every member cuts the
 //! same ones.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use super::{memtable::Memtable, records::Span, settings::Settings};
 use crate::{
-    segment::Note,
-    types::{LogId, SegmentId, Seq},
+    events::{StreamName, own_prefix},
+    segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS},
+    types::{LogId, Op, SegmentId, Seq},
 };
 
 /// Record bytes for every record that a segment may hold: tiny records fill it by their number.
@@ -29,6 +30,8 @@ pub(super) const RECORD_OVERHEAD_BYTES: u64 = 96;
 pub(super) struct Filling {
     pub(super) id: SegmentId,
     pub(super) first_log: Option<LogId>,
+    /// The feature level in force at its first record.
+    pub(super) first_level: u32,
     /// Bytes of keys and values.
     pub(super) record_bytes: u64,
     pub(super) log_bytes: u64,
@@ -76,6 +79,8 @@ pub struct ClosedSegment {
     pub answers: Vec<u8>,
     /// Its block of leases; empty if no lease changed.
     pub leases: Vec<u8>,
+    /// The feature level in force at its first record.
+    pub(super) first_level: u32,
     /// Its records.
     pub(super) table: Arc<Memtable>,
 }
@@ -91,6 +96,28 @@ impl ClosedSegment {
     #[must_use]
     pub fn notes(&self) -> Vec<Note> {
         self.table.notes.to_vec()
+    }
+
+    /// The streams that its file lists: those of its events, unless it began before [`LEVEL_STREAMS`].
+    #[must_use]
+    pub fn streams(&self) -> BTreeSet<StreamName> {
+        let (records, mut prefixes, mut last) = (self.table.records(), BTreeSet::new(), &[][..]);
+        for seq in (records.first_seq()..records.next_seq()).take_while(|_| self.first_level >= LEVEL_STREAMS)
+        {
+            let op = records.op(records.slot(seq));
+            if let Some(prefix) =
+                own_prefix(op.key, Seq(seq)).filter(|prefix| op.op == Op::Put && *prefix != last)
+            {
+                prefixes.insert(prefix);
+                last = prefix;
+            }
+        }
+        prefixes.into_iter().filter_map(StreamName::of_prefix).collect()
+    }
+
+    /// About the memory the segment takes once the tree has let go of its leaf hashes.
+    pub(super) fn sealed_bytes(&self) -> u64 {
+        self.bytes() - (self.table.records().next_seq() - self.first_seq().0) * LEAF_HASH_BYTES as u64
     }
 
     /// About the memory the segment takes.

@@ -19,7 +19,8 @@ use crate::{
 /// | 4 | members talk by TLS only: [`LEVEL_MEMBER_TLS`] |
 /// | 5 | [transactions](super::txn) in batches, notes and leases in segments: [`LEVEL_TXN`] |
 /// | 6 | events in batches, whose keys apply completes: [`LEVEL_EVENTS`]; [`LEVEL_SHARES`]; [`LEVEL_CONTENTION`] |
-pub const FEATURE_LEVEL: u32 = 6;
+/// | 7 | segments of version 2: [`LEVEL_STREAMS`](crate::segment::format::LEVEL_STREAMS) |
+pub const FEATURE_LEVEL: u32 = 7;
 
 /// From this level on a ledger takes events.
 pub const LEVEL_EVENTS: u32 = 6;

@@ -39,6 +39,7 @@ impl View {
         let first = segments.partition_point(|segment| segment.summary().end_seq <= position);
         // A segment that has a file and still its memtable is visited twice, with the same result.
         for segment in &segments[first..] {
+            let segment = segment.open()?;
             for entry in segment.keys_from(range.first())? {
                 let entry = entry?;
                 if !range.ends_after(&entry.key) {

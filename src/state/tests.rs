@@ -110,7 +110,8 @@ pub(super) fn seal(state: &State, closed: &ClosedSegment, end: Seq) {
     let Settings { feature_level, segment_bytes, .. } = *settings;
     let head = SegmentHead { id: *id, first_seq, feature_level, segment_bytes };
     let path = sealed.dir().join(file_name(*id));
-    let mut writer = SegmentWriter::create(Arc::clone(sealed.io()), &path, head).unwrap();
+    let mut writer =
+        SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams()).unwrap();
     for (seq, timestamp_ms, OpView { op, key, value }) in closed.span(first_seq, usize::MAX).iter() {
         let record = RecordRef { seq, op, timestamp_ms, key, value, value_commitment: None };
         writer.push(&record, &[0; 32]).unwrap();
@@ -379,7 +380,7 @@ fn old_positions_are_read_right_through_a_tiny_cache() {
         }
         for state in [state, open()] {
             let segments = state.sealed().segments();
-            assert!(!segments[100].holds_tables() && segments[399].holds_tables());
+            assert_eq!([100, 399].map(|at| segments[at].open().unwrap().holds_tables()), [false, true]);
             let seen = |record: &Record| (record.seq.0, (record.op == Op::Put).then(|| record.value[0]));
             for (key, versions) in &model.versions {
                 let history = state.history(&[b'k', *key], None, usize::MAX, usize::MAX).unwrap();

@@ -24,7 +24,7 @@ use super::{
     from_member::{Download, PART_BYTES, ask_with_retries},
     install::{Incoming, check_space, free_bytes, has_key_under},
     log_reset::LogReset,
-    room::{Room, stub_bytes_min},
+    room::{KeyedShare, Room},
 };
 use crate::{
     archive::{ObjectRef, object::unpack},
@@ -177,10 +177,7 @@ impl Fetcher {
     pub async fn fetch_all(&self, leader: &Ahead, installed: &mut u64) -> Result<()> {
         let _ends = EndsWithIt(&self.progress);
         let mut archive = self.archive.as_ref();
-        let mut chain = Chain::new();
-        for segment in self.sealed.segments().iter() {
-            chain.follow(segment.summary(), &self.sealed.dir().join(file_name(segment.summary().id())))?;
-        }
+        let mut chain = Chain::behind(self.sealed.segments().iter().map(|segment| segment.summary()));
         loop {
             let listed = self.list(leader, chain.segments).await?;
             if listed.is_empty() {
@@ -237,7 +234,7 @@ impl Fetcher {
         let mut need = plan.need(listed.len().saturating_sub(1), 0);
         if let Some(tiering) = self.tiering.as_ref().filter(|_| plan.wants_stub(0)) {
             match self.archived(tiering, leader, chain, listed).await {
-                Ok((segments, records)) => need = plan.need(segments, records),
+                Ok((segments, stub_bytes)) => need = plan.need(segments, stub_bytes),
                 Err(error) => {
                     way_out = format!("let this node keep stubs, which it cannot now: {}", error.message());
                     plan = room(None);
@@ -255,7 +252,7 @@ impl Fetcher {
         Ok(plan)
     }
 
-    /// How many of the `listed` segments can be stubs, and their records.
+    /// How many of the `listed` segments can be stubs, and the least size of those.
     async fn archived(
         &self,
         tiering: &Tiering,
@@ -269,7 +266,8 @@ impl Fetcher {
         let newest = archive.newest_of(chain.segments, older).await?.ok_or_else(lacks)?;
         archive.share(newest.ledger, leader.leader, tiering.node).await?;
         let segments = newest.object.segment.0.saturating_sub(chain.segments) + 1;
-        Ok((segments as usize, newest.end_seq.0.saturating_sub(chain.end_seq.0)))
+        let share = archive.keyed_share(chain.segments, &older[..older.len().min(segments as usize)]).await;
+        Ok((segments as usize, share.stub_bytes_min(newest.end_seq.0.saturating_sub(chain.end_seq.0))))
     }
 
     /// Fetches the segment behind `chain` under its partial name, and verifies it. An archive that does not have it has
@@ -364,11 +362,13 @@ impl Fetcher {
 
     fn write_stub(&self, packed: &Segment, object: &ObjectRef) -> Result<Verified> {
         let (io, dir, summary) = (self.sealed.io(), self.sealed.dir(), packed.summary().clone());
+        let mut share = KeyedShare::default();
+        share.add(summary.records(), packed.keyless_events());
         check_space(
             &**io,
             dir,
             summary.id(),
-            stub_bytes_min(summary.records()),
+            share.stub_bytes_min(summary.records()),
             self.options.free_bytes_min,
         )?;
         self.sealed.keep_access_records_of(packed)?;

@@ -12,6 +12,7 @@ use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
 use tokio::time::timeout;
 
+use super::room::KeyedShare;
 use crate::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, ObjectRef, Store, Trouble,
@@ -94,6 +95,17 @@ impl FromArchive {
         .await
     }
 
+    /// Samples the `listed` segments, which begin at `first`. Those that cannot be read are left out: their download says why.
+    pub(super) async fn keyed_share(&self, first: u64, listed: &[Listed]) -> KeyedShare {
+        let mut entries = Vec::new();
+        for at in KeyedShare::places(listed.len()) {
+            let entry = self.entry(SegmentId(first + at as u64), Wanted::Digest(&listed[at].digest));
+            let Ok(entry) = self.patiently(entry).await else { break };
+            entries.push(entry);
+        }
+        sample(&self.store, &entries).await
+    }
+
     /// Checks that `leader` reads cold records from this very store, and marks it for `node`, too: the other members
     /// let no file go until it has.
     pub(super) async fn share(&self, ledger: LedgerId, leader: NodeId, node: NodeId) -> Result<()> {
@@ -146,6 +158,16 @@ impl FromArchive {
             (None, _) => absent("there is no"),
         }
     }
+}
+
+/// The share of keyed records in some of these archived segments, by their footers.
+pub async fn sample(store: &Arc<dyn Store>, entries: &[Entry]) -> KeyedShare {
+    let mut share = KeyedShare::default();
+    for Entry { object, digest, .. } in KeyedShare::places(entries.len()).map(|at| &entries[at]) {
+        let Ok(Ok(cold)) = timeout(PATIENCE, Cold::open(store.clone(), object, digest)).await else { break };
+        share.add(cold.summary().records(), cold.keyless_events());
+    }
+    share
 }
 
 /// By what a segment is known to be the right one.

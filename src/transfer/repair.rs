@@ -98,7 +98,14 @@ pub struct Repairs {
 
 /// What a read needs that is made again: keep it until then.
 #[derive(Debug, Default)]
-pub struct PinnedBlocks(#[expect(dead_code, reason = "it is there to be kept")] Vec<Arc<PinnedBlock>>);
+pub struct PinnedBlocks(Vec<Arc<PinnedBlock>>);
+
+impl PinnedBlocks {
+    /// Lets go of the blocks that the disk cache has. A reader that waits for more must not sit on the memory for them.
+    pub fn release_those_on_disk(&mut self) {
+        self.0.retain(|block| !block.is_on_disk());
+    }
+}
 
 struct Inner {
     sealed: Arc<Sealed>,
@@ -265,15 +272,16 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
 
 impl Inner {
     async fn repair(&self, id: SegmentId, of: Damage, sources: &[Box<dyn SegmentSource>]) -> Result<()> {
-        let segments = self.sealed.segments();
-        let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
-        let segment =
-            segment.ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
+        let segment = self
+            .sealed
+            .segment(id)
+            .ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
         let wanted = segment.summary();
         if of == Damage::OfObject && segment.stub().is_some() {
             tracing::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
         } else {
-            let verified = without_blocking_others(wanted.file_bytes as usize, || segment.verify(|_| ()));
+            let verified =
+                without_blocking_others(wanted.file_bytes as usize, || segment.open()?.verify(|_| ()));
             // A whole segment needs nothing: another repair replaced its file while the reader had the old one open, or
             // the read error was transient.
             let Err(damage) = verified else { return Ok(()) };
@@ -300,7 +308,7 @@ impl Inner {
         check_space(&**io, dir, wanted.id(), wanted.file_bytes, self.free_bytes_min)?;
         let incoming = Incoming::create(io, dir, wanted.id())?;
         incoming.discard_on_error(source.fetch(wanted, &incoming.file, &incoming.path).await)?;
-        let is_wanted = |found: &SegmentSummary| match found == wanted {
+        let is_wanted = |found: &SegmentSummary| match found.digest == wanted.digest {
             true => Ok(()),
             false => Err(Error::new(Code::Corrupt, "it is not the segment that was here")),
         };

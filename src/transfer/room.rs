@@ -8,28 +8,65 @@ use crate::{
     error::{Code, Error, Result},
 };
 
-/// What a stub has for each record at least: its leaf hash and a share of the subtrees. Keys come on top.
+/// What a stub has for each keyed record at least: its leaf hash and a share of the subtrees. Keys come on top.
 const STUB_BYTES_A_RECORD_MIN: u64 = 33;
 
-/// The size that the stubs of so many records have at least.
-#[must_use]
-pub const fn stub_bytes_min(records: u64) -> u64 {
-    records.saturating_mul(STUB_BYTES_A_RECORD_MIN)
+/// Of keyless events it has the subtrees only: a hash for 256 of them.
+const EVENTS_A_STUB_BYTE: u64 = 8;
+
+/// How many footers are read to estimate [`KeyedShare`].
+const SAMPLES_MAX: usize = 16;
+
+/// How many of some records are stored with keys and leaf hashes. Neither the manifest nor a leader's list says that.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyedShare {
+    keyless: u64,
+    records: u64,
 }
 
-/// About the size of an entry's segment on a node: the object leaves out the leaf hashes.
-#[must_use]
-pub const fn file_bytes_of(entry: &Entry) -> u64 {
-    entry.object.bytes.saturating_add(stub_bytes_min(entry.end_seq.0.saturating_sub(entry.first_seq.0)))
-}
+impl KeyedShare {
+    /// The places among `segments` to sample, evenly spread.
+    pub fn places(segments: usize) -> impl Iterator<Item = usize> {
+        let samples = segments.min(SAMPLES_MAX);
+        (0..samples).map(move |nth| (2 * nth + 1) * segments / (2 * samples))
+    }
 
-/// As [`file_bytes_of`], with room for the key table. Were later files larger than thought, newer segments would become
-/// stubs while older ones are files.
-#[must_use]
-pub const fn ample_file_bytes_of(entry: &Entry) -> u64 {
-    const KEY_BYTES_A_RECORD: u64 = 32;
-    let records = entry.end_seq.0.saturating_sub(entry.first_seq.0);
-    file_bytes_of(entry).saturating_add(records.saturating_mul(KEY_BYTES_A_RECORD))
+    /// Counts a segment. Without any, all records are taken to be keyed.
+    pub const fn add(&mut self, records: u64, keyless: u32) {
+        self.records += records;
+        self.keyless += keyless as u64;
+    }
+
+    fn keyed(self, records: u64) -> u64 {
+        records
+            - (u128::from(records) * u128::from(self.keyless)).checked_div(self.records.into()).unwrap_or(0)
+                as u64
+    }
+
+    /// The size that the stubs of so many records have at least.
+    #[must_use]
+    pub fn stub_bytes_min(self, records: u64) -> u64 {
+        let keyed = self.keyed(records);
+        keyed.saturating_mul(STUB_BYTES_A_RECORD_MIN).saturating_add((records - keyed) / EVENTS_A_STUB_BYTE)
+    }
+
+    /// About the size of an entry's segment on a node: the object leaves out the leaf hashes.
+    #[must_use]
+    pub fn file_bytes_of(self, entry: &Entry) -> u64 {
+        entry
+            .object
+            .bytes
+            .saturating_add(self.stub_bytes_min(entry.end_seq.0.saturating_sub(entry.first_seq.0)))
+    }
+
+    /// As [`KeyedShare::file_bytes_of`], with room for the key table. Were later files larger than thought, newer segments
+    /// would become stubs while older ones are files.
+    #[must_use]
+    pub fn ample_file_bytes_of(self, entry: &Entry) -> u64 {
+        const KEY_BYTES_A_RECORD: u64 = 32;
+        let keyed = self.keyed(entry.end_seq.0.saturating_sub(entry.first_seq.0));
+        self.file_bytes_of(entry).saturating_add(keyed.saturating_mul(KEY_BYTES_A_RECORD))
+    }
 }
 
 /// The segments that are to arrive, oldest first.
@@ -63,12 +100,12 @@ impl Room {
         }
     }
 
-    /// What they need, before any has arrived, if the first `cold` of them, which hold `records`, can be stubs.
+    /// What they need, before any has arrived, if the first `cold` of them, can be stubs of `stub_bytes` together.
     #[must_use]
-    pub fn need(&self, cold: usize, records: u64) -> Need {
+    pub fn need(&self, cold: usize, stub_bytes: u64) -> Need {
         let whole = u64::try_from(self.total).unwrap_or(u64::MAX);
         let files = self.sizes.iter().skip(cold);
-        let floor = files.fold(stub_bytes_min(records), |sum, bytes| sum.saturating_add(*bytes)).min(whole);
+        let floor = files.fold(stub_bytes, |sum, bytes| sum.saturating_add(*bytes)).min(whole);
         Need { bytes: self.bound.map_or(whole, |bound| bound.clamp(floor, whole)), floor }
     }
 }
@@ -129,12 +166,22 @@ mod tests {
 
     #[test]
     fn the_need_is_the_bound_between_all_stubs_and_all_files() {
-        let need = |bound| Room::new(vec![100; 5], bound).need(4, 2);
+        let need = |bound| Room::new(vec![100; 5], bound).need(4, KeyedShare::default().stub_bytes_min(2));
         assert_eq!(need(None), Need { bytes: 500, floor: 166 });
         assert_eq!([1, 300, 900].map(|bound| need(Some(bound)).bytes), [166, 300, 500]);
         assert_eq!(Room::new(vec![u64::MAX; 2], Some(1)).need(0, u64::MAX).bytes, u64::MAX);
         let said = |free| need(None).check(free, "keep stubs").unwrap_err().to_string();
         assert!(said(166).contains("keep stubs") && said(165).contains("even as stubs"));
         need(None).check(500, "").unwrap();
+    }
+
+    #[test]
+    fn stubs_of_events_are_estimated_by_the_sampled_share() {
+        let mut share = KeyedShare::default();
+        share.add(100, 100);
+        assert_eq!(share.stub_bytes_min(8_000), 1_000);
+        share.add(100, 0);
+        assert_eq!(share.stub_bytes_min(8_000), 4_000 * 33 + 500);
+        assert!(KeyedShare::places(3).eq(0..3) && KeyedShare::places(320).eq((10..320).step_by(20)));
     }
 }

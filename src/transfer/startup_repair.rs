@@ -31,7 +31,6 @@ use crate::{
     cluster::peer::Peer,
     env::{ANYBODY, Io, Network, OpenMode},
     error::{Code, Error, Result},
-    proof::Hash,
     raft::members_in,
     runtime::{HEAVY_BYTES, without_blocking_others},
     sealed::{ExistingSegments, Sealed, SealedOptions},
@@ -176,15 +175,7 @@ impl StartupRepair<'_> {
         let path = self.dir.join(file_name(id));
         let mut chain = Chain::new();
         if let Some(before) = id.0.checked_sub(1).map(SegmentId) {
-            let before = self.open(before)?;
-            let before = before.summary();
-            chain = Chain {
-                segments: id.0,
-                end_seq: before.end_seq,
-                root: Hash(before.root_after),
-                last_log: Some(before.last_log),
-                last_timestamp_ms: before.last_timestamp_ms,
-            };
+            chain = Chain::behind([self.open(before)?.summary()]);
         }
         chain.follow(found, &path)?;
         // A start may have to begin from it.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                           sealed                          │ not sealed yet (`Edge`)
-//! leaf hashes               in segments                     │ in memory
+//! leaf hashes               in segments, or from events     │ in memory
 //! subtrees of 256           in segments                     │ in memory
 //! subtrees of 65,536        in memory: 512 bytes for every million records
 //! any other hash            from at most 256 of the next level below
@@ -143,7 +143,8 @@ impl Tree {
     /// The root of the tree of the first `size` records.
     ///
     /// # Errors
-    /// [`Code::Malformed`] when it has never had that size; [`Code::Io`], [`Code::Corrupt`] of a segment.
+    /// [`Code::Malformed`] when it has never had that size; [`Code::Io`], [`Code::Corrupt`] of a segment;
+    /// [`Error::cold`] for a size among events that are only in the archive, never for a segment's end.
     pub fn root_at(&self, size: Seq) -> Result<Hash> {
         self.check_size(size)?;
         root(&self.at(size), size.0)
@@ -176,7 +177,7 @@ impl Tree {
                 break;
             }
             drop(edge);
-            let segment = self.sealed.segment_of(Seq(at)).ok_or_else(|| self.missing())?;
+            let segment = self.sealed.open_at(Seq(at))?.ok_or_else(|| self.missing())?;
             let end = segment.summary().end_seq.0.min(to);
             hashes.extend(split(&segment.leaf_hashes(Seq(at)..Seq(end))?));
             at = end;
@@ -196,7 +197,7 @@ impl Tree {
             drop(edge);
             // A subtree is in the segment that its last leaf is in.
             let segment =
-                self.sealed.segment_of(Seq((at + 1) * SUBTREE_LEAVES - 1)).ok_or_else(|| self.missing())?;
+                self.sealed.open_at(Seq((at + 1) * SUBTREE_LEAVES - 1))?.ok_or_else(|| self.missing())?;
             let (first, end) = (segment.summary().head.first_seq.0, segment.summary().end_seq.0);
             let (first, end) = (first / SUBTREE_LEAVES, (end / SUBTREE_LEAVES).min(to));
             let here = split(&segment.subtrees()?);

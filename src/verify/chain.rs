@@ -57,14 +57,25 @@ impl Chain {
                 ),
             )
         })?;
-        self.segments += 1;
+        self.pass(next);
+        Ok(())
+    }
+
+    /// The chain behind segments that are known to follow each other.
+    pub(crate) fn behind<'a>(segments: impl IntoIterator<Item = &'a SegmentSummary>) -> Self {
+        let mut chain = Self::new();
+        segments.into_iter().for_each(|segment| chain.pass(segment));
+        chain
+    }
+
+    fn pass(&mut self, next: &SegmentSummary) {
+        self.segments = next.id().0 + 1;
         self.end_seq = next.end_seq;
         self.root = Hash(next.root_after);
         self.last_log = Some(next.last_log);
         if next.records() > 0 {
             self.last_timestamp_ms = next.last_timestamp_ms;
         }
-        Ok(())
     }
 
     /// What is wrong with the next segment, and where its header says it.

@@ -28,8 +28,11 @@ use super::{
 use crate::{
     env::Io,
     error::{Code, Error, Result},
-    proof::{Hash, ProofError, checkpoint::Checkpoint, key::VerifierKey, link::Link, note},
-    segment::{BlockCache, Segment},
+    proof::{
+        Hash, ProofError, checkpoint::Checkpoint, frontier::Frontier, growth::Growth, key::VerifierKey,
+        link::Link, note,
+    },
+    segment::{BlockCache, SUBTREE_LEAVES, Segment},
     types::{LogId, Seq, TimestampMs},
 };
 
@@ -353,6 +356,14 @@ impl Plan {
             return Err(Error::new(Code::Corrupt, what));
         }
         let mut roots = Roots::new(&summary.frontier_before, summary.end_seq.0, sizes);
+        if segment.has_streams() && segment.stub().is_some() {
+            segment.verify(|_| ())?;
+            progress.add(summary.records());
+            let within =
+                sizes.iter().filter(|size| (summary.head.first_seq.0 + 1..summary.end_seq.0).contains(size));
+            let roots = within.map(|size| Ok((*size, root_in_stub(&segment, *size)?)));
+            return Ok((roots.collect::<Result<_>>()?, Links::new()));
+        }
         let mut untold = 0;
         segment.verify(|leaf_hash| {
             roots.leaf(leaf_hash);
@@ -373,6 +384,32 @@ impl Plan {
     pub fn segment(&self, number: u64) -> Result<Segment> {
         self.listing.open(&*self.io, number, Arc::clone(&self.cache))
     }
+}
+
+/// The root at a size within a verified stub of version 2, which has no leaf hashes of events before its last tile.
+fn root_in_stub(stub: &Segment, size: u64) -> Result<Hash> {
+    let (summary, tile) = (stub.summary(), size / SUBTREE_LEAVES);
+    let before = Frontier::decode(&summary.frontier_before)?;
+    let mut tree = Growth::from_frontier(&before);
+    let tiles = (tile - before.size() / SUBTREE_LEAVES) as usize;
+    stub.subtrees()?
+        .as_chunks()
+        .0
+        .iter()
+        .take(tiles)
+        .for_each(|root| tree.append_tile(Hash(*root), |_, _| ()));
+    // The tail has been verified. The leaf hashes of keyed records before it cannot be, without the events between them.
+    if tree.size() < size && tile < summary.end_seq.0 / SUBTREE_LEAVES {
+        let what = format!(
+            "a checkpoint of {size} records cannot be checked here: it ends among events of {}, which are only in the archive; \
+             give it to `scribe verify --archive`",
+            stub.path().display()
+        );
+        return Err(Error::new(Code::Unavailable, what));
+    }
+    let leaves = stub.leaf_hashes(Seq(tree.size())..Seq(size))?;
+    leaves.as_chunks().0.iter().for_each(|leaf| tree.append(Hash(*leaf), |_, _| ()));
+    Ok(tree.root())
 }
 
 impl fmt::Debug for Plan {

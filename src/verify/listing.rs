@@ -11,7 +11,7 @@ use std::{
 };
 
 use crate::{
-    data_dir::files::{IDENTITY_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR, WAL_DIR},
+    data_dir::files::{CATALOG_FILE, IDENTITY_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR, WAL_DIR},
     env::{Io, OpenMode},
     error::{Code, Error, Result},
     segment::{BlockCache, Segment, file_name, is_unfinished, parse_name, parse_stub_name, stub_name},
@@ -26,6 +26,10 @@ pub const CHECKPOINT_FILE: &str = "checkpoint";
 
 /// Locked in a copy while it is brought up to date.
 pub const COPY_LOCK_FILE: &str = "copy.lock";
+
+/// Marks a copy that has segments of version 2. An older `scribe backup` would take those for damaged and remove them; it
+/// refuses a directory with a name that it does not know.
+pub(crate) const COPY_VERSION_FILE: &str = "needs-segment-version-2";
 
 /// The write-ahead log of a data directory, from outside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -113,7 +117,7 @@ impl Listing {
                 // Names come sorted, and numbers have one width.
                 Some(_) => return Err(missing(&segments_dir, SegmentId(segments), &name)),
                 None if is_unfinished(&name) => unfinished.push(name),
-                None if name == COPY_LOCK_FILE => {}
+                None if [COPY_LOCK_FILE, COPY_VERSION_FILE, CATALOG_FILE].contains(&name.as_str()) => {}
                 None if name == CHECKPOINT_FILE => checkpoint = Some(segments_dir.join(name)),
                 None => stray.push(name),
             }

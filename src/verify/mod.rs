@@ -46,3 +46,4 @@ pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_eviden
 pub use visit::{CosignedCheckpoint, Distrust, Visit};
 
 pub use crate::data_dir::files::RESTORING_FILE;
+pub(crate) use listing::COPY_VERSION_FILE;

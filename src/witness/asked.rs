@@ -17,8 +17,9 @@ use crate::{
         note::{Note, NoteSignature},
         submission::Submission,
     },
-    read::Proofs,
+    read::{Proofs, retry_after_repair},
     runtime::{HEAVY_BYTES, without_blocking_others},
+    transfer::repair::Repairs,
     tree::{Cosigned, Signed},
     types::Seq,
 };
@@ -113,6 +114,7 @@ impl Asked {
         &self,
         signed: &Signed,
         proofs: &Proofs,
+        repairs: &Repairs,
     ) -> std::result::Result<NoteSignature, Trouble> {
         let wrong = |why: String| Trouble::new(Kind::Wrong, why);
         let note = Note::parse(signed.note.as_bytes()).map_err(|error| wrong(error.to_string()))?;
@@ -128,8 +130,10 @@ impl Asked {
                 self.known.lock().size = 0;
                 return Err(Trouble::new(Kind::Ahead, why));
             }
-            let proof =
-                without_blocking_others(HEAVY_BYTES, || proofs.consistency(Seq(old_size), signed.size));
+            // A witness that was away for long may have stopped among events that are only in the archive.
+            let prove =
+                || without_blocking_others(HEAVY_BYTES, || proofs.consistency(Seq(old_size), signed.size));
+            let proof = retry_after_repair(Some(repairs), || std::future::ready(prove())).await;
             // The tree is this member's own: whatever is wrong with it is told elsewhere.
             let proof =
                 proof.map_err(|error| Trouble::new(Kind::Away, format!("no proof for it: {error}")))?.hashes;

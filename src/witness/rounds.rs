@@ -23,6 +23,7 @@ use crate::{
     proof::note::{Note, NoteSignature},
     raft::Consensus,
     read::Proofs,
+    transfer::repair::Repairs,
     tree::{ShowCheckpoint, Signed},
 };
 
@@ -49,6 +50,7 @@ pub async fn have_cosigned(
     witnesses: Arc<Witnesses>,
     consensus: Consensus,
     proofs: Proofs,
+    repairs: Repairs,
     shown: ShowCheckpoint,
     renews: bool,
 ) {
@@ -56,7 +58,7 @@ pub async fn have_cosigned(
     let ask = witnesses.all.iter().map(|witness| {
         let (rounds, proofs, shown) = (begun.subscribe(), &proofs, &shown);
         let add = |signed: &Signed, line| add_line(&witnesses, shown, signed, line);
-        ask(witness, rounds, proofs, add)
+        ask(witness, rounds, proofs, &repairs, add)
     });
     join(begin_rounds(&consensus, &shown, &begun, renews), join_all(ask)).await;
 }
@@ -94,6 +96,7 @@ async fn ask(
     witness: &Asked,
     mut rounds: watch::Receiver<Round>,
     proofs: &Proofs,
+    repairs: &Repairs,
     add: impl Fn(&Signed, NoteSignature),
 ) {
     loop {
@@ -103,7 +106,7 @@ async fn ask(
             }
             continue;
         };
-        let outcome = witness.cosign(&signed, proofs).await.map(|line| add(&signed, line));
+        let outcome = witness.cosign(&signed, proofs, repairs).await.map(|line| add(&signed, line));
         match witness.note(outcome) {
             0 if rounds.changed().await.is_err() => return,
             0 => {}

@@ -2,6 +2,7 @@
 //! The `make*` scripts say how the data was written.
 
 mod access;
+mod events;
 mod grpc;
 mod library;
 mod stored;

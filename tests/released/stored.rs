@@ -57,7 +57,7 @@ fn reads_and_writes(node: &Node) {
     takes_events(node, &[]);
 }
 
-/// Events need a feature level that no release had, and that the leader raises by itself.
+/// Events need a feature level that the first releases lacked, and that the leader raises by itself.
 #[track_caller]
 pub fn takes_events(node: &Node, headers: &[(&str, &str)]) {
     let send = || node.call("POST", "/api/v1/events/upgraded", headers, b"one\ntwo\n");
@@ -68,7 +68,7 @@ pub fn takes_events(node: &Node, headers: &[(&str, &str)]) {
 }
 
 #[track_caller]
-fn scribe(arguments: &[&str]) -> String {
+pub fn scribe(arguments: &[&str]) -> String {
     let output = programs::scribe().args(arguments).output().unwrap();
     let said = [output.stdout, output.stderr].concat();
     let said = String::from_utf8_lossy(&said).into_owned();
@@ -76,7 +76,7 @@ fn scribe(arguments: &[&str]) -> String {
     said
 }
 
-fn text(path: &Path) -> &str {
+pub fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
 

@@ -16,6 +16,7 @@ use scribe_ledger::{
     env::Io,
     env::{Clock, Env, Rng, real::NoPeers},
     error::Code,
+    events::StreamName,
     node::{Bootstrap, Ended, Node},
     pipeline::message::Written,
     proof::{Hash, frontier::Frontier},
@@ -24,7 +25,7 @@ use scribe_ledger::{
     runtime::Tasks,
     segment::{BlockCache, Segment},
     sim::{self, Failure, Fault, Op, SimIo, SimRng},
-    state::batch::{Condition, Draft},
+    state::batch::{Condition, Draft, EventDraft},
     types::{self, Seq},
     wal::{Driver, Sabotage, WalOptions},
 };
@@ -52,6 +53,8 @@ struct Request {
     ops: Vec<(types::Op, Vec<u8>, Vec<u8>)>,
     condition: Option<Condition>,
     idempotency_key: Option<String>,
+    /// Where the values go as events; the keys of `ops` then count for nothing.
+    stream: Option<StreamName>,
 }
 
 impl Request {
@@ -75,7 +78,15 @@ impl Request {
             }
         }
         let idempotency_key = rng.one_in(2).then(|| format!("request-{id}"));
-        Self { ops, condition, idempotency_key }
+        let stream = (condition.is_none() && rng.one_in(3))
+            .then(|| format!("stream-{}", rng.below(3)).parse().unwrap());
+        ops.retain(|(op, ..)| stream.is_none() || *op == types::Op::Put);
+        Self { ops, condition, idempotency_key, stream }
+    }
+
+    /// The key of an operation that became the record at `seq`.
+    fn key(&self, op: usize, seq: usize) -> Vec<u8> {
+        self.stream.as_ref().map_or_else(|| self.ops[op].1.clone(), |stream| stream.key(Seq(seq as u64)))
     }
 
     fn draft(&self) -> Draft {
@@ -86,6 +97,11 @@ impl Request {
                 types::Op::Delete => draft.delete(key),
             }
             .unwrap();
+        }
+        if let Some(stream) = &self.stream {
+            let mut events = EventDraft::new(stream);
+            self.ops.iter().for_each(|(.., value)| events.push(value).unwrap());
+            draft = events.finish();
         }
         if let Some(condition) = self.condition {
             draft.set_condition(condition);
@@ -356,7 +372,7 @@ impl World {
         let mut explained = BTreeSet::new();
         for (id, (request, fate)) in &history.sent {
             let places: Vec<usize> = (0..records.len())
-                .filter(|&at| records[at].value == request.ops[0].2 && records[at].key == request.ops[0].1)
+                .filter(|&at| records[at].value == request.ops[0].2 && records[at].key == request.key(0, at))
                 .collect();
             match (fate, &places[..]) {
                 (Fate::Refused(code), [at, ..]) => {
@@ -371,12 +387,21 @@ impl World {
                 _ => {}
             }
             for &first in &places {
-                for (n, (op, key, value)) in request.ops.iter().enumerate() {
+                for (n, (op, _, value)) in request.ops.iter().enumerate() {
                     let there = records.get(first + n);
-                    if there.is_none_or(|r| r.op != *op || r.key != *key || r.value != *value) {
+                    if there.is_none_or(|r| {
+                        r.op != *op || r.key != request.key(n, first + n) || r.value != *value
+                    }) {
                         return Err(format!("request {id} is torn: operation {n} is not at {}", first + n));
                     }
                     explained.insert(first + n);
+                }
+                if request.stream.is_some()
+                    && reader
+                        .newest(&request.key(0, first))
+                        .is_ok_and(|found| found.as_ref() != Some(&records[first]))
+                {
+                    return Err(format!("the event at {first} is not found by its key"));
                 }
                 let before = match first.checked_sub(1) {
                     None => Ok(None),
@@ -430,7 +455,9 @@ impl World {
         let dir = std::path::Path::new("/ledger/segments");
         let cache = Arc::new(BlockCache::new(0));
         let mut root = Hash::EMPTY_ROOT;
-        for name in self.io.list(dir).map_err(|error| error.to_string())? {
+        for name in
+            self.io.list(dir).map_err(|error| error.to_string())?.iter().filter(|name| *name != "catalog")
+        {
             let segment =
                 Segment::open(&self.io, &dir.join(name), cache.clone()).map_err(|e| e.to_string())?;
             let before = Frontier::decode(&segment.summary().frontier_before).map_err(|e| e.to_string())?;

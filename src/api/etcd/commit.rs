@@ -12,6 +12,7 @@ use crate::{
         ops::write,
     },
     error::Code,
+    events::seq_in_key,
     pipeline::message::Written,
     read::Consistency,
     state::{
@@ -134,12 +135,14 @@ impl Plain {
 /// The caller has checked the grants for deletes. Puts need more than `append` here, as in a batch of HTTP.
 async fn submit(call: &Call, room: &mut Room, txn: Txn) -> Result<Written> {
     let (mut puts, mut deletes) = (0, usize::from(!matches!(txn.action, Action::Write(_))));
+    let mut may_have_events = false;
     if let Action::Write(writes) = &txn.action {
         for write in writes {
             match write {
                 Write::Put { key, .. } | Write::Rewrite { key, .. } => {
                     call.scope.allow(Act::Write, key)?;
                     puts += 1;
+                    may_have_events |= seq_in_key(key).is_some();
                 }
                 Write::Delete(_) => deletes += 1,
                 Write::DeleteRange { live, .. } => deletes += live.len(),
@@ -147,7 +150,8 @@ async fn submit(call: &Call, room: &mut Room, txn: Txn) -> Result<Written> {
         }
     }
     require_level(call).await?;
-    let draft = txn.to_draft()?;
+    let mut draft = txn.to_draft()?;
+    draft.set_sender(may_have_events.then(|| call.scope.sender()).flatten());
     drop(txn);
     let permit = room.take_permit(draft.bytes()).await?;
     let audit =

@@ -7,6 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use parking_lot::Mutex;
 
 use super::{
     blocking::blocking,
@@ -18,7 +19,7 @@ use crate::{
     api::common::{app::App, problem::Problem},
     error::Code,
     events::StreamName,
-    read::{Caching, Consistency, LentRecord, Record, Stretch, Wanted},
+    read::{Caching, Consistency, KeptBlocks, LentRecord, Record, Stretch, Wanted},
     runtime::memory::Share,
     types::{Seq, TimestampMs},
 };
@@ -47,6 +48,8 @@ pub struct Cursor {
     stream: Option<StreamName>,
     prefix: Bytes,
     contains: Option<Arc<Finder<'static>>>,
+    /// Shared with the thread that runs a step.
+    kept: Arc<Mutex<KeptBlocks>>,
     /// The positions that are still to be looked at.
     pub left: Range<Seq>,
 }
@@ -73,7 +76,8 @@ impl Cursor {
         }
         let contains = (!contains.is_empty()).then(|| Arc::new(Finder::new(&contains).into_owned()));
         let left = start..to.unwrap_or(end).clamp(start, end);
-        let mut cursor = Self { app: Arc::clone(app), scope, stream, prefix, contains, left };
+        let mut cursor =
+            Self { app: Arc::clone(app), scope, stream, prefix, contains, kept: Arc::default(), left };
         if let Some(time) = since {
             cursor.left.start = cursor.first_since(time).await?;
         }
@@ -122,10 +126,11 @@ impl Cursor {
         self.app.guard.renew(&mut self.scope);
         let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
         let (stream, prefix, contains) = (self.stream.clone(), self.prefix.clone(), self.contains.clone());
+        let kept = Arc::clone(&self.kept);
         let read = move || {
             let wanted = stream.as_ref().map_or(Wanted::Prefix(&prefix), Wanted::Stream);
             let (mut folded, mut has_found) = (empty.clone(), false);
-            let next = reader.walk(wanted, left.clone(), Caching::Bypass, |record| {
+            let next = reader.walk(wanted, left.clone(), Caching::Bypass, &mut kept.lock(), |record| {
                 has_found = true;
                 match &contains {
                     Some(contains) if contains.find(record.value).is_none() => ControlFlow::Continue(()),

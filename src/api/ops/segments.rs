@@ -6,7 +6,8 @@ use crate::{
     api::common::json,
     archive::{Epoch, ObjectRef},
     read::Proofs,
-    segment::{Segment, StubObject},
+    sealed::ListedSegment,
+    segment::StubObject,
     types::SegmentId,
 };
 
@@ -35,7 +36,7 @@ pub(crate) struct Row {
 
 impl Row {
     fn new(
-        segment: &Segment,
+        segment: &ListedSegment,
         attested_end: SegmentId,
         archived_end: SegmentId,
         objects: &[ObjectRef],

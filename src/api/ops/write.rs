@@ -45,6 +45,9 @@ pub async fn submit(
         draft.set_idempotency_key(scope.idempotency_key(key));
         draft.set_owner(app.backend.live().ok().and_then(|live| live.owner(scope)));
     }
+    if scope.name().is_some() && draft.may_have_events() {
+        draft.set_sender(scope.sender());
+    }
     let audited = scope.begin_write(draft.keys().map(|(op, _)| op));
     let written = match timeout(app.limits.write_timeout(), permit.submit(draft)).await {
         Ok(outcome) => {

@@ -60,7 +60,7 @@ impl KeyHashes {
     }
 
     fn read_window(&mut self, state: &State, start: u64) -> Result<()> {
-        let segment = state.sealed().segment_of(Seq(start)).ok_or_else(|| {
+        let segment = state.sealed().open_at(Seq(start))?.ok_or_else(|| {
             Error::new(Code::Internal, format!("record {start} is neither in memory nor in a segment"))
         })?;
         let end = min(segment.summary().end_seq.0, start + WINDOW_RECORDS);

@@ -73,7 +73,8 @@ impl Sealed {
         let mut by_seq = decode(&file);
         by_seq.retain(|&seq, record| {
             let leaf = Leaf::of(record.op, seq, record.timestamp_ms, &record.key, &record.value);
-            self.segment_of(seq).and_then(|segment| segment.leaf_hash(seq).ok()) == Some(leaf.hash().0)
+            self.open_at(seq).ok().flatten().and_then(|segment| segment.leaf_hash(seq).ok())
+                == Some(leaf.hash().0)
         });
         self.access_records.by_seq.store(Arc::new(by_seq));
     }

@@ -73,6 +73,14 @@ impl PinnedBlock {
     pub const fn block(&self) -> ColdBlock {
         self.block
     }
+
+    /// Whether a read finds the block without this pin, in a disk cache that is no smaller than the memory for pins.
+    #[must_use]
+    pub fn is_on_disk(&self) -> bool {
+        let kept = self.cache.kept.lock();
+        kept.ring.bytes_max >> 10 >= u64::from(super::fetch::MEMORY_KIB)
+            && kept.ring.place(self.block).is_some()
+    }
 }
 
 impl fmt::Debug for PinnedBlock {

@@ -23,12 +23,10 @@ impl Sealed {
     /// [`Code::NotFound`] when there is no such segment with a file; [`Code::Io`], [`Code::DiskFull`],
     /// [`Code::Corrupt`] of either. The segment can be read as before then.
     pub fn evict(&self, id: SegmentId, packed: &Segment, object: &StubObject) -> Result<u64> {
-        let segments = self.segments();
-        let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
-        let segment = segment.filter(|segment| segment.stub().is_none());
-        let segment = segment
-            .ok_or_else(|| Error::new(Code::NotFound, format!("segment {id} has no file that could go")))?;
-        self.keep_access_records_of(segment)?;
+        let no_file = || Error::new(Code::NotFound, format!("segment {id} has no file that could go"));
+        let segment =
+            self.segment(id).filter(|segment| segment.stub().is_none()).ok_or_else(no_file)?.open()?;
+        self.keep_access_records_of(&segment)?;
         let path = self.dir.join(stub_name(id));
         let being_written = unfinished(&path);
         let doing = |what: &str| format!("{what} {}", being_written.display());

@@ -54,7 +54,7 @@ use crate::{
 const DOWNLOADS_MAX: usize = 16;
 
 /// Memory of blocks on their way and held, in KiB. A larger block has all of it for itself.
-const MEMORY_KIB: u32 = 128 << 10;
+pub(super) const MEMORY_KIB: u32 = 128 << 10;
 
 /// Bytes of an object that one download takes, unless one block is larger.
 const RUN_BYTES_MAX: u64 = 1 << 20;
@@ -258,8 +258,8 @@ fn given_up() -> Error {
 
 /// Puts a block into the run that it continues, or begins one.
 fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock) {
-    let segments = sealed.segments();
-    let Some(segment) = usize::try_from(block.segment.0).ok().and_then(|at| segments.get(at)) else { return };
+    // The read that is tried again says why a segment cannot be opened.
+    let Some(Ok(segment)) = sealed.segment(block.segment).map(|segment| segment.open()) else { return };
     // The segment's file may have come back meanwhile.
     let (Some(object), Some(place)) = (segment.stub(), segment.cold_place(block.block)) else { return };
     if let Some(run) = runs.last_mut()

@@ -16,7 +16,7 @@ use crate::types::ColdBlock;
 /// Hands out space in the cache's file; the oldest blocks make way.
 #[derive(Debug)]
 pub(super) struct Ring {
-    bytes_max: u64,
+    pub(super) bytes_max: u64,
     next: u64,
     /// How many rooms have been given.
     given: u64,

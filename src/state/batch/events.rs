@@ -5,10 +5,12 @@
 
 use std::ops::Range;
 
-use super::{Batch, BatchView, Draft};
+use bytes::Bytes;
+
+use super::{BatchView, Draft};
 use crate::{
     error::Result,
-    events::{SEQ_DIGITS, StreamName},
+    events::{SEQ_DIGITS, StreamName, seq_digits},
     types::Seq,
 };
 
@@ -72,17 +74,43 @@ impl Draft {
     }
 }
 
-impl BatchView {
-    /// A batch of just these events, with the keys of the positions from `first_seq` on.
-    pub(in crate::state) fn numbered_events(&self, ops: Range<u32>, first_seq: Seq) -> Result<Self> {
-        if ops.len() == self.len() {
-            return self.with_positions(first_seq);
+/// The keys of some events of a batch, with their positions. The entry itself is shared with the log, and stays as it is.
+#[derive(Debug)]
+pub(super) struct EventKeys {
+    first_op: usize,
+    /// Where each key begins, and where the last one ends.
+    offsets: Vec<u32>,
+    pub(super) bytes: Bytes,
+}
+
+impl EventKeys {
+    /// The keys of these events, for the positions from `first_seq` on.
+    pub(super) fn of(batch: &BatchView, ops: Range<u32>, first_seq: Seq) -> Self {
+        let first_op = ops.start as usize;
+        let mut offsets = Vec::with_capacity(ops.len() + 1);
+        let mut bytes = Vec::with_capacity(ops.len() * batch.op(first_op).key.len());
+        offsets.push(0);
+        for (seq, number) in (first_seq.0..).zip(ops) {
+            let key = batch.op(number as usize).key;
+            bytes.extend_from_slice(&key[..key.len() - SEQ_DIGITS]);
+            bytes.extend_from_slice(&seq_digits(Seq(seq)));
+            offsets.push(bytes.len() as u32);
         }
-        let (mut draft, mut part) = (Draft::new(), Batch::default());
-        for op in ops.map(|number| self.op(number as usize)) {
-            draft.put_event(op.key, op.value)?;
-        }
-        part.append(draft);
-        Self::open(part.encode(self.timestamp_ms())?)?.with_positions(first_seq)
+        Self { first_op, offsets, bytes: bytes.into() }
+    }
+
+    /// The key of one of those operations.
+    #[inline]
+    pub(super) fn key(&self, number: usize) -> &[u8] {
+        let at = number - self.first_op;
+        &self.bytes[self.offsets[at] as usize..self.offsets[at + 1] as usize]
+    }
+
+    pub(super) fn ops(&self) -> Range<usize> {
+        self.first_op..self.first_op + self.offsets.len() - 1
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.bytes.len() + size_of_val(&*self.offsets)
     }
 }

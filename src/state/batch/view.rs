@@ -1,14 +1,18 @@
 //! Reads the bytes of a batch in place.
 
+use std::{ops::Range, sync::Arc};
+
 use bytes::Bytes;
 use rkyv::rancor;
 
 use super::{
-    ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, OpCondition, OpHead, events::EVENT,
+    ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, OpCondition, OpHead,
+    events::{EVENT, EventKeys},
+    senders,
 };
 use crate::{
     error::{Code, Error, Result},
-    events::{SEQ_DIGITS, seq_digits},
+    events::SEQ_DIGITS,
     state::{entry::KIND_BATCH, prefetch::prefetch, shares::Owner},
     types::{Op, Seq, TimestampMs},
 };
@@ -23,6 +27,7 @@ pub struct BatchView {
     /// Where the heads and the blob begin in `bytes`: a prefetch must not wait for the archive's root.
     heads_at: usize,
     blob_at: usize,
+    event_keys: Option<Arc<EventKeys>>,
 }
 
 /// One operation of a [`BatchView`].
@@ -81,7 +86,7 @@ impl BatchView {
         }
         let [heads_at, blob_at] =
             [batch.ops.as_ptr().addr(), batch.blob.as_ptr().addr()].map(|at| at - bytes.as_ptr().addr());
-        Ok(Self { bytes, heads_at, blob_at })
+        Ok(Self { bytes, heads_at, blob_at, event_keys: None })
     }
 
     #[inline]
@@ -116,6 +121,11 @@ impl BatchView {
         self.bytes.len()
     }
 
+    /// Size of the entry without its table of senders.
+    pub(in crate::state) fn archive_bytes(&self) -> usize {
+        self.bytes.len() - self.heads_at
+    }
+
     /// The operation with this number; panics beyond [`BatchView::len`].
     #[must_use]
     #[inline]
@@ -127,7 +137,10 @@ impl BatchView {
         let end = value_at + u32::from(head.value_len) as usize;
         OpView {
             op: if head.op == Op::Delete as u8 { Op::Delete } else { Op::Put },
-            key: &batch.blob[key_at..value_at],
+            key: self
+                .event_keys
+                .as_ref()
+                .map_or_else(|| &batch.blob[key_at..value_at], |keys| keys.key(number)),
             value: &batch.blob[value_at..end],
         }
     }
@@ -138,15 +151,26 @@ impl BatchView {
         self.archived().ops[number as usize].mark == EVENT
     }
 
-    /// A copy of a batch of events, whose keys end in the positions from `first_seq` on.
-    pub(super) fn with_positions(&self, first_seq: Seq) -> Result<Self> {
-        let mut entry = [&[KIND_BATCH][..], &self.bytes].concat();
-        let blob = &mut entry[1 + self.blob_at..];
-        for (seq, head) in (first_seq.0..).zip(self.archived().ops.iter()) {
-            let key_end = head.offset.to_native() as usize + usize::from(head.key_len.to_native());
-            blob[key_end - SEQ_DIGITS..key_end].copy_from_slice(&seq_digits(Seq(seq)));
-        }
-        Self::open(entry.into())
+    /// A view of just these events, whose keys end in the positions from `first_seq` on. They keep their numbers.
+    pub(in crate::state) fn numbered_events(&self, ops: Range<u32>, first_seq: Seq) -> Self {
+        Self { event_keys: Some(Arc::new(EventKeys::of(self, ops, first_seq))), ..self.clone() }
+    }
+
+    /// One past the number of the last operation that this view has.
+    pub(in crate::state) fn ops_end(&self) -> usize {
+        self.event_keys.as_ref().map_or(self.len(), |keys| keys.ops().end)
+    }
+
+    /// The memory that the view takes beside its entry.
+    pub(in crate::state) fn own_bytes(&self) -> usize {
+        self.event_keys.as_ref().map_or(0, |keys| keys.memory_bytes())
+    }
+
+    /// Who sent an operation that may be an event; empty without authentication.
+    #[must_use]
+    #[inline]
+    pub fn sender(&self, number: u32) -> &[u8] {
+        senders::find(&self.bytes[..self.heads_at], number).unwrap_or_default()
     }
 
     /// Where an operation's key lies in the blob.
@@ -167,7 +191,13 @@ impl BatchView {
         }
     }
 
-    /// Shares a part of the entry that [`BatchView::op`] showed, without copying it.
+    /// Shares a key that [`BatchView::op`] showed, without copying it.
+    #[must_use]
+    pub fn share_key(&self, key: &[u8]) -> Bytes {
+        self.event_keys.as_ref().map_or(&self.bytes, |keys| &keys.bytes).slice_ref(key)
+    }
+
+    /// Shares a value that [`BatchView::op`] showed, without copying it.
     #[must_use]
     pub fn share(&self, part: &[u8]) -> Bytes {
         self.bytes.slice_ref(part)

@@ -62,7 +62,7 @@ impl Run<'_> {
             Some(txn) if self.guards_hold(&txn)? => self.act(txn)?,
             _ => None,
         };
-        let why = match effects.map(|effects| self.append_effects(effects)).transpose()? {
+        let why = match effects.map(|effects| self.append_effects(effects, number)).transpose()? {
             Some(1) => return Ok(()),
             Some(count) => Why::Expanded { count },
             None => Why::PreconditionFailed { newest: None },
@@ -161,8 +161,10 @@ impl Run<'_> {
     }
 
     /// Appends the records as a batch of their own, and gives their number.
-    fn append_effects(&mut self, Effects { draft, leases }: Effects) -> Result<u64> {
+    fn append_effects(&mut self, Effects { mut draft, leases }: Effects, txn: u32) -> Result<u64> {
         let Some(last) = (draft.len() as u32).checked_sub(1) else { return Ok(0) };
+        let sender = str::from_utf8(self.source.batch.sender(txn)).ok().filter(|sender| !sender.is_empty());
+        draft.set_sender(sender.map(str::to_owned));
         let mut batch = Batch::default();
         batch.append(draft);
         // The copy has no spare capacity, which the memtable would hold without counting it.
@@ -174,7 +176,8 @@ impl Run<'_> {
             self.view.open.notes.push(Note { seq, before: number, after: last - number, lease });
             self.leases.attach(op.key, seq, lease);
         }
-        self.record_bytes += batch.bytes() as u64;
+        // Members of an older release have no table of senders, and have to end the segment at the same record.
+        self.record_bytes += batch.archive_bytes() as u64;
         Ok(batch.len() as u64)
     }
 

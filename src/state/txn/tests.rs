@@ -420,7 +420,7 @@ fn transactions_notes_and_leases_are_those_of_the_golden_files() {
     assert_eq!(answers(&outcome, 3), [Some(0..0), Some(0..3), None]);
     replica.end_entry(true);
     replica.seal_and_restart();
-    let segment = &replica.state.sealed().segments()[0];
+    let segment = &replica.state.sealed().segments()[0].open().unwrap();
     let mut bytes = vec![0; segment.summary().file_bytes as usize];
     let file = replica.state.sealed().io().open(segment.path(), crate::env::OpenMode::Read).unwrap();
     file.read_at(&mut bytes, 0).unwrap();

@@ -45,7 +45,9 @@ fn restore_within(store: Arc<dyn Store>, disk: &SimIo, ledger: &Ledger, bound: u
     let key = ledger.signer.verifier_key().clone();
     let notes = [Note::read(name, note, &[key]).unwrap()];
     let restore = Restore::begin(&env, Path::new(DATA), 3, Origin::of_archive(&archived)?)?;
-    restore.within(archived.entries(), bound).check(restore.available_bytes()?, "keep stubs")?;
+    restore
+        .within(archived.entries(), Default::default(), bound)
+        .check(restore.available_bytes()?, "keep stubs")?;
     let report = archived.verify(runtime.handle(), &notes, 2, &Progress::default(), &restore)?;
     let config = WalConfig { file_bytes: 64 << 10, disk_free_bytes_min: 0, ..WalConfig::default() };
     let options = WalOptions::new(config, Driver::Task);

@@ -173,6 +173,7 @@ fn what_has_left_reads_back_however_it_was_packed() {
                 assert_eq!((sealed.sizes().cold_segments, sealed.sizes().segments), (3, 4));
                 for (original, segment) in archived.ledger.segments.iter().zip(sealed.segments().iter()) {
                     let range = original.summary().head.first_seq..original.summary().end_seq;
+                    let segment = segment.open().unwrap();
                     // What stays needs no archive.
                     assert_eq!(
                         segment.leaf_hashes(range.clone()).unwrap(),
@@ -208,7 +209,7 @@ fn a_range_asks_for_what_comes_next_and_a_history_for_all_of_it() {
         for id in 0..2 {
             archived.evict(&sealed, id).await.unwrap();
         }
-        let segment = sealed.segments()[0].clone();
+        let segment = sealed.segments()[0].open().unwrap();
         let error = segment.records(Seq(0)..Seq(2_000)).next().unwrap().unwrap_err();
         assert!(
             error.code() == Code::Unavailable && error.cold_blocks().len() > 3,
@@ -400,7 +401,7 @@ fn the_file_that_has_left_can_be_had_in_any_parts() {
                         let range = at..end.min(at + step);
                         let mut held = Vec::new();
                         file.extend_from_slice(&loop {
-                            match segment.file_part(range.clone()) {
+                            match segment.open().unwrap().file_part(range.clone()) {
                                 Err(error) if held.is_empty() && is_cold => {
                                     held.push(thaw.fetch_blocks(error.cold_blocks()).await.unwrap());
                                 }
@@ -411,10 +412,13 @@ fn the_file_that_has_left_can_be_had_in_any_parts() {
                     }
                     assert!(file == whole, "segment {id} in parts of {step}");
                 }
-                assert_eq!(segment.file_part(3..3).unwrap(), "");
+                assert_eq!(segment.open().unwrap().file_part(3..3).unwrap(), "");
                 let reversed = std::ops::Range { start: 5, end: 4 };
                 for outside in [0..end + 1, end + 1..end + 1, u64::MAX..u64::MAX, reversed] {
-                    assert_eq!(segment.file_part(outside).unwrap_err().code(), Code::NotFound);
+                    assert_eq!(
+                        segment.open().unwrap().file_part(outside).unwrap_err().code(),
+                        Code::NotFound
+                    );
                 }
             }
         }

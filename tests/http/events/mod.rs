@@ -3,6 +3,7 @@
 mod busy;
 mod reads;
 mod senders;
+mod stored;
 
 use serde_json::Value;
 use support::{

@@ -49,7 +49,13 @@ fn archive(leader: &SimIo, count: usize) -> SimIo {
         for segment in open(leader).unwrap().segments().iter().take(count) {
             let pack = || {
                 let path = Path::new("/staged.pack");
-                Staged::pack(Arc::new(SimIo::new(6)), segment, packing(true, 0), Epoch::FIRST, path)
+                Staged::pack(
+                    Arc::new(SimIo::new(6)),
+                    &segment.open().unwrap(),
+                    packing(true, 0),
+                    Epoch::FIRST,
+                    path,
+                )
             };
             manifest.add(&mut tip, segment.summary(), &[], pack).await.unwrap();
         }
@@ -183,7 +189,7 @@ fn marked(count: usize) -> (SimIo, SimIo) {
 /// The digest of each segment on a disk, verified, and whether it is a stub.
 fn kept(disk: &SimIo) -> Vec<([u8; 32], bool)> {
     let segments = open(disk).unwrap().segments();
-    segments.iter().for_each(|segment| segment.verify(|_| ()).unwrap());
+    segments.iter().for_each(|segment| segment.open().unwrap().verify(|_| ()).unwrap());
     segments.iter().map(|segment| (segment.summary().digest, segment.stub().is_some())).collect()
 }
 

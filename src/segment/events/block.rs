@@ -1,0 +1,177 @@
+//! A block of keyless events. Pure: no I/O.
+//!
+//! ```text
+//! | runs | counts[] | time deltas[] | ranks[] | low bytes of the lengths | high bytes | values |
+//!   └─────────────── LEB128 ────────────────┘
+//! ```
+//!
+//! A run is events with one time at consecutive positions. Its delta, zigzag-encoded, is to the time of the run before, or to
+//! zero. Its rank is the distance of its first event from the segment's first position of that millisecond. Lengths above
+//! [`INLINE_VALUE_BYTES_MAX`] are refused; 0xFFFE and 0xFFFF are reserved for values that have expired.
+
+use bytes::Bytes;
+
+use super::{put_varint, take_varint, take_varints};
+use crate::{segment::INLINE_VALUE_BYTES_MAX, types::TimestampMs};
+
+/// The most bytes of a block, as [`BlockBuilder::bytes`] counts. Audit events take twice the disk in blocks of 16 KiB.
+pub const EVENT_BLOCK_BYTES: usize = 256 << 10;
+
+const LENGTH_BYTES: usize = 2;
+
+/// What a run counts as. Most take three bytes.
+const RUN_BYTES: usize = 4;
+
+#[derive(Clone, Copy, Debug)]
+struct TimeRun {
+    count: u32,
+    timestamp_ms: TimestampMs,
+    rank: u32,
+}
+
+/// A block that is being filled.
+#[derive(Debug, Default)]
+pub(super) struct BlockBuilder<'a> {
+    runs: Vec<TimeRun>,
+    values: Vec<&'a [u8]>,
+    bytes: usize,
+}
+
+impl<'a> BlockBuilder<'a> {
+    /// About its encoded size.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) const fn has_room(&self, value: &[u8]) -> bool {
+        self.bytes + value.len() + LENGTH_BYTES + RUN_BYTES <= EVENT_BLOCK_BYTES
+    }
+
+    pub(super) fn push(&mut self, timestamp_ms: TimestampMs, rank: u32, value: &'a [u8]) {
+        match self.runs.last_mut() {
+            Some(run) if run.timestamp_ms == timestamp_ms && run.rank + run.count == rank => run.count += 1,
+            _ => {
+                self.runs.push(TimeRun { count: 1, timestamp_ms, rank });
+                self.bytes += RUN_BYTES;
+            }
+        }
+        self.values.push(value);
+        self.bytes += value.len() + LENGTH_BYTES;
+    }
+
+    /// The number of its events and its bytes. The builder is empty afterwards.
+    pub(super) fn take(&mut self) -> (u32, Vec<u8>) {
+        let mut out = Vec::with_capacity(self.bytes + 32);
+        put_varint(&mut out, self.runs.len() as u64);
+        self.runs.iter().for_each(|run| put_varint(&mut out, run.count));
+        let mut before = 0;
+        for run in &self.runs {
+            let delta = run.timestamp_ms.wrapping_sub(before).cast_signed();
+            put_varint(&mut out, ((delta << 1) ^ (delta >> 63)).cast_unsigned());
+            before = run.timestamp_ms;
+        }
+        self.runs.iter().for_each(|run| put_varint(&mut out, run.rank));
+        out.extend(self.values.iter().map(|value| value.len() as u8));
+        out.extend(self.values.iter().map(|value| (value.len() >> 8) as u8));
+        self.values.iter().for_each(|value| out.extend_from_slice(value));
+        let events = self.values.len() as u32;
+        self.runs.clear();
+        self.values.clear();
+        self.bytes = 0;
+        (events, out)
+    }
+}
+
+/// A block that was checked, and can be read at any slot.
+#[derive(Debug)]
+pub struct EventBlock {
+    bytes: Bytes,
+    /// Where each value begins, and where the last one ends.
+    offsets: Box<[u32]>,
+    /// The first slot and the time of each run.
+    times: Box<[(u32, TimestampMs)]>,
+}
+
+impl EventBlock {
+    /// Reads a block that should have this many events.
+    pub fn decode(bytes: Bytes, events: usize) -> Result<Self, &'static str> {
+        Self::read(bytes, events).ok_or("a block does not hold the events that the directory says")
+    }
+
+    fn read(bytes: Bytes, events: usize) -> Option<Self> {
+        let rest = &mut &bytes[..];
+        let runs = take_varint(rest)?;
+        let (counts, deltas) = (take_varints::<u32>(rest, runs)?, take_varints::<u64>(rest, runs)?);
+        take_varints::<u32>(rest, runs)?;
+        let (mut times, mut slot, mut time) = (Vec::with_capacity(runs), 0u32, 0u64);
+        for (count, delta) in counts.into_iter().zip(deltas) {
+            time = time.wrapping_add((delta >> 1) ^ (delta & 1).wrapping_neg());
+            times.push((slot, time));
+            slot = slot.checked_add(count).filter(|_| count > 0)?;
+        }
+        let (low, rest) = rest.split_at_checked(events)?;
+        let (high, values) = rest.split_at_checked(events)?;
+        let mut offsets = Vec::with_capacity(events + 1);
+        let mut end = bytes.len() - values.len();
+        offsets.push(end as u32);
+        for (low, high) in low.iter().zip(high) {
+            let length = usize::from(u16::from_le_bytes([*low, *high]));
+            if length > INLINE_VALUE_BYTES_MAX {
+                return None;
+            }
+            end += length;
+            offsets.push(end as u32);
+        }
+        let fits = slot as usize == events && end == bytes.len();
+        fits.then(|| Self { bytes, offsets: offsets.into(), times: times.into() })
+    }
+
+    /// The time and value at a slot below the number of its events.
+    #[inline]
+    pub fn event(&self, slot: u32) -> (TimestampMs, &[u8]) {
+        let run = self.times.partition_point(|(first, _)| *first <= slot) - 1;
+        let (from, to) = (self.offsets[slot as usize], self.offsets[slot as usize + 1]);
+        (self.times[run].1, &self.bytes[from as usize..to as usize])
+    }
+
+    /// A value of [`EventBlock::event`] without a copy.
+    pub fn share(&self, value: &[u8]) -> Bytes {
+        self.bytes.slice_ref(value)
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.bytes.len() + size_of_val(&*self.offsets) + size_of_val(&*self.times)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn events_come_back_with_their_times(
+            events in prop::collection::vec(
+                (prop_oneof![0u64..3, any::<u64>()], 0u32..4, prop::collection::vec(any::<u8>(), 0..300)), 1..40,
+            ),
+        ) {
+            let mut builder = BlockBuilder::default();
+            events.iter().for_each(|(time, rank, value)| builder.push(*time, *rank, value));
+            let (count, bytes) = builder.take();
+            prop_assert!(EventBlock::decode(bytes.clone().into(), count as usize + 1).is_err());
+            let block = EventBlock::decode(bytes.into(), count as usize).unwrap();
+            for (slot, (time, _, value)) in (0..).zip(&events) {
+                prop_assert_eq!(block.event(slot), (*time, &value[..]));
+            }
+        }
+
+        #[test]
+        fn any_bytes_are_read_or_refused(bytes in prop::collection::vec(0u8..4, 0..24), events in 1usize..4) {
+            if let Ok(block) = EventBlock::decode(bytes.into(), events) {
+                prop_assert!((0..events as u32).all(|slot| block.event(slot).1.len() < 24));
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Checks that the blocks of version 2 are exactly those that a writer makes of the segment's records.
+
+use std::{collections::VecDeque, ops::Range};
+
+use super::{EventEncoder, Senders, encoder::Encoded};
+use crate::{
+    error::Result,
+    segment::{LEAF_HASH_BYTES, Segment, block_index::Block},
+    types::{Op, TimestampMs},
+};
+
+const OTHER_BLOCKS: &str = "events, runs, senders or streams are not those of the records";
+
+/// The check of one segment.
+pub struct EventCheck<'a> {
+    segment: &'a Segment,
+    encoder: EventEncoder,
+    /// The directory's blocks of version 2 that the encoder has not made yet.
+    expected: VecDeque<Block>,
+    /// Of the current stripe, with its numbers.
+    senders: (Senders, Range<u32>),
+}
+
+impl<'a> EventCheck<'a> {
+    pub(in crate::segment) fn new(segment: &'a Segment, entries: &[Block]) -> Result<Self> {
+        let (mut prefixes, mut next) = (Vec::new(), segment.stream_numbered(1)?);
+        while let Some(part) = next {
+            next = segment.stream_after(&part)?;
+            prefixes.push(part.prefix);
+        }
+        if !prefixes.is_sorted_by(|a, b| a < b) {
+            return Err(
+                segment.corrupt_block(segment.directory.streams.start, "the streams are out of order")
+            );
+        }
+        Ok(Self {
+            segment,
+            encoder: EventEncoder::new(segment.summary().head.first_seq, prefixes.into_iter()),
+            expected: entries.iter().filter(|block| block.kind.is_of_streams()).copied().collect(),
+            senders: segment.senders(0)?,
+        })
+    }
+
+    /// Compares the blocks that are complete, and loads the senders of the run that begins with this record.
+    pub fn prepare(&mut self, number: u32) -> Result<()> {
+        compare(self.segment, &mut self.expected, self.encoder.ready.drain(..))?;
+        if !self.senders.1.contains(&number) {
+            self.senders = self.segment.senders(number)?;
+        }
+        Ok(())
+    }
+
+    /// As [`EventEncoder::push`], for the record with this number in the prepared run.
+    pub fn push(
+        &mut self,
+        number: u32,
+        head: (Op, TimestampMs, &[u8]),
+        value: (usize, &[u8]),
+        leaf_hash: &[u8; LEAF_HASH_BYTES],
+    ) -> Result<(), &'static str> {
+        let (senders, numbers) = &self.senders;
+        self.encoder.push(head, value, leaf_hash, senders.at(number - numbers.start)).map(drop)
+    }
+
+    pub fn finish(mut self) -> Result<()> {
+        let segment = self.segment;
+        let rest = self
+            .encoder
+            .finish()
+            .map_err(|what| segment.corrupt_block(segment.directory.streams.start, what))?;
+        compare(segment, &mut self.expected, rest.into_iter())?;
+        self.expected.front().map_or(Ok(()), |at| Err(segment.corrupt(at.offset, OTHER_BLOCKS)))
+    }
+}
+
+fn compare(
+    segment: &Segment,
+    expected: &mut VecDeque<Block>,
+    made: impl Iterator<Item = Encoded>,
+) -> Result<()> {
+    for (kind, first, bytes) in made {
+        let at = expected.pop_front().ok_or_else(|| segment.no_block())?;
+        if (at.kind, at.first) != (kind, first) || !at.is(&bytes) {
+            return Err(segment.corrupt(at.offset, OTHER_BLOCKS));
+        }
+    }
+    Ok(())
+}
