@@ -127,7 +127,7 @@ fn imports_point_down() {
     for file in source_files(&src()) {
         let module = module_of(&file);
         // Test modules may stand on anything.
-        if module == "lib" || file.ends_with("tests.rs") {
+        if module == "lib" || file.to_string_lossy().ends_with("tests.rs") {
             continue;
         }
         for import in imports(&fs::read_to_string(&file).unwrap()) {

@@ -170,16 +170,24 @@ impl Tier {
                 may_go: summary.records() > 0 && !self.left.contains(&summary.id()),
             }
         };
-        let mut rows: Vec<Row> = segments.iter().map(row).collect();
+        let (mut rows, mut options) = (Vec::new(), self.options);
+        for segment in segments.iter() {
+            match segment.stub() {
+                Some(_) => {
+                    options.local_bytes_max = options.local_bytes_max.saturating_sub(segment.local_bytes())
+                }
+                None => rows.push(row(segment)),
+            }
+        }
         // Records that were written with a clock ahead of this one grow old by those behind them, or the disk would fill.
         let now_ms = clock.now_ms().max(state.last_time_ms());
         loop {
-            let id = decide(&rows, SegmentId(state.archived().end), now_ms, &self.options)?;
+            let id = decide(&rows, SegmentId(state.archived().end), now_ms, &options)?;
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
             if link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true)) {
                 return Some(id);
             }
-            rows[id.0 as usize].may_go = false;
+            rows.iter_mut().filter(|row| row.id == id).for_each(|row| row.may_go = false);
         }
     }
 

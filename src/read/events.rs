@@ -13,7 +13,7 @@ use super::{
 use crate::{
     error::{Code, Error, Result},
     events::{StreamName, seq_in_key},
-    segment::{Caching, KeptBlocks, KeyEntry, Keys, LentRecord, RecordWalk, Segment},
+    segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys},
     state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
 };
@@ -164,7 +164,7 @@ pub(super) fn positions<'a>(
 ) -> Result<impl Iterator<Item = Result<Seq>> + use<'a>> {
     let end = stream.key(range.end);
     let key_len = end.len();
-    let keys = Keys::from(segment, &stream.key(range.start), caching)?;
+    let keys = StoredKeys::from(segment, &stream.key(range.start), caching)?;
     let keys = keys.take_while(move |entry| !entry.as_ref().is_ok_and(|entry| entry.key >= end));
     Ok(keys.filter_map(move |entry| match entry {
         Ok(entry) if entry.key.len() != key_len => None,

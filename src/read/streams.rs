@@ -16,7 +16,7 @@ use crate::{
     error::Result,
     events::{StreamName, seq_in_key},
     sealed::may_have_keyed_events,
-    segment::{Caching, Keys, Segment},
+    segment::{Caching, Segment, StoredKeys},
     state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
 };
@@ -60,12 +60,12 @@ impl KnownStreams {
     }
 
     fn add_segment(&mut self, segment: &Segment) -> Result<()> {
-        let mut keys = segment.keys();
+        let mut keys = StoredKeys::new(segment);
         while let Some(entry) = keys.next().transpose()? {
             let Some(first) = own_position(segment, &entry)? else { continue };
             let Some(stream) = StreamName::of_key(&entry.key) else { continue };
             let last = last_event(segment, &stream, first)?;
-            keys = Keys::from(segment, &stream.key(last.plus(1)), Caching::Fill)?;
+            keys = StoredKeys::from(segment, &stream.key(last.plus(1)), Caching::Fill)?;
             self.note(stream, [first, last].map(|seq| Mark { seq, timestamp_ms: None }));
         }
         Ok(())

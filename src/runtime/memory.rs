@@ -23,7 +23,7 @@ use tokio::{
 
 pub use self::{
     connections::{Account, Charge},
-    heap::release_under_pressure,
+    heap::{release_now, release_under_pressure},
     values::{LARGE_VALUE_BYTES, is_metered, load_value, metered},
 };
 use super::steps::waiting;

@@ -15,7 +15,7 @@ use crate::{
     error::Result,
     index::{self, Index, IndexError, IndexOptions, Newest, Position, Row, merge},
     runtime::rest,
-    segment::{KeyEntry, Keys, Segment},
+    segment::{KeyEntry, Segment, StoredKeys},
     types::Op,
 };
 
@@ -185,13 +185,13 @@ fn ingest(sealed: &Sealed, index: &Index, waiting: &[Arc<ListedSegment>]) -> ind
 
 /// One kind of rows of one segment.
 enum Rows {
-    Keys(Keys<Arc<Segment>>),
+    Keys(StoredKeys<Arc<Segment>>),
     Streams(Box<dyn Iterator<Item = Result<Row>>>),
 }
 
 impl Rows {
     fn of_keys(segment: Arc<Segment>) -> Self {
-        Self::Keys(Keys::new(segment))
+        Self::Keys(StoredKeys::new(segment))
     }
 
     fn of_streams(segment: Arc<Segment>) -> Self {

@@ -14,7 +14,7 @@ use crate::{
     env::Io,
     error::{Code, Error, Result},
     events::seq_in_key,
-    segment::{BlockCache, Caching, KeyHash, Keys, OpenFiles, Segment, SegmentSummary, StubObject},
+    segment::{BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject},
     types::{RESERVED_KEY_PREFIX, Seq},
 };
 
@@ -50,8 +50,8 @@ impl Row {
     pub(super) fn of(segment: &Segment) -> Self {
         let summary = segment.summary();
         let has_key_from = |start: &[u8]| {
-            let first =
-                Keys::from(segment, start, Caching::Bypass).and_then(|mut keys| keys.next().transpose());
+            let first = StoredKeys::from(segment, start, Caching::Bypass)
+                .and_then(|mut keys| keys.next().transpose());
             // A table that cannot be read rules nothing out.
             first.map_or(true, |first| first.is_some_and(|first| !first.key.starts_with(RESERVED_KEY_PREFIX)))
         };
@@ -116,6 +116,12 @@ impl ListedSegment {
         self.row.flags
     }
 
+    /// Whether more than nine in ten of its records are keyless events.
+    #[must_use]
+    pub fn is_mostly_events(&self) -> bool {
+        u64::from(self.row.keyless) * 10 > self.summary().records() * 9
+    }
+
     /// See [`Segment::stub`].
     #[must_use]
     pub const fn stub(&self) -> Option<&StubObject> {
@@ -176,9 +182,9 @@ impl ListedSegment {
             return Ok(false);
         }
         if let Some(segment) = &*self.open.load() {
-            return segment.ask_filter(key.hash);
+            return segment.ask_key_table(key.hash);
         }
-        self.open()?.ask_filter(key.hash)
+        self.open()?.ask_key_table(key.hash)
     }
 
     /// Whether a keyless event may be at this position.

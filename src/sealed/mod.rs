@@ -367,7 +367,11 @@ impl Sealed {
     pub fn lend_to_hot_records(&self, spare_bytes: i64) {
         let of_tables = self.tables_bytes_max.saturating_sub(recent::held_bytes(&self.segments.load()));
         if self.hot_bytes > 0 {
-            self.hot.resize((self.hot_bytes + of_tables).saturating_add_signed(spare_bytes).max(1));
+            self.hot.resize(
+                (self.hot_bytes + of_tables)
+                    .saturating_add_signed(spare_bytes)
+                    .max(self.hot_bytes.div_ceil(16)),
+            );
         }
     }
 

@@ -6,7 +6,7 @@ use super::{Pinned, feed::row, stream_rows};
 use crate::{
     error::Result,
     index::{KeyRange, Merge, Row, merge},
-    segment::{self, AllKeys, Caching, EventKeys, KeyEntry},
+    segment::{AllKeys, Caching, EventKeys, KeyEntry, StoredKeys},
 };
 
 type Rows<'a> = Box<dyn Iterator<Item = Result<Row>> + 'a>;
@@ -29,7 +29,7 @@ impl Pinned {
     pub fn keys<'a>(&'a self, range: &KeyRange) -> Result<Keys<'a>> {
         let mut sources = self.index_rows(range);
         for segment in self.unindexed() {
-            sources.push(before_end(AllKeys::from(segment.open()?, range.first())?, range));
+            sources.push(before_end(AllKeys::from(segment.open()?, range.first(), Caching::Fill)?, range));
         }
         if self.first_with_streams < self.indexed {
             let start = range.first().to_vec();
@@ -51,8 +51,7 @@ impl Pinned {
     pub fn stored_keys<'a>(&'a self, range: &KeyRange) -> Result<Keys<'a>> {
         let mut sources = self.index_rows(range);
         for segment in self.unindexed().iter().filter(|segment| segment.summary().keys > 0) {
-            sources
-                .push(before_end(segment::Keys::from(segment.open()?, range.first(), Caching::Fill)?, range));
+            sources.push(before_end(StoredKeys::from(segment.open()?, range.first(), Caching::Fill)?, range));
         }
         merge(sources)
     }

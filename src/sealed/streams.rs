@@ -25,7 +25,7 @@ pub type StreamEnds = [(Seq, TimestampMs); 2];
 
 /// The first key behind those of the stream with this prefix.
 fn end_of_stream(prefix: &[u8]) -> Vec<u8> {
-    [prefix, b"g"].concat()
+    [&prefix[..prefix.len() - 1], &[b'/' + 1]].concat()
 }
 
 /// The streams of a segment that can have keys from `start` on.

@@ -16,7 +16,7 @@ use memchr::memmem;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zstd::{
     bulk::Compressor,
-    zstd_safe::{DCtx, find_frame_compressed_size},
+    zstd_safe::{CParameter, DCtx, find_frame_compressed_size},
 };
 
 use super::{contents::Kind, events::EVENT_BLOCK_BYTES};
@@ -57,6 +57,9 @@ const FAST_LEVEL: i32 = -1;
 
 /// For the blocks of version 2. On their size it leaves a fifth less than [`FAST_LEVEL`], for about the same CPU.
 const FAST_EVENTS_LEVEL: i32 = 1;
+
+/// That level's shortest match. One more than its default is 5 % faster on JSON, and leaves 4 % less.
+const FAST_EVENTS_MATCH_MIN: u32 = 7;
 
 /// On blocks of 16 KiB level 15 gains another 5 %, for eight times the CPU.
 const BEST_LEVEL: i32 = 9;
@@ -182,6 +185,12 @@ fn is_noise(block: &[u8]) -> bool {
 fn with_checksum(block: &[u8], level: i32, hash: &[u8; 32]) -> Option<Vec<u8>> {
     let compress = |compressor: &mut Compressor<'_>| {
         compressor.set_compression_level(level)?;
+        // Zero is the level's default.
+        compressor.set_parameter(CParameter::MinMatch(if level == FAST_EVENTS_LEVEL {
+            FAST_EVENTS_MATCH_MIN
+        } else {
+            0
+        }))?;
         compressor.compress(block)
     };
     let mut stored = match block.len() <= REUSED_BYTES_MAX {

@@ -65,7 +65,7 @@ mod writer;
 
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
-pub use events::{AllKeys, EventKeys, KeptBlocks, StreamPart};
+pub use events::{AllKeys, EventKeys, KeptBlocks, Keys, StreamPart};
 pub use filter::KeyHash;
 pub use format::SegmentHead;
 pub use names::{
@@ -75,7 +75,7 @@ pub use names::{
 pub use notes::Note;
 pub use open_files::OpenFiles;
 pub use reader::{Segment, StoredRecord};
-pub use scan::{KeyEntry, Keys, Records, Versions};
+pub use scan::{KeyEntry, Records, StoredKeys, Versions};
 pub use stub::StubObject;
 pub use walk::{LentRecord, RecordWalk};
 pub use writer::{FinishInfo, SegmentWriter};

@@ -17,8 +17,8 @@ use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 
 use super::{
-    AllKeys, BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeptBlocks, LEAF_HASH_BYTES, SUBTREE_LEAVES,
-    SegmentHead, SegmentSummary, Version,
+    BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeptBlocks, Keys, LEAF_HASH_BYTES, SUBTREE_LEAVES, SegmentHead,
+    SegmentSummary, Version,
     block_index::{Block, BlockIndex},
     cache::{BlockKey, Part},
     codec::Codec,
@@ -31,7 +31,7 @@ use super::{
     names::{file_name, parse_name, parse_stub_name, stub_name},
     notes,
     record_block::{RecordBlockView, Row, ValuePlace},
-    scan::{Keys, Records, Versions},
+    scan::{Records, Versions},
     stub::StubObject,
     tables::Tables,
 };
@@ -336,19 +336,26 @@ impl Segment {
         self.versions(key, before).next().transpose()
     }
 
-    /// The keys of the key table in byte order, each with its newest version there. Goes around the cache: a run that is
-    /// merged into the index is read once.
+    /// All keys in byte order, each with its newest version here. Reads the key table around the cache.
     #[must_use]
-    pub fn keys(&self) -> Keys<&Self> {
+    pub fn keys(&self) -> Keys<'_> {
         Keys::new(self)
     }
 
-    /// All keys in byte order from `start` on, those of keyless events included, each with its newest version here.
+    /// Keys in byte order from `start` on, each with its newest version here, through the cache.
     ///
     /// # Errors
     /// [`Code::Io`], [`Code::Corrupt`] when the first block cannot be read; later errors come as items.
-    pub fn keys_from(&self, start: &[u8]) -> Result<AllKeys<&Self>> {
-        AllKeys::from(self, start)
+    pub fn keys_from(&self, start: &[u8]) -> Result<Keys<'_>> {
+        self.keys_from_with(start, Caching::Fill)
+    }
+
+    /// As [`Segment::keys_from`], through the cache or around it.
+    ///
+    /// # Errors
+    /// As [`Segment::keys_from`].
+    pub fn keys_from_with(&self, start: &[u8], caching: Caching) -> Result<Keys<'_>> {
+        Keys::from(self, start, caching)
     }
 
     /// Whether the segment has a block of leases.

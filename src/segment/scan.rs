@@ -182,7 +182,7 @@ pub struct KeyEntry {
 
 /// The keys of a segment's key table in order. `S` borrows or shares the segment.
 #[derive(Debug)]
-pub struct Keys<S> {
+pub struct StoredKeys<S> {
     segment: S,
     /// None where not even cached blocks are used.
     caching: Option<Caching>,
@@ -195,7 +195,7 @@ pub struct Keys<S> {
 /// Where a key lies in its block, and its newest version there.
 type KeyPlace = (Range<usize>, PackedVersion);
 
-impl<S: Deref<Target = Segment>> Keys<S> {
+impl<S: Deref<Target = Segment>> StoredKeys<S> {
     /// All of them, around the cache.
     pub fn new(segment: S) -> Self {
         Self { segment, caching: None, next_block: 0, block: Bytes::new(), rows: Default::default() }
@@ -258,7 +258,7 @@ impl<S: Deref<Target = Segment>> Keys<S> {
     }
 }
 
-impl<S: Deref<Target = Segment>> Iterator for Keys<S> {
+impl<S: Deref<Target = Segment>> Iterator for StoredKeys<S> {
     type Item = Result<KeyEntry>;
 
     #[inline]

@@ -93,11 +93,16 @@ impl Segment {
         (size_of::<Self>() + of_summary + self.directory.heap_bytes() + checksums + paths) as u64
     }
 
-    /// Whether the key table may hold versions of this key; `false` is certain.
+    /// Whether the segment may hold versions of this key; `false` is certain. A hash rules out no keyless event.
     ///
     /// # Errors
     /// Those of [`Segment::subtrees`], where the tables are not held.
     pub fn ask_filter(&self, key: KeyHash) -> Result<bool> {
+        Ok(self.keyless_events() > 0 || self.ask_key_table(key)?)
+    }
+
+    /// As [`Segment::ask_filter`], about the key table alone.
+    pub(crate) fn ask_key_table(&self, key: KeyHash) -> Result<bool> {
         if let Some(tables) = &*self.tables.load() {
             return Ok(filter::may_contain(&tables.filter, key));
         }

@@ -217,8 +217,11 @@ async fn start_node(
             extra,
             ..WalOptions::new(config.wal.clone(), Driver::Thread).into()
         };
+        let node = runtime.block_on(Node::start(env, &config, bootstrap, options));
+        // The lists of names and the buffers of recovery grow with the ledger.
+        crate::runtime::memory::release_now();
         // The receiver is gone when the process is stopping.
-        let _ = done.send(runtime.block_on(Node::start(env, &config, bootstrap, options)));
+        let _ = done.send(node);
     };
     tasks.thread("start", start).map_err(|e| Error::io("starting a thread", &e))?;
     tokio::select! {

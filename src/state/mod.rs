@@ -483,12 +483,13 @@ impl State {
             (self.options.recent_bytes_max, std::iter::once(sealed).chain(recent.iter()));
         // A small ledger of keys stays in memory as a whole, in what hot records do not use.
         let is_whole = recent.last().unwrap_or(sealed).first_seq() == Seq(0)
-            && self.sealed.segment(sealed.id).is_some_and(|segment| !segment.flags().has_streams)
             && newest_first.clone().map(|segment| segment.sealed_bytes()).sum::<u64>()
                 <= share + self.sealed.spare_hot_bytes().min(share);
+        // Events are read by position or time, which these memtables do not serve.
+        let is_of_keys = self.sealed.segment(sealed.id).is_none_or(|segment| !segment.is_mostly_events());
         let mut bytes = 0;
         let fits = newest_first.take_while(|segment| {
-            let fits = is_whole || bytes + segment.sealed_bytes() <= share;
+            let fits = is_of_keys && (is_whole || bytes + segment.sealed_bytes() <= share);
             bytes += if fits { segment.sealed_bytes() } else { 0 };
             fits
         });

@@ -13,7 +13,7 @@ use crate::{
     error::Result,
     events::seq_in_key,
     sealed::Sealed,
-    segment::{Caching, Keys},
+    segment::{Caching, StoredKeys},
     types::Seq,
 };
 
@@ -75,7 +75,7 @@ fn gap_from(sealed: &Sealed, key: &[u8], position: Seq) -> Result<Gap> {
     let segments = sealed.segments();
     let older = segments.iter().take_while(|segment| segment.summary().end_seq <= position);
     for segment in older.filter(|segment| segment.summary().keys > 0) {
-        let next = Keys::from(segment.open()?, key, Caching::Fill)?.next().transpose()?;
+        let next = StoredKeys::from(segment.open()?, key, Caching::Fill)?.next().transpose()?;
         end = end.into_iter().chain(next.map(|entry| entry.key)).min();
     }
     Ok(end.map_or(Gap::Endless, Gap::Before))

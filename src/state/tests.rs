@@ -113,7 +113,8 @@ pub(super) fn seal(state: &State, closed: &ClosedSegment, end: Seq) {
     let mut writer =
         SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams()).unwrap();
     for (seq, timestamp_ms, OpView { op, key, value }) in closed.span(first_seq, usize::MAX).iter() {
-        let record = RecordRef { seq, op, timestamp_ms, key, value, value_commitment: None };
+        let value_commitment = (value.len() >= crate::segment::COMMITMENT_BYTES_MIN).then_some(&[0; 32]);
+        let record = RecordRef { seq, op, timestamp_ms, key, value, value_commitment };
         writer.push(&record, &[0; 32]).unwrap();
     }
     assert_eq!(first_seq.plus(writer.records()), end);

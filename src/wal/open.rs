@@ -73,11 +73,13 @@ impl Wal {
         Self::recover(env, dir, options)?.begin()
     }
 
-    /// Fills the tail with the newest entries, as it was before the restart.
+    /// Fills the tail with the newest entries.
     fn load_tail(&self) -> io::Result<()> {
+        /// Small entries cost a read each, and most of a long log of them is sealed and never read again.
+        const ENTRIES_MAX: u64 = 1_024;
         let (next, count) = {
             let log = self.inner.shared.log.lock();
-            (log.map.next(), log.map.tail_room())
+            (log.map.next(), log.map.tail_room().min(ENTRIES_MAX))
         };
         let entries = self.read(next - count..next, usize::MAX)?;
         self.inner.shared.log.lock().map.set_tail(entries.into_iter().map(|entry| entry.payload).collect());

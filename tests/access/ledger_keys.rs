@@ -2,6 +2,12 @@
 
 use std::{fs, os::unix::fs::PermissionsExt, path::Path};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
+use scribe_ledger::{
+    env::real::RealIo,
+    segment::{BlockCache, Segment},
+    types::{SegmentId, Seq},
+};
 use serde_json::json;
 use support::{
     process::{Node, Spec},
@@ -209,4 +215,31 @@ fn a_backup_is_private_and_cannot_claim_more_records_than_exist() {
     fs::read_dir(&copy).unwrap().for_each(|file| assert_eq!(mode(&file.unwrap().path()), 0o600));
     call(&node, ROOT, "POST", "/api/v1/backups", r#"{"records":1}"#).is(200);
     call(&node, ROOT, "POST", "/api/v1/backups", r#"{"records":1000000000000}"#).is_problem(400, "malformed");
+}
+
+#[test]
+fn a_segment_keeps_who_sent_each_event_by_any_route() {
+    let trio = Trio::start(&CLOSED);
+    let (node, other) = (&trio.nodes[0], &trio.nodes[1]);
+    let key = new_key(node, "create ci read-write");
+    wait_until("the key is known", || me(other, &key).status == 200);
+    let first = call(other, &key, "POST", "/api/v1/events/s", "one\ntwo").is(200).json()["first_seq"]
+        .as_u64()
+        .unwrap();
+    call(node, ROOT, "PUT", &format!("/s/{:016x}", first + 2), "a put that names its position").is(201);
+    let put = |key: String| json!({ "request_put": { "key": BASE64_STANDARD.encode(key) } });
+    let txn = json!({ "success": [put(format!("s/{:016x}", first + 3)), put("keyed".into())] });
+    call(other, &key, "POST", "/v3/kv/txn", &txn.to_string()).is(200);
+    scribe(node, "seal", 0);
+
+    let ci = format!("ci#{}", id_of(&key));
+    for member in &trio.nodes {
+        let dir = member.spec.dir.join("segments");
+        let open = || Segment::open_in(&RealIo::new(), &dir, SegmentId(0), BlockCache::scratch()).ok();
+        let segment = wait_for("the segment is sealed", open);
+        let senders =
+            (first..first + 4).map(|seq| String::from_utf8(segment.sender(Seq(seq)).unwrap()).unwrap());
+        assert_eq!(senders.collect::<Vec<_>>(), [&ci, &ci, "root", &ci]);
+        assert_eq!(segment.keyless_events(), 4);
+    }
 }

@@ -71,7 +71,7 @@ fn members_that_compress_differently_repair_archive_and_restore_one_ledger() {
         first_segment(&trio.nodes[trio.leader()])["object"].as_str().map(|name| archive.join(name))
     });
     let packed = fs::read(&object).unwrap();
-    assert!((packed.len() + 32 * EVENTS) < fast as usize);
+    assert!(packed.len() as u64 <= fast && fast < 32 * EVENTS as u64, "no copy has leaf hashes");
     let next = if trio.leader() == 2 { 1 } else { 3 };
     run(&["--server", &trio.nodes[0].url(), "member", "transfer"], Path::new(&next.to_string()));
     fs::remove_file(&object).unwrap();

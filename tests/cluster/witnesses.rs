@@ -334,3 +334,29 @@ fn slow_lying_and_full_witnesses_hold_up_nothing() {
     assert_eq!(node.look("/api/v1/checkpoints/cosigned").unwrap()["checkpoints"], Value::Array(Vec::new()));
     node.stop();
 }
+
+#[test]
+fn a_witness_that_stopped_among_events_that_are_cold_by_now_cosigns_again() {
+    let home = tempfile::tempdir().unwrap();
+    let mut witness = Witness::new(home.path(), "a");
+    let spec = Spec::new(home.path(), 1).with(&[
+        ("LEDGER_WITNESSES", &witness.entry()),
+        ("STORAGE_TIERING_LOCAL_BYTES_MAX", "1"),
+        ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0"),
+    ]);
+    let (node, witness_key) = (spec.start_ready(), witness.key.clone());
+    let send = |events| drop(node.call("POST", "/api/v1/events/s", &[], &b"event\n".repeat(events)).is(200));
+    let has_cosigned =
+        |size: u64| standing(&node, &witness_key).is_some_and(|witness| witness["cosigned"] == size);
+    witness.start(&[&spec]);
+    send(5);
+    wait_until("five events are cosigned", || has_cosigned(5));
+    witness.kill();
+    for _ in 0..2 {
+        send(300);
+        node.call("POST", "/api/v1/seal", &[], b"").is(200);
+    }
+    wait_until("those are cold", || node.get("/api/v1/segments").json()[0]["state"] == "archived");
+    witness.start(&[&spec]);
+    wait_until("all are cosigned", || has_cosigned(605));
+}

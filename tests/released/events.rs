@@ -59,7 +59,7 @@ fn events_open_whole_and_mix_with_those_of_version_2() {
         "audit/0000000000000005".to_owned(),
         format!("upgraded/{:016x}", streams[2]["last_seq"].as_u64().unwrap()),
     ] {
-        scribe(&["--server", &node.url(), "get", "--prove", &key]);
+        scribe(&["--server", &node.url(), "get", "--prove", &key, "--state", text(&dir.join("state.json"))]);
     }
     scribe(&["--server", &node.url(), "backup", "--to", text(&backup)]);
     node.stop();

@@ -142,7 +142,7 @@ fn a_start_without_the_newest_segments_changes_nothing() {
     let records = ledger.next_seq();
     ledger.close().unwrap();
     let segments = fs::read_dir(dir.path().join("segments")).unwrap().map(|entry| entry.unwrap().path());
-    let mut segments: Vec<_> = segments.collect();
+    let mut segments: Vec<_> = segments.filter(|path| path.extension().is_some()).collect();
     segments.sort();
     let why = refused_without(&config, &segments[10..]);
     assert!(why.contains("files of the write-ahead log or of segments are missing"), "{why}");

@@ -30,6 +30,8 @@ use crate::{
 const STEP_BYTES: usize = 16 << 10;
 /// Room that is taken at the first chunk, as a multiple of it: a sender that announces much has to send some of it first.
 const FIRST_ROOM_CHUNKS: usize = 256;
+/// Once this part of an announced body has arrived, all of it is allocated: a buffer that grows is copied into fresh pages.
+const TRUSTED_PART: usize = 16;
 
 /// What a body has told beside its events.
 #[derive(Default)]
@@ -62,9 +64,13 @@ pub async fn read(
     let mut next = body.next().await?;
     let mut memory = append.reserve_decoder(coding.memory_bytes(next.as_deref().unwrap_or_default())).await?;
     let (mut decoder, mut received, mut decoded) = (Decoder::new(coding)?, 0, 0);
+    // Keys and heads come on top of the values.
+    let expected = announced + announced / 4;
     while let Some(chunk) = next {
         if received == 0 {
-            append.expect((announced + announced / 4).min(chunk.len() * FIRST_ROOM_CHUNKS)).await?;
+            append.expect(expected.min(chunk.len() * FIRST_ROOM_CHUNKS)).await?;
+        } else if received < announced / TRUSTED_PART && received + chunk.len() >= announced / TRUSTED_PART {
+            append.allocate(expected);
         }
         received += chunk.len();
         decoder.feed(chunk);

@@ -91,6 +91,11 @@ impl<'a> Append<'a> {
         Ok(())
     }
 
+    /// Allocates for `bytes` in all, which take room only as they come.
+    pub fn allocate(&mut self, bytes: usize) {
+        self.draft.reserve(bytes.saturating_sub(self.draft.bytes()));
+    }
+
     /// Adds an event; the caller covers it.
     pub fn push(&mut self, event: &[u8], is_json: bool) -> Result<()> {
         check_size(self.draft.bytes() + self.overhead_bytes + event.len(), self.bytes_max)?;

@@ -33,6 +33,12 @@ const GROWTH_BYTES: u64 = 8 << 20;
 
 static IS_PRESSED: AtomicBool = AtomicBool::new(false);
 static RELEASER: OnceLock<Thread> = OnceLock::new();
+static RELEASE: OnceLock<fn()> = OnceLock::new();
+
+/// Returns freed memory to the system, once: after work that will not come again, such as a start.
+pub fn release_now() {
+    RELEASE.get().inspect(|release| release());
+}
 
 /// A share of the budget is more than half used.
 pub(super) fn note_pressure() {
@@ -60,6 +66,7 @@ pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> 
             }
         }
     })?;
+    let _ = RELEASE.set(release);
     let _ = RELEASER.set(releaser.thread().clone());
     Ok(())
 }

@@ -7,9 +7,9 @@ use std::{
 
 use super::{KeptBlocks, StreamPart};
 use crate::{
-    error::Result,
+    error::{Error, Result},
     events::{SEQ_DIGITS, first_position_from, key_of, seq_in_key},
-    segment::{Caching, KeyEntry, Keys, Segment, Version},
+    segment::{Caching, KeyEntry, Segment, StoredKeys, Version},
     types::{Op, Seq},
 };
 
@@ -43,6 +43,8 @@ pub struct EventKeys<S> {
     run: Range<u32>,
     left: Range<u32>,
     kept: KeptBlocks,
+    /// Why the first stream is not known.
+    failure: Option<Error>,
 }
 
 impl<S: Deref<Target = Segment>> EventKeys<S> {
@@ -50,7 +52,7 @@ impl<S: Deref<Target = Segment>> EventKeys<S> {
     pub fn of_stream(segment: S, part: Option<StreamPart>, start: &[u8]) -> Self {
         let from = |part: &StreamPart| first_position_from(&part.prefix, start)..Seq(u64::MAX);
         let left = part.as_ref().map_or(0..0, |part| segment.numbers_of(part, from(part)));
-        Self { segment, part, goes_on: false, run: 0..0, left, kept: KeptBlocks::default() }
+        Self { segment, part, goes_on: false, run: 0..0, left, kept: KeptBlocks::default(), failure: None }
     }
 
     fn advance(&mut self) -> Result<Option<KeyEntry>> {
@@ -70,7 +72,7 @@ impl<S: Deref<Target = Segment>> EventKeys<S> {
                 self.left = segment.numbers_of(part, Seq(0)..Seq(u64::MAX));
             }
         }
-        Ok(None)
+        self.failure.take().map_or(Ok(None), Err)
     }
 }
 
@@ -85,20 +87,35 @@ impl<S: Deref<Target = Segment>> Iterator for EventKeys<S> {
 /// All keys of a segment in order, each with its newest version there: those of the key table and of keyless events.
 #[derive(Debug)]
 pub struct AllKeys<S: Deref<Target = Segment>> {
-    stored: Peekable<Keys<S>>,
+    stored: Peekable<StoredKeys<S>>,
     events: Peekable<EventKeys<S>>,
 }
 
+/// All keys of a borrowed segment; [`Segment::keys`], [`Segment::keys_from`].
+pub type Keys<'a> = AllKeys<&'a Segment>;
+
 impl<S: Deref<Target = Segment> + Clone> AllKeys<S> {
+    pub(in crate::segment) fn new(segment: S) -> Self {
+        Self::with(StoredKeys::new(segment.clone()), segment, b"")
+    }
+
     /// From `start` on.
     ///
     /// # Errors
     /// As [`Segment::keys_from`].
-    pub fn from(segment: S, start: &[u8]) -> Result<Self> {
-        let stored = Keys::from(segment.clone(), start, Caching::Fill)?.peekable();
-        let first = segment.first_stream_from(start)?;
-        let events = EventKeys { goes_on: true, ..EventKeys::of_stream(segment, first, start) };
-        Ok(Self { stored, events: events.peekable() })
+    pub fn from(segment: S, start: &[u8], caching: Caching) -> Result<Self> {
+        Ok(Self::with(StoredKeys::from(segment.clone(), start, caching)?, segment, start))
+    }
+
+    fn with(stored: StoredKeys<S>, segment: S, start: &[u8]) -> Self {
+        let first = segment.first_stream_from(start);
+        let failure = first.as_ref().err().cloned();
+        let events = EventKeys {
+            goes_on: true,
+            failure,
+            ..EventKeys::of_stream(segment, first.unwrap_or_default(), start)
+        };
+        Self { stored: stored.peekable(), events: events.peekable() }
     }
 }
 

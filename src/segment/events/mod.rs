@@ -35,7 +35,7 @@ pub(super) use self::{
     streams::{STREAMS_PER_BLOCK, StreamBlock},
 };
 pub use self::{
-    keys::{AllKeys, EventKeys},
+    keys::{AllKeys, EventKeys, Keys},
     read::KeptBlocks,
     streams::StreamPart,
 };

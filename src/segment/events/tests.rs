@@ -130,7 +130,8 @@ fn has_keys(segment: &Segment, records: &[Record]) {
         versions.entry(key.clone()).or_default().insert(0, Version { seq: *seq, op: *op });
     }
     let all = versions.iter().map(|(key, versions)| KeyEntry { key: key.clone(), newest: versions[0] });
-    assert!(segment.keys_from(b"").unwrap().map(Result::unwrap).eq(all));
+    assert!(segment.keys().map(Result::unwrap).eq(all));
+    assert!(versions.keys().all(|key| segment.may_contain(KeyHash::of(key))));
     for (key, expected) in &versions {
         assert_eq!(segment.versions(key, Seq(u64::MAX)).map(Result::unwrap).collect::<Vec<_>>(), *expected);
         for start in [&key[..], &key[..key.len() - 1], &[key, &[0][..]].concat()] {

@@ -132,7 +132,7 @@ fn members_with_one_archive_let_files_go_and_read_them_there() {
             let (id, seq) = (damaged.summary().id(), damaged.summary().head.first_seq);
             let path = Path::new("/ledger/segments").join(stub_name(id));
             group.disks[at].own.flip_bit(&path, 64 + group.rng.below(32), 2).unwrap();
-            let damage = damaged.open().unwrap().leaf_hash(seq).unwrap_err();
+            let damage = damaged.open().unwrap().verify(|_| ()).unwrap_err();
             assert_eq!(damage.damaged_segment(), Some(id));
             let _mended = node.repairs().repair_or_fetch(damage).await.unwrap();
             assert!(node.info().repaired_segments() > 0);

@@ -287,7 +287,12 @@ fn the_disk_fails_at_every_step_of_leaving() {
                     let names = io.list(&Path::new(DATA).join("segments")).unwrap();
                     assert_eq!(
                         names,
-                        [stub_name(SegmentId(0)), stub_name(SegmentId(1)), file_name(SegmentId(2))]
+                        [
+                            "catalog".into(),
+                            stub_name(SegmentId(0)),
+                            stub_name(SegmentId(1)),
+                            file_name(SegmentId(2))
+                        ]
                     );
                 }
             }

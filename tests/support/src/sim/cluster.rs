@@ -15,7 +15,7 @@ use scribe_ledger::{
     node::{Ended, Node},
     runtime::Tasks,
     sim::{SimIo, SimNetwork, SimRng},
-    state::batch::Draft,
+    state::batch::{Draft, EventDraft},
     types::Seq,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -207,6 +207,17 @@ impl Cluster {
     pub async fn put(&mut self, at: usize, value: &str) {
         let mut draft = Draft::new();
         draft.put(format!("key-{}", self.rng.below(16)).as_bytes(), value.as_bytes()).unwrap();
+        self.submit(at, draft, value).await;
+    }
+
+    /// As [`Cluster::put`], as an event of one of three streams.
+    async fn append(&mut self, at: usize, value: &str) {
+        let mut events = EventDraft::new(&format!("stream-{}", self.rng.below(3)).parse().unwrap());
+        events.push(value.as_bytes()).unwrap();
+        self.submit(at, events.finish(), value).await;
+    }
+
+    async fn submit(&mut self, at: usize, draft: Draft, value: &str) {
         let Some(permit) = self.nodes[at].as_ref().and_then(|node| node.ingest().permit(0).ok()) else {
             return sleep(Duration::from_millis(5)).await;
         };
@@ -215,13 +226,15 @@ impl Cluster {
         }
     }
 
-    /// Writes records of about 100 bytes to the leader, and tends the members meanwhile.
+    /// Writes keyed records and events of about 100 bytes to the leader, and tends the members meanwhile.
     pub async fn write(&mut self, tag: &str, count: u64) {
         for n in 0..count {
             if n % 8 == 0 {
                 self.tend().await;
             }
-            self.put(self.leader().unwrap_or(0), &format!("{tag}-{n}-{}", "x".repeat(80))).await;
+            let (at, value) = (self.leader().unwrap_or(0), format!("{tag}-{n}-{}", "x".repeat(80)));
+            // Some segments get events, and others none.
+            if n % 64 >= 48 { self.append(at, &value).await } else { self.put(at, &value).await }
         }
     }
 
