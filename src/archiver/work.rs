@@ -13,10 +13,11 @@ use crate::{
         manifest::{Fork, Gap},
         marker::StoreId,
         probe::{Report, probe},
-        store::Trouble,
+        store::{PAGE_NAMES_MAX, Trouble},
     },
     env::{Io, Rng},
     error::{Code, Error, Result},
+    runtime::memory,
     sealed::Segments,
     segment::{Packing, Segment, StubObject},
     types::{SegmentId, Seq},
@@ -149,6 +150,10 @@ pub(super) async fn read(
             }
         })
         .await?;
+    if objects.len() > PAGE_NAMES_MAX {
+        // The listings of a long manifest are not needed again.
+        memory::release_now();
+    }
     if let Some(Gap { missing, there }) = &gap {
         tracing::warn!(
             archive,
