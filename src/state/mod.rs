@@ -96,7 +96,7 @@ pub use self::{
 use crate::{
     error::Result,
     runtime::{Planted, is_planted},
-    sealed::Sealed,
+    sealed::{ListedSegment, Sealed},
     segment::Note,
     types::{LogId, SegmentId, Seq, TimestampMs},
 };
@@ -196,6 +196,20 @@ impl State {
             unsealed_bytes: AtomicU64::new(0),
             options,
         })
+    }
+
+    /// Reads the blocks that [`State::open`] needs, so that a start can repair their segments first.
+    ///
+    /// # Errors
+    /// Those of a segment that is damaged or cannot be read.
+    pub fn check_blocks(segments: &[Arc<ListedSegment>]) -> Result<()> {
+        let Some(newest) = segments.last() else { return Ok(()) };
+        Leases::open(segments)?;
+        let Boundary { last_time_ms, settings, .. } = Boundary::decode(&newest.open()?.summary().boundary)?;
+        for segment in with_remembered(segments, last_time_ms, &settings.unwrap_or(Settings::BUILT_IN))? {
+            segment.open()?.idempotency()?;
+        }
+        Ok(())
     }
 
     /// The planted bug of a start that remembers no answers.
@@ -586,7 +600,20 @@ impl State {
 
 /// The answers that are still remembered at the end of the newest segment.
 fn remembered(sealed: &Sealed, now: TimestampMs, settings: &Settings) -> Result<Table> {
-    let segments = sealed.segments();
+    let mut table = Table::default();
+    for segment in with_remembered(&sealed.segments(), now, settings)?.into_iter().rev() {
+        table.restore(&segment.open()?.idempotency()?, settings)?;
+    }
+    table.expire(now, settings);
+    Ok(table)
+}
+
+/// The segments with answers inside the idempotency window, newest first.
+fn with_remembered<'a>(
+    segments: &'a [Arc<ListedSegment>],
+    now: TimestampMs,
+    settings: &Settings,
+) -> Result<Vec<&'a Arc<ListedSegment>>> {
     let oldest = now.saturating_sub(settings.idempotency_window_ms);
     let mut young = Vec::new();
     for listed in segments.iter().rev() {
@@ -602,12 +629,7 @@ fn remembered(sealed: &Sealed, now: TimestampMs, settings: &Settings) -> Result<
             break;
         }
     }
-    let mut table = Table::default();
-    for segment in young.into_iter().rev() {
-        table.restore(&segment.open()?.idempotency()?, settings)?;
-    }
-    table.expire(now, settings);
-    Ok(table)
+    Ok(young)
 }
 
 #[cfg(test)]

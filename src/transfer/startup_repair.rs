@@ -35,7 +35,8 @@ use crate::{
     runtime::{HEAVY_BYTES, without_blocking_others},
     sealed::{ExistingSegments, Sealed, SealedOptions},
     segment::{BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name},
-    state::{boundary::Boundary, leases::Leases},
+    state::{State, boundary::Boundary},
+    tree::Tree,
     types::{NodeId, SegmentId},
     verify::Chain,
 };
@@ -76,9 +77,12 @@ impl StartupRepair<'_> {
     ) -> Result<(ExistingSegments, u64)> {
         let mut tried = BTreeSet::new();
         loop {
-            let found = Sealed::find(self.io.clone(), data_dir, options);
-            // A start also needs the leases, whose blocks may lie in segments of any age.
-            match found.and_then(|found| Leases::open(found.all()).map(|_| found)) {
+            let found = Sealed::find(self.io.clone(), data_dir, options).and_then(|found| {
+                State::check_blocks(found.all())?;
+                Tree::check_blocks(found.all())?;
+                Ok(found)
+            });
+            match found {
                 Ok(found) => return Ok((found, tried.len() as u64)),
                 Err(damage) => match damage.damaged_segment() {
                     Some(id) if tried.insert(id) => self.segment(id, &damage).await?,

@@ -37,7 +37,7 @@ use crate::{
         tiled::{TileSource, TiledTree},
         tree::{frontier, root},
     },
-    sealed::Sealed,
+    sealed::{ListedSegment, Sealed},
     segment::SUBTREE_LEAVES,
     types::Seq,
 };
@@ -91,6 +91,26 @@ impl Tree {
             tree.edge.write().growth = Growth::from_frontier(&frontier);
         }
         Ok(tree)
+    }
+
+    /// Reads the blocks that [`Tree::open`] needs, so that a start can repair their segments first.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`] of a segment.
+    pub fn check_blocks(segments: &[Arc<ListedSegment>]) -> Result<()> {
+        let size = segments.last().map_or(0, |newest| newest.summary().end_seq.0);
+        let (leaves_from, subtrees_from) =
+            (size - size % SUBTREE_LEAVES, size - size % SUBTREE_LEAVES.pow(2));
+        for listed in segments.iter().rev().take_while(|listed| listed.summary().end_seq.0 > subtrees_from) {
+            let (first, end) = (listed.summary().head.first_seq.0, listed.summary().end_seq.0);
+            if first / SUBTREE_LEAVES < end / SUBTREE_LEAVES {
+                listed.open()?.subtrees()?;
+            }
+            if end > leaves_from {
+                listed.open()?.leaf_hashes(Seq(first.max(leaves_from))..Seq(end))?;
+            }
+        }
+        Ok(())
     }
 
     /// How many records it covers: the position `proven`.

@@ -130,6 +130,27 @@ fn a_node_on_its_own_repairs_its_segments_from_its_archive() {
     is_whole(&node, &whole);
 }
 
+/// A start reads the newest hashes and idempotency keys. Damage there used to stop every start.
+#[test]
+fn a_start_repairs_the_blocks_that_it_reads() {
+    let home = tempfile::tempdir().unwrap();
+    let mut node = Spec::new(home.path(), 1).with(&[("STORAGE_TIERING_MAX_LAG_SECS", "1")]).start_ready();
+    let events: String = (0..270).map(|n| format!("event {n}\n")).collect();
+    node.call("POST", "/api/v1/events/audit", &[("idempotency-key", "first")], events.as_bytes()).is(200);
+    node.post("/api/v1/seal", &serde_json::json!({})).is(200);
+    wait_archived(&node, 270);
+    let path = files(&node).pop().unwrap();
+    let whole = fs::read(&path).unwrap();
+    // The smallest block, of one hash, is longer than this step.
+    for at in (0..whole.len()).step_by(31) {
+        node.stop();
+        fs::write(&path, &whole).unwrap();
+        flip(&path, at);
+        node.restart();
+        assert_eq!(node.get("/api/v1/records/269").is(200).json()["value"], "event 269", "byte {at}");
+    }
+}
+
 /// Of three members with one archive two have let their files go. What is spoiled there is read from the third's.
 #[test]
 fn what_is_spoiled_in_the_archive_comes_from_a_member_that_has_it() {
