@@ -11,6 +11,7 @@ mod info;
 mod key_map;
 mod key_store;
 mod last_backup;
+mod ledger_time;
 mod next_epoch;
 mod options;
 mod recover;

@@ -26,6 +26,10 @@ pub const SCRIBE_SEQ: HeaderName = HeaderName::from_static("scribe-seq");
 pub const SCRIBE_START: HeaderName = HeaderName::from_static("scribe-start");
 /// One past the last position of that range.
 pub const SCRIBE_END: HeaderName = HeaderName::from_static("scribe-end");
+/// Ledger time: the time that a record would get now, in milliseconds since 1970.
+pub const SCRIBE_TIME_MS: HeaderName = HeaderName::from_static("scribe-time-ms");
+/// How far ledger time is ahead of the node's clock, where they differ by more than clocks may.
+pub const SCRIBE_TIME_OFFSET_MS: HeaderName = HeaderName::from_static("scribe-time-offset-ms");
 /// Asks for a receipt.
 pub const SCRIBE_RECEIPT: HeaderName = HeaderName::from_static("scribe-receipt");
 /// Names a write, so that a retry is recognised.

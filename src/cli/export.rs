@@ -35,9 +35,10 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar,
+    Asking, Failure, bar, ledger_time,
     moment::Moment,
     print::{Format, Printer},
+    runtime,
 };
 use crate::{
     client::{Client, RecordFilter},
@@ -122,6 +123,10 @@ impl ExportArgs {
         }
     }
 
+    fn is_by_time(&self) -> bool {
+        [self.since, self.until, self.at].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
+    }
+
     fn is_range_reversed(&self) -> bool {
         match (self.since, self.until) {
             (Some(Moment::Time(since)), Some(Moment::Time(until))) => since > until,
@@ -139,9 +144,14 @@ pub(super) fn run<W: Write>(
     if args.is_range_reversed() {
         return Err(Failure::Usage("--since is after --until".to_owned()));
     }
+    args.at.map_or(Ok(()), Moment::refuse_future)?;
     let (client, format) = (asking.client()?, FileFormat::of(args)?);
+    let clock_warning = match args.is_by_time() {
+        true => runtime()?.block_on(ledger_time::warn_if_off(&client, &args.filter()))?,
+        false => None,
+    };
     if let Some(dir) = &args.evidence {
-        return evidence::run(dir, args, &client, printer);
+        return evidence::run(dir, args, &client, clock_warning.as_deref(), printer);
     }
     if args.file == Path::new("-") {
         return to_pipe(args, &client, format, &mut |bytes| printer.raw(bytes));

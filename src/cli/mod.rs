@@ -16,6 +16,7 @@ mod import;
 mod import_etcd;
 pub mod input;
 mod lag;
+mod ledger_time;
 mod manual;
 mod member;
 mod moment;

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     events::StreamName,
     verify::evidence::{Bound, LINE_BYTES_MAX},
-    wire::{SCRIBE_END, SCRIBE_START},
+    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS, time::LedgerTime},
 };
 
 /// Most positions in one request. A filter that matches nothing keeps the server silent, so only the end of a request
@@ -60,6 +60,19 @@ impl Client {
         let position = |name| response.headers().get(name)?.to_str().ok()?.parse::<u64>().ok();
         let range = position(SCRIBE_START).zip(position(SCRIBE_END)).map(|(start, end)| start..end);
         range.ok_or_else(|| ClientError::local(BAD_ANSWER, "the response lacks Scribe-Start or Scribe-End"))
+    }
+
+    /// The time that a record would get now; `None` from an older server. `filter` only has to be within the caller's grants.
+    pub(crate) async fn ledger_time(&self, filter: &RecordFilter) -> Result<Option<LedgerTime>, ClientError> {
+        // An empty range, so that the server reads no records.
+        let path = self.records_path(filter, Some(Bound::Seq(0)), Some(Bound::Seq(0)));
+        let response = match self.open_at_any(&path.text).await {
+            Err(error) if error.lacks_record_ranges() => return Ok(None),
+            response => response?,
+        };
+        let header = |name| response.headers().get(name)?.to_str().ok();
+        let offset_ms = header(SCRIBE_TIME_OFFSET_MS).and_then(|offset| offset.parse().ok());
+        Ok(header(SCRIBE_TIME_MS).and_then(|now| Some(LedgerTime { now_ms: now.parse().ok()?, offset_ms })))
     }
 
     /// The records at the positions of `range` that pass `filter`.

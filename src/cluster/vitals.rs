@@ -83,6 +83,8 @@ pub struct Vitals {
     pub records: u64,
     /// The member's second port for clients; nothing without one, while it starts, and from a version that does not tell.
     pub grpc_port: Option<u16>,
+    /// While it leads: how far ledger time is ahead of its clock; nothing from a version that does not tell.
+    pub ledger_offset_ms: Option<i64>,
 }
 
 impl Vitals {
@@ -246,7 +248,7 @@ mod tests {
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
                 trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
-                authentication: Some(true), records: applied, grpc_port: Some(2379),
+                authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));
             let _ = Vitals::decode(&bytes);

@@ -447,7 +447,7 @@ pub struct LimitsConfig {
     pub idempotency_window_secs: u64,
     /// How many idempotency outcomes are kept; seeds the cluster setting. Default 1,000,000.
     pub idempotency_keys_max: u64,
-    /// How far the clock may jump, or differ from those of most members, before that is taken for a fault. Default 5,000.
+    /// How far the clock may differ from those of most members, or from ledger time, before that is taken for a fault. Default 5,000.
     pub clock_skew_max_ms: u64,
     /// How long a stopping node waits for requests under way. Default 10 s.
     pub shutdown_timeout: Duration,

@@ -27,7 +27,7 @@ use crate::{
     },
     env::{Clock, Network, Traffic},
     error::{Code, Error, Result},
-    pipeline::{Gauges, gauge::Reading, ingest::Ingest},
+    pipeline::{Gauges, entry_clock::EntryClock, gauge::Reading, ingest::Ingest},
     proof::Hash,
     raft::{Consensus, Positions},
     read::{KeyProofs, LiveKeys},
@@ -77,6 +77,7 @@ pub struct NodeInfo {
     pub(super) mark: HighWaterMark,
     pub(super) witnesses: Arc<Witnesses>,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) entry_clock: Arc<EntryClock>,
     pub(super) last_backup: Arc<LastBackup>,
     pub(super) started: Instant,
     pub(super) authentication: Arc<AtomicBool>,
@@ -395,18 +396,6 @@ impl NodeInfo {
         &self.others
     }
 
-    /// How far the ledger's last record is ahead of the time that this node goes by; none where it is not.
-    #[must_use]
-    pub fn ledger_ahead_of_clock(&self) -> Duration {
-        Duration::from_millis(self.state.last_time_ms().saturating_sub(self.clock.now_ms()))
-    }
-
-    /// What is wrong with the clocks of the node, the members or the ledger, if anything is. It stops no write.
-    #[must_use]
-    pub fn clock_trouble(&self) -> Option<String> {
-        self.consensus.clocks().trouble(self.state.last_time_ms())
-    }
-
     /// What has gone over its connections to other members.
     #[must_use]
     pub fn traffic(&self) -> Traffic {
@@ -478,6 +467,7 @@ pub(super) fn vitals(
             cosigned,
             authentication,
             records,
+            ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
         }
     })

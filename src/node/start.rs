@@ -27,6 +27,7 @@ use super::{
     expiry::expire_leases,
     info::vitals,
     last_backup::LastBackup,
+    ledger_time,
     options::{origin_of, state_options, wanted_settings},
     stalls::watch_storage,
     watched_disk::WatchedDisk,
@@ -496,6 +497,7 @@ impl Start<'_> {
             mark,
             witnesses: self.witnesses.clone(),
             clock: env.clock.clone(),
+            entry_clock: pipeline.clock(),
             last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
             started: self.began,
             authentication: Arc::new(config.security.auth.enabled.into()),
@@ -538,10 +540,9 @@ impl Start<'_> {
     }
 
     async fn start_pipeline(&self, storage: &Storage, joined: &mut Joined) -> Pipeline {
-        let Env { clock, network, tasks, rng, .. } = self.env;
+        let Env { network, tasks, rng, .. } = self.env;
         let consensus = &joined.consensus;
         let deps = PipelineDeps {
-            clock: clock.clone(),
             wal: storage.wal.clone(),
             consensus: consensus.clone(),
             state: storage.state.clone(),
@@ -558,6 +559,7 @@ impl Start<'_> {
         if consensus.is_leader() && consensus.positions().voters.len() > 1 {
             consensus.clocks().compared(CLOCKS_PATIENCE).await;
         }
+        ledger_time::warn_of_long_gap(consensus.clocks(), storage.state.last_time_ms());
         Pipeline::start(self.config, deps, &storage.gauges)
     }
 

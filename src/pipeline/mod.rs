@@ -67,7 +67,7 @@ use self::{
 };
 use crate::{
     config::Config,
-    env::{Clock, Network},
+    env::Network,
     raft::{Boundaries, Consensus},
     runtime::{Task, Tasks},
     state::State,
@@ -131,6 +131,7 @@ impl Gauges {
 #[derive(Debug)]
 pub struct Pipeline {
     ingest: Ingest,
+    clock: Arc<EntryClock>,
     accept: Accept,
     batch: Running,
     /// What brings new entries; ends first.
@@ -142,8 +143,6 @@ pub struct Pipeline {
 /// What the stages up to the answer stand on.
 #[derive(Debug)]
 pub struct PipelineDeps {
-    /// Time.
-    pub clock: Arc<dyn Clock>,
     /// The log, asked whether it takes writes.
     pub wal: Wal,
     /// Where entries are proposed.
@@ -166,11 +165,10 @@ impl Pipeline {
     /// Wires the stages, last first, and starts them on the current runtime.
     #[must_use]
     pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
-        let PipelineDeps { clock, wal, consensus, state, boundaries, network, tasks, disk_is_full, life } =
-            deps;
+        let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life } = deps;
         let Config { pipeline, limits, storage, .. } = config;
         let (inbox, queue) = stage::inbox();
-        let clock = Arc::new(EntryClock::new(clock, limits.clock_skew_max_ms));
+        let clock = Arc::new(EntryClock::new(consensus.clocks().clone(), limits.clock_skew_max_ms));
         let age =
             age::end_old_segments(consensus.clone(), state.clone(), clock.clone(), storage.segment_age());
         let age = tasks.spawn("age", age);
@@ -196,8 +194,15 @@ impl Pipeline {
             limits.write_timeout,
         );
         let gauge = gauges.replicate.clone();
-        let replicate =
-            Replicate::new(consensus.clone(), state, clock, forward, inbox.clone(), gauge, tasks.clone());
+        let replicate = Replicate::new(
+            consensus.clone(),
+            state,
+            clock.clone(),
+            forward,
+            inbox.clone(),
+            gauge,
+            tasks.clone(),
+        );
         let batch = BatchStage::new(
             pipeline.into(),
             consensus.round_trips().clone(),
@@ -215,6 +220,7 @@ impl Pipeline {
             Ingest::new(pipeline.ingest_bytes_max, wal, consensus, inbox, gauge, unsealed, end_segment);
         Self {
             ingest,
+            clock,
             accept,
             batch,
             proposing: [age, hand_over],
@@ -226,6 +232,12 @@ impl Pipeline {
     #[must_use]
     pub fn ingest(&self) -> Ingest {
         self.ingest.clone()
+    }
+
+    /// What gives entries their time while this member leads.
+    #[must_use]
+    pub fn clock(&self) -> Arc<EntryClock> {
+        self.clock.clone()
     }
 
     /// Waits until a stage has stopped and says why, if there is a why.

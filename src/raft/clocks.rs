@@ -19,10 +19,14 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::{
     env::Clock,
     types::{NodeId, TimestampMs},
+    wire::time::{ahead_ms, apart_in_words},
 };
 
 /// The most that a reading of another's clock may be wrong by: half of the longest round trip.
 const ERROR_MS_MAX: u64 = 500;
+
+/// The longest jump ahead that ledger time follows at once. A clock that was wrong by more is taken to be wrong now.
+pub const STEP_MS_MAX: u64 = 7 * 24 * 3_600_000;
 
 /// Between two looks whether enough clocks are known.
 const PAUSE: Duration = Duration::from_millis(5);
@@ -58,12 +62,6 @@ struct Known {
     other_voters: Vec<NodeId>,
     /// Whether it was said that this member's clock is off.
     told: bool,
-}
-
-/// How far `ms` is ahead of `of_ms`; negative where it is behind.
-fn ahead_ms(ms: TimestampMs, of_ms: TimestampMs) -> i64 {
-    let apart = i64::try_from(ms.abs_diff(of_ms)).unwrap_or(i64::MAX);
-    if ms < of_ms { -apart } else { apart }
 }
 
 /// The median of the clocks that are known, if it is near those of more than half of all `voters`.
@@ -138,6 +136,23 @@ impl Clocks {
         majority(own.into_iter().chain(of_others).collect(), *voters, self.near_ms)
     }
 
+    /// The time that this member goes by, and whether most voters agree on it, as a sole voter does.
+    #[must_use]
+    pub fn now_and_agreed(&self) -> (TimestampMs, bool) {
+        let own = self.own_ms();
+        match self.majority_ms() {
+            Some(majority) if own.abs_diff(majority) > self.near_ms => (majority, true),
+            Some(_) => (own, true),
+            None => (own, self.known.lock().voters == 1),
+        }
+    }
+
+    /// Whether two times that are so far apart differ by more than clocks may.
+    #[must_use]
+    pub const fn is_far(&self, apart_ms: i64) -> bool {
+        apart_ms.unsigned_abs() > self.near_ms
+    }
+
     /// How far this member's clock is ahead of the majority's; none while there is no majority.
     #[must_use]
     pub fn ahead_of_majority_ms(&self) -> Option<i64> {
@@ -170,24 +185,43 @@ impl Clocks {
         Some(format!(
             "this node's clock is {} the clocks of the majority: set it, best by NTP. Until then the node goes by the others' \
              time, and leads only where nobody else can",
-            words(ahead)
+            apart_in_words(ahead)
         ))
     }
 
-    /// What is wrong with the clocks, for whoever can set them; `last_ms` is the time of the ledger's last record.
+    /// What it means that ledger time is `offset_ms` ahead of the clock, and what to do.
     #[must_use]
-    pub fn trouble(&self, last_ms: TimestampMs) -> Option<String> {
+    pub fn offset_trouble(&self, offset_ms: i64) -> String {
+        let advice = match offset_ms {
+            0.. => {
+                "If the clock is behind, set it, best by NTP. If it is right, a clock was ahead before: ledger time never \
+                 goes back, and runs at half speed until the clock has caught up. Until then, select records by position"
+            }
+            _ if self.now_and_agreed().1 => {
+                "The clock has jumped by more than 7 days, and ledger time approaches it at double speed. If the clock is \
+                 wrong, set it, best by NTP, before any restart. If it is right, restart the node to accept its time; in a \
+                 cluster, each member in turn"
+            }
+            _ => {
+                "The clock has jumped, and no majority of members agrees with it, so ledger time approaches it at double \
+                 speed. Set the wrong clocks, best by NTP"
+            }
+        };
+        format!(
+            "ledger time is {} this node's clock. Writes go on, but records get ledger time, so reads by time may miss \
+             them. {advice}",
+            apart_in_words(offset_ms)
+        )
+    }
+
+    /// What is wrong with the clocks, for whoever can set them; ledger time is `offset_ms` ahead of the clock.
+    #[must_use]
+    pub fn trouble(&self, offset_ms: i64) -> Option<String> {
         if let Some(wrong) = self.own_trouble() {
             return Some(wrong);
         }
-        let ahead = ahead_ms(last_ms, self.now_ms());
-        if ahead > i64::try_from(self.near_ms).unwrap_or(i64::MAX) {
-            return Some(format!(
-                "the ledger's last record is {} this node's clock. Either the clock is behind now: set it, best by NTP. Or a \
-                 clock was ahead when that record was written: then there is nothing to do. Writes go on, and new records' \
-                 times creep on at half speed until the clock has caught up",
-                words(ahead)
-            ));
+        if self.is_far(offset_ms) {
+            return Some(self.offset_trouble(offset_ms));
         }
         if self.majority_ms().is_some() {
             return None;
@@ -199,7 +233,7 @@ impl Clocks {
             format!(
                 "the clock of member {id} is {} this node's, and no majority of members says which of them is right: set the \
                  wrong one, best by NTP",
-                words(ahead)
+                apart_in_words(ahead)
             )
         })
     }
@@ -207,25 +241,12 @@ impl Clocks {
 
 impl Clock for Clocks {
     fn now_ms(&self) -> TimestampMs {
-        let own = self.own_ms();
-        self.majority_ms().filter(|majority| own.abs_diff(*majority) > self.near_ms).unwrap_or(own)
+        self.now_and_agreed().0
     }
 
     fn asleep(&self) -> Duration {
         self.own.asleep()
     }
-}
-
-/// A distance between clocks: "2 h 3 min ahead of", "9 s behind".
-fn words(ahead_ms: i64) -> String {
-    let secs = (ahead_ms.unsigned_abs() + 500) / 1_000;
-    let distance = match (secs / 86_400, secs / 3_600, secs / 60) {
-        (0, 0, 0) => format!("{secs} s"),
-        (0, 0, minutes) => format!("{minutes} min {} s", secs % 60),
-        (0, hours, minutes) => format!("{hours} h {} min", minutes % 60),
-        (days, hours, _) => format!("{days} days {} h", hours % 24),
-    };
-    distance + if ahead_ms < 0 { " behind" } else { " ahead of" }
 }
 
 #[cfg(test)]
@@ -279,13 +300,13 @@ mod tests {
             assert!(clocks.is_off() && clocks.now_ms().abs_diff(BASE_MS) <= 100, "{clocks:?}");
             assert!(clocks.vouches_for(2) && clocks.vouches_for(3) && !clocks.vouches_for(4));
             assert_eq!(clocks.ahead_of_own_ms(2), Some(-wrong));
-            let says = clocks.trouble(BASE_MS).unwrap();
+            let says = clocks.trouble(0).unwrap();
             let how = if wrong > 0 { "2 h 0 min ahead of the clocks" } else { "1 h 0 min behind the clocks" };
             assert!(says.contains(how), "{says}");
             // The others see it as well.
             let (_, clocks) = of_three(0, [Some(wrong), Some(100)]);
             assert!(!clocks.is_off() && !clocks.vouches_for(2) && clocks.vouches_for(3));
-            assert_eq!((clocks.now_ms(), clocks.trouble(BASE_MS)), (BASE_MS, None));
+            assert_eq!((clocks.now_ms(), clocks.trouble(0)), (BASE_MS, None));
         }
     }
 
@@ -319,8 +340,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_ledger_from_the_future_is_told_of_with_both_causes() {
         let alone = Clocks::new(Arc::new(SimClock::new(BASE_MS)), 5_000);
-        assert_eq!(alone.trouble(BASE_MS + 5_000), None);
-        let says = alone.trouble(BASE_MS + 8 * HOUR_MS).unwrap();
+        assert_eq!(alone.trouble(5_000), None);
+        let says = alone.trouble(8 * HOUR_MS as i64).unwrap();
         for part in [
             "8 h 0 min ahead of this node's clock",
             "the clock is behind",
@@ -332,23 +353,20 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn a_ledger_that_is_behind_says_how_the_jump_is_accepted() {
+        let (_, clocks) = of_three(0, [Some(0), Some(0)]);
+        let says = clocks.trouble(-240 * HOUR_MS as i64).unwrap();
+        assert!(says.contains("10 days 0 h behind") && says.contains("restart the node"), "{says}");
+        let (_, clocks) = of_three(0, [None, None]);
+        assert!(clocks.trouble(-60_000).unwrap().contains("no majority"));
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn answers_that_took_long_tell_no_time() {
         let clocks = Clocks::new(Arc::new(SimClock::new(BASE_MS)), 5_000);
         clocks.note(2, BASE_MS, Duration::from_millis(2 * ERROR_MS_MAX + 2));
         assert_eq!(clocks.ahead_of_own_ms(2), None);
         clocks.note(2, BASE_MS, Duration::from_millis(600));
         assert_eq!(clocks.ahead_of_own_ms(2), Some(300));
-    }
-
-    #[test]
-    fn distances_read_well() {
-        for (ms, text) in [
-            (9_000, "9 s ahead of"),
-            (-61_000, "1 min 1 s behind"),
-            (7_380_000, "2 h 3 min ahead of"),
-            (-90_000_000, "1 days 1 h behind"),
-        ] {
-            assert_eq!(words(ms), text);
-        }
     }
 }

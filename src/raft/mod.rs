@@ -15,7 +15,7 @@
 mod alone;
 mod answers;
 mod catch_up;
-mod clocks;
+pub(crate) mod clocks;
 mod codec;
 mod commit_news;
 mod error_text;

@@ -46,7 +46,10 @@ pub const RECORDS_FILE: &str = "records.ndjson";
 pub const LEAVES_FILE: &str = "leaves.bin";
 /// Without a stream: a line `SEQ BASE64(KEY)` for each API key or audit record in the range.
 pub const INTERNAL_FILE: &str = "internal-keys.txt";
-/// All files of a bundle.
+/// Only in a bundle that was selected by time while ledger time and a clock differed: one line that says by how much.
+/// Nothing signs it, and it can only weaken the bundle's claim.
+pub const CLOCK_WARNING_FILE: &str = "clock-warning.txt";
+/// All files of a bundle that are checked.
 pub const FILES: [&str; 5] = [MANIFEST_FILE, RECORDS_FILE, LEAVES_FILE, INTERNAL_FILE, CHECKPOINT_FILE];
 /// The version of the bundle format.
 pub const VERSION: u32 = 1;
@@ -153,6 +156,17 @@ impl Proven {
 /// Whether `dir` is meant as a bundle, complete or not.
 pub fn is_bundle(dir: &Path) -> bool {
     dir.join(MANIFEST_FILE).exists() || dir.join(LEAVES_FILE).exists()
+}
+
+/// What the bundle's [`CLOCK_WARNING_FILE`] says, if it has one.
+///
+/// # Errors
+/// As [`verify`].
+pub fn clock_warning(dir: &Path) -> Result<Option<String>> {
+    if !dir.join(CLOCK_WARNING_FILE).exists() {
+        return Ok(None);
+    }
+    Ok(Some(String::from_utf8_lossy(&read_small(dir, CLOCK_WARNING_FILE)?).trim().to_owned()))
 }
 
 /// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the longest line.

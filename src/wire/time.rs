@@ -41,3 +41,49 @@ impl LastIso {
         &self.0.get_or_insert_with(|| (time, Iso(time).to_string())).1
     }
 }
+
+/// The time that a record would get now, as `/api/v1/records` tells it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LedgerTime {
+    /// That time.
+    pub now_ms: TimestampMs,
+    /// How far it is ahead of the node's clock, negative where it is behind; `None` within `limits.clock_skew_max_ms`.
+    pub offset_ms: Option<i64>,
+}
+
+/// How far `ms` is ahead of `of_ms`; negative where it is behind.
+#[must_use]
+pub fn ahead_ms(ms: TimestampMs, of_ms: TimestampMs) -> i64 {
+    let apart = i64::try_from(ms.abs_diff(of_ms)).unwrap_or(i64::MAX);
+    if ms < of_ms { -apart } else { apart }
+}
+
+/// A distance between times: "2 h 3 min ahead of", "9 s behind".
+#[must_use]
+pub fn apart_in_words(ahead_ms: i64) -> String {
+    let secs = (ahead_ms.unsigned_abs() + 500) / 1_000;
+    let distance = match (secs / 86_400, secs / 3_600, secs / 60) {
+        (0, 0, 0) => format!("{secs} s"),
+        (0, 0, minutes) => format!("{minutes} min {} s", secs % 60),
+        (0, hours, minutes) => format!("{hours} h {} min", minutes % 60),
+        (days, hours, _) => format!("{days} days {} h", hours % 24),
+    };
+    distance + if ahead_ms < 0 { " behind" } else { " ahead of" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn distances_read_well() {
+        for (ms, text) in [
+            (9_000, "9 s ahead of"),
+            (-61_000, "1 min 1 s behind"),
+            (7_380_000, "2 h 3 min ahead of"),
+            (-90_000_000, "1 days 1 h behind"),
+        ] {
+            assert_eq!(apart_in_words(ms), text);
+        }
+    }
+}

@@ -6,9 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use scribe_ledger::wire::time::Iso;
 use serde_json::Value;
 use support::{
     process::{Node, Spec},
+    programs::{self, exits_with},
     trio::{Trio, specs},
     wait::wait_until,
 };
@@ -71,6 +73,63 @@ fn a_node_that_wrote_eight_hours_ahead_goes_on_with_the_right_time() {
         node.put("more", &"value ".repeat(1_000));
         node.status().unwrap()["archive"]["cold_segments"].as_u64() > Some(0)
     });
+    node.stop();
+}
+
+/// After a correction of two days, records once had wrong times for two more; and evidence of a range that misdated
+/// events had left empty was called complete.
+#[test]
+fn a_corrected_clock_is_followed_and_a_ledger_that_differs_from_it_says_so() {
+    let Some(faketime) = faketime() else { return };
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("clock");
+    let spec = with_clock(&Spec::new(home.path(), 1), &faketime, &file);
+    let set = |offset: &str| {
+        // libfaketime must never see the file empty.
+        fs::write(file.with_extension("new"), offset).unwrap();
+        fs::rename(file.with_extension("new"), &file).unwrap();
+    };
+    let write = |node: &Node| {
+        let record = node.look(&format!("/api/v1/records/{}", node.put("key", "value"))).unwrap();
+        record["timestamp_ms"].as_u64().unwrap()
+    };
+    let scribe = |node: &Node, arguments: &str, code| {
+        let mut command = programs::scribe();
+        command.env("SCRIBE_SERVER", node.url()).current_dir(home.path()).args(arguments.split_whitespace());
+        let output = command.output().unwrap();
+        exits_with(&output, code);
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    set("-2d");
+    let node = spec.start_ready();
+    let behind_ms = write(&node);
+    set("+0");
+    let right_ms = write(&node);
+    assert!(right_ms - behind_ms >= 48 * HOUR_MS && clock(&node)["warning"].is_null());
+    let key = node.look("/api/v1/keys").unwrap()["keys"][0].as_str().unwrap().to_owned();
+    let (by_time, verify) = (format!("export --since {}", Iso(right_ms)), format!("verify e --key {key}"));
+    let evidence = format!("{by_time} --evidence e");
+    assert!(!scribe(&node, &evidence, 0).contains("warning"));
+    scribe(&node, &verify, 0);
+
+    set("+365d");
+    assert!(write(&node) - right_ms < HOUR_MS);
+    assert!(clock(&node)["ledger_offset_ms"].as_i64().unwrap() < -364 * 24 * HOUR_MS as i64);
+    assert!(scribe(&node, "health", 0).contains("restart the node"));
+    assert!(scribe(&node, &evidence, 0).contains("behind the server's clock"));
+    assert!(scribe(&node, &verify, 3).contains("its export noted that ledger time is"));
+    node.stop();
+
+    let node = spec.start_ready();
+    node.wait_says("ahead of the ledger's last record");
+    assert!(write(&node) - right_ms >= 365 * 24 * HOUR_MS, "a restart accepts the jump");
+    assert!(scribe(&node, &by_time, 0).contains("ahead of this machine's clock"));
+    set("+0");
+    assert!(scribe(&node, &evidence, 0).contains("ahead of the server's clock"));
+    fs::remove_file(home.path().join("e/clock-warning.txt")).unwrap();
+    assert!(scribe(&node, &verify, 3).contains("ahead of this machine's clock"));
+    assert!(!scribe(&node, "export --since 1 --evidence e", 0).contains("warning"));
+    assert!(scribe(&node, &verify, 0).contains("not covered: the records' times"));
     node.stop();
 }
 

@@ -10,6 +10,7 @@ use crate::{
     metrics::MetricsSnapshot,
     node::{NoWrites, Reason},
     types::{NodeId, Seq},
+    wire::time::LedgerTime,
 };
 
 /// One member of the cluster.
@@ -52,6 +53,10 @@ pub trait NodeView: Send + Sync {
     fn raft_ids(&self) -> RaftIds {
         let Status { cluster_id, node_id, term, .. } = self.status();
         RaftIds { cluster_id: cluster_id.unwrap_or_default(), node_id, term }
+    }
+    /// The time that a record would get now; `None` while the node starts.
+    fn ledger_time(&self) -> Option<LedgerTime> {
+        None
     }
     /// Whether the node can do its work, reads at least: what decides whether clients are sent here.
     ///
@@ -262,6 +267,8 @@ pub struct ClockStatus {
     pub ahead_of_majority_ms: Option<i64>,
     /// How far the ledger's last record is ahead of the clock; 0 where it is not.
     pub ledger_ahead_ms: u64,
+    /// How far the time that a record would get now is ahead of the clock, negative where it is behind.
+    pub ledger_offset_ms: i64,
     /// What is wrong, and what to do.
     pub warning: Option<String>,
 }

@@ -18,6 +18,7 @@ use crate::{
     raft::Member,
     sealed::SealedSizes,
     types::{NodeId, Seq},
+    wire::time::LedgerTime,
     witness::Standing,
 };
 
@@ -57,6 +58,7 @@ impl NodeView for NodeInfo {
             clock: ClockStatus {
                 ahead_of_majority_ms: self.consensus().clocks().ahead_of_majority_ms(),
                 ledger_ahead_ms: ms(self.ledger_ahead_of_clock()),
+                ledger_offset_ms: self.ledger_offset_ms(),
                 warning: self.clock_trouble(),
             },
             index: IndexStatus { error: self.index_trouble() },
@@ -76,6 +78,10 @@ impl NodeView for NodeInfo {
             node_id: self.identity.node_id,
             term: self.positions().term,
         }
+    }
+
+    fn ledger_time(&self) -> Option<LedgerTime> {
+        Some(Self::ledger_time(self))
     }
 
     fn healthy(&self) -> Result<()> {

@@ -30,7 +30,7 @@ use crate::{
     read::Record,
     runtime::without_blocking_others,
     types::{Op, Seq},
-    wire::{SCRIBE_END, SCRIBE_START},
+    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
 };
 
 const PAGE_PARAMETERS: [&str; 6] = ["from", "limit", "prefix", "prefix_b64", "keys_only", "consistency"];
@@ -78,6 +78,10 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
     response.headers_mut().insert(SCRIBE_END, range.end.0.into());
+    if let Some(time) = app.node.ledger_time() {
+        response.headers_mut().insert(SCRIBE_TIME_MS, time.now_ms.into());
+        response.headers_mut().extend(time.offset_ms.map(|offset| (SCRIBE_TIME_OFFSET_MS, offset.into())));
+    }
     Ok(response)
 }
 

@@ -246,6 +246,7 @@ mod tests {
             "/archive/cold_segments",
             "/clock/ahead_of_majority_ms",
             "/clock/ledger_ahead_ms",
+            "/clock/ledger_offset_ms",
             "/clock/warning",
             "/index/error",
             "/witnesses",

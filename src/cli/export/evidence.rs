@@ -38,8 +38,8 @@ use crate::{
     verify::{
         CHECKPOINT_FILE, InclusionAnswer, RecordAnswer,
         evidence::{
-            self, Bound, FILES, INTERNAL_FILE, LEAVES_FILE, MANIFEST_FILE, Manifest, RECORDS_FILE, VERSION,
-            write_line,
+            self, Bound, CLOCK_WARNING_FILE, FILES, INTERNAL_FILE, LEAVES_FILE, MANIFEST_FILE, Manifest,
+            RECORDS_FILE, VERSION, write_line,
         },
         keys,
     },
@@ -51,6 +51,7 @@ pub(super) fn run<W: Write>(
     dir: &Path,
     args: &ExportArgs,
     client: &Client,
+    clock_warning: Option<&str>,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let name = dir.display();
@@ -63,7 +64,9 @@ pub(super) fn run<W: Write>(
         )));
     }
     let done = AtomicU64::new(0);
-    bar::watched(None, "records", &done, || runtime()?.block_on(write_bundle(dir, args, client, &done)))?;
+    bar::watched(None, "records", &done, || {
+        runtime()?.block_on(write_bundle(dir, args, client, clock_warning, &done))
+    })?;
     let proven = evidence::verify(dir, &[])
         .map_err(|error| failure(error).and("the exported evidence does not verify"))?;
     if let Some(until) = proven.manifest.until.filter(|until| !proven.covers_until(*until)) {
@@ -71,9 +74,14 @@ pub(super) fn run<W: Write>(
             "warning: the ledger has no record at or after {until} yet, so the evidence is complete only up to its checkpoint"
         ));
     }
+    if clock_warning.is_some() {
+        bar::say(
+            "warning: this evidence is not known to be complete for its range of time, and scribe verify will say so",
+        );
+    }
     let (records, keys) = (proven.records, proven.signers);
     Ok(match printer.format() {
-        Format::Json => printer.document(&json!({ "records": records, "evidence": name.to_string(), "signers": keys })),
+        Format::Json => printer.document(&json!({ "records": records, "evidence": name.to_string(), "signers": keys, "clock_warning": clock_warning })),
         Format::Table => printer.text(&format!(
             "{records} records and their evidence are in {name}; check them with\n  scribe verify {name} --key {}\n",
             keys.join(" --key ")
@@ -85,6 +93,7 @@ async fn write_bundle(
     dir: &Path,
     args: &ExportArgs,
     client: &Client,
+    clock_warning: Option<&str>,
     done: &AtomicU64,
 ) -> Result<(), Failure> {
     let (note, size) = checkpoint(client, positions(args, client).await?.end).await?;
@@ -112,11 +121,21 @@ async fn write_bundle(
     checkpoint_file.write(note.to_string().as_bytes())?;
     write_leaves(client, leaves, size, leaves_file).await?;
     write_records(args, client, range, records_file, &mut internal, done).await?;
-    // From here on an older bundle in the directory is replaced.
+    // From here on an older bundle in the directory is replaced. The warning comes first and goes last, so that a bundle
+    // that needs it is never without it.
+    if let Some(warning) = clock_warning {
+        let mut file = open(CLOCK_WARNING_FILE)?;
+        file.write(format!("{warning}\n").as_bytes())?;
+        file.finish()?;
+    }
     if internal.is_none() {
         let _ = fs::remove_file(dir.join(INTERNAL_FILE));
     }
-    Ok(files.iter_mut().chain(&mut internal).try_for_each(Part::finish)?)
+    files.iter_mut().chain(&mut internal).try_for_each(Part::finish)?;
+    if clock_warning.is_none() {
+        let _ = fs::remove_file(dir.join(CLOCK_WARNING_FILE));
+    }
+    Ok(())
 }
 
 /// A checkpoint of at least `end` records, and its size. A cosigned one is preferred if it proves as much.

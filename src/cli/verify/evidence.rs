@@ -8,7 +8,12 @@ use serde_json::json;
 
 use super::{VerifyArgs, cosigners, failure, print_verdict};
 use crate::{
-    cli::{Failure, moment::Moment, print::Printer},
+    cli::{
+        Failure,
+        ledger_time::in_the_future,
+        moment::Moment,
+        print::{Printer, printable},
+    },
     events::StreamName,
     proof::{cosignature::Quorum, leaf::Leaf},
     verify::evidence::{self, Bound, FILES, INTERNAL_FILE, Proven},
@@ -73,6 +78,7 @@ pub(super) fn verify<W: Write>(
             proven.signers.join(", ")
         )));
     }
+    check_times(dir, &args.expected, &proven)?;
     let Proven { manifest, checkpoint, signers, edges, .. } = &proven;
     let (positions, not_covered) = (proven.positions(), not_covered(dir, &proven));
     let mut lines = vec![
@@ -113,6 +119,28 @@ pub(super) fn verify<W: Write>(
     print_verdict(printer, &lines, &document)
 }
 
+/// A range of time is complete only if the ledger's times were right.
+fn check_times(dir: &Path, expected: &Expected, proven: &Proven) -> Result<(), Failure> {
+    let Proven { manifest, edges, .. } = proven;
+    let asked = [expected.since, expected.until].map(|moment| moment.map(Bound::from));
+    let mut bounds = [manifest.since, manifest.until].into_iter().chain(asked).flatten();
+    if !bounds.any(|bound| matches!(bound, Bound::TimeMs(_))) {
+        return Ok(());
+    }
+    let future = edges.last.and_then(|leaf| Some((leaf.seq, in_the_future(leaf.timestamp_ms)?)));
+    let why = match (future, evidence::clock_warning(dir).map_err(failure)?) {
+        (Some((seq, ahead)), _) => format!("the time of record {seq} is {ahead}"),
+        (None, Some(warning)) => format!("its export noted that {}", printable(warning.as_bytes(), 200)),
+        (None, None) => return Ok(()),
+    };
+    Err(Failure::Undecided(format!(
+        "cannot tell whether the evidence is complete for its range of time: {why}. It holds {} by ledger time, \
+         unchanged and in order, but records that arrived then may have other times. Export and verify a range of \
+         positions instead",
+        claim(proven)
+    )))
+}
+
 /// What the bundle holds. An end that the leaves do not prove is not repeated.
 fn claim(proven: &Proven) -> String {
     let Proven { manifest, records, edges, .. } = proven;
@@ -136,6 +164,9 @@ fn not_covered(dir: &Path, proven: &Proven) -> Vec<String> {
         Some(until) if proven.covers_until(until) => {}
         Some(until) => gaps.push(format!("records written after the checkpoint, even before {until}")),
         None => gaps.push("records written after the checkpoint".to_owned()),
+    }
+    if let Some(ahead) = proven.edges.last.and_then(|leaf| in_the_future(leaf.timestamp_ms)) {
+        gaps.push(format!("the records' times: the last is {ahead}"));
     }
     if proven.internal_records > 0 {
         gaps.push(format!("the values of {} internal records (API keys, audit)", proven.internal_records));

@@ -570,7 +570,7 @@ pub static KEYS: &[Key] = &[
         Restart,
         limits.clock_skew_max_ms,
         int(1, MONTH_SECS * 1_000),
-        "How far the clock may jump, or differ from those of most members, before that is taken for a fault: entries' times then approach it slowly, and a member whose clock is wrong hands leadership over."
+        "How far the clock may differ from those of most members, or from ledger time, before that is taken for a fault: health then warns, and a member whose clock is wrong hands leadership over."
     ),
     key!(
         Restart,

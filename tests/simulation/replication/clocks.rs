@@ -121,3 +121,27 @@ fn a_member_that_trusts_its_own_clock_is_found() {
     let (seed, why) = found.expect("it is found");
     eprintln!("found by seed {seed}: {why}");
 }
+
+/// Only the leader can know that ledger time is behind the clocks, so it tells the others.
+#[test]
+fn when_all_clocks_jump_a_short_way_is_followed_and_a_long_one_is_reported_by_every_member() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    sim::runtime(1).block_on(async {
+        let mut cluster = Cluster::new(1, 3);
+        cluster.start_missing().await;
+        write(&cluster).await.unwrap();
+        for (ahead_days, offset_days) in [(2, 0), (32, -30)] {
+            cluster.machines.iter().for_each(|machine| machine.clock.set_ahead_ms(ahead_days * DAY_MS));
+            sleep(Duration::from_secs(5)).await;
+            let (seq, asked_ms) = write(&cluster).await.unwrap();
+            cluster.wait_settled().await;
+            let time_ms = cluster[0].reader().record(seq).unwrap().unwrap().timestamp_ms;
+            assert!(time_ms.abs_diff(asked_ms.start() + 2 * DAY_MS as u64) < 60_000);
+            for at in 0..3 {
+                let info = cluster[at].info();
+                assert!(info.ledger_offset_ms().abs_diff(offset_days * DAY_MS) < 60_000, "member {at}");
+                assert_eq!(info.clock_trouble().is_some(), offset_days != 0, "member {at}");
+            }
+        }
+    });
+}

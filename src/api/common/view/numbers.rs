@@ -286,6 +286,11 @@ fn clock(node: &NodeInfo) -> Vec<Stat> {
                 "Time by which the last record's timestamp is ahead of this node's clock, in seconds.",
                 ledger_ahead,
             ),
+            (
+                "ledger_offset_seconds",
+                "Time that a record would get now, minus this node's clock, in seconds; negative if the ledger is behind.",
+                seconds(node.ledger_offset_ms()),
+            ),
         ],
     )
 }
