@@ -314,6 +314,13 @@ impl Store for DirectoryStore {
         })
     }
 
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            without_blocking_others(HEAVY_BYTES, || self.replace(&self.path(name), &body))
+                .map_err(|error| self.failed("writing", name, &error))
+        })
+    }
+
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Object>> {
         Box::pin(async move { without_blocking_others(HEAVY_BYTES, || self.read_small(name)) })
     }

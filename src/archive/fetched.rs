@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tempfile::SpooledTempFile;
 
 use super::{
-    object::{ObjectRef, not_itself, pieces},
+    object::{ADVICE, ObjectRef, not_itself, pieces, read_twice},
     store::{Store, Trouble},
 };
 use crate::{
@@ -38,14 +38,14 @@ struct Fetched {
 /// As the store's; [`Code::Corrupt`] when it is not there or not what its name stands for; [`Code::Io`] when there is
 /// no room for it.
 pub async fn fetch(store: &dyn Store, object: &ObjectRef) -> Result<Arc<dyn File>> {
+    read_twice(|| fetch_once(store, object)).await
+}
+
+async fn fetch_once(store: &dyn Store, object: &ObjectRef) -> Result<Arc<dyn File>> {
     let name = object.name();
     let size = match store.head(&name).await {
         Err(error) if error.trouble() == Trouble::NotFound => {
-            let what = format!(
-                "{name} in {} is missing, and the manifest names it: bring it back, or let a member that has the \
-                 segment archive it again",
-                store.place()
-            );
+            let what = format!("{name} in {} is missing, and the manifest names it; {ADVICE}", store.place());
             return Err(Error::new(Code::Corrupt, what));
         }
         head => head?,

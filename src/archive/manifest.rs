@@ -165,6 +165,10 @@ impl Manifest {
     /// # Errors
     /// As the store's; [`Code::Corrupt`] when it is not an entry of this manifest.
     pub async fn entry(&self, id: SegmentId) -> Result<Option<Entry>> {
+        object::read_twice(|| self.entry_once(id)).await
+    }
+
+    async fn entry_once(&self, id: SegmentId) -> Result<Option<Entry>> {
         let name = layout::entry(self.epoch, id);
         let bytes = match self.store.get(&name).await {
             Ok(object) => object.bytes,
@@ -417,11 +421,14 @@ impl Manifest {
 
     /// The checkpoint of this name, which stands for its size and its hash.
     async fn checkpoint(&self, (size, hash): (u64, [u8; 32]), name: &Name) -> Result<Bytes> {
-        let note = self.store.get(name).await?.bytes;
-        if *blake3::hash(&note).as_bytes() != hash || checkpoint_size(&note) != Ok(size) {
-            return Err(self.spoiled(name, "its bytes are not those that its name stands for"));
-        }
-        Ok(note)
+        let read = || async {
+            let note = self.store.get(name).await?.bytes;
+            if *blake3::hash(&note).as_bytes() != hash || checkpoint_size(&note) != Ok(size) {
+                return Err(self.spoiled(name, "its bytes are not those that its name stands for"));
+            }
+            Ok(note)
+        };
+        object::read_twice(read).await
     }
 
     /// Two ledgers, or what no failure of a disk makes.

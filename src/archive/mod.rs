@@ -27,6 +27,7 @@
 //! This module does not own when segments are archived, when files leave this node, whether a tree's roots are right (a
 //! verifier's work), nor any task: callers await. Nothing in it trusts a store.
 
+pub mod damaged;
 pub mod dir_store;
 pub mod entry;
 pub mod fence;

@@ -36,7 +36,7 @@ use crate::{
     error::{Code, Error, Result},
     runtime::{HEAVY_BYTES, budget, without_blocking_others, write_behind},
     segment::{
-        BlockCache, Packing, Segment, SegmentSummary, StubObject,
+        BlockCache, PackedView, Packing, Segment, SegmentSummary, StubObject,
         format::{HEADER_BYTES, TRAILER_BYTES},
         remove, stored,
     },
@@ -61,6 +61,12 @@ impl ObjectRef {
     #[must_use]
     pub fn name(&self) -> Name {
         layout::segment(self.epoch, self.segment, &self.hash)
+    }
+
+    /// The object that the stub of a segment names.
+    #[must_use]
+    pub const fn of_stub(segment: SegmentId, stub: &StubObject) -> Self {
+        Self { epoch: Epoch(stub.epoch), segment, bytes: stub.bytes, hash: stub.hash }
     }
 
     /// The object as a stub names it.
@@ -88,8 +94,8 @@ pub struct Staged {
     object: ObjectRef,
     digest: [u8; 32],
     file: Arc<dyn File>,
-    io: Arc<dyn Io>,
-    path: PathBuf,
+    /// Where the file is, if it is on a disk.
+    name: Option<(Arc<dyn Io>, PathBuf)>,
 }
 
 /// A segment's file by its name, to be read once; none where nothing has that name any more. Each block is checked: damage
@@ -118,15 +124,26 @@ impl Staged {
         let summary = segment.summary();
         let object = ObjectRef { epoch, segment: summary.id(), bytes: 0, hash: [0; 32] };
         // From here on the file goes with this, whole or not.
-        let mut staged = Self { object, digest: summary.digest, file, io, path: path.to_path_buf() };
+        let mut staged = Self { object, digest: summary.digest, file, name: Some((io.clone(), path.into())) };
         let mut writer = Writer::past_cache(past_cache, staged.file.clone());
-        let file = ahead(&*staged.io, segment);
+        let file = ahead(&*io, segment);
         let packed = write_behind(&mut writer, |mut out| {
             segment.pack_object(file.as_ref().map(|file| file as &dyn File), packing, &mut out)
         });
         packed.map_err(failed)??;
         (staged.object.bytes, staged.object.hash) = writer.finish().map_err(failed)?;
         Ok(staged)
+    }
+
+    /// As [`Staged::pack`], without any room on the disk: blocks are packed again as they are uploaded.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`] when the segment is damaged; [`Code::Io`].
+    pub fn without_file(segment: Arc<Segment>, packing: Packing, epoch: Epoch) -> Result<Self> {
+        let (id, digest) = (segment.summary().id(), segment.summary().digest);
+        let view = PackedView::new(segment, packing)?;
+        let object = ObjectRef { epoch, segment: id, bytes: view.bytes(), hash: view.hash() };
+        Ok(Self { object, digest, file: Arc::new(view), name: None })
     }
 
     /// The object that the upload will create.
@@ -147,19 +164,34 @@ impl Staged {
     /// As the store's, and [`Code::Corrupt`] when what is there is not what was sent.
     pub async fn upload(&self, store: &dyn Store) -> Result<()> {
         let name = self.object.name();
-        let (file, path) = (self.file.clone(), Some(self.path.clone()));
-        let body = Body::File { file, bytes: self.object.bytes, path };
-        if store.put_once(&name, body).await? == Put::Conflict {
-            return Err(not_itself(store, &name));
+        match store.put_once(&name, self.body()).await? {
+            // An earlier upload was damaged, on its way or since.
+            Put::Conflict => self.upload_again(store).await,
+            _ => check(store, &self.object).await,
         }
+    }
+
+    /// As [`Staged::upload`], over a damaged object of the same name.
+    ///
+    /// # Errors
+    /// As [`Staged::upload`].
+    pub async fn upload_again(&self, store: &dyn Store) -> Result<()> {
+        store.put_again(&self.object.name(), self.body()).await?;
         check(store, &self.object).await
+    }
+
+    fn body(&self) -> Body {
+        let path = self.name.as_ref().map(|(_, path)| path.clone());
+        Body::File { file: self.file.clone(), bytes: self.object.bytes, path }
     }
 }
 
 impl Drop for Staged {
     fn drop(&mut self) {
         // What is left of it is removed before the next one is written.
-        let _ = self.io.remove(&self.path);
+        if let Some((io, path)) = &self.name {
+            let _ = io.remove(path);
+        }
     }
 }
 
@@ -168,6 +200,24 @@ impl Drop for Staged {
 /// # Errors
 /// As the store's, and [`Code::Corrupt`] when it has other bytes.
 pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
+    read_twice(|| check_once(store, object)).await
+}
+
+/// Repeats a read that finds damage: a byte may have been spoiled on its way.
+///
+/// # Errors
+/// Those of the last read.
+pub(crate) async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
+    match read().await {
+        Err(error) if error.code() == Code::Corrupt => {
+            tracing::debug!(%error, "reading it again");
+            read().await
+        }
+        result => result,
+    }
+}
+
+async fn check_once(store: &dyn Store, object: &ObjectRef) -> Result<()> {
     let name = object.name();
     if store.head(&name).await? != object.bytes {
         return Err(not_itself(store, &name));
@@ -201,10 +251,12 @@ pub(super) fn not_itself(store: &dyn Store, name: &Name) -> Error {
 }
 
 fn damaged(store: &dyn Store, name: &Name, what: &str) -> Error {
-    let advice = "read it again, in case it was spoiled on its way; if it stays so, remove it, and let a member \
-                  that has the segment archive it again";
-    Error::new(Code::Corrupt, format!("{name} in {} is damaged: {what}; {advice}", store.place()))
+    Error::new(Code::Corrupt, format!("{name} in {} is damaged: {what}; {ADVICE}", store.place()))
 }
+
+/// What to do about an object that is damaged or missing.
+pub(super) const ADVICE: &str = "remove nothing: a running member that has the segment's file uploads it again; otherwise bring it \
+                                 back from a copy of the archive";
 
 /// Pieces of an object that are under way at once.
 const PIECES: usize = 3;
@@ -265,6 +317,10 @@ impl Cold {
     /// # Errors
     /// As the store's, and [`Code::Corrupt`] when it is not the segment with this digest.
     pub async fn open(store: Arc<dyn Store>, object: &ObjectRef, digest: &[u8; 32]) -> Result<Self> {
+        read_twice(|| Self::open_once(store.clone(), object, digest)).await
+    }
+
+    async fn open_once(store: Arc<dyn Store>, object: &ObjectRef, digest: &[u8; 32]) -> Result<Self> {
         let name = object.name();
         let damaged = |what| damaged(&*store, &name, what);
         if object.bytes < (HEADER_BYTES + TRAILER_BYTES) as u64 {

@@ -5,15 +5,18 @@
 //! has not led since its start knows that a segment is archived and not under which name: that is not worth a request
 //! for each segment on every member, nor a copy on each disk that could contradict the manifest.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
-use super::object::ObjectRef;
+use super::{damaged::DamagedObjects, object::ObjectRef};
 use crate::{
     error::{Code, Error},
     types::SegmentId,
@@ -87,12 +90,31 @@ impl Condition {
     }
 }
 
+/// An eviction that takes longer than this counts as stalled.
+const EVICTION_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Whose ledger an archive holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum Owner {
+    /// The archive is being asked for the first time.
+    Pending,
+    /// The archive is away, holds no ledger, or is not asked.
+    #[default]
+    Unknown,
+    /// This node's.
+    This,
+    /// Another one; the text says which, and what to do.
+    Other(String),
+}
+
 /// The archive's condition and counters, for status and metrics.
 #[derive(Debug, Default)]
 pub struct Progress {
     place: String,
     now: Mutex<Now>,
     objects: Mutex<Vec<ObjectRef>>,
+    damaged: DamagedObjects,
+    owner: watch::Sender<Owner>,
     uploaded: AtomicU64,
     raw_bytes: AtomicU64,
     stored_bytes: AtomicU64,
@@ -106,6 +128,10 @@ struct Now {
     ok_at: Option<Instant>,
     /// What is wrong although the store does what it is asked.
     wrong: Option<(Failure, String)>,
+    /// When the piece of work with the store began that is under way.
+    busy_since: Option<Instant>,
+    /// Since when a file is to leave and none has, and the last failure.
+    evicting: Option<(Instant, Option<String>)>,
 }
 
 /// What has been uploaded by this node since its start.
@@ -122,15 +148,92 @@ pub struct Uploaded {
 impl Progress {
     /// Of an archive at this place, a path or an URL, that has not been asked yet.
     #[must_use]
-    pub fn of(place: impl Into<String>) -> Arc<Self> {
+    pub fn of(place: impl Into<String>, damaged: DamagedObjects) -> Arc<Self> {
         let now = Now { condition: Condition::Starting, ..Now::default() };
-        Arc::new(Self { place: place.into(), now: Mutex::new(now), ..Self::default() })
+        Arc::new(Self { place: place.into(), now: Mutex::new(now), damaged, ..Self::default() })
     }
 
     /// Of a node that archives nothing.
     #[must_use]
     pub fn off() -> Arc<Self> {
         Arc::default()
+    }
+
+    /// Of a node that archives nothing more, and still reads from its archive.
+    #[must_use]
+    pub fn read_only(damaged: DamagedObjects) -> Arc<Self> {
+        Arc::new(Self { damaged, ..Self::default() })
+    }
+
+    /// The segments whose objects are missing or damaged, and could not be uploaded again.
+    #[must_use]
+    pub fn damaged_segments(&self) -> Vec<SegmentId> {
+        self.damaged.confirmed()
+    }
+
+    /// Has a segment's object checked.
+    pub fn suspect(&self, id: SegmentId) {
+        self.damaged.suspect(id);
+    }
+
+    /// Records that a piece of work with the store begins or ends.
+    pub fn note_busy(&self, is_busy: bool) {
+        self.now.lock().busy_since = is_busy.then(Instant::now);
+    }
+
+    /// How long the current piece of work with the store has taken; zero without one.
+    #[must_use]
+    pub fn busy_for(&self) -> Duration {
+        self.now.lock().busy_since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Records that a file is to leave, and why the last attempt failed if it did.
+    pub fn note_evicting(&self, error: Option<&Error>) {
+        let mut now = self.now.lock();
+        let (_, why) = now.evicting.get_or_insert_with(|| (Instant::now(), None));
+        if let Some(error) = error {
+            *why = Some(error.message().to_owned());
+        }
+    }
+
+    /// Records that a file has left, or that none has to.
+    pub fn note_evicted(&self) {
+        self.now.lock().evicting = None;
+    }
+
+    /// How long evictions have failed or hung while this node is above its bound; else zero.
+    #[must_use]
+    pub fn eviction_stalled_for(&self) -> Duration {
+        match &self.now.lock().evicting {
+            Some((since, why)) if why.is_some() || since.elapsed() > EVICTION_TIME_MAX => since.elapsed(),
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Why the last eviction failed, until one succeeds.
+    #[must_use]
+    pub fn eviction_error(&self) -> Option<String> {
+        self.now.lock().evicting.clone()?.1
+    }
+
+    /// Records whose ledger the archive holds.
+    pub fn note_owner(&self, owner: Owner) {
+        self.owner.send_replace(owner);
+    }
+
+    /// Waits until the archive has been asked once whose ledger it holds.
+    pub async fn owner_looked_for(&self) {
+        // The sender is `self`.
+        let _ = self.owner.subscribe().wait_for(|owner| *owner != Owner::Pending).await;
+    }
+
+    /// What to do, if the archive holds another ledger.
+    #[must_use]
+    pub fn other_ledger(&self) -> Option<String> {
+        match &*self.owner.borrow() {
+            Owner::Other(why) => Some(why.clone()),
+            _ => None,
+        }
     }
 
     /// Where the archive is; none for a node that archives nothing.
@@ -148,15 +251,16 @@ impl Progress {
     /// How it fares, and why it does not.
     #[must_use]
     pub fn now(&self) -> (Condition, Option<String>) {
-        match self.now.lock().clone() {
-            Now { condition: Condition::Ok, wrong: Some((failure, why)), .. } => {
-                (Condition::Failing(failure), Some(why))
-            }
-            Now { condition, why, .. } => (condition, why),
+        let Now { condition, why, wrong, .. } = self.now.lock().clone();
+        let other = self.other_ledger().map(|why| (Failure::Refused, why));
+        let damaged = self.damaged.first_reason().map(|why| (Failure::Broken, why));
+        match other.or(damaged).or(wrong) {
+            Some((failure, why)) if condition == Condition::Ok => (Condition::Failing(failure), Some(why)),
+            _ => (condition, why),
         }
     }
 
-    /// What is wrong with an object that was archived, if anything is: told while nothing worse is.
+    /// What is wrong with the newest checkpoint, if anything is: told while nothing worse is.
     pub fn note_wrong(&self, error: Option<&Error>) {
         self.now.lock().wrong = error.map(|error| (Failure::of(error), error.message().to_owned()));
     }
@@ -232,7 +336,7 @@ mod tests {
 
     #[test]
     fn trouble_is_counted_by_its_kind_and_shown_until_it_is_over() {
-        let progress = Progress::of("s3://bucket");
+        let progress = Progress::of("s3://bucket", DamagedObjects::default());
         assert_eq!((progress.now().0, progress.is_on()), (Condition::Starting, true));
         for (trouble, name) in [
             (Trouble::Away, "away"),
@@ -258,7 +362,7 @@ mod tests {
 
     #[test]
     fn objects_are_those_of_the_manifest_that_was_read_last() {
-        let progress = Progress::of("/archive");
+        let progress = Progress::of("/archive", DamagedObjects::default());
         let object =
             |n| ObjectRef { epoch: Epoch::FIRST, segment: SegmentId(n), bytes: n, hash: [n as u8; 32] };
         progress.note_objects(SegmentId(0), [object(0), object(1)]);

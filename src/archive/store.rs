@@ -1,6 +1,6 @@
 //! What the archive asks of a store, and how a store says that it cannot.
 //!
-//! Six calls, so that a directory and an object store can both make them true; nothing is ever removed. A store keeps
+//! Seven calls, so that a directory and an object store can both make them true; nothing is ever removed. A store keeps
 //! or loses bytes as it likes: whoever reads them checks them, and no answer makes this process allocate more than it
 //! asked for.
 
@@ -59,6 +59,13 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// # Errors
     /// Any but [`Trouble::NotFound`]. The object may be there after all.
     fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>>;
+
+    /// Writes an object over whatever has its name. Only for a name that is the hash of `body`: what is there is then the same,
+    /// or damaged.
+    ///
+    /// # Errors
+    /// As [`Store::put_once`].
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<()>>;
 
     /// A small object, whole.
     ///

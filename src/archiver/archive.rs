@@ -18,23 +18,23 @@
 //! A restored ledger's id is in its link, the record that its epoch begins with.
 //!
 //! Whatever fails is tried again, later and later; nothing waits for it. Now and then a leader reads the whole manifest
-//! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost can be put
-//! back while its segment's file is still here, an entry while that or its object is, the newest checkpoint always.
+//! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost goes
+//! to `mend`; an entry is put back while its segment's file or object is there, the newest checkpoint always.
 //! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`crate::archive`]),
 //! nor when files leave ([`super::tier`]).
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    audit::Audit,
+    audit::{Audit, find_lost},
     backoff::Backoff,
     decide::{Seen, Step, decide},
     executor::ArchiveExecutor,
     last_store::LastStore,
-    lost::{AuditResult, look_for},
+    room::Room,
     work::{Added, Followed, Staging, Target, add, keep_checkpoint, look, probed, read},
 };
 use crate::{
@@ -61,6 +61,12 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// After the first failure; twice as long after each further one.
 const RETRY_MIN: Duration = Duration::from_secs(1);
+
+/// How long the stage waits for the log before it goes on with the next segment.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// So many segments are archived between two proposals to a log that stands still.
+const PROPOSAL_RETRY_SEGMENTS: u64 = 16;
 
 /// What the stage stands on.
 #[derive(Debug)]
@@ -96,8 +102,10 @@ pub struct Options {
     pub packing: Packing,
     /// The data directory, where a segment is packed.
     pub data_dir: PathBuf,
-    /// Free space of that disk below which nothing is packed: it is the log's.
-    pub free_bytes_min: u64,
+    /// The free space of that disk.
+    pub room: Room,
+    /// The archive's directory, unless it is a bucket.
+    pub archive_dir: Option<PathBuf>,
     /// The longest time between two tries, and between two looks at a store that has nothing to do.
     pub retry_max: Duration,
     /// How long what was read of the manifest is believed: then all of it is read anew, and its objects looked for.
@@ -123,6 +131,8 @@ pub struct Archive {
     has_gap: bool,
     /// What is known of its objects.
     audit: Audit,
+    /// Whether the log took the last proposal in time.
+    log_moves: bool,
 }
 
 impl Archive {
@@ -142,6 +152,7 @@ impl Archive {
             read_at: None,
             has_gap: false,
             audit: Audit::default(),
+            log_moves: true,
         }
     }
 
@@ -160,7 +171,10 @@ impl Archive {
                 Step::Rest => Step::Look,
                 step => step,
             };
-            match self.act(step).await {
+            self.deps.progress.note_busy(true);
+            let done = self.act(step).await;
+            self.deps.progress.note_busy(false);
+            match done {
                 Ok(()) => {
                     backoff.reset();
                     look_at = Instant::now() + self.options.retry_max;
@@ -170,7 +184,7 @@ impl Archive {
                 }
                 Err(error) => {
                     self.fail(step, &error);
-                    backoff.wait().await;
+                    backoff.wait_unless(self.options.room.is_short()).await;
                     // Where there is nothing else to do, whether it is back is found out by looking.
                     look_at = Instant::now();
                 }
@@ -218,6 +232,7 @@ impl Archive {
             ready,
             archived: state.archived(),
             is_audit_due: self.audit.is_due(),
+            log_moves: self.log_moves,
         })
     }
 
@@ -361,41 +376,29 @@ impl Archive {
 
     /// Looks for some of the objects. What is wrong with them is told, and holds up nothing.
     async fn look_for(&mut self) -> Result<()> {
-        let ArchiveDeps { state, store, executor, progress, .. } = &self.deps;
+        let ArchiveDeps { store, executor, progress, .. } = &self.deps;
         let objects = self.audit.next();
-        let segments = state.sealed().segments();
-        let found = match executor
-            .run(look_for(store.clone(), self.store, objects.clone(), segments, self.staging()))
-            .await
-        {
-            Ok(found) => found,
-            Err(error) if error.code() == Code::Internal => {
-                objects.into_iter().map(|object| (object, AuditResult::Failed(error.clone()))).collect()
+        match executor.run(find_lost(store.clone(), self.store, objects.clone())).await {
+            Ok(lost) => {
+                lost.iter().for_each(|object| progress.suspect(object.segment));
+                Ok(())
             }
             Err(error) => {
                 self.audit.postpone(objects, self.options.retry_max);
-                return match Failure::of(&error) {
-                    Failure::Away => Err(error),
+                if Failure::of(&error) != Failure::Away {
                     // Another store may be in the archive's place.
-                    _ => self.look().await,
-                };
-            }
-        };
-        for (object, found) in &found {
-            if let AuditResult::Failed(error) = found
-                && state.sealed().start_repair(error)
-            {
-                tracing::warn!(%error, segment = %object.segment, "its object is put back when it is repaired");
+                    self.look().await?;
+                }
+                if self.store.is_some() { Err(error) } else { Ok(()) }
             }
         }
-        self.audit.note(found, store.place(), self.options.retry_max);
-        progress.note_wrong(self.audit.wrong());
-        Ok(())
     }
 
     /// Proposes an entry and waits until it is known what became of it; if nothing did, the next look shows it.
-    async fn propose(&self, archived: Archived) -> Result<()> {
-        if self.deps.consensus.commit(archived.encode()?).await.is_err() {
+    async fn propose(&mut self, archived: Archived) -> Result<()> {
+        let committed = timeout(PROPOSAL_TIMEOUT, self.deps.consensus.commit(archived.encode()?)).await;
+        self.log_moves = matches!(committed, Ok(Ok(_)));
+        if !self.log_moves {
             sleep(PAUSE).await;
         }
         Ok(())
@@ -424,6 +427,7 @@ impl Archive {
                 }
                 self.deps.progress.note_objects(id, [object]);
                 self.tip = tip;
+                self.log_moves |= id.0.is_multiple_of(PROPOSAL_RETRY_SEGMENTS);
                 if mem::take(&mut self.has_gap) {
                     // What is behind it is read now.
                     self.read_at = None;
@@ -440,7 +444,8 @@ impl Archive {
             io: self.deps.io.clone(),
             path: self.options.data_dir.join(STAGING_FILE),
             packing: self.options.packing,
-            free_bytes_min: self.options.free_bytes_min,
+            room: self.options.room.clone(),
+            archive_dir: self.options.archive_dir.clone(),
         }
     }
 

@@ -1,22 +1,21 @@
-//! Which objects of the archive are still to be looked for, and what is known to be wrong with those that were, and with
-//! the newest checkpoint.
+//! The audit: asks for the size of every object that the manifest names, and for none of their bytes.
 //!
-//! Pure but for its log lines.
+//! An object that is gone or has another size is handed to [`mend`](super::mend). One that has other bytes is found by a read,
+//! an eviction or `scribe verify --archive`.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    mem,
-    time::Duration,
-};
+use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
+use futures_util::{StreamExt, stream};
 use tokio::time::Instant;
 
-use super::lost::{AuditResult, REQUESTS};
+use super::work::is_same;
 use crate::{
-    archive::ObjectRef,
-    error::{Code, Error},
-    types::SegmentId,
+    archive::{ObjectRef, Store, Trouble, marker::StoreId},
+    error::{Error, Result},
 };
+
+/// Objects that are looked for at once.
+const REQUESTS: usize = 16;
 
 /// The objects still to be checked, and the findings so far.
 #[derive(Debug, Default)]
@@ -24,19 +23,12 @@ pub(super) struct Audit {
     waiting: VecDeque<ObjectRef>,
     /// When the next ones may be looked for; none for at once.
     not_before: Option<Instant>,
-    /// Objects that are lost or damaged.
-    wrong: BTreeMap<SegmentId, Error>,
-    /// Objects that could not be looked for, or not be put back yet.
-    failed: BTreeMap<SegmentId, Error>,
     wrong_checkpoint: Option<Error>,
 }
 
 impl Audit {
     /// Begins anew with these.
     pub(super) fn begin(&mut self, objects: Vec<ObjectRef>) {
-        for known in [&mut self.wrong, &mut self.failed] {
-            known.retain(|id, _| usize::try_from(id.0).is_ok_and(|id| id < objects.len()));
-        }
         self.waiting = objects.into();
         self.not_before = None;
     }
@@ -58,45 +50,6 @@ impl Audit {
         self.not_before = Some(Instant::now() + retry);
     }
 
-    /// What was found of those. What may pass is looked for again after `retry`.
-    pub(super) fn note(&mut self, found: Vec<(ObjectRef, AuditResult)>, archive: &str, retry: Duration) {
-        for (object, found) in found {
-            let (id, name) = (object.segment, object.name());
-            if let AuditResult::Failed(error) = found {
-                self.waiting.push_back(object);
-                self.not_before = Some(Instant::now() + retry);
-                if self.failed.is_empty() {
-                    tracing::warn!(
-                        archive,
-                        %error,
-                        "an object of the archive cannot be looked for or put back now: it is tried again, and this is said \
-                         once until that is done for all"
-                    );
-                }
-                self.failed.insert(id, error);
-                continue;
-            }
-            self.failed.remove(&id);
-            match found {
-                AuditResult::There if self.wrong.remove(&id).is_some() => {
-                    tracing::info!(archive, object = %name, "an object of the archive is there again");
-                }
-                AuditResult::PutBack => {
-                    self.wrong.remove(&id);
-                    tracing::warn!(archive, object = %name, "the archive had lost an object: it is put back");
-                }
-                AuditResult::Lost(what) => {
-                    let error = Error::new(Code::Corrupt, what);
-                    let before = self.wrong.insert(id, error.clone());
-                    if before.is_none_or(|before| before.message() != error.message()) {
-                        tracing::error!(archive, %error, "the archive lacks an object; nothing else waits for it");
-                    }
-                }
-                AuditResult::There | AuditResult::Failed(_) => {}
-            }
-        }
-    }
-
     /// What is wrong with the newest checkpoint; nothing where it is there.
     pub(super) fn note_checkpoint(&mut self, wrong: Option<Error>, archive: &str) {
         let before = mem::replace(&mut self.wrong_checkpoint, wrong);
@@ -110,73 +63,108 @@ impl Audit {
         }
     }
 
-    /// The first that is wrong: what an operator has to put right before what may pass.
-    pub(super) fn wrong(&self) -> Option<&Error> {
-        let objects = self.wrong.values().next();
-        objects.or(self.wrong_checkpoint.as_ref()).or_else(|| self.failed.values().next())
+    /// What is wrong with the newest checkpoint.
+    pub(super) const fn wrong(&self) -> Option<&Error> {
+        self.wrong_checkpoint.as_ref()
     }
+}
+
+/// Those of the objects that are gone, or have another size.
+///
+/// # Errors
+/// Where the archive does not answer, or its place is another store's than the `known` one, or empty: nothing is known of
+/// any object then.
+pub(super) async fn find_lost(
+    store: Arc<dyn Store>,
+    known: Option<StoreId>,
+    objects: Vec<ObjectRef>,
+) -> Result<Vec<ObjectRef>> {
+    let look = |object: ObjectRef| {
+        let store = &store;
+        async move { (object, store.head(&object.name()).await) }
+    };
+    is_same(&*store, known).await?;
+    let looked: Vec<_> = stream::iter(objects).map(look).buffered(REQUESTS).collect().await;
+    if looked.iter().any(|(_, size)| size.is_err()) {
+        // An archive that has gone away meanwhile says nothing of its objects, or that none is there.
+        is_same(&*store, known).await?;
+    }
+    let mut lost = Vec::new();
+    for (object, size) in looked {
+        match size {
+            Ok(bytes) if bytes == object.bytes => {}
+            Err(error) if !matches!(error.trouble(), Trouble::NotFound | Trouble::Broken) => {
+                return Err(error.into());
+            }
+            _ => lost.push(object),
+        }
+    }
+    Ok(lost)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
+    use bytes::Bytes;
+
     use super::*;
-    use crate::archive::Epoch;
+    use crate::{
+        archive::{DirectoryStore, Epoch, LedgerId, probe::probe},
+        sim::{Failure, Fault, Op, SimIo, SimRng, runtime},
+        types::SegmentId,
+    };
 
     fn object(id: u64) -> ObjectRef {
-        ObjectRef { epoch: Epoch::FIRST, segment: SegmentId(id), bytes: 1, hash: [id as u8; 32] }
+        ObjectRef { epoch: Epoch::FIRST, segment: SegmentId(id), bytes: 3, hash: [id as u8; 32] }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_may_pass_is_asked_again_and_what_is_wrong_is_told_until_it_is_there() {
+    async fn objects_that_could_not_be_looked_for_are_asked_for_again_later() {
         let mut audit = Audit::default();
-        assert!(!audit.is_due() && audit.wrong().is_none());
+        assert!(!audit.is_due());
         audit.begin((0..20).map(object).collect());
         let first = audit.next();
         assert_eq!((first.len(), first[0]), (REQUESTS, object(0)));
-        let away = Error::new(Code::Unavailable, "away");
-        let found = vec![
-            (object(0), AuditResult::There),
-            (object(1), AuditResult::Failed(away)),
-            (object(2), AuditResult::Lost("gone".into())),
-        ];
-        audit.note(found, "here", Duration::from_secs(5));
-        assert_eq!(audit.wrong().map(Error::message), Some("gone"), "before what may pass");
+        audit.postpone(vec![object(1)], Duration::from_secs(5));
         assert!(!audit.is_due(), "the store is left alone for a while");
         tokio::time::advance(Duration::from_secs(5)).await;
         assert!(audit.is_due());
         assert_eq!(audit.next(), [16, 17, 18, 19, 1].map(object), "nothing is forgotten");
-        audit.note(vec![(object(1), AuditResult::PutBack)], "here", Duration::ZERO);
-        assert_eq!(audit.wrong().map(Error::message), Some("gone"), "it stays so");
         assert!(!audit.is_due(), "until all are looked for anew");
-        audit.begin((0..3).map(object).collect());
-        let all = audit.next();
-        audit.postpone(all.clone(), Duration::from_secs(5));
-        assert!(!audit.is_due() && audit.wrong().is_some(), "nothing new is known");
-        tokio::time::advance(Duration::from_secs(5)).await;
-        assert_eq!((audit.is_due(), audit.next()), (true, all));
-        audit.note(vec![(object(2), AuditResult::There)], "here", Duration::ZERO);
-        assert!(audit.wrong().is_none());
-        let away = || AuditResult::Failed(Error::new(Code::Unavailable, "away"));
-        audit.note(vec![(object(0), away()), (object(1), away())], "here", Duration::ZERO);
-        assert_eq!(audit.wrong().map(Error::message), Some("away"));
-        audit.note(
-            vec![(object(0), AuditResult::There), (object(1), AuditResult::There)],
-            "here",
-            Duration::ZERO,
-        );
-        assert!(audit.wrong().is_none());
     }
 
     #[test]
-    fn a_damaged_checkpoint_is_told_behind_objects_and_until_it_is_there() {
-        let mut audit = Audit::default();
-        audit.note_checkpoint(Some(Error::new(Code::Corrupt, "spoiled")), "here");
-        audit.note(vec![(object(1), AuditResult::Lost("gone".into()))], "here", Duration::ZERO);
-        assert_eq!(audit.wrong().map(Error::message), Some("gone"));
-        audit.note(vec![(object(1), AuditResult::PutBack)], "here", Duration::ZERO);
-        audit.begin(Vec::new());
-        assert_eq!(audit.wrong().map(Error::message), Some("spoiled"));
-        audit.note_checkpoint(None, "here");
-        assert!(audit.wrong().is_none());
+    fn nothing_is_looked_for_where_the_archive_is_not() {
+        let io = Arc::new(SimIo::new(1));
+        let store: Arc<dyn Store> = Arc::new(DirectoryStore::new(io, Path::new("/archive"), 1));
+        let look = async |known| find_lost(store.clone(), Some(known), vec![object(0)]).await;
+        runtime(1).block_on(async {
+            let error = look(StoreId([7; 16])).await.unwrap_err();
+            assert!(error.message().contains("is it mounted"), "{error}");
+            let there = probe(&*store, LedgerId([2; 16]), &SimRng::new(1)).await.unwrap().store;
+            let error = look(StoreId([7; 16])).await.unwrap_err();
+            assert!(error.message().contains("another store"), "{error}");
+            assert_eq!(look(there).await.unwrap(), [object(0)]);
+        });
+    }
+
+    /// Wherever its disk goes away, what was there is not taken for lost.
+    #[test]
+    fn an_archive_that_goes_away_has_lost_nothing() {
+        for nth in 0..20 {
+            let io = Arc::new(SimIo::new(nth));
+            let store: Arc<dyn Store> = Arc::new(DirectoryStore::new(io.clone(), Path::new("/archive"), 1));
+            runtime(nth).block_on(async {
+                let known = probe(&*store, LedgerId([2; 16]), &SimRng::new(1)).await.unwrap().store;
+                let objects: Vec<_> = (0..4).map(object).collect();
+                for object in &objects {
+                    store.put_once(&object.name(), Bytes::from_static(b"abc").into()).await.unwrap();
+                }
+                io.arm(Fault { op: Op::Any, nth, failure: Failure::Crash });
+                let lost = find_lost(store.clone(), Some(known), objects).await;
+                assert_eq!(lost.ok(), (!io.is_down()).then(Vec::new), "{nth}");
+            });
+        }
     }
 }

@@ -20,7 +20,12 @@ impl Backoff {
     }
 
     pub async fn wait(&mut self) {
-        tokio::time::sleep(self.next).await;
+        self.wait_unless(false).await;
+    }
+
+    /// Waits only the shortest pause where `is_urgent`.
+    pub async fn wait_unless(&mut self, is_urgent: bool) {
+        tokio::time::sleep(if is_urgent { self.min } else { self.next }).await;
         self.next = self.next.saturating_mul(2).min(self.max);
     }
 }

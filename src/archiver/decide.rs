@@ -27,6 +27,8 @@ pub(super) struct Seen {
     pub(super) archived: Archived,
     /// Whether objects are to be looked for.
     pub(super) is_audit_due: bool,
+    /// Whether the log took the last proposal in time. On a full disk it takes none until files have left.
+    pub(super) log_moves: bool,
 }
 
 /// What is to be done next.
@@ -64,7 +66,9 @@ pub(super) fn decide(seen: &Seen) -> Step {
         Seen { leads: false, .. } => Step::Rest,
         Seen { is_read: false, .. } => Step::Read,
         // A leader before this one may have archived what is not sealed here yet.
-        Seen { archived, sealed, .. } if tip.next.0 > archived.end && tip.next.0 <= *sealed => {
+        Seen { archived, sealed, ready, log_moves, .. }
+            if tip.next.0 > archived.end && tip.next.0 <= *sealed && (*log_moves || tip.next.0 >= *ready) =>
+        {
             Step::Propose(said)
         }
         Seen { ready, .. } if tip.next.0 < *ready => Step::Add(tip.next),
@@ -92,6 +96,7 @@ mod tests {
             ready: 4,
             archived: archived(2),
             is_audit_due: false,
+            log_moves: true,
         }
     }
 
@@ -110,6 +115,8 @@ mod tests {
             (leader, Step::Add(SegmentId(2))),
             (Seen { tip: tip(3), ..leader }, Step::Propose(archived(3))),
             (Seen { tip: tip(4), archived: archived(4), ..leader }, Step::Rest),
+            (Seen { tip: tip(3), log_moves: false, ..leader }, Step::Add(SegmentId(3))),
+            (Seen { tip: tip(4), log_moves: false, ..leader }, Step::Propose(archived(4))),
             // Its own store has less than the one of the leader before it.
             (Seen { tip: tip(1), archived: archived(3), ..leader }, Step::Add(SegmentId(1))),
             // The leader before it had sealed more.

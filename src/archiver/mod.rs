@@ -2,11 +2,14 @@
 //!
 //! ```text
 //! open ─► archive (the leader): decide ─► work: pack, upload, manifest ─► "archived" in the log
-//!    │                             └────► audit ─► lost: uploads again what the store has lost
-//!    └──► tier (every member): reads an object back ─► a stub replaces the segment's file
+//!    │                             └────► audit ─────────────────────────────────┐
+//!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
+//!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
+//!    └──► owner (a ledger's founders): whether the archive holds another ledger
 //! ```
 //!
-//! Both loops do their heavy work on the [`executor`]. Objects, manifest and stores are [`crate::archive`]'s.
+//! All do their heavy work on the [`executor`], and none needs free disk: see [`room`].
+//! Objects, manifest and stores are [`crate::archive`]'s.
 
 pub mod archive;
 mod audit;
@@ -14,8 +17,11 @@ mod backoff;
 mod decide;
 pub mod executor;
 mod last_store;
-mod lost;
+mod ledger;
+mod mend;
 mod open;
+mod owner;
+pub mod room;
 pub mod tier;
 mod work;
 

@@ -7,10 +7,17 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use super::{
     archive::{Archive, ArchiveDeps, Options},
     executor::ArchiveExecutor,
+    ledger::Ledger,
+    mend::Mend,
+    owner::OwnerCheck,
+    room::Room,
     tier::{Tier, TierDeps, TierOptions},
 };
 use crate::{
-    archive::{DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, object::packing},
+    archive::{
+        DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, damaged::DamagedObjects,
+        object::packing, progress::Owner,
+    },
     config::{Config, ExtraConfig},
     data_dir::{
         files::{ARCHIVE_DIR, SEGMENTS_DIR},
@@ -21,9 +28,11 @@ use crate::{
     pipeline::gauge::Gauge,
     proof::key::Signer,
     raft::Consensus,
+    runtime::{Task, Tasks},
     sealed::cold::fetch::ColdStore,
     segment::parse_stub_name,
     state::State,
+    transfer::repair::Repairs,
     wal::Driver,
 };
 
@@ -44,6 +53,10 @@ pub struct ArchiverDeps<'a> {
     pub signer: Option<Signer>,
     /// What the stage holds.
     pub gauge: Arc<Gauge>,
+    /// The objects that are to be mended.
+    pub damaged: DamagedObjects,
+    /// Fetches the files to mend them from.
+    pub repairs: Repairs,
 }
 
 /// The archiver of a node, before its loops run.
@@ -55,13 +68,24 @@ pub struct Archiver {
     /// The stage, until it runs; none where nothing is archived.
     pub stage: Option<Archive>,
     /// The stage that lets files go, until it runs; none where none go.
-    pub tier: Option<Tier>,
+    tier: Option<Tier>,
+    mend: Option<Mend>,
+    owner: Option<OwnerCheck>,
 }
 
 impl Archiver {
     /// A node that archives nothing.
     fn off(progress: Arc<Progress>) -> Self {
-        Self { progress, executor: None, stage: None, tier: None }
+        Self { progress, executor: None, stage: None, tier: None, mend: None, owner: None }
+    }
+
+    /// Starts all loops but [`Archiver::stage`]. They run while the node still waits for its log, which on a full disk waits
+    /// for the files that they let go.
+    pub fn start_early(&mut self, tasks: &Tasks) -> Vec<Task> {
+        let tier = self.tier.take().map(|tier| tasks.spawn("tier", tier.run()));
+        let mend = self.mend.take().map(|mend| tasks.spawn("mend", mend.run()));
+        let owner = self.owner.take().map(|owner| tasks.spawn("archive-owner", owner.run()));
+        [tier, mend, owner].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -70,9 +94,14 @@ impl Archiver {
     /// # Errors
     /// [`Code::Io`](crate::error::Code::Io) when the system has no thread left.
     pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
-        let ArchiverDeps { store, driver, consensus, state, signer, gauge } = deps;
+        let ArchiverDeps { store, driver, consensus, state, signer, gauge, damaged, repairs } = deps;
         let tiering = &config.storage.tiering;
-        let Some(store) = store.filter(|_| tiering.enable_auto_archival) else {
+        let (archives, room) = (tiering.enable_auto_archival, Room::new(env.io.clone(), config));
+        let evicts = archives && tiering.local_bytes_max > 0;
+        if !evicts {
+            room.release_reserve();
+        }
+        let Some(store) = store.filter(|store| archives || store.is_ok()) else {
             return Ok(Self::off(Progress::off()));
         };
         let opened = store.and_then(|store| {
@@ -88,37 +117,56 @@ impl Archiver {
             Err(error) => {
                 let (place, error) = (place(config), Error::from(error));
                 tracing::error!(%error, archive = place, "nothing is archived until this is put right");
-                let progress = Progress::of(place);
+                let progress = Progress::of(place, damaged);
                 progress.note_failure(&error);
                 return Ok(Self::off(progress));
             }
         };
-        let progress = Progress::of(store.place());
         let executor = Arc::new(ArchiveExecutor::start(driver, &env.tasks)?);
-        let tier = (tiering.local_bytes_max > 0).then(|| {
+        let (epoch, retry_max) =
+            (Epoch(identity.epoch()), Duration::from_secs(tiering.archival_check_interval_secs));
+        let (ledger, packing) = (
+            Ledger::new(state.clone(), cluster, epoch),
+            packing(tiering.enable_compression, tiering.compression_level),
+        );
+        let mend = Some(Mend {
+            ledger: ledger.clone(),
+            store: store.clone(),
+            damaged: damaged.clone(),
+            repairs,
+            executor: executor.clone(),
+            packing: archives.then_some(packing),
+            retry_max,
+        });
+        if !archives {
+            return Ok(Self { executor: Some(executor), mend, ..Self::off(Progress::read_only(damaged)) });
+        }
+        let progress = Progress::of(store.place(), damaged);
+        let owner = (epoch == Epoch::FIRST).then(|| {
+            progress.note_owner(Owner::Pending);
+            let (store, progress, executor) = (store.clone(), progress.clone(), executor.clone());
+            OwnerCheck { store, ledger: cluster, progress, executor, retry_max }
+        });
+        let tier = evicts.then(|| {
             let deps = TierDeps {
                 consensus: consensus.clone(),
-                state: state.clone(),
+                ledger,
                 store: store.clone(),
                 node: identity.node_id,
-                cluster,
-                epoch: Epoch(identity.epoch()),
                 executor: executor.clone(),
+                progress: progress.clone(),
+                room: room.clone(),
                 clock: env.clock.clone(),
             };
-            let options = TierOptions {
-                local_bytes_max: tiering.local_bytes_max,
-                age_min: Duration::from_secs(tiering.age_threshold_secs),
-                retry_max: Duration::from_secs(tiering.archival_check_interval_secs),
-            };
-            Tier::new(deps, options)
+            let age_min = Duration::from_secs(tiering.age_threshold_secs);
+            Tier::new(deps, TierOptions { local_bytes_max: tiering.local_bytes_max, age_min, retry_max })
         });
         let deps = ArchiveDeps {
             consensus: consensus.clone(),
             state: state.clone(),
             store,
             cluster,
-            epoch: Epoch(identity.epoch()),
+            epoch,
             signer,
             gauge,
             progress: progress.clone(),
@@ -127,14 +175,21 @@ impl Archiver {
             io: env.io.clone(),
         };
         let options = Options {
-            packing: packing(tiering.enable_compression, tiering.compression_level),
-
+            packing,
             data_dir: config.node.data_dir.clone(),
-            free_bytes_min: config.wal.disk_free_bytes_min,
-            retry_max: Duration::from_secs(tiering.archival_check_interval_secs),
+            room,
+            archive_dir: config.storage.s3.bucket.is_empty().then(|| directory(config)),
+            retry_max,
             audit_every: Duration::from_secs(tiering.audit_interval_secs),
         };
-        Ok(Self { progress, executor: Some(executor), stage: Some(Archive::new(deps, options)), tier })
+        Ok(Self {
+            progress,
+            executor: Some(executor),
+            stage: Some(Archive::new(deps, options)),
+            tier,
+            mend,
+            owner,
+        })
     }
 }
 

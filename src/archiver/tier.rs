@@ -19,15 +19,15 @@ use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::{backoff::Backoff, executor::ArchiveExecutor};
+use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
 use crate::{
-    archive::{Epoch, LedgerId, Manifest, Store, fetched, marks},
+    archive::{Epoch, Manifest, Progress, Store, fetched, marks},
     env::Clock,
     error::{Code, Error, Result},
     raft::Consensus,
     sealed::{ListedSegment, Lookup, Sealed},
     segment::{BlockCache, Segment},
-    state::{State, link::Link},
+    state::link::Link,
     types::{NodeId, SegmentId, TimestampMs},
 };
 
@@ -36,28 +36,28 @@ const PAUSE: Duration = Duration::from_millis(500);
 
 /// What the stage stands on.
 #[derive(Debug)]
-pub struct TierDeps {
+pub(super) struct TierDeps {
     /// Who belongs to the cluster.
     pub consensus: Consensus,
-    /// What is sealed and archived.
-    pub state: Arc<State>,
+    /// What is sealed and archived, and whose archive it is.
+    pub ledger: Ledger,
     /// This node's own store.
     pub store: Arc<dyn Store>,
     /// Which node this is.
     pub node: NodeId,
-    /// The cluster: in epoch 1 its id is the ledger's.
-    pub cluster: LedgerId,
-    /// Which life of the ledger it is.
-    pub epoch: Epoch,
     /// Where the work is done.
     pub executor: Arc<ArchiveExecutor>,
+    /// Where it tells why nothing leaves.
+    pub progress: Arc<Progress>,
+    /// The node's disk.
+    pub room: Room,
     /// The time.
     pub clock: Arc<dyn Clock>,
 }
 
 /// What an operator decides.
 #[derive(Clone, Copy, Debug)]
-pub struct TierOptions {
+pub(super) struct TierOptions {
     /// Bytes of segments on this node's disk above which files leave.
     pub local_bytes_max: u64,
     /// How old a segment's last record is before.
@@ -71,11 +71,12 @@ pub struct TierOptions {
 pub struct Tier {
     deps: TierDeps,
     options: TierOptions,
-    ledger: Option<LedgerId>,
     /// Whose objects are damaged: all others are tried before them.
     left: BTreeSet<SegmentId>,
     /// What was said last of why nothing leaves.
     last_logged: Option<String>,
+    is_marked: bool,
+    has_reserve: bool,
 }
 
 /// A segment, as far as it matters here.
@@ -111,53 +112,87 @@ fn decide(
 
 impl Tier {
     /// Lets files go that are above the bound.
-    #[must_use]
-    pub fn new(deps: TierDeps, options: TierOptions) -> Self {
-        let ledger = (deps.epoch == Epoch::FIRST).then_some(deps.cluster);
-        Self { deps, options, ledger, left: BTreeSet::new(), last_logged: None }
+    pub(super) const fn new(deps: TierDeps, options: TierOptions) -> Self {
+        Self { deps, options, left: BTreeSet::new(), last_logged: None, is_marked: false, has_reserve: false }
     }
 
     /// Goes on until its task is ended.
     pub async fn run(mut self) {
         let retry_min = PAUSE.min(self.options.retry_max);
         let mut backoff = Backoff::new(retry_min, self.options.retry_max);
-        let mut is_marked = false;
         let mut forget_at = Instant::now() + self.options.retry_max;
         loop {
-            let due = self.due();
-            if due.is_none() && Instant::now() >= forget_at {
+            self.keep_reserve().await;
+            let is_short = self.deps.room.is_short();
+            let due = self.due(is_short);
+            if due.is_none() && self.left.is_empty() {
+                self.deps.progress.note_evicted();
+            }
+            if (due.is_none() || self.last_logged.is_some()) && Instant::now() >= forget_at {
                 // Somebody may have put them right. Not before all others had their turn: one that is damaged for good
                 // would hold them up for good.
                 self.left.clear();
                 forget_at = Instant::now() + self.options.retry_max;
             }
-            let done = match (is_marked, due) {
-                (false, _) => self.mark().await.map(|marked| is_marked = marked),
-                (true, Some(id)) => self.evict(id).await,
-                (true, None) => Ok(()),
-            };
-            match done {
-                Ok(()) => {
+            if due.is_some() {
+                self.deps.progress.note_evicting(None);
+            }
+            match self.step(due).await {
+                Ok(has_evicted) => {
                     backoff.reset();
-                    if due.is_none() || !is_marked {
+                    if !has_evicted {
                         sleep(PAUSE).await;
                     }
                 }
                 Err(error) => {
                     self.log_once(&error);
-                    if let Some(id) = due.filter(|_| is_marked && error.code() == Code::Corrupt) {
-                        self.left.insert(id);
+                    let due = due.inspect(|_| self.deps.progress.note_evicting(Some(&error)));
+                    if let Some(id) = due.filter(|_| self.is_marked && error.code() == Code::Corrupt) {
+                        self.skip_damaged(id, &error);
+                        forget_at = Instant::now() + self.options.retry_max;
                         sleep(retry_min).await;
                     } else {
-                        backoff.wait().await;
+                        backoff.wait_unless(is_short).await;
                     }
                 }
             }
         }
     }
 
-    fn due(&self) -> Option<SegmentId> {
-        let TierDeps { state, clock, epoch, .. } = &self.deps;
+    /// Puts this member's mark into its store, as soon as that is the ledger's, and then lets a file go. True if one has left.
+    async fn step(&mut self, due: Option<SegmentId>) -> Result<bool> {
+        let Some(manifest) = self.deps.ledger.manifest(&self.deps.store)? else { return Ok(false) };
+        if !self.is_marked {
+            let (store, ledger, node) = (self.deps.store.clone(), manifest.ledger(), self.deps.node);
+            let mark = async move { marks::mark(&*store, ledger, node).await };
+            self.is_marked = self.deps.executor.run(mark).await?;
+        }
+        match due.filter(|_| self.is_marked) {
+            Some(id) => self.evict(manifest, id).await.map(|()| true),
+            None => Ok(false),
+        }
+    }
+
+    async fn keep_reserve(&mut self) {
+        if !self.has_reserve {
+            let room = self.deps.room.clone();
+            self.has_reserve =
+                self.deps.executor.run(async move { Ok(room.keep_reserve()) }).await == Ok(true);
+        }
+    }
+
+    /// Has the damage mended that keeps a file from leaving: the file's own, or that of its object.
+    fn skip_damaged(&mut self, id: SegmentId, error: &Error) {
+        self.left.insert(id);
+        if !self.deps.ledger.state.sealed().start_repair(error) {
+            self.deps.progress.suspect(id);
+        }
+    }
+
+    /// The next segment whose file is to leave. On a disk that `is_short` of room, none is too young. Nor does the log decide
+    /// then what is archived, because it may be waiting for that room: the manifest does.
+    fn due(&self, is_short: bool) -> Option<SegmentId> {
+        let TierDeps { ledger: Ledger { state, epoch, .. }, clock, .. } = &self.deps;
         let segments = state.sealed().segments();
         let link = (*epoch != Epoch::FIRST).then(|| Lookup::of(&Link::key(epoch.0)));
         let row = |segment: &Arc<ListedSegment>| {
@@ -181,8 +216,12 @@ impl Tier {
         }
         // Records that were written with a clock ahead of this one grow old by those behind them, or the disk would fill.
         let now_ms = clock.now_ms().max(state.last_time_ms());
+        let mut archived = SegmentId(state.archived().end);
+        if is_short {
+            (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
+        }
         loop {
-            let id = decide(&rows, SegmentId(state.archived().end), now_ms, &options)?;
+            let id = decide(&rows, archived, now_ms, &options)?;
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
             if link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true)) {
                 return Some(id);
@@ -191,34 +230,17 @@ impl Tier {
         }
     }
 
-    /// Puts this member's mark into its store, as soon as that is the ledger's; whether it has.
-    async fn mark(&mut self) -> Result<bool> {
-        let Some(ledger) = self.ledger()? else { return Ok(false) };
-        let TierDeps { store, node, executor, .. } = &self.deps;
-        let (store, node) = (store.clone(), *node);
-        executor.run(async move { marks::mark(&*store, ledger, node).await }).await
-    }
-
-    /// Whose archive it is; none while that is not known here yet.
-    fn ledger(&mut self) -> Result<Option<LedgerId>> {
-        if self.ledger.is_none() {
-            let Some(record) = self.deps.state.newest(&Link::key(self.deps.epoch.0))? else {
-                return Ok(None);
-            };
-            self.ledger = LedgerId::parse(&Link::decode(&record.value)?.ledger);
-        }
-        Ok(self.ledger)
-    }
-
-    async fn evict(&mut self, id: SegmentId) -> Result<()> {
-        let Some(ledger) = self.ledger()? else { return Ok(()) };
-        let TierDeps { consensus, state, store, node, epoch, executor, .. } = &self.deps;
+    async fn evict(&mut self, manifest: Manifest, id: SegmentId) -> Result<()> {
+        let TierDeps { consensus, ledger, store, node, executor, progress, room, .. } = &self.deps;
         let members = consensus.positions().members;
         let others: Vec<NodeId> = members.keys().copied().filter(|member| member != node).collect();
-        let manifest = Manifest::new(store.clone(), ledger, *epoch);
-        let work = evict(state.sealed().clone(), store.clone(), manifest, others, id);
-        let freed = executor.run(work).await?;
+        let work = evict(ledger.state.sealed().clone(), room.clone(), manifest, others, id);
+        let freed = executor.run(work).await;
+        // The eviction may have used it.
+        self.has_reserve = false;
+        let freed = freed?;
         self.last_logged = None;
+        progress.note_evicted();
         tracing::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
         Ok(())
     }
@@ -236,20 +258,20 @@ impl Tier {
 /// Reads a segment back and puts a stub in its place; how many bytes that has freed.
 async fn evict(
     sealed: Arc<Sealed>,
-    store: Arc<dyn Store>,
+    room: Room,
     manifest: Manifest,
     others: Vec<NodeId>,
     id: SegmentId,
 ) -> Result<u64> {
-    let segments = sealed.segments();
+    let (store, segments) = (manifest.store(), sealed.segments());
     let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
     let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
     let (place, ledger) = (store.place(), manifest.ledger());
     let unmarked =
         || Error::new(Code::NotFound, format!("{place} is no archive, or nobody has archived there yet"));
-    let there = marks::store_id(&*store, ledger).await?.ok_or_else(unmarked)?;
+    let there = marks::store_id(&**store, ledger).await?.ok_or_else(unmarked)?;
     for other in others {
-        marks::check(&*store, ledger, there, other).await?;
+        marks::check(&**store, ledger, there, other).await?;
     }
     let entry = manifest.entry(id).await?;
     let Some(entry) = entry.filter(|entry| entry.digest == segment.summary().digest) else {
@@ -259,19 +281,23 @@ async fn evict(
         return Err(Error::new(Code::NotFound, what));
     };
     let name = entry.object.name();
-    let file = fetched::fetch(&*store, &entry.object).await?;
+    let file = fetched::fetch(&**store, &entry.object).await?;
     let packed = Segment::from_file(file, Path::new(name.as_str()), BlockCache::scratch())?;
     if packed.summary().digest != segment.summary().digest {
         return Err(Error::new(Code::Corrupt, format!("{name} in {place} holds another segment")));
     }
     packed.check_blocks()?;
-    if marks::store_id(&*store, ledger).await? != Some(there) {
+    if marks::store_id(&**store, ledger).await? != Some(there) {
         return Err(Error::new(
             Code::NotFound,
             format!("another store has taken the place of {place} meanwhile"),
         ));
     }
-    sealed.evict(id, &packed, &entry.object.for_stub())
+    let evict = || sealed.evict(id, &packed, &entry.object.for_stub());
+    match evict() {
+        Err(error) if error.code() == Code::DiskFull && room.release_reserve() => evict(),
+        freed => freed,
+    }
 }
 
 #[cfg(test)]

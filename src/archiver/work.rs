@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use bytes::Bytes;
 
-use super::last_store::LastStore;
+use super::{last_store::LastStore, room::Room};
 use crate::{
     archive::{
         Epoch, LedgerId, Manifest, Marker, ObjectRef, Staged, Store, Tip,
@@ -19,7 +19,7 @@ use crate::{
     error::{Code, Error, Result},
     runtime::memory,
     sealed::Segments,
-    segment::{Packing, Segment, StubObject},
+    segment::{Packing, Segment},
     types::{SegmentId, Seq},
 };
 
@@ -29,7 +29,8 @@ pub(super) struct Staging {
     pub(super) io: Arc<dyn Io>,
     pub(super) path: PathBuf,
     pub(super) packing: Packing,
-    pub(super) free_bytes_min: u64,
+    pub(super) room: Room,
+    pub(super) archive_dir: Option<PathBuf>,
 }
 
 /// The store that a leader writes to.
@@ -87,7 +88,11 @@ pub(super) async fn probed(
             store.place()
         ));
     }
-    known.write(store.place(), report.store)?;
+    match known.write(store.place(), report.store) {
+        // The file is advice, and archiving is what frees the disk.
+        Err(error) if error.code() == Code::DiskFull => {}
+        written => written?,
+    }
     Ok(report)
 }
 
@@ -251,21 +256,13 @@ pub(super) async fn add(
     let mut is_new = false;
     let stage = || {
         is_new = true;
-        staging.check_room(segment.summary().file_bytes)?;
-        let Staging { io, path, packing, .. } = &staging;
-        Staged::pack(io.clone(), &segment, *packing, manifest.epoch(), path)
+        staging.pack(&segment, manifest.epoch())
     };
-    let entry = match left(&segment) {
+    let entry = match segment.stub().map(|stub| ObjectRef::of_stub(id, stub)) {
         Some(object) => manifest.enter(&mut tip, segment.summary(), &checkpoints, object).await?,
         None => manifest.add(&mut tip, segment.summary(), &checkpoints, stage).await?,
     };
     Ok(Added::Archived { tip, object: entry.object, is_new })
-}
-
-/// The object of a segment whose file has left this node.
-fn left(segment: &Segment) -> Option<ObjectRef> {
-    let StubObject { epoch, bytes, hash } = segment.stub()?;
-    Some(ObjectRef { epoch: Epoch(*epoch), segment: segment.summary().id(), bytes: *bytes, hash: *hash })
 }
 
 /// Which store it is, by its marker.
@@ -287,20 +284,29 @@ async fn marker(store: &dyn Store) -> Result<StoreId> {
 }
 
 impl Staging {
-    /// Room for a packed segment, and for its object in an archive on the same disk, beside what the log needs.
-    pub(super) fn check_room(&self, bytes: u64) -> Result<()> {
-        let dir = self.path.parent().unwrap_or(&self.path);
-        let failed = |error| Error::io(format!("asking for the free space of {}", dir.display()), &error);
-        let free = self.io.free_bytes(dir).map_err(failed)?;
-        let needed = self.free_bytes_min.saturating_add(bytes.saturating_mul(2));
-        if free >= needed {
-            return Ok(());
+    /// Packs a segment: into a file where the disk has room for that, and else as it is uploaded.
+    fn pack(&self, segment: &Arc<Segment>, epoch: Epoch) -> Result<Staged> {
+        let Self { io, path, packing, room, archive_dir } = self;
+        let bytes = segment.summary().file_bytes;
+        // Twice, because the archive may be on the same disk.
+        if room.has(path.parent().unwrap_or(path), bytes.saturating_mul(2)) {
+            match Staged::pack(io.clone(), segment, *packing, epoch, path) {
+                Err(error) if error.code() == Code::DiskFull => {}
+                staged => return staged,
+            }
         }
-        let what = format!(
-            "{free} bytes are free in {}, and archiving a segment takes {needed} with what is the log's: free some \
-             space",
-            dir.display()
-        );
-        Err(Error::new(Code::DiskFull, what))
+        let staged = Staged::without_file(segment.clone(), *packing, epoch)?;
+        match archive_dir {
+            // If this is the node's own disk, the object would take the log's room and free none.
+            Some(dir) if !room.has(dir, staged.object().bytes) => {
+                let (dir, min) = (dir.display(), room.free_bytes_min);
+                let what = format!(
+                    "the disk of {dir} has no room for a segment beside the {min} bytes of wal.disk_free_bytes_min: free some \
+                     space"
+                );
+                Err(Error::new(Code::DiskFull, what))
+            }
+            _ => Ok(staged),
+        }
     }
 }

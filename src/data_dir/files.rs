@@ -28,6 +28,10 @@ pub const KEY_MAP_DIR: &str = "keymap";
 pub const ARCHIVE_DIR: &str = "archive";
 /// Which store the node last archived into.
 pub const LAST_STORE_FILE: &str = "archive.known";
+/// The segments whose objects in the archive are damaged.
+pub const DAMAGED_OBJECTS_FILE: &str = "archive.damaged";
+/// With tiered storage: holds back the room for one stub.
+pub const TIERING_RESERVE_FILE: &str = "tiering.reserve";
 /// Copies of blocks that are only in the archive.
 pub const COLD_CACHE_FILE: &str = "cold.cache";
 /// Copies of the API keys' records that are only in the archive.

@@ -13,6 +13,7 @@
 
 use std::{
     collections::BTreeMap,
+    mem,
     sync::{Arc, OnceLock, Weak, atomic::AtomicU64},
     time::Duration,
 };
@@ -34,8 +35,8 @@ use super::{
     writes,
 };
 use crate::{
-    archive::Epoch,
-    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store},
+    archive::{Epoch, damaged::DamagedObjects},
+    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
     cluster::{
         answer::{self, VitalsSource},
         attest::attest_what_is_sealed,
@@ -54,6 +55,7 @@ use crate::{
         Gauges, Pipeline, PipelineDeps,
         apply::Apply,
         background::{Background, BackgroundDeps},
+        founding::Founding,
     },
     proof::key::Signer,
     raft::{Consensus, Consistency, Member, Sabotage, finish_changes, replace_who_is_gone},
@@ -129,13 +131,17 @@ impl Node {
         bootstrap: Bootstrap,
         options: impl Into<StartOptions>,
     ) -> Result<Self> {
-        let (options, began) = (options.into(), Instant::now());
+        let (options, began, mut is_retry) = (options.into(), Instant::now(), false);
         loop {
             match attempt(&env, config, &bootstrap, &options, began).await {
                 Ok(Some(node)) => return Ok(node),
                 Ok(None) => {}
                 Err(error) if error.code() == Code::DiskFull => {
-                    return Err(consistency::no_room_to_start(&*env.io, config, &error));
+                    if !Room::new(env.io.clone(), config).release_reserve()
+                        || mem::replace(&mut is_retry, true)
+                    {
+                        return Err(consistency::no_room_to_start(&*env.io, config, &error));
+                    }
                 }
                 Err(error) => return Err(error),
             }
@@ -170,18 +176,20 @@ async fn attempt(
     let env = &Env { clock: consensus.clocks().clone(), ..env.clone() };
     let start = Start { env, ..start };
     let mut joined = start.serve_members(&storage, consensus);
+    let mut archiver = start.open_archiver(&storage, &joined)?;
+    joined.tasks.extend(archiver.start_early(&env.tasks));
     let is_recovered = match start.wait_for_log(&storage, &joined).await? {
         Waited::Recovered => true,
         Waited::NoLeader => false,
         Waited::FetchedSegments(why) => {
-            unwind(storage, joined).await?;
+            unwind(storage, joined, archiver).await?;
             tracing::info!(why, "retrying startup");
             return Ok(None);
         }
     };
     start.finish_recovery(&storage, &mut joined, is_recovered)?;
     start.agree_on_settings(&storage.state, &joined.consensus).await?;
-    start.assemble(lock, storage, joined).await.map(Some)
+    start.assemble(lock, storage, joined, archiver).await.map(Some)
 }
 
 /// What every step needs.
@@ -220,6 +228,7 @@ struct Joined {
     /// Set when the node serves; `vitals` reports from it.
     serving: Arc<OnceLock<NodeInfo>>,
     repairs: Repairs,
+    damaged: DamagedObjects,
     remote_blocks: RemoteBlocks,
     cosigner: Option<Arc<Cosigner>>,
     leases: Arc<LeaseKeeper>,
@@ -339,7 +348,9 @@ impl Start<'_> {
         let sources = members_and_archive(consensus.clone(), network.clone(), self.archive());
         let remote_blocks =
             RemoteBlocks::new(sealed.clone(), cold_store(self.store.as_ref())).watched_by(tasks);
+        let damaged = DamagedObjects::open(self.env.io.clone(), &self.config.node.data_dir);
         let repairs = Repairs::new(sealed.clone(), sources, free_bytes_min)
+            .reporting_to(damaged.clone())
             .with_initial_count(storage.repaired)
             .with_remote_blocks(remote_blocks.clone())
             .watched_by(tasks);
@@ -378,6 +389,7 @@ impl Start<'_> {
             vitals,
             serving,
             repairs,
+            damaged,
             remote_blocks,
             cosigner,
             leases,
@@ -468,13 +480,19 @@ impl Start<'_> {
         Ok(())
     }
 
-    async fn assemble(&self, lock: Lock, storage: Storage, mut joined: Joined) -> Result<Node> {
+    async fn assemble(
+        &self,
+        lock: Lock,
+        storage: Storage,
+        mut joined: Joined,
+        archiver: Archiver,
+    ) -> Result<Node> {
         let Self { env, config, .. } = *self;
-        let archiver = self.open_archiver(&storage, &joined.consensus)?;
         let pipeline = self.start_pipeline(&storage, &mut joined).await;
         let Storage { background, signer, mark, wal, state, tree, gauges, .. } = storage;
         let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
         let archive = archiver.progress.clone();
+        pipeline.ingest().guard_first_record(Founding::new(state.clone(), archive.clone()));
         let proofs =
             Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
         let info = NodeInfo {
@@ -527,11 +545,13 @@ impl Start<'_> {
         Ok(node)
     }
 
-    fn open_archiver(&self, storage: &Storage, consensus: &Consensus) -> Result<Archiver> {
+    fn open_archiver(&self, storage: &Storage, joined: &Joined) -> Result<Archiver> {
         let deps = ArchiverDeps {
             store: self.store.clone(),
             driver: self.options.wal.driver,
-            consensus,
+            consensus: &joined.consensus,
+            damaged: joined.damaged.clone(),
+            repairs: joined.repairs.clone(),
             state: &storage.state,
             signer: storage.signer.clone(),
             gauge: storage.gauges.archive.clone(),
@@ -594,7 +614,6 @@ impl Start<'_> {
             tasks.push(watch.spawn("cosign", collect));
         }
         tasks.extend(archiver.stage.map(|stage| watch.spawn("archive", stage.run())));
-        tasks.extend(archiver.tier.map(|tier| watch.spawn("tier", tier.run())));
         let stalls = watch_storage(info.clone(), self.disk.clone(), self.config.storage.unsealed_bytes_max);
         tasks.push(watch.spawn("stalls", stalls));
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
@@ -602,10 +621,14 @@ impl Start<'_> {
 }
 
 /// Stops what an attempt has started, so that the next one can open the files.
-async fn unwind(storage: Storage, joined: Joined) -> Result<()> {
+async fn unwind(storage: Storage, joined: Joined, archiver: Archiver) -> Result<()> {
     for task in joined.tasks {
         task.stop().await;
     }
+    if let Some(executor) = archiver.executor {
+        executor.stop().await;
+    }
+    joined.repairs.stop();
     joined.catch_up.stop().await;
     joined.consensus.stop().await;
     let failed = storage.background.stop().await;

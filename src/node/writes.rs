@@ -37,13 +37,15 @@ pub enum Reason {
     DiskFull,
     /// A write to the disk, or a stage, stands still.
     Stalled,
+    /// The ledger has no records yet, and its archive holds another ledger.
+    OtherLedger,
     /// The leader refuses writes for a reason that only a newer version knows.
     Leader,
 }
 
 impl Reason {
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Starting,
         Self::Stopping,
         Self::LogFailed,
@@ -51,6 +53,7 @@ impl Reason {
         Self::Removed,
         Self::DiskFull,
         Self::Stalled,
+        Self::OtherLedger,
         Self::Leader,
     ];
 
@@ -65,6 +68,7 @@ impl Reason {
             Self::Removed => "removed",
             Self::DiskFull => "disk-full",
             Self::Stalled => "stalled",
+            Self::OtherLedger => "other-ledger",
             Self::Leader => "leader",
         }
     }
@@ -118,6 +122,9 @@ impl NodeInfo {
         }
         if let Some(why) = self.network.expulsion() {
             return Err(NoWrites::new(Reason::Removed, format!("the cluster refuses this node: {why}")));
+        }
+        if let Some(why) = self.ingest.first_record_refusal() {
+            return Err(NoWrites::new(Reason::OtherLedger, why));
         }
         if self.consensus.is_leader() {
             return self.has_room();

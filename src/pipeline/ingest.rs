@@ -7,7 +7,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use super::{
     budget::{Budget, Reservation},
     disk_space::check_log,
     end_segment::EndSegment,
+    founding::Founding,
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
     stage::Inbox,
@@ -55,6 +56,7 @@ struct Admission {
     gauge: Arc<Gauge>,
     unsealed: Backpressure,
     end_segment: EndSegment,
+    founding: OnceLock<Founding>,
 }
 
 /// Room in the pipeline for one request; given back when it is answered or given up.
@@ -88,7 +90,27 @@ impl Ingest {
             gauge,
             unsealed,
             end_segment,
+            founding: OnceLock::new(),
         }))
+    }
+
+    /// From now on `founding` decides whether the first record may be written.
+    pub fn guard_first_record(&self, founding: Founding) {
+        let _ = self.0.founding.set(founding);
+    }
+
+    /// Why the ledger's first record is refused, if it is.
+    #[must_use]
+    pub fn first_record_refusal(&self) -> Option<String> {
+        self.0.founding.get()?.refusal()
+    }
+
+    /// Waits until it is known whether the ledger may get its first record.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`] while its archive holds another ledger; nothing was written.
+    pub async fn check_first_record(&self) -> Result<()> {
+        self.0.check_first_record().await
     }
 
     /// Asks for room before a body is read. `bytes` is what is known of its size, 0 if nothing is.
@@ -147,6 +169,14 @@ impl Ingest {
 }
 
 impl Admission {
+    async fn check_first_record(&self) -> Result<()> {
+        match self.founding.get().filter(|founding| !founding.is_over()) {
+            // Boxed, so that the future of an ordinary write stays small.
+            Some(founding) => Box::pin(founding.check()).await,
+            None => Ok(()),
+        }
+    }
+
     fn check_open(&self) -> Result<()> {
         if self.stopping.load(Ordering::Acquire) {
             return Err(Error::new(Code::Unavailable, "the node is stopping; nothing was written")
@@ -186,6 +216,7 @@ impl Permit {
         if draft.is_empty() {
             return Err(Error::new(Code::Malformed, "the request holds no operations"));
         }
+        self.admission.check_first_record().await?;
         self.cover(draft.bytes())?;
         // Each request hashes for itself: `batch` is one task for all.
         if draft.lacks_content_hash() {

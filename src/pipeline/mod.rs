@@ -30,6 +30,7 @@ pub mod disk_space;
 pub mod end_segment;
 pub mod entry_clock;
 pub mod forward;
+pub mod founding;
 mod full_disk;
 pub mod gathering;
 pub mod gauge;

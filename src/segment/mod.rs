@@ -49,6 +49,7 @@ mod names;
 mod notes;
 mod open_files;
 mod pack;
+mod packed_view;
 mod reader;
 mod record_block;
 mod scan;
@@ -63,6 +64,7 @@ mod walk;
 mod whole_file;
 mod writer;
 
+pub use self::packed_view::PackedView;
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
 pub use events::{AllKeys, EventKeys, KeptBlocks, Keys, StreamPart};

@@ -5,10 +5,12 @@
 
 use std::io::{self, Write};
 
+use bytes::Bytes;
 use rkyv::rancor;
 
 use super::{
     Packing, Segment,
+    block_index::Block,
     codec::{Codec, has_checksum},
     contents::{Place, Places},
     format::{HEADER_BYTES, Trailer, align},
@@ -28,7 +30,11 @@ impl Segment {
     /// [`Code::Io`] and [`Code::Corrupt`] of this segment's file; [`Code::Io`] of `out`.
     pub fn pack(&self, packing: Packing, out: &mut impl Write) -> Result<()> {
         let is_sealed_plain = packing == Packing::AsSealed && !self.summary().head.may_be_compressed();
-        self.copy(self.source(), if is_sealed_plain { Packing::None } else { packing }, false, out)
+        self.copy(
+            self.source(),
+            self.layout(if is_sealed_plain { Packing::None } else { packing }, false)?,
+            out,
+        )
     }
 
     /// As [`Segment::pack`], for the archive. The segment is read through `file` where there is one.
@@ -36,12 +42,20 @@ impl Segment {
     /// # Errors
     /// As [`Segment::pack`].
     pub fn pack_object(&self, file: Option<&dyn File>, packing: Packing, out: &mut impl Write) -> Result<()> {
-        let source = Source::new(file.unwrap_or(&*self.file), &self.path);
+        self.copy(Source::new(file.unwrap_or(&*self.file), &self.path), self.object_layout(packing)?, out)
+    }
+
+    pub(super) fn object_layout(&self, packing: Packing) -> Result<Layout> {
         match (self.summary().head.may_be_compressed(), packing) {
             // As the release that sealed the segment would, which may still have to read the object.
-            (false, Packing::AsSealed) => self.copy(source, Packing::Lz4, false, out),
-            (leaves_out, packing) => self.copy(source, packing, leaves_out, out),
+            (false, Packing::AsSealed) => self.layout(Packing::Lz4, false),
+            (leaves_out, packing) => self.layout(packing, leaves_out),
         }
+    }
+
+    fn layout(&self, packing: Packing, leaves_out: bool) -> Result<Layout> {
+        let keeps = packing == Packing::AsSealed && self.entries()?.iter().any(|at| at.codec == Codec::Zstd);
+        Ok(Layout { packing, leaves_out, keeps })
     }
 
     /// Decodes every block that the file holds, and compares it with its hash.
@@ -56,42 +70,66 @@ impl Segment {
         })
     }
 
-    fn copy(
+    fn copy(&self, source: Source<'_>, layout: Layout, out: &mut impl Write) -> Result<()> {
+        let ends = self.copy_blocks(source, layout, out)?.ends(&self.contents()?, self.summary().digest)?;
+        out.write_all(&ends).map_err(|error| self.not_copied(&error))
+    }
+
+    /// Writes the header and all blocks of a copy.
+    pub(super) fn copy_blocks(
         &self,
         source: Source<'_>,
-        packing: Packing,
-        leaves_out: bool,
+        layout: Layout,
         out: &mut impl Write,
-    ) -> Result<()> {
-        let failed = |error: io::Error| Error::io(format!("copying {}", self.path.display()), &error);
-        let blocks = &self.entries()?;
-        let keeps = packing == Packing::AsSealed && blocks.iter().any(|at| at.codec == Codec::Zstd);
-        let mut packer = Packer::begin(&self.header(), out).map_err(failed)?;
-        for (number, at) in (0..).zip(blocks) {
+    ) -> Result<Packer> {
+        let mut packer = Packer::begin(&self.header(), out).map_err(|error| self.not_copied(&error))?;
+        for (number, at) in (0..).zip(&self.entries()?) {
             budget::pause();
-            if leaves_out && at.kind.is_derivable() {
-                packer.block(Codec::Derived, &[], out).map_err(failed)?;
-                continue;
-            }
-            if keeps && at.codec == Codec::Zstd {
-                let stored = source.read(at.offset, at.stored_bytes as usize)?;
-                if has_checksum(&stored, &at.hash) {
-                    packer.block(Codec::Zstd, &stored, out).map_err(failed)?;
-                    continue;
-                }
-            }
-            let block = self.load_at(source, number, at)?;
-            // A plain block among compressed ones has been tried before.
-            let is_tried = keeps && at.codec == Codec::None;
-            match if is_tried { None } else { packing.encode(at.kind, &block, &at.hash) } {
-                Some((codec, stored)) => packer.block(codec, &stored, out),
-                None => packer.block(Codec::None, &block, out),
-            }
-            .map_err(failed)?;
+            let (codec, stored) = self.stored_block(source, number, at, layout)?;
+            packer.block(codec, &stored, out).map_err(|error| self.not_copied(&error))?;
         }
-        let ends = packer.ends(&self.contents()?, self.summary().digest)?;
-        out.write_all(&ends).map_err(failed)
+        Ok(packer)
     }
+
+    /// A block as a copy stores it, checked.
+    pub(super) fn stored_block(
+        &self,
+        source: Source<'_>,
+        number: u32,
+        at: &Block,
+        Layout { packing, leaves_out, keeps }: Layout,
+    ) -> Result<(Codec, Bytes)> {
+        if leaves_out && at.kind.is_derivable() {
+            return Ok((Codec::Derived, Bytes::new()));
+        }
+        if keeps && at.codec == Codec::Zstd {
+            let stored = source.read(at.offset, at.stored_bytes as usize)?;
+            if has_checksum(&stored, &at.hash) {
+                return Ok((Codec::Zstd, stored.into()));
+            }
+        }
+        let block = self.load_at(source, number, at)?;
+        // A plain block among compressed ones has been tried before.
+        let is_tried = keeps && at.codec == Codec::None;
+        Ok(match if is_tried { None } else { packing.encode(at.kind, &block, &at.hash) } {
+            Some((codec, stored)) => (codec, stored.into()),
+            None => (Codec::None, block),
+        })
+    }
+
+    pub(super) fn not_copied(&self, error: &io::Error) -> Error {
+        Error::io(format!("copying {}", self.path.display()), error)
+    }
+}
+
+/// How a copy stores blocks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Layout {
+    packing: Packing,
+    /// Whether blocks that follow from the records are left out.
+    leaves_out: bool,
+    /// Whether blocks that were compressed at the seal stay as they are.
+    keeps: bool,
 }
 
 /// A copy being written.
@@ -103,7 +141,7 @@ pub(super) struct Packer {
 
 impl Packer {
     /// Begins with a segment's header.
-    fn begin(header: &[u8; HEADER_BYTES], out: &mut impl Write) -> io::Result<Self> {
+    pub(super) fn begin(header: &[u8; HEADER_BYTES], out: &mut impl Write) -> io::Result<Self> {
         out.write_all(header)?;
         Ok(Self::behind_header())
     }
@@ -118,6 +156,11 @@ impl Packer {
         self.end
     }
 
+    /// Where the blocks so far are.
+    pub(super) fn places(&self) -> &[Place] {
+        &self.places
+    }
+
     /// Notes the next block, which is there.
     pub(super) fn place(&mut self, place: Place) {
         self.end = place.offset + u64::from(place.stored_bytes);
@@ -125,7 +168,7 @@ impl Packer {
     }
 
     /// Appends the next block.
-    fn block(&mut self, codec: Codec, stored: &[u8], out: &mut impl Write) -> io::Result<()> {
+    pub(super) fn block(&mut self, codec: Codec, stored: &[u8], out: &mut impl Write) -> io::Result<()> {
         let offset = align(self.end);
         out.write_all(&[0; 16][..(offset - self.end) as usize])?;
         out.write_all(stored)?;

@@ -27,7 +27,7 @@ impl Segment {
             let what = format!("{} has {file_bytes} bytes, not {range:?}", self.path.display());
             return Err(Error::new(Code::NotFound, what));
         }
-        let mut part = Part { bytes: vec![0; (range.end - range.start) as usize], range };
+        let mut part = Part::new(range);
         part.put(0, &self.header());
         let mut packer = Packer::behind_header();
         let mut missing: Vec<ColdBlock> = Vec::new();
@@ -56,18 +56,22 @@ impl Segment {
 }
 
 /// A range that is being filled; what nothing is put into are the zeros between blocks.
-struct Part {
-    bytes: Vec<u8>,
+pub(super) struct Part {
+    pub(super) bytes: Vec<u8>,
     range: Range<u64>,
 }
 
 impl Part {
+    pub(super) fn new(range: Range<u64>) -> Self {
+        Self { bytes: vec![0; (range.end - range.start) as usize], range }
+    }
+
     fn touches(&self, other: Range<u64>) -> bool {
         other.start < self.range.end && self.range.start < other.end
     }
 
     /// Puts those of the bytes at this offset of the file into it that are within.
-    fn put(&mut self, offset: u64, bytes: &[u8]) {
+    pub(super) fn put(&mut self, offset: u64, bytes: &[u8]) {
         let (from, to) = (self.range.start.max(offset), self.range.end.min(offset + bytes.len() as u64));
         if from < to {
             let source = &bytes[(from - offset) as usize..(to - offset) as usize];

@@ -35,6 +35,7 @@ use tokio::{
 
 use super::install::{Incoming, check_space};
 use crate::{
+    archive::damaged::DamagedObjects,
     env::File,
     error::{Code, Error, Result},
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
@@ -94,6 +95,7 @@ type Outcome = Option<Result<()>>;
 pub struct Repairs {
     inner: Arc<Inner>,
     remote_blocks: Option<RemoteBlocks>,
+    damaged: DamagedObjects,
 }
 
 /// What a read needs that is made again: keep it until then.
@@ -143,7 +145,7 @@ impl Repairs {
             let Some(inner) = start_repair.upgrade() else { return false };
             damage.damaged_segment().is_some_and(|id| begin(&inner, id, Damage::OfFile).is_some())
         }));
-        Self { inner, remote_blocks: None }
+        Self { inner, remote_blocks: None, damaged: DamagedObjects::default() }
     }
 
     /// Counts the segments that the start has repaired.
@@ -166,6 +168,21 @@ impl Repairs {
         Self { remote_blocks: Some(remote_blocks), ..self }
     }
 
+    /// Reports the objects in which reads find damage.
+    #[must_use]
+    pub fn reporting_to(self, damaged: DamagedObjects) -> Self {
+        Self { damaged, ..self }
+    }
+
+    /// Puts another member's file in the place of the stub of a segment whose object is damaged.
+    ///
+    /// # Errors
+    /// As [`Repairs::repair`].
+    pub async fn fetch_from_members(&self, id: SegmentId) -> Result<()> {
+        let damage = Error::new(Code::Corrupt, format!("the object of segment {id} is damaged"));
+        self.wait_for_repair(damage.of_damage(Some(id)), Damage::OfObject).await
+    }
+
     /// Waits until what a read has failed at is put right: damage repaired, cold blocks fetched. A segment whose object in
     /// the archive is damaged or gone comes back from a member that still has its file.
     ///
@@ -176,6 +193,7 @@ impl Repairs {
             Some(remote_blocks) if !error.cold_blocks().is_empty() => {
                 match remote_blocks.fetch_blocks(error.cold_blocks()).await {
                     Err(lost) if lost.damaged_segment().is_some() => {
+                        lost.damaged_segment().into_iter().for_each(|id| self.damaged.suspect(id));
                         self.wait_for_repair(lost, Damage::OfObject).await.map(|()| PinnedBlocks::default())
                     }
                     fetched => fetched.map(PinnedBlocks),
@@ -305,7 +323,12 @@ impl Inner {
     /// Takes a segment from one place, and puts it in the place of the damaged file.
     async fn take(&self, source: &dyn SegmentSource, wanted: &SegmentSummary) -> Result<()> {
         let (io, dir) = (self.sealed.io(), self.sealed.dir());
-        check_space(&**io, dir, wanted.id(), wanted.file_bytes, self.free_bytes_min)?;
+        // A file that replaces a file takes its room only for a moment, and archiving may be waiting for it to free more.
+        let (bytes, free_bytes_min) = match self.sealed.segment(wanted.id()) {
+            Some(here) if here.stub().is_none() => (here.stored_bytes(), 0),
+            _ => (wanted.file_bytes, self.free_bytes_min),
+        };
+        check_space(&**io, dir, wanted.id(), bytes, free_bytes_min)?;
         let incoming = Incoming::create(io, dir, wanted.id())?;
         incoming.discard_on_error(source.fetch(wanted, &incoming.file, &incoming.path).await)?;
         let is_wanted = |found: &SegmentSummary| match found.digest == wanted.digest {

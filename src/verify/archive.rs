@@ -43,6 +43,7 @@ use crate::{
         fence::{self, Claim},
         fetched, layout,
         manifest::{self, Fork},
+        object::read_twice,
     },
     error::{Code, Error, Result},
     proof::{Hash, checkpoint::Checkpoint, note},
@@ -124,6 +125,11 @@ impl Archived {
     /// # Errors
     /// As [`Archived::open`]; [`Code::Malformed`] for an epoch that has not archived here.
     pub async fn open_epoch(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
+        // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
+        read_twice(|| Self::open_once(store.clone(), epoch)).await
+    }
+
+    async fn open_once(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
         let marker = read_marker(&*store).await?;
         let newest = manifest::newest_epoch(&*store).await?.unwrap_or(Epoch::FIRST);
         let unknown = |epoch: Epoch| {

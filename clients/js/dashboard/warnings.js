@@ -34,6 +34,7 @@ const NO_WRITES = {
   'disk-full': 'Free disk space on the leader. Reads continue, and writes resume automatically.',
   'log-failed': 'Replace the disk. The node exits by itself; its log says which file has failed.',
   stalled: 'Check the disk of the stalled node (dmesg, iostat). A leader hands over to a healthy member, and the node recovers when its disk answers.',
+  'other-ledger': 'Restore the archive with scribe restore, add this node to its cluster, or configure another archive.',
   removed: 'Stop this node for good: its id is never used again.',
   leader: 'Look at the page of the leader: it says why.',
 };

@@ -257,6 +257,13 @@ impl Store for S3Store {
         Box::pin(async move { self.in_time(&format!("writing {name}"), bytes, self.put(name, body)).await })
     }
 
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<()>> {
+        let bytes = body.len();
+        Box::pin(
+            async move { self.in_time(&format!("writing {name}"), bytes, self.overwrite(name, body)).await },
+        )
+    }
+
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Object>> {
         Box::pin(async move {
             let object = self.fetch(name, None, SMALL_BYTES_MAX).await?;

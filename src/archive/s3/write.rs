@@ -128,6 +128,11 @@ impl S3Store {
         }
     }
 
+    pub(super) async fn overwrite(&self, name: &Name, body: Body) -> Result<()> {
+        let sent = self.send(name, &body, Under::Nothing).await?;
+        sent.map(drop).map_err(|error| judge(&format!("writing {name}"), &self.place, &error))
+    }
+
     /// Replaces an object. Some servers take an ETag for another one where it stands in quotation marks, as they give it
     /// themselves and as RFC 9110 has it: what they refuse although the object is the expected one is asked for again
     /// without them. That condition is the same.

@@ -259,6 +259,10 @@ impl Store for TwoByTwo {
         self.inner.put_once(name, body)
     }
 
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, store::Result<()>> {
+        self.inner.put_again(name, body)
+    }
+
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, store::Result<Object>> {
         self.inner.get(name)
     }

@@ -60,6 +60,10 @@ impl Store for Spoiling {
         self.store.put_once(name, body)
     }
 
+    fn put_again<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, StoreResult<()>> {
+        self.store.put_again(name, body)
+    }
+
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, StoreResult<Object>> {
         self.store.get(name)
     }

@@ -1,0 +1,179 @@
+//! Checks objects that are suspected to be missing or damaged, and uploads them again where a good copy exists.
+//!
+//! ```text
+//! suspected ─► read all of it ─► damaged ─► the segment's file: here, or from a member ─► packed as it was ─► put, read back
+//!                  └─► whole                        └─► nobody has it: confirmed, and checked again later
+//! ```
+//!
+//! Every member mends what it has found itself. An object's name is the hash of its bytes, so writing those bytes over
+//! whatever has the name destroys nothing, whoever does it and in whichever epoch.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep};
+
+use super::{executor::ArchiveExecutor, ledger::Ledger};
+use crate::{
+    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, marks, object},
+    error::{Code, Error, Result},
+    sealed::ListedSegment,
+    segment::Packing,
+    transfer::repair::Repairs,
+    types::SegmentId,
+};
+
+/// Between two looks at the list.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// After the first attempt that mends nothing; twice as long after each further one.
+const RETRY_MIN: Duration = Duration::from_secs(1);
+
+/// Each attempt downloads the object, so the pause grows to so many of the archive's usual ones.
+const RETRY_FACTOR_MAX: u32 = 5;
+
+/// The stage.
+#[derive(Debug)]
+pub struct Mend {
+    pub(super) ledger: Ledger,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) damaged: DamagedObjects,
+    pub(super) repairs: Repairs,
+    pub(super) executor: Arc<ArchiveExecutor>,
+    /// How objects are packed; none where this node is not to write to the archive.
+    pub(super) packing: Option<Packing>,
+    pub(super) retry_max: Duration,
+}
+
+/// What an attempt has found.
+enum Found {
+    Whole,
+    Uploaded,
+    /// The object is damaged, and stays so for this reason.
+    Damaged(String),
+}
+
+impl Mend {
+    /// Goes on until its task is ended.
+    pub async fn run(mut self) {
+        let mut retries: BTreeMap<SegmentId, (Instant, Duration)> = BTreeMap::new();
+        loop {
+            sleep(PAUSE).await;
+            for id in self.damaged.all() {
+                let (due, pause) = retries.get(&id).copied().unwrap_or((Instant::now(), RETRY_MIN));
+                if due > Instant::now() {
+                    continue;
+                }
+                let found = self.mend(id).await;
+                if self.note(id, found) {
+                    retries.remove(&id);
+                } else {
+                    let pause = pause.min(self.retry_max.saturating_mul(RETRY_FACTOR_MAX));
+                    retries.insert(id, (Instant::now() + pause, pause * 2));
+                }
+            }
+        }
+    }
+
+    /// Records and logs what was found. True if nothing is left to do.
+    fn note(&self, id: SegmentId, found: Result<Found>) -> bool {
+        let archive = self.store.place();
+        match found {
+            Ok(Found::Whole) => {
+                if self.damaged.forget(id) {
+                    tracing::info!(archive, segment = %id, "an object of the archive is there again");
+                }
+                return true;
+            }
+            Ok(Found::Uploaded) => {
+                self.damaged.forget(id);
+                tracing::warn!(archive, segment = %id, "the archive had lost an object: it is put back");
+                return true;
+            }
+            Ok(Found::Damaged(error)) => {
+                if self.damaged.confirm(id, &error) {
+                    tracing::error!(archive, %error, "the archive lacks an object; nothing else waits for it");
+                }
+            }
+            // The archive stage reports a store that is away.
+            Err(error) => tracing::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
+        }
+        false
+    }
+
+    async fn mend(&mut self, id: SegmentId) -> Result<Found> {
+        let Some(segment) = self.ledger.state.sealed().segment(id) else { return Ok(Found::Whole) };
+        let manifest = self.ledger.manifest(&self.store)?;
+        let manifest =
+            manifest.ok_or_else(|| Error::new(Code::Unavailable, "the ledger's id is not known"))?;
+        let checked = self.executor.run(check(manifest.clone(), segment.clone())).await?;
+        let Some((object, what)) = checked else { return Ok(Found::Whole) };
+        let stays = |why: &str| {
+            let (name, place, summary) = (object.name(), self.store.place(), segment.summary());
+            let (first, last) = (summary.head.first_seq, summary.end_seq.0.saturating_sub(1));
+            Ok(Found::Damaged(format!(
+                "{name} in {place} {what}, and {why}. It holds records {first} to {last}: bring it back from a copy of the \
+                 archive, or copy its segment's file from a backup to a stopped member; remove nothing"
+            )))
+        };
+        let Some(packing) = self.packing else { return stays("this node does not write to the archive") };
+        if segment.stub().is_some() && self.repairs.fetch_from_members(id).await.is_err() {
+            return stays("no member that answers has its segment's file");
+        }
+        let sealed = self.ledger.state.sealed();
+        let Some(file) = sealed.segment(id) else { return Ok(Found::Whole) };
+        match self.executor.run(upload(manifest, file, object, packing)).await {
+            Ok(true) => Ok(Found::Uploaded),
+            Ok(false) => stays("this build packs its segment differently"),
+            Err(error) => {
+                let _ = sealed.start_repair(&error);
+                stays(&format!("cannot be put back now: {error}"))
+            }
+        }
+    }
+}
+
+/// Reads a segment's object. Gives the object and what is wrong with it, unless it is whole or was never archived.
+async fn check(manifest: Manifest, segment: Arc<ListedSegment>) -> Result<Option<(ObjectRef, &'static str)>> {
+    let (id, digest) = (segment.summary().id(), segment.summary().digest);
+    let object = match segment.stub() {
+        Some(stub) => Some(ObjectRef::of_stub(id, stub)),
+        None => manifest.entry(id).await?.filter(|entry| entry.digest == digest).map(|entry| entry.object),
+    };
+    let Some(object) = object else { return check_mounted(&manifest).await.map(|()| None) };
+    let what = match object::check(&**manifest.store(), &object).await {
+        Ok(()) => return Ok(None),
+        Err(error) if error.code() == Code::NotFound => "is gone",
+        Err(error) if error.code() == Code::Corrupt => "is damaged",
+        Err(error) => return Err(error),
+    };
+    check_mounted(&manifest).await.map(|()| Some((object, what)))
+}
+
+/// A directory where nothing is mounted lacks every object, and must not be written to.
+async fn check_mounted(manifest: &Manifest) -> Result<()> {
+    let store = &**manifest.store();
+    let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
+    marks::store_id(store, manifest.ledger()).await?.map(drop).ok_or_else(unmounted)
+}
+
+/// Packs the segment as `object` and uploads that. False where no packing gives the same bytes.
+async fn upload(
+    manifest: Manifest,
+    file: Arc<ListedSegment>,
+    object: ObjectRef,
+    usual: Packing,
+) -> Result<bool> {
+    let segment = file.open()?;
+    // The object may have been packed by another configuration, or from another member's file.
+    let others = [Packing::AsSealed, Packing::Fast, Packing::Best, Packing::None]
+        .into_iter()
+        .chain((1..=9).map(Packing::Zstd));
+    for packing in [usual].into_iter().chain(others.filter(|other| *other != usual)) {
+        let staged = Staged::without_file(segment.clone(), packing, object.epoch)?;
+        if *staged.object() == object {
+            check_mounted(&manifest).await?;
+            return staged.upload_again(&**manifest.store()).await.map(|()| true);
+        }
+    }
+    Ok(false)
+}
