@@ -28,7 +28,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use self::{
     backup::{BackedUp, Backup, FromObject, backup, records_known},
     claim::{ExistingLedger, abandon, claim, claim_to_join, inspect},
-    info::{ArchiveLag, NodeInfo},
+    info::{ArchiveLag, NodeInfo, Unarchived},
     key_store::{KeySpec, KeyStore, NewKey},
     next_epoch::Restored,
     recover::{InArchive, Recovered, Recovery, Survey},

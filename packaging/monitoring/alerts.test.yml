@@ -386,3 +386,239 @@ tests:
         eval_time: 25h
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeVersionsDiffer", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: an object is gone
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_damaged_segments{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveDamaged", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeArchiveDamaged", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveDamaged", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
+  - name: a damaged file has no other copy
+    interval: 1m
+    input_series:
+      - {series: 'scribe_storage_damaged_segments{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeSegmentDamaged", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeSegmentDamaged", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeSegmentDamaged", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
+  - name: a volume is lost and its archive is not
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_other_ledger{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveHoldsOtherLedger", alertstate="firing"}', eval_time: 5m}
+      - expr: 'ALERTS{alertname="ScribeArchiveHoldsOtherLedger", alertstate="firing"}'
+        eval_time: 7m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveHoldsOtherLedger", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
+  - name: sealing does not keep up
+    interval: 1m
+    input_series:
+      - {series: 'scribe_storage_backpressure{job="scribe-ledger", instance="a"}', values: '1 0 1 1 0 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: entries take long to reach a quorum
+    interval: 1m
+    input_series:
+      - {series: 'scribe_stages_oldest_ms{job="scribe-ledger", instance="a", stage="replicate"}', values: '3x4 8000x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeWritesWait", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a sender is refused once
+    interval: 1m
+    input_series:
+      - {series: 'scribe_events_refused_requests_total{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeEventsRefused", alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="ScribeEventsRefused", alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeEventsRefused", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: the clock of a single node jumps a year ahead
+    interval: 1m
+    input_series:
+      - {series: 'scribe_clock_timestamp_seconds{job="scribe-ledger", instance="a"}', values: '0+60x9 31536000+60x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeClockWrong", alertstate="firing"}', eval_time: 11m}
+      - expr: 'ALERTS{alertname="ScribeClockWrong", alertstate="firing"}'
+        eval_time: 13m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeClockWrong", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: ledger time is behind the clock
+    interval: 1m
+    input_series:
+      - {series: 'scribe_clock_ledger_offset_seconds{job="scribe-ledger", instance="a"}', values: '0x4 -864000x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: ledger time is ahead of the clock
+    interval: 1m
+    input_series:
+      - {series: 'scribe_clock_ledger_offset_seconds{job="scribe-ledger", instance="a"}', values: '0x4 864000x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing"}', eval_time: 9m}
+      - expr: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing"}'
+        eval_time: 11m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeLedgerTimeWrong", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: nothing was sealed for three hours
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_unarchived_seconds{job="scribe-ledger", instance="a"}', values: '0+60x240'}
+      - {series: 'scribe_archive_lag_seconds{job="scribe-ledger", instance="a"}', values: '0x240'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveBehind", alertstate="firing"}', eval_time: 2h5m}
+      - expr: 'ALERTS{alertname="ScribeArchiveBehind", alertstate="firing"}'
+        eval_time: 2h15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveBehind", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a bucket that could not be opened at the start
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_failing{job="scribe-ledger", instance="a", kind="refused"}', values: '1x60'}
+      - {series: 'scribe_archive_errors_total{job="scribe-ledger", instance="a", kind="refused"}', values: '1x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveFails", alertstate="firing"}', eval_time: 29m}
+      - expr: 'ALERTS{alertname="ScribeArchiveFails", alertstate="firing"}'
+        eval_time: 31m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveFails", alertstate="firing", instance="a", kind="refused", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a mount of the archive that hangs
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_busy_seconds{job="scribe-ledger", instance="a"}', values: '0x4 60+60x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeArchiveHangs", alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertname="ScribeArchiveHangs", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeArchiveHangs", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: files cannot leave
+    interval: 1m
+    input_series:
+      - {series: 'scribe_archive_eviction_stalled_seconds{job="scribe-ledger", instance="a"}', values: '0x4 60+60x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeEvictionStalled", alertstate="firing"}', eval_time: 34m}
+      - expr: 'ALERTS{alertname="ScribeEvictionStalled", alertstate="firing"}'
+        eval_time: 36m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeEvictionStalled", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: the high-water mark cannot be written
+    interval: 1m
+    input_series:
+      - {series: 'scribe_storage_witness_failures_total{job="scribe-ledger", instance="a"}', values: '0x4 1+1x60'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeHighWaterMarkFails", alertstate="firing"}', eval_time: 19m}
+      - expr: 'ALERTS{alertname="ScribeHighWaterMarkFails", alertstate="firing"}'
+        eval_time: 21m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeHighWaterMarkFails", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a revocation list that was due after an hour
+    interval: 1m
+    input_series:
+      - {series: 'scribe_tls_expiry_timestamp_seconds{job="scribe-ledger", instance="a", file="crl"}', values: '3600x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRevocationListOverdue", alertstate="firing"}', eval_time: 1h}
+      - expr: 'ALERTS{alertname="ScribeRevocationListOverdue", alertstate="firing"}'
+        eval_time: 1h15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRevocationListOverdue", alertstate="firing", file="crl", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: an API key with 14 days and an hour left
+    interval: 1m
+    input_series:
+      - {series: 'scribe_security_api_key_expiry_timestamp_seconds{job="scribe-ledger", instance="a"}', values: '1213200x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeApiKeyExpires", alertstate="firing"}', eval_time: 1h}
+      - expr: 'ALERTS{alertname="ScribeApiKeyExpires", alertstate="firing"}'
+        eval_time: 1h15m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeApiKeyExpires", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a configuration that cannot be reloaded
+    interval: 1m
+    input_series:
+      - {series: 'scribe_config_reload_failed{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: TLS files that cannot be used
+    interval: 1m
+    input_series:
+      - {series: 'scribe_config_reload_failed{job="scribe-ledger", instance="a"}', values: '0x90'}
+      - {series: 'scribe_tls_reload_failed{job="scribe-ledger", instance="a"}', values: '0x4 1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing"}', eval_time: 14m}
+      - expr: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeReloadFailed", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a node on the network that asks nobody
+    interval: 1m
+    input_series:
+      - {series: 'scribe_security_open_to_strangers{job="scribe-ledger", instance="a"}', values: '1x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeOpenToStrangers", alertstate="firing"}', eval_time: 59m}
+      - expr: 'ALERTS{alertname="ScribeOpenToStrangers", alertstate="firing"}'
+        eval_time: 61m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeOpenToStrangers", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: only one of two members asks for keys
+    interval: 1m
+    input_series:
+      - {series: 'scribe_members_authentication{job="scribe-ledger", instance="a", member="1"}', values: '0x29 1x60'}
+      - {series: 'scribe_members_authentication{job="scribe-ledger", instance="a", member="2"}', values: '0x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeMemberWithoutAuthentication", alertstate="firing"}', eval_time: 44m}
+      - expr: 'ALERTS{alertname="ScribeMemberWithoutAuthentication", alertstate="firing"}'
+        eval_time: 46m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeMemberWithoutAuthentication", alertstate="firing", member="2", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: the collector is away
+    interval: 1m
+    input_series:
+      - {series: 'scribe_traces_dropped_total{job="scribe-ledger", instance="a"}', values: '0+5x90'}
+      - {series: 'scribe_traces_exported_total{job="scribe-ledger", instance="a"}', values: '7x90'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeTracesDropped", alertstate="firing"}', eval_time: 30m}
+      - expr: 'ALERTS{alertname="ScribeTracesDropped", alertstate="firing"}'
+        eval_time: 33m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeTracesDropped", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}

@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} takes no writes: {{ $labels.reason }}"
-          runbook: "no-quorum: start the members that /readyz?verbose names. disk-full: make room on the leader's disk. log-failed: replace the disk. removed: stop the node for good."
+          runbook: "no-quorum: start the members that /readyz?verbose names. disk-full: make room on the leader's disk. log-failed: replace the disk. other-ledger: see ScribeArchiveHoldsOtherLedger. removed: stop the node for good."
 
       - alert: ScribeStorageStalled
         expr: scribe_storage_stalled{job="scribe-ledger"} == 1
@@ -53,6 +53,33 @@ groups:
         annotations:
           summary: "Witness {{ $labels.witness }} has seen another history of the ledger"
           runbook: "Keep the witness's directory, run `scribe verify`, and find out who has the ledger's signing keys."
+
+      - alert: ScribeArchiveDamaged
+        expr: scribe_archive_damaged_segments{job="scribe-ledger"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has found {{ $value }} objects of the archive missing or damaged"
+          runbook: "`scribe status` names the segments. A member that has a segment's file uploads it again. If none has, bring the object back from a copy of the archive or a backup, and never remove it: docs/recovery.md#a-damaged-object."
+
+      - alert: ScribeSegmentDamaged
+        expr: scribe_storage_damaged_segments{job="scribe-ledger"} > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} damaged segment files that it cannot repair"
+          runbook: "Its log names them. Start the other members or make the archive reachable, and read the records again; or copy the file from a backup while the node is stopped. Keep the damaged file until then."
+
+      - alert: ScribeArchiveHoldsOtherLedger
+        expr: scribe_archive_other_ledger{job="scribe-ledger"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive of {{ $labels.instance }} holds another ledger"
+          runbook: "If the node has lost its volume, run `scribe restore` or add it to its cluster; otherwise configure another archive. Do not empty this one: docs/recovery.md#a-lost-volume."
 
       - alert: ScribeDown
         expr: max by (job) (up{job="scribe-ledger"}) == 0
@@ -142,6 +169,17 @@ groups:
           summary: "One of a hundred writes at {{ $labels.instance }} takes more than {{ $value | humanizeDuration }}"
           runbook: "scribe_stage_duration_seconds shows the stage that is slow; tuning.md says what to do about each."
 
+      - alert: ScribeWritesWait
+        expr: >-
+          max by (job, instance) (scribe_storage_backpressure{job="scribe-ledger"}) == 1
+          or max by (job, instance) (scribe_stages_oldest_ms{job="scribe-ledger", stage=~"batch|replicate"}) > 5000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes at {{ $labels.instance }} wait for its disk or for the other members"
+          runbook: "`scribe status` shows the stage with the oldest item. seal, prove: the disk or the processors are too slow for this load. batch, replicate: look at the disks and the network of all members."
+
       - alert: ScribeErrors
         expr: sum by (job, instance, type) (rate(scribe_errors_total{job="scribe-ledger", type=~"corrupt|internal|io|outcome-unknown|overloaded|timeout|unavailable"}[5m])) > 0.1
         for: 5m
@@ -151,17 +189,36 @@ groups:
           summary: "{{ $labels.instance }} answers {{ $value | humanize }} requests a second with {{ $labels.type }}"
           runbook: "overloaded: let clients send larger batches, or add memory to pipeline.ingest_bytes_max. outcome-unknown, timeout: see ScribeSyncsSlow and ScribeNoLeader. Others: the node's log says what failed."
 
+      - alert: ScribeEventsRefused
+        expr: increase(scribe_events_refused_requests_total{job="scribe-ledger"}[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has refused requests with events, which most senders then drop"
+          runbook: "Search its log for `events were refused`: the line names the stream, the client and the reason, such as an expired API key or a body that is too large."
+
       - alert: ScribeClockWrong
-        expr: abs(scribe_clock_ahead_of_majority_seconds{job="scribe-ledger"}) > 5
+        expr: >-
+          abs(scribe_clock_ahead_of_majority_seconds{job="scribe-ledger"}) > 5
+          or abs(scribe_clock_timestamp_seconds{job="scribe-ledger"} - timestamp(scribe_clock_timestamp_seconds{job="scribe-ledger"})) > 60
         for: 2m
         labels:
           severity: warning
         annotations:
-          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off the majority's"
-          runbook: "Set it right, and see that NTP runs there. No write is lost; the node hands leadership over meanwhile."
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off that of the majority or of Prometheus"
+          runbook: "Set it right, and see that NTP runs there. No write is lost. A member hands leadership over meanwhile; a single node gives its records wrong times: docs/cluster.md#clock-skew."
+
+      - alert: ScribeLedgerTimeWrong
+        expr: abs(scribe_clock_ledger_offset_seconds{job="scribe-ledger"}) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Ledger time and the clock of {{ $labels.instance }} differ by {{ $value | humanizeDuration }}"
+          runbook: "New records get ledger time, so that searches by time miss them. `clock.warning` in /api/v1/status says what to do: docs/cluster.md#clock-skew."
 
       - alert: ScribeArchiveBehind
-        expr: scribe_archive_lag_seconds{job="scribe-ledger"} > 7200
+        expr: scribe_archive_unarchived_seconds{job="scribe-ledger"} > 7200 or scribe_archive_lag_seconds{job="scribe-ledger"} > 7200
         for: 10m
         labels:
           severity: warning
@@ -170,13 +227,33 @@ groups:
           runbook: "`archive` in /api/v1/status of the leader says what is wrong with the store. Set this bound to twice storage.tiering.max_lag_secs."
 
       - alert: ScribeArchiveFails
-        expr: sum by (job, instance, kind) (increase(scribe_archive_errors_total{job="scribe-ledger"}[10m])) > 0
+        expr: >-
+          max by (job, instance, kind) (scribe_archive_failing{job="scribe-ledger"}) == 1
+          or sum by (job, instance, kind) (increase(scribe_archive_errors_total{job="scribe-ledger"}[10m])) > 0
         for: 30m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot archive: {{ $labels.kind }}"
+          summary: "{{ $labels.instance }} cannot use its archive: {{ $labels.kind }}"
           runbook: "`archive.error` in /api/v1/status says what to put right: the bucket's key, its room, its address."
+
+      - alert: ScribeArchiveHangs
+        expr: scribe_archive_busy_seconds{job="scribe-ledger"} > 30
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Work of {{ $labels.instance }} with the archive has not returned for {{ $value | humanizeDuration }}"
+          runbook: "Check the mount of the archive's directory, or the store and the network to it. Nothing is archived meanwhile; the node goes on by itself when the store answers."
+
+      - alert: ScribeEvictionStalled
+        expr: scribe_archive_eviction_stalled_seconds{job="scribe-ledger"} > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Files cannot leave {{ $labels.instance }} for the archive, so its disk fills"
+          runbook: "`archive.eviction_error` in /api/v1/status says why. All members need storage.tiering.local_bytes_max and the same, reachable archive."
 
       - alert: ScribeWitnessFails
         expr: scribe_witnesses_works{job="scribe-ledger"} == 0
@@ -202,6 +279,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found damaged files and took them anew from elsewhere"
           runbook: "Nothing is lost. Look at the disk (smartctl, the kernel's log), and replace it before it damages more."
+
+      - alert: ScribeHighWaterMarkFails
+        expr: increase(scribe_storage_witness_failures_total{job="scribe-ledger"}[10m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its high-water mark"
+          runbook: "Its next start could not notice a truncated log. Its log says why the file `proven` cannot be replaced: make room, or correct the permissions of the data directory."
 
       - alert: ScribeIndexBroken
         expr: scribe_storage_index_works{job="scribe-ledger"} == 0
@@ -250,6 +336,53 @@ groups:
           summary: "A certificate in security.tls.{{ $labels.file }}_path of {{ $labels.instance }} has {{ $value | humanizeDuration }} left"
           runbook: "Replace the file; the node takes it up by itself. If you have, its log says why it keeps the previous one."
 
+      - alert: ScribeRevocationListOverdue
+        expr: scribe_tls_expiry_timestamp_seconds{job="scribe-ledger", file="crl"} < time()
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A revocation list in security.tls.crl_path of {{ $labels.instance }} is overdue"
+          runbook: "Replace the file with the CA's current list; the node takes it up by itself. Until then it admits clients that were revoked since."
+
+      - alert: ScribeApiKeyExpires
+        expr: min by (job) (scribe_security_api_key_expiry_timestamp_seconds{job="scribe-ledger"}) - time() < 14 * 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "An API key expires in {{ $value | humanizeDuration }}"
+          runbook: "`scribe access list` shows which. Run `scribe access rotate` and hand out the new key, or revoke it if nobody needs it. Most senders drop events once their key has expired."
+
+      - alert: ScribeReloadFailed
+        expr: scribe_config_reload_failed{job="scribe-ledger"} == 1 or scribe_tls_reload_failed{job="scribe-ledger"} == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its changed configuration, API keys or TLS files"
+          runbook: "The previous ones stay in force, also keys that you meant to remove, and the next start would fail. Its log says what is wrong: correct that and run `scribe reload`."
+
+      - alert: ScribeOpenToStrangers
+        expr: scribe_security_open_to_strangers{job="scribe-ledger"} == 1
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Whoever reaches {{ $labels.instance }} may read, write and delete everything"
+          runbook: "Set security.auth.enabled: docs/security.md. Drop this rule if only those who may can reach the port."
+
+      - alert: ScribeMemberWithoutAuthentication
+        expr: >-
+          max by (job, member) (scribe_members_authentication{job="scribe-ledger"}) == 0
+          and on (job) max by (job) (scribe_members_authentication{job="scribe-ledger"}) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Member {{ $labels.member }} asks for no credentials, which opens the whole ledger"
+          runbook: "The other members do. Set security.auth.enabled on it, and run `scribe reload`."
+
       - alert: ScribeVersionsDiffer
         expr: count by (job) (count by (job, version) (scribe_build_info{job="scribe-ledger"})) > 1
         for: 1d
@@ -258,6 +391,15 @@ groups:
         annotations:
           summary: "The nodes have run {{ $value }} different versions for a day"
           runbook: "Finish the upgrade: until all members run the newer version, the ledger does without what is new in it. scribe_build_info names each node's."
+
+      - alert: ScribeTracesDropped
+        expr: increase(scribe_traces_dropped_total{job="scribe-ledger"}[10m]) > 0 and increase(scribe_traces_exported_total{job="scribe-ledger"}[10m]) == 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No trace of {{ $labels.instance }} reaches the collector"
+          runbook: "Its log says why. Check the collector at tracing.endpoint, and tracing.headers. No request waits for it."
 
       - alert: ScribeLogLinesLost
         expr: increase(scribe_log_lines_lost_total{job="scribe-ledger"}[1h]) > 0

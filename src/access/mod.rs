@@ -10,6 +10,7 @@
 //! credentials from a request is `api/common/guard.rs`'s, storing keys `node/key_store.rs`'s.
 
 pub mod certificate_name;
+pub(crate) mod expiry;
 mod grant;
 mod identity;
 mod jwk;

@@ -12,7 +12,14 @@
 //! remembers nothing: whoever leads next asks again. A voter that is alone has nobody to compare itself with, and
 //! attests nothing.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use tokio::time::sleep;
@@ -36,8 +43,14 @@ use crate::{
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Attests what is sealed, while this member leads, until its task is ended.
-pub async fn attest_what_is_sealed(consensus: Consensus, state: Arc<State>, network: Arc<dyn Network>) {
+/// Attests what is sealed, while this member leads, until its task is ended. A segment on which no quorum can agree counts
+/// in `disputes`.
+pub async fn attest_what_is_sealed(
+    consensus: Consensus,
+    state: Arc<State>,
+    network: Arc<dyn Network>,
+    disputes: Arc<AtomicU64>,
+) {
     let mut disputed = None;
     loop {
         sleep(PAUSE).await;
@@ -65,6 +78,7 @@ pub async fn attest_what_is_sealed(consensus: Consensus, state: Arc<State>, netw
         let agreed = agreed(positions.voters.len(), &told);
         if agreed.is_empty() {
             if is_disputed(positions.voters.len(), &told) && disputed.replace(first) != Some(first) {
+                disputes.fetch_add(1, Relaxed);
                 tracing::error!(
                     segment = %first,
                     "no quorum has sealed this segment alike: the members' copies have diverged"

@@ -1,6 +1,9 @@
-//! Counts of stored events. The label is the sender's protocol, never the stream: clients choose the names of streams.
+//! Counts of stored and refused events. The label is the sender's protocol, never the stream: clients choose the names of streams.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use parking_lot::Mutex;
 
@@ -25,14 +28,16 @@ pub struct EventCounts {
 
 /// Totals by protocol.
 #[derive(Debug)]
-pub struct EventTotals(Mutex<BTreeMap<&'static str, [u64; COUNTERS.len()]>>);
+pub struct EventTotals {
+    stored: Mutex<BTreeMap<&'static str, [u64; COUNTERS.len()]>>,
+    refused_requests: AtomicU64,
+}
 
 impl Default for EventTotals {
     /// Every series exists from the start, so that a rate sees the first request.
     fn default() -> Self {
-        Self(Mutex::new(
-            ["http", "otlp", "elasticsearch", "splunk", "grpc"].map(|name| (name, [0; 3])).into(),
-        ))
+        let stored = ["http", "otlp", "elasticsearch", "splunk", "grpc"].map(|name| (name, [0; 3]));
+        Self { stored: Mutex::new(stored.into()), refused_requests: AtomicU64::new(0) }
     }
 }
 
@@ -40,17 +45,28 @@ impl EventTotals {
     /// Counts a request that was stored.
     pub fn add(&self, protocol: &'static str, EventCounts { events, bytes, not_json }: EventCounts) {
         for (total, more) in
-            self.0.lock().entry(protocol).or_default().iter_mut().zip([events, bytes, not_json])
+            self.stored.lock().entry(protocol).or_default().iter_mut().zip([events, bytes, not_json])
         {
             *total += more;
         }
     }
 
+    /// Counts a request that was refused in a way that senders do not retry.
+    pub fn add_refused(&self) {
+        self.refused_requests.fetch_add(1, Relaxed);
+    }
+
     /// The totals now.
     pub fn stats(&self) -> Vec<Stat> {
-        let mut stats = Vec::new();
+        let mut stats = vec![Stat {
+            group: "events",
+            name: "refused_requests_total",
+            help: "Requests with events that were answered with a 4xx status, after which most senders drop them.",
+            label: None,
+            value: self.refused_requests.load(Relaxed) as f64,
+        }];
         for (at, (name, help)) in COUNTERS.into_iter().enumerate() {
-            for (protocol, totals) in self.0.lock().iter() {
+            for (protocol, totals) in self.stored.lock().iter() {
                 let label = Some(("protocol", (*protocol).to_owned()));
                 stats.push(Stat { group: "events", name, help, label, value: totals[at] as f64 });
             }

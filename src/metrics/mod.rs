@@ -10,7 +10,7 @@ use std::{
     cell::Cell,
     sync::{
         Arc,
-        atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -173,6 +173,8 @@ pub struct Metrics {
     pub memory: Arc<Budget>,
     /// Stored events.
     pub events: EventTotals,
+    /// Whether the settings or credentials in force are older than their files, which cannot be used.
+    pub has_reload_failed: AtomicBool,
 }
 
 struct Rate {
@@ -220,6 +222,7 @@ impl Metrics {
             memory: Arc::default(),
             connections: Connections::default(),
             events: EventTotals::default(),
+            has_reload_failed: AtomicBool::new(false),
         }
     }
 

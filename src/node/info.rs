@@ -42,7 +42,7 @@ use crate::{
     trace::Timings,
     transfer::{fetch::Progress as FetchProgress, repair::Repairs},
     tree::{HighWaterMark, Tree},
-    types::{NodeId, Seq},
+    types::{NodeId, SegmentId, Seq},
     wal::{Disk, Wal, WalHealth, WalMetrics},
     witness::{Standing, Witnesses},
 };
@@ -189,6 +189,18 @@ impl NodeInfo {
         self.repairs.repaired()
     }
 
+    /// How many segments have a damaged file here that no repair has replaced.
+    #[must_use]
+    pub fn unrepaired_segments(&self) -> usize {
+        self.repairs.unrepaired()
+    }
+
+    /// Whether writes wait until more is sealed.
+    #[must_use]
+    pub fn has_backpressure(&self) -> bool {
+        self.ingest.has_backpressure()
+    }
+
     /// One past the newest sealed record.
     #[must_use]
     pub fn sealed(&self) -> Seq {
@@ -229,7 +241,8 @@ impl NodeInfo {
     }
 
     /// The archive's condition as this node itself finds it.
-    fn own_archive_condition(&self) -> (&'static str, Option<String>) {
+    #[must_use]
+    pub fn own_archive_condition(&self) -> (&'static str, Option<String>) {
         let (condition, why) = match (self.archive.now(), self.cold_trouble()) {
             // Copying may have nothing to do meanwhile.
             ((Condition::Ok, _), Some((failure, why))) => (Condition::Failing(failure), Some(why)),
@@ -252,6 +265,19 @@ impl NodeInfo {
             bytes: behind.iter().map(|segment| segment.stored_bytes()).sum(),
             oldest: Duration::from_millis(age_ms),
         }
+    }
+
+    /// What is applied and not archived, sealed or not; none where nothing is to be archived.
+    #[must_use]
+    pub fn unarchived(&self) -> Option<Unarchived> {
+        self.archive.is_on().then(|| {
+            let archived = self.state.archived();
+            let records = self.applied().0.saturating_sub(archived.end_seq);
+            let first_ms = self.state.first_time_ms_from(SegmentId(archived.end)).filter(|_| records > 0);
+            let now_ms = self.ledger_time().now_ms;
+            let age_ms = first_ms.map_or(0, |first_ms| now_ms.saturating_sub(first_ms));
+            Unarchived { records, oldest: Duration::from_millis(age_ms) }
+        })
     }
 
     /// Sizes of what is sealed.
@@ -425,6 +451,15 @@ pub struct ArchiveLag {
     /// Bytes of their files.
     pub bytes: u64,
     /// Age of the oldest record in them.
+    pub oldest: Duration,
+}
+
+/// What the loss of all members would cost: the recovery point.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unarchived {
+    /// Records.
+    pub records: u64,
+    /// Age of the oldest of them.
     pub oldest: Duration,
 }
 

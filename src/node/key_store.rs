@@ -22,6 +22,7 @@ use super::NodeInfo;
 use crate::{
     access::{
         KeyRecord, LedgerKey, LedgerKeys, Need,
+        expiry::next_expiry_ms,
         key::{self, KeyId},
     },
     cluster::vitals,
@@ -244,6 +245,12 @@ impl KeyStore {
         let keys = self.table().map(LedgerKeys::list).unwrap_or_default();
         keys.iter()
             .any(|key| key.identity.grants.fulfil(Need::Administer) && !key.identity.has_expired(|| now_ms))
+    }
+
+    /// When the next key expires that its holder still needs; see [`next_expiry_ms`].
+    pub fn next_expiry_ms(&self) -> Option<u64> {
+        let keys = self.table()?.list();
+        next_expiry_ms(keys.iter().map(|key| &key.record), self.node.clock.now_ms())
     }
 
     /// Stores the key of [`KeyId::FIRST_ADMIN`], unless there is an admin; whether it did. `save` is called first, so

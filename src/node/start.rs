@@ -590,7 +590,8 @@ impl Start<'_> {
         let network = || info.network.clone();
         let level = self.options.feature_level;
         tasks.push(watch.spawn("feature-level", raise_feature_level(consensus(), state(), network(), level)));
-        tasks.push(watch.spawn("attest", attest_what_is_sealed(consensus(), state(), network())));
+        let attest = attest_what_is_sealed(consensus(), state(), network(), info.disputes.clone());
+        tasks.push(watch.spawn("attest", attest));
         tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));
         if let Some(signer) = signer {
             let Identity { node_id, incarnation, .. } = self.identity;

@@ -48,7 +48,7 @@ impl Backpressure {
         Self { state, sealed, disk_is_full, bytes_max }
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.state.is_full(self.bytes_max)
     }
 

@@ -153,6 +153,12 @@ impl Ingest {
         self.0.unsealed.check_disk()
     }
 
+    /// Whether writes wait until more is sealed.
+    #[must_use]
+    pub fn has_backpressure(&self) -> bool {
+        self.0.unsealed.is_full()
+    }
+
     /// Ends the open segment; see [`EndSegment::end`].
     ///
     /// # Errors

@@ -77,6 +77,9 @@ async fn serve(
     }
     let limits = Limits::from(config.limits.clone());
     let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
+    let exporter = traces::Exporter::new(env, config)?;
+    let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
+    let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
     let reloader = Reloader {
         args: args.clone(),
         settings: settings.clone(),
@@ -85,12 +88,10 @@ async fn serve(
         limits: limits.clone(),
         log_filter,
         bucket: bucket_changes,
+        metrics: metrics.clone(),
     };
     let (reloads, requests) = tokio::sync::mpsc::channel(1);
     env.tasks.let_run("reload", reloader.run(hangup, requests));
-    let exporter = traces::Exporter::new(env, config)?;
-    let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
-    let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
     let http = HttpPort::bind(config, &env.tasks, tls, metrics, guard, limits, reloads).await?;
     Supervisor { env, config, extra: &settings.extra, http, shutdown, bucket, exporter }.run().await
 }

@@ -7,7 +7,10 @@
 //!
 //! The configuration file itself is not watched: it may be half edited.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use tokio::{
     signal::unix::Signal,
@@ -22,6 +25,7 @@ use crate::{
     config::{AuditConfig, NodeArgs, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
     error::{Error, Result},
     logging::LogFilter,
+    metrics::Metrics,
     tls::NodeTls,
 };
 
@@ -37,6 +41,7 @@ pub(super) struct Reloader {
     pub limits: Limits,
     pub log_filter: LogFilter,
     pub bucket: watch::Sender<S3Config>,
+    pub metrics: Arc<Metrics>,
 }
 
 /// What the last poll of the watched files found.
@@ -49,16 +54,22 @@ enum Polled {
 impl Reloader {
     /// Serves reloads, one at a time, for as long as the process runs.
     pub async fn run(mut self, mut hangup: Signal, mut requests: mpsc::Receiver<ReloadRequest>) {
-        let mut polled = Polled::Unchanged;
+        let (mut polled, mut has_failed) = (Polled::Unchanged, false);
         loop {
             let auth = &self.settings.config.security.auth;
             let watches_files = !auth.api_keys_path.is_empty() || !auth.jwks_path.is_empty();
+            let is_unreadable = watches_files && matches!(polled, Polled::Unreadable(_));
+            self.metrics.has_reload_failed.store(has_failed || is_unreadable, Relaxed);
             tokio::select! {
                 biased;
                 // The outcome is in the log.
-                Some(()) = hangup.recv() => drop(self.reload(None)),
-                // The client may have left.
-                Some(request) = requests.recv() => drop(request.reply.send(self.reload(request.by.as_deref()))),
+                Some(()) = hangup.recv() => has_failed = self.reload(None).is_err(),
+                Some(request) = requests.recv() => {
+                    let outcome = self.reload(request.by.as_deref());
+                    has_failed = outcome.is_err();
+                    // The client may have left.
+                    drop(request.reply.send(outcome));
+                }
                 () = sleep(POLL_EVERY), if watches_files => polled = block_in_place(|| self.poll_files(&polled)),
                 else => return,
             }

@@ -317,6 +317,21 @@ impl State {
         (open.first_seq() < self.applied()).then(|| open.record(open.first_seq()).timestamp_ms)
     }
 
+    /// When the first record from this segment on was written, be it sealed or in memory; none if there is no such record.
+    #[must_use]
+    pub fn first_time_ms_from(&self, segment: SegmentId) -> Option<TimestampMs> {
+        // Memory first: a record that leaves it meanwhile is in a segment by then.
+        let applied = self.applied();
+        let view = self.view.load_full();
+        let segments = self.sealed.segments();
+        let from = usize::try_from(segment.0).unwrap_or(usize::MAX);
+        let summaries = segments.get(from..).unwrap_or_default().iter().map(|segment| segment.summary());
+        let sealed = summaries.filter(|of| of.records() > 0).map(|of| of.first_timestamp_ms).next();
+        let end = segments.last().map_or(Seq(0), |last| last.summary().end_seq);
+        sealed
+            .or_else(|| (end < applied).then(|| view.record(end)).flatten().map(|record| record.timestamp_ms))
+    }
+
     /// Applies a batch that a member has forwarded, unless it was applied before: then it gives what became of it.
     ///
     /// # Errors

@@ -9,7 +9,7 @@ use std::{
     net::IpAddr,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -44,6 +44,7 @@ pub struct NodeTls {
 #[derive(Default)]
 struct Failures {
     count: AtomicU64,
+    are_files_unusable: AtomicBool,
     logged: Mutex<BTreeMap<(IpAddr, String), Instant>>,
 }
 
@@ -144,6 +145,7 @@ impl NodeTls {
             if let Some(why) = error.as_ref().filter(|_| error != last_error) {
                 tracing::warn!("the TLS files have changed, and the previous ones stay in use: {why}");
             }
+            self.failures.are_files_unusable.store(error.is_some(), Relaxed);
             last_error = error;
             let Ok(Some(next)) = next else { continue };
             // A reload may have brought newer settings while the files were read.
@@ -187,6 +189,12 @@ impl NodeTls {
                 Instant::now()
             });
         }
+    }
+
+    /// Whether the files have changed and cannot be used, so that the previous ones stay in use.
+    #[must_use]
+    pub fn are_files_unusable(&self) -> bool {
+        self.failures.are_files_unusable.load(Relaxed)
     }
 
     /// Handshakes on the client port that either side has refused.

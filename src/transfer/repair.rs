@@ -14,7 +14,7 @@
 //! says is believed. A crash leaves the old file or the new one.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::Path,
     sync::{
@@ -123,6 +123,8 @@ struct Inner {
 struct State {
     /// Repairs that run, and those that have failed and when.
     repairs: BTreeMap<SegmentId, (watch::Receiver<Outcome>, Option<Instant>)>,
+    /// Segments whose files here are damaged, and could not be repaired.
+    unrepaired: BTreeSet<SegmentId>,
     tasks: JoinSet<Option<()>>,
     watch: Tasks,
     is_stopped: bool,
@@ -209,6 +211,12 @@ impl Repairs {
         self.inner.repaired.load(Relaxed)
     }
 
+    /// How many segments have a damaged file here that could not be repaired.
+    #[must_use]
+    pub fn unrepaired(&self) -> usize {
+        self.inner.state.lock().unrepaired.len()
+    }
+
     /// Waits until the segment that an error is about is whole again, for a while.
     ///
     /// # Errors
@@ -257,6 +265,7 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
     sources.retain(|source| of == Damage::OfFile || !source.is_archive());
     let mut state = inner.state.lock();
     if sources.is_empty() || state.is_stopped {
+        state.unrepaired.extend((of == Damage::OfFile).then_some(id));
         return None;
     }
     if let Some((outcome, failed)) = state.repairs.get(&id)
@@ -272,6 +281,10 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
         async move {
             let result = inner.repair(id, of, &sources).await;
             let mut state = inner.state.lock();
+            match result {
+                Ok(()) => drop(state.unrepaired.remove(&id)),
+                Err(_) => state.unrepaired.extend((of == Damage::OfFile).then_some(id)),
+            }
             match (&result, state.repairs.get_mut(&id)) {
                 (Err(error), Some((_, failed))) => {
                     tracing::error!(segment = %id, %error, "a damaged segment could not be repaired");

@@ -42,6 +42,8 @@ fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
         node.post("/api/v1/config/reload", &json!({})).is_problem(400, "invalid-config");
         node.put("k", "v");
     }
+    let has_failed = || node.get("/metrics").is(200).json()["config"]["reload_failed"] == 1;
+    support::wait::wait_until("the metric says so", has_failed);
     let watch = Watch::start(&node, "nobody");
     write_config(home.path(), &closed);
     node.hang_up();
@@ -49,6 +51,9 @@ fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
     node.get("/k").is(401);
     assert_eq!(me(&node, ROOT).json()["name"], "root");
     call(&node, ROOT, "PUT", "/k", "unseen").is(201);
+    support::wait::wait_until("the metric is cleared", || {
+        call(&node, ROOT, "GET", "/metrics", "").is(200).json()["config"]["reload_failed"] == 0
+    });
     // Without an error, so that a client with a key just calls again.
     assert!(!watch.rest().contains("event:"));
     assert!(node.said().contains("a secret has changed") && !node.said().contains(ROOT));

@@ -69,6 +69,16 @@ function list(found) {
  */
 const sentence = (text) => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? '' : '.'}`;
 
+/**
+ * The recovery point, in words.
+ *
+ * @param {Status['archive']} archive
+ */
+function unarchived({ unarchived_records: records, unarchived_ms: oldest }) {
+  if (records === null) return '–';
+  return records === 0 ? 'nothing' : `${counted(records, 'record')} of the last ${duration(oldest ?? 0)}`;
+}
+
 /** What the states of an archive mean. @type {{ [state: string]: string }} */
 const ARCHIVE = { off: 'disabled', starting: 'starting', ok: 'healthy', away: 'unreachable', refused: 'request denied', full: 'full', broken: 'corrupt' };
 
@@ -77,8 +87,9 @@ function showArchive({ archive, records, stages }) {
   say(part('archive-place'), archive.place ?? 'none');
   say(part('archive-state'), ARCHIVE[archive.state] ?? archive.state);
   const { depth = 0, oldest_ms: oldest = 0 } = stages.archive ?? {};
-  say(part('archive-lag'), depth === 0 ? 'none' : `${counted(depth, 'segment')}, ${duration(oldest)} behind`);
+  say(part('archive-lag'), depth === 0 ? 'no sealed segment waits' : `${counted(depth, 'segment')}, ${duration(oldest)} behind`);
   say(part('archive-records'), counted(records.archived, 'record'));
+  say(part('archive-unarchived'), unarchived(archive));
   say(part('archive-local'), bytes(archive.local_bytes));
   say(part('archive-cold'), counted(archive.cold_segments, 'segment'));
 }

@@ -5,7 +5,7 @@
  */
 
 import { CONTACT_RECENT_MS, faultTolerance } from './quorum.js';
-import { bytes, count, duration } from './units.js';
+import { bytes, count, counted, duration } from './units.js';
 
 /** @import { Member, Status } from './status.js' */
 
@@ -25,6 +25,8 @@ const LAG_HIGH = 10_000;
 const WAIT_LONG_MS = 5_000;
 /** Where it is not set otherwise, a segment is archived within an hour. */
 const ARCHIVE_LAG_LONG_MS = 2 * 3_600_000;
+/** One piece of work with the archive, such as an upload. */
+const ARCHIVE_BUSY_LONG_MS = 600_000;
 
 /** What to do where no writes are taken, by the reason. @type {{ [reason: string]: string }} */
 const NO_WRITES = {
@@ -44,7 +46,7 @@ const NO_ARCHIVE = {
   away: 'Check that the store runs and can be reached. Nothing is lost: segments wait on the nodes’ disks.',
   refused: 'Check the store’s endpoint, credentials and permissions (storage.s3). Segments wait on the nodes’ disks.',
   full: 'Free space in the store, or on this node’s disk.',
-  broken: 'Nothing more is archived until this is put right: run “scribe verify” on the archive.',
+  broken: 'Run “scribe verify” on the archive, and remove nothing from it.',
 };
 
 /** What to do about a witness that does not cosign, by its state. @type {{ [state: string]: string }} */
@@ -92,11 +94,12 @@ export function warnings({ writes, archive, clock, index, security, stages, memb
     const todo = 'The stage with the oldest item is the one that is slow. Where it is replicate, look at the disks and the network between members.';
     slight(`A request has waited for ${duration(stages.ingest.oldest_ms)}`, todo);
   }
-  const { [archive.state]: repair } = NO_ARCHIVE;
-  if (repair) slight('Archiving is failing', repair, archive.error);
-  else if ((stages.archive?.oldest_ms ?? 0) > ARCHIVE_LAG_LONG_MS) {
-    slight(`The archive lacks records of the last ${duration(stages.archive.oldest_ms)}`, 'Check whether the store is slow, and whether the leader says more.');
+  if (archive.damaged_segments.length > 0) {
+    const what = `The archive has ${counted(archive.damaged_segments.length, 'damaged or missing object')}`;
+    const todo = 'A member that has the segment’s file uploads it again. If none has, bring the object back from a copy of the archive or a backup, and never remove it.';
+    found.push({ isGrave: true, what, why: archive.error ?? `segment ${archive.damaged_segments.slice(0, 10).join(', ')}`, todo });
   }
+  ofArchive(archive, slight);
   for (const { name, state, error } of witnesses) {
     const { [state]: todo } = NO_COSIGNATURE;
     if (todo) found.push({ isGrave: state === 'disputed', what: `Witness ${name} does not cosign`, why: error ?? undefined, todo });
@@ -105,6 +108,23 @@ export function warnings({ writes, archive, clock, index, security, stages, memb
   if (index.error) slight('Keys are looked up without the index, which is slow', 'Free space on the disk and restart the node: it rebuilds the index.', index.error);
   if (security.warning) slight('Authentication is disabled', '', security.warning);
   return found.sort((one, other) => Number(other.isGrave) - Number(one.isGrave));
+}
+
+/**
+ * @param {Status['archive']} archive
+ * @param {(what: string, todo: string, why?: string | null) => void} slight
+ */
+function ofArchive({ state, error, damaged_segments: damaged, busy_ms: busy, unarchived_ms: oldest, eviction_error: evictionError }, slight) {
+  const { [state]: repair } = NO_ARCHIVE;
+  if (repair) {
+    // Damaged objects have a warning of their own.
+    if (state !== 'broken' || damaged.length === 0) slight('Archiving is failing', repair, error);
+  } else if (busy > ARCHIVE_BUSY_LONG_MS) {
+    slight(`The archive has not answered for ${duration(busy)}`, 'Check the mount of its directory, or the store and the network to it.');
+  } else if (oldest !== null && oldest > ARCHIVE_LAG_LONG_MS) {
+    slight(`The archive lacks records of the last ${duration(oldest)}`, 'Check whether the store is slow, and whether the leader says more.');
+  }
+  if (evictionError) slight('Files cannot leave for the archive', 'The disk fills meanwhile. All members need tiering and the same, reachable archive.', evictionError);
 }
 
 /**

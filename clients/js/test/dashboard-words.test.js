@@ -20,7 +20,7 @@ const member = { node_id: 1, role: 'leader', http_addr: '', raft_addr: '', healt
 const well = {
   node_id: 1,
   writes: { accepted: true, reason: null, detail: null },
-  archive: { state: 'ok', error: null },
+  archive: { state: 'ok', error: null, unarchived_ms: 0, damaged_segments: [], eviction_error: null, busy_ms: 0 },
   clock: { warning: null },
   index: { error: null },
   security: { warning: null },
@@ -36,10 +36,18 @@ test('each trouble is told once, the gravest first, and nothing else is', () => 
   assert.deepEqual(of(others({ healthy: null, lag: null, disk_free_bytes: null })), []);
   assert.deepEqual(of(others({ lag: 20_000 })), ['Node 2 is 20,000 log entries behind']);
   assert.deepEqual(of(others({ disk_free_bytes: 2 ** 30 })), ['The disk of node 2 has 1 GiB left']);
-  const refused = { writes: { accepted: false, reason: 'no-quorum', detail: 'no leader is known' }, archive: { state: 'away', error: 'no answer' } };
+  const refused = { writes: { accepted: false, reason: 'no-quorum', detail: 'no leader is known' }, archive: { ...well.archive, state: 'away', error: 'no answer' } };
   assert.deepEqual(of(refused), ['This node is rejecting writes', 'Archiving is failing']);
   const [grave] = warnings({ ...well, ...refused });
   assert.ok(grave.isGrave && grave.why === 'no leader is known' && /Start the members/.test(grave.todo));
+});
+
+test('an archive that is damaged, hangs, is behind or takes no files is told', () => {
+  const of = (change) => warnings({ ...well, archive: { ...well.archive, ...change } }).map(({ what, isGrave }) => [what, isGrave]);
+  assert.deepEqual(of({ state: 'broken', damaged_segments: [3, 7] }), [['The archive has 2 damaged or missing objects', true]]);
+  assert.deepEqual(of({ busy_ms: 7_200_000 }), [['The archive has not answered for 2 h', false]]);
+  assert.deepEqual(of({ unarchived_ms: 10_800_000 }), [['The archive lacks records of the last 3 h', false]]);
+  assert.deepEqual(of({ eviction_error: 'member 2 has no mark' }), [['Files cannot leave for the archive', false]]);
 });
 
 test('a stalled node is told from one that is down', () => {

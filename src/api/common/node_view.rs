@@ -252,11 +252,33 @@ pub struct ArchiveStatus {
     pub cold_segments: u64,
     /// Bytes of copies of what was read from there.
     pub cache_bytes: u64,
+    /// Records that are not archived, sealed or not; `null` where nothing is archived.
+    pub unarchived_records: Option<u64>,
+    /// Age of the oldest of them, which is the recovery point; `null` where nothing is archived.
+    pub unarchived_ms: Option<u64>,
+    /// Segments whose objects this node has found missing or damaged, and that are not replaced.
+    pub damaged_segments: Vec<u64>,
+    /// Why files stay although they are above `storage.tiering.local_bytes_max`.
+    pub eviction_error: Option<String>,
+    /// How long the current work with the store has been running; 0 when there is none.
+    pub busy_ms: u64,
 }
 
 impl Default for ArchiveStatus {
     fn default() -> Self {
-        Self { place: None, state: "starting", error: None, local_bytes: 0, cold_segments: 0, cache_bytes: 0 }
+        Self {
+            place: None,
+            state: "starting",
+            error: None,
+            local_bytes: 0,
+            cold_segments: 0,
+            cache_bytes: 0,
+            unarchived_records: None,
+            unarchived_ms: None,
+            damaged_segments: Vec::new(),
+            eviction_error: None,
+            busy_ms: 0,
+        }
     }
 }
 

@@ -2,13 +2,14 @@
 //!
 //! Takes what [`NodeInfo`] gathers; owns no number itself. The numbers of its metrics are in `numbers`.
 
+mod archive;
 mod numbers;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use super::node_view::{
-    ArchiveStatus, ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds,
-    RecordPositions, SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
+    ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions,
+    SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
 };
 use crate::{
     error::Result,
@@ -16,7 +17,6 @@ use crate::{
     node::NodeInfo,
     pipeline::map::Progress,
     raft::Member,
-    sealed::SealedSizes,
     types::{NodeId, Seq},
     wire::time::LedgerTime,
     witness::Standing,
@@ -54,7 +54,7 @@ impl NodeView for NodeInfo {
             tree: TreeStatus { size: size.0, root: root.to_string() },
             writes: self.writes().into(),
             stages: stages.collect::<BTreeMap<_, _>>(),
-            archive: archive_status(self),
+            archive: archive::status(self),
             clock: ClockStatus {
                 ahead_of_majority_ms: self.consensus().clocks().ahead_of_majority_ms(),
                 ledger_ahead_ms: ms(self.ledger_ahead_of_clock()),
@@ -157,12 +157,4 @@ fn witness_status(standing: Standing) -> WitnessStatus {
     let Standing { name, url, state, error, cosigned, cosigned_at_secs, .. } = standing;
     let cosigned_at_ms = cosigned_at_secs.map(|secs| secs.saturating_mul(1_000));
     WitnessStatus { name, url, state, error, cosigned: cosigned.map(|size| size.0), cosigned_at_ms }
-}
-
-fn archive_status(node: &NodeInfo) -> ArchiveStatus {
-    let (state, error) = node.archive_condition();
-    let SealedSizes { local_bytes, cold_segments, .. } = node.sealed_sizes();
-    let cache_bytes = node.cold().0.bytes;
-    let place = node.archive().place().map(String::from);
-    ArchiveStatus { place, state, error, local_bytes, cold_segments, cache_bytes }
 }

@@ -27,6 +27,7 @@ use crate::{
         grpc::status::Failure,
     },
     events::NAME_BYTES_MAX,
+    metrics::EventTotals,
     wire::IDEMPOTENCY_KEY,
 };
 
@@ -64,7 +65,13 @@ impl Sender {
     }
 
     /// Translates an answer, whichever layer has made it.
-    pub async fn translate(&self, mut response: Response, client: IpAddr, log: &RefusalLog) -> Response {
+    pub async fn translate(
+        &self,
+        mut response: Response,
+        client: IpAddr,
+        log: &RefusalLog,
+        totals: &EventTotals,
+    ) -> Response {
         response.headers_mut().insert("x-elastic-product", HeaderValue::from_static("Elasticsearch"));
         let Some(Slug(slug)) = response.extensions().get().copied().filter(|_| self.is_write) else {
             return response;
@@ -74,6 +81,9 @@ impl Sender {
         if matches!(parts.status.as_u16(), 408 | 429) {
             parts.status = StatusCode::SERVICE_UNAVAILABLE;
             parts.headers.entry(RETRY_AFTER).or_insert(HeaderValue::from_static("1"));
+        }
+        if parts.status.is_client_error() {
+            totals.add_refused();
         }
         let failure = Failure::from_document(parts.status, &document);
         log.note(slug, Target::of(self.uri.path()).stream, client, &failure.detail);

@@ -19,6 +19,7 @@ pub mod scan;
 pub mod seal;
 pub mod segment_file;
 pub mod segments;
+mod server_metrics;
 pub mod status;
 pub mod tiles;
 pub mod ui;

@@ -12,6 +12,7 @@ use hyper::{
 };
 use serde_json::json as json_value;
 
+use super::server_metrics::measured;
 use crate::{
     access::{Need, Scope},
     api::{
@@ -24,8 +25,6 @@ use crate::{
         ops::status::status_of,
     },
     error::{Code, Error},
-    metrics::{MetricsSnapshot, Stat},
-    tls::NodeTls,
 };
 
 /// `GET /api/v1/status`
@@ -120,21 +119,6 @@ pub async fn prometheus(State(app): State<Arc<App>>) -> Reply {
     Ok(prometheus_text(&app))
 }
 
-/// What the node says of itself, and what only its server knows.
-fn measured(app: &App) -> MetricsSnapshot {
-    let mut node = app.node.metrics();
-    node.stats.extend(tls_stats(&app.tls));
-    node.stats.extend(app.metrics.events.stats());
-    node.stats.push(Stat {
-        group: "security",
-        name: "open_to_strangers",
-        help: "Whether others than this machine reach the node and nobody is asked for a key.",
-        label: None,
-        value: f64::from(u8::from(app.guard.warning().is_some())),
-    });
-    node
-}
-
 fn prometheus_text(app: &App) -> Response<Body> {
     let mut response = Response::new(Body::from(app.metrics.to_prometheus(&measured(app))));
     let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
@@ -162,35 +146,6 @@ fn wants_prometheus(headers: &HeaderMap) -> bool {
 /// None.
 pub async fn openapi() -> Reply {
     Ok(json::reply(StatusCode::OK, OPENAPI))
-}
-
-/// The metrics of the client port's TLS; none without it.
-pub(crate) fn tls_stats(tls: &NodeTls) -> Vec<Stat> {
-    let Some(server) = tls.server() else { return Vec::new() };
-    let expiries = server.expiries.iter().map(|expiry| Stat {
-        group: "tls",
-        name: "expiry_timestamp_seconds",
-        help: "When the first certificate of a file expires, or the next revocation list is due, in seconds since 1970.",
-        label: Some(("file", expiry.file.to_owned())),
-        value: expiry.at_secs as f64,
-    });
-    let lifetimes = server.expiries.iter().filter_map(|expiry| {
-        Some(Stat {
-            group: "tls",
-            name: "lifetime_seconds",
-            help: "The whole validity period of the certificate of a file that expires first.",
-            label: Some(("file", expiry.file.to_owned())),
-            value: expiry.lifetime_secs? as f64,
-        })
-    });
-    let failed = Stat {
-        group: "tls",
-        name: "handshakes_failed_total",
-        help: "Handshakes on the client port that the node or the client has refused.",
-        label: None,
-        value: tls.failed_handshakes() as f64,
-    };
-    expiries.chain(lifetimes).chain([failed]).collect()
 }
 
 /// OpenAPI 3.1 of everything the server answers.
@@ -244,6 +199,9 @@ mod tests {
             "/archive/state",
             "/archive/error",
             "/archive/cold_segments",
+            "/archive/unarchived_records",
+            "/archive/unarchived_ms",
+            "/archive/damaged_segments",
             "/clock/ahead_of_majority_ms",
             "/clock/ledger_ahead_ms",
             "/clock/ledger_offset_ms",

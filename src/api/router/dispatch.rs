@@ -114,7 +114,10 @@ impl Server {
             self.app.metrics.error(response.extensions().get::<Slug>().map_or("other", |slug| slug.0));
         }
         match sender {
-            Some(sender) => Box::pin(sender.translate(response, caller.address, &self.refused_events)).await,
+            Some(sender) => {
+                let totals = &self.app.metrics.events;
+                Box::pin(sender.translate(response, caller.address, &self.refused_events, totals)).await
+            }
             None => response,
         }
     }

@@ -80,6 +80,7 @@ impl<W: Write> Printer<W> {
             Some(error) => ("archive", false, format!("{place}: {error}")),
             None => ("archive", true, format!("{place}: {}", text_of(&archive["state"]))),
         });
+        conditions.extend(archive_details(archive));
         for (name, path) in
             [("clock", "/clock/warning"), ("index", "/index/error"), ("security", "/security/warning")]
         {
@@ -106,6 +107,42 @@ impl<W: Write> Printer<W> {
     }
 }
 
+/// Work with the archive that takes longer than this is said to hang.
+const ARCHIVE_BUSY_SECS_MAX: u64 = 600;
+
+/// The lines below the archive's own, without a name: the recovery point, and what needs an operator.
+fn archive_details(archive: &Json) -> Vec<(&'static str, bool, String)> {
+    let secs = |field: &str| archive[field].as_u64().unwrap_or_default() / 1_000;
+    let mut lines = Vec::new();
+    lines.extend(archive["unarchived_records"].as_u64().map(|records| match records {
+        0 => (true, "all records are archived".to_owned()),
+        1 => (true, format!("1 record is not archived yet, written {} ago", lasting(secs("unarchived_ms")))),
+        _ => (
+            true,
+            format!(
+                "{records} records are not archived yet, the oldest written {} ago",
+                lasting(secs("unarchived_ms"))
+            ),
+        ),
+    }));
+    if let Some(damaged) = archive["damaged_segments"].as_array().filter(|damaged| !damaged.is_empty()) {
+        let ids: Vec<_> = damaged.iter().take(10).map(text_of).collect();
+        let more = damaged.get(10..).filter(|more| !more.is_empty());
+        let more = more.map_or_else(String::new, |more| format!(" and {} more", more.len()));
+        lines.push((
+            false,
+            format!("segments whose objects are missing or damaged: {}{more}", ids.join(", ")),
+        ));
+    }
+    if !archive["eviction_error"].is_null() {
+        lines.push((false, format!("files cannot leave this node: {}", text_of(&archive["eviction_error"]))));
+    }
+    if secs("busy_ms") > ARCHIVE_BUSY_SECS_MAX {
+        lines.push((false, format!("work with the store has not returned for {}", lasting(secs("busy_ms")))));
+    }
+    lines.into_iter().map(|(is_well, says)| ("", is_well, says)).collect()
+}
+
 /// A length of time in its two largest units.
 fn lasting(seconds: u64) -> String {
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
@@ -120,6 +157,20 @@ fn lasting(seconds: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archive_shows_its_recovery_point_and_its_damage() {
+        let says = |archive| archive_details(&archive).into_iter().map(|line| line.2).collect::<Vec<_>>();
+        assert!(says(serde_json::json!({ "state": "ok" })).is_empty(), "an older node");
+        let archive = serde_json::json!({ "unarchived_records": 1000, "unarchived_ms": 61_000, "damaged_segments": [3, 7] });
+        assert_eq!(
+            says(archive),
+            [
+                "1000 records are not archived yet, the oldest written 1 min 1 s ago",
+                "segments whose objects are missing or damaged: 3, 7"
+            ]
+        );
+    }
 
     #[test]
     fn a_time_has_two_units() {

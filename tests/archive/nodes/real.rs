@@ -78,6 +78,26 @@ fn read_bucket(node: &Node, cluster_id: &str) -> Vec<Entry> {
     })
 }
 
+/// The lag counts only what is sealed, and was all that was shown.
+#[test]
+fn the_recovery_point_includes_what_is_not_sealed() {
+    let home = tempfile::tempdir().unwrap();
+    let node = Spec::new(home.path(), 1).start_ready();
+    let archive = || node.get("/metrics").is(200).json()["archive"].clone();
+    for round in 1..=2 {
+        node.call("POST", "/api/v1/events/s", &[], "{}\n".repeat(1_000).as_bytes()).is(200);
+        wait_until("the oldest event has an age", || archive()["unarchived_seconds"].as_f64() > Some(0.0));
+        assert_eq!((&archive()["unarchived_records"], &archive()["lag_seconds"]), (&1_000.into(), &0.into()));
+        assert_eq!(node.status().unwrap()["archive"]["unarchived_records"], 1_000);
+        node.call("POST", "/api/v1/seal", &[], b"").is(200);
+        wait_archived(&node, round * 1_000);
+        assert_eq!(
+            (&archive()["unarchived_records"], &archive()["unarchived_seconds"]),
+            (&0.into(), &0.into())
+        );
+    }
+}
+
 #[test]
 fn a_node_without_set_up_archives_in_its_directory_and_goes_on_after_a_kill() {
     let home = tempfile::tempdir().unwrap();

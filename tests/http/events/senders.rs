@@ -21,6 +21,8 @@ fn bad_content_is_stored_and_counted() {
     assert_eq!(node.call("POST", STREAM, &[("Content-Encoding", "gzip")], b"").is(200).json()["count"], 0);
     let metrics = String::from_utf8(node.get("/metrics/prometheus").body).unwrap();
     assert!(metrics.contains("scribe_events_not_json_total{protocol=\"http\"} 2"), "{metrics}");
+    node.call("POST", STREAM, &[("Content-Encoding", "unknown")], b"{}").is(415);
+    assert_eq!(node.get("/metrics").json()["events"]["refused_requests_total"], 1);
 }
 
 #[test]

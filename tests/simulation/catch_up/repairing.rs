@@ -190,6 +190,7 @@ fn many_readers_wait_for_one_repair_and_what_is_wrong_is_not_taken() {
             assert!(said.message().contains(part), "{said}");
         }
         assert_eq!((said.code(), asked.load(Relaxed), wrong.repaired()), (Code::Corrupt, 2, 0));
+        assert_eq!(wrong.unrepaired(), 1);
         assert_eq!(wrong.repair(damage()).await.unwrap_err(), said, "the same for a while");
         assert_eq!((asked.load(Relaxed), bytes(&disk, ROTTEN) == old), (2, true));
 

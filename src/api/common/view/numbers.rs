@@ -4,6 +4,7 @@
 
 use hdrhistogram::Histogram;
 
+use super::archive;
 use crate::{
     api::common::node_view::{MemberView, NodeView},
     metrics::{MetricsSnapshot, Stat, Times},
@@ -24,7 +25,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
         key_map(node),
         log(&wal),
         raft(node),
-        archive(node),
+        archive::stats(node),
         clock(node),
         witnesses(node),
         network(node),
@@ -42,7 +43,10 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
 }
 
 /// Numbers of a group that have no label: name, meaning, value.
-fn plain<const N: usize>(group: &'static str, rows: [(&'static str, &'static str, f64); N]) -> Vec<Stat> {
+pub(super) fn plain<const N: usize>(
+    group: &'static str,
+    rows: [(&'static str, &'static str, f64); N],
+) -> Vec<Stat> {
     rows.into_iter().map(|(name, help, value)| Stat { group, name, help, label: None, value }).collect()
 }
 
@@ -114,6 +118,16 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
                 "stalled",
                 "1 if a disk write or pipeline stage is stalled, otherwise 0.",
                 f64::from(u8::from(node.consensus().stall().is_some())),
+            ),
+            (
+                "backpressure",
+                "1 if writes wait until more is sealed (storage.unsealed_bytes_max), otherwise 0.",
+                f64::from(u8::from(node.has_backpressure())),
+            ),
+            (
+                "damaged_segments",
+                "Segments whose file on this node was found damaged and could not be repaired.",
+                node.unrepaired_segments() as f64,
             ),
             ("witness_failures_total", "Failed writes of the high-water mark.", node.mark_failures() as f64),
             ("block_cache_bytes", "Size of the block cache, in bytes.", sealed.cache_bytes as f64),
@@ -214,61 +228,6 @@ fn raft(node: &NodeInfo) -> Vec<Stat> {
     stats
 }
 
-fn archive(node: &NodeInfo) -> Vec<Stat> {
-    let (archive, lag) = (node.archive(), node.archive_lag());
-    let (uploaded, (copies, downloads)) = (archive.uploaded(), node.cold());
-    let mut stats = plain(
-        "archive",
-        [
-            ("archived", "Records in the archive.", node.archived().0 as f64),
-            ("objects_total", "Segments that this node has archived.", uploaded.objects as f64),
-            (
-                "raw_bytes_total",
-                "Bytes of the segment files that this node has archived.",
-                uploaded.raw_bytes as f64,
-            ),
-            (
-                "stored_bytes_total",
-                "Bytes of the objects that this node has uploaded.",
-                uploaded.stored_bytes as f64,
-            ),
-            ("lag_segments", "Sealed segments that are not archived.", lag.segments as f64),
-            ("lag_bytes", "Bytes of sealed segments that are not archived.", lag.bytes as f64),
-            (
-                "lag_seconds",
-                "Archive lag: age of the oldest sealed record not yet archived, in seconds.",
-                lag.oldest.as_secs_f64(),
-            ),
-            ("cache_bytes", "Size of the disk cache for cold blocks, in bytes.", copies.bytes as f64),
-            ("cache_hits_total", "Number of cache hits for cold blocks.", copies.hits as f64),
-            ("cache_misses_total", "Number of cache misses for cold blocks.", copies.misses as f64),
-            (
-                "downloads_total",
-                "Number of range downloads from the archive for reads.",
-                downloads.downloads as f64,
-            ),
-            (
-                "downloaded_bytes_total",
-                "Bytes downloaded from the archive for reads.",
-                downloads.bytes as f64,
-            ),
-            (
-                "download_errors_total",
-                "Number of archive downloads for reads that failed or returned corrupt data.",
-                downloads.errors as f64,
-            ),
-        ],
-    );
-    stats.extend(archive.errors().map(|(failure, count)| Stat {
-        group: "archive",
-        name: "errors_total",
-        help: "Failures to archive, by kind.",
-        label: Some(("kind", failure.name().to_owned())),
-        value: count as f64,
-    }));
-    stats
-}
-
 fn clock(node: &NodeInfo) -> Vec<Stat> {
     let seconds = |ms: i64| ms as f64 / 1e3;
     let ahead = node.consensus().clocks().ahead_of_majority_ms().map_or(0.0, seconds);
@@ -285,6 +244,11 @@ fn clock(node: &NodeInfo) -> Vec<Stat> {
                 "ledger_ahead_seconds",
                 "Time by which the last record's timestamp is ahead of this node's clock, in seconds.",
                 ledger_ahead,
+            ),
+            (
+                "timestamp_seconds",
+                "What this node's clock shows, in seconds since 1970.",
+                node.consensus().clocks().own_ms() as f64 / 1e3,
             ),
             (
                 "ledger_offset_seconds",
@@ -357,6 +321,11 @@ fn members(node: &NodeInfo) -> Vec<Stat> {
         };
         [
             stat("healthy", "1 if the member is healthy, otherwise 0.", healthy),
+            stat(
+                "authentication",
+                "1 if the member asks clients for credentials, otherwise 0.",
+                member.authentication.map(|asks| f64::from(u8::from(asks))),
+            ),
             stat("lag", "Replication lag of the member, in Raft log entries.", lag),
             stat(
                 "clock_ahead_seconds",
