@@ -1,6 +1,7 @@
-//! Links in the documents lead somewhere: to a file, and to a heading in it.
+//! Links in the documents lead somewhere: to a file, and to a heading in it. Every alert is explained and tested.
 
 use std::{
+    collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
 };
@@ -57,4 +58,26 @@ fn links_lead_somewhere() {
         }
     }
     assert!(broken.is_empty(), "links that lead nowhere:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn every_alert_has_a_row_a_case_and_a_scenario() {
+    // The names of alerts that follow `before` in a file.
+    let alerts = |file: &str, before: &str| -> BTreeSet<String> {
+        let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
+        let names =
+            text.split(before).skip(1).filter_map(|rest| rest.split(|c: char| !c.is_alphanumeric()).next());
+        names.filter(|name| name.starts_with("Scribe")).map(String::from).collect()
+    };
+    let shipped = alerts("packaging/monitoring/alerts.yml", "- alert: ");
+    assert!(shipped.contains("ScribeDown"));
+    for (file, before) in [
+        ("docs/troubleshooting.md", "\n| `"),
+        ("packaging/monitoring/alerts.test.yml", "labels: 'ALERTS{alertname=\""),
+        ("scripts/alert_scenarios.py", "\""),
+    ] {
+        let named = alerts(file, before);
+        let differ: Vec<_> = shipped.symmetric_difference(&named).collect();
+        assert!(differ.is_empty(), "only one of alerts.yml and {file} has {differ:?}");
+    }
 }

@@ -1,0 +1,198 @@
+"""Nodes for scripts/alerts, and the faults that can be done to them."""
+
+from __future__ import annotations
+
+import http.client
+import os
+import subprocess
+import threading
+from collections.abc import Callable
+from contextlib import ExitStack, closing, suppress
+from pathlib import Path
+
+import local_nodes
+from alert_replay import Scrape, parse
+from local_nodes import BIN, background, wait_until
+
+ADMIN_KEY = "a-key-for-nodes-on-loopback-only"
+CLOSED = {"security.auth.enabled": True, "security.auth.api_keys": [f"root:admin:{ADMIN_KEY}"]}
+SMALL = {
+    "wal.io": "buffered",
+    "wal.file_bytes": "4MiB",
+    "wal.disk_free_bytes_min": "16MiB",
+    "storage.segment_size": "1MiB",
+    "storage.tiering.archival_check_interval_secs": 1,
+    "storage.tiering.age_threshold_secs": 0,
+}
+
+# While $HANG is a symbolic link, writes and syncs wait whose file is below the link's target; while $SLOW is one, each
+# such sync takes 1.2 s. Syncs are left out: nothing here cuts the power.
+SHIM = r"""
+#define _GNU_SOURCE
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
+static int is_below(const char *link, int fd) {
+    char below[4096], name[32], path[4096];
+    ssize_t n = readlink(getenv(link), below, sizeof below);
+    sprintf(name, "/proc/self/fd/%d", fd);
+    return n > 0 && readlink(name, path, sizeof path) >= n && !memcmp(path, below, n);
+}
+static void hang(int fd) { while (is_below("HANG", fd)) usleep(20000); }
+int fsync(int fd) { hang(fd); if (is_below("SLOW", fd)) usleep(1200000); return 0; }
+int fdatasync(int fd) { return fsync(fd); }
+ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) {
+    hang(fd);
+    return syscall(SYS_pwrite64, fd, from, n, at);
+}
+"""
+
+
+def build_shim(place: Path) -> None:
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-", "-o", place / "shim.so"], input=SHIM.encode(), check=True)
+
+
+def faketime() -> dict[str, str]:
+    """Return the environment of a process whose wall clock can be faked."""
+    found = [path for root in ("/usr/lib", "/usr/lib64") for path in Path(root).glob("**/faketime/libfaketimeMT.so.1")]
+    if not found:
+        raise FileNotFoundError("libfaketime is not installed")
+    return {"LD_PRELOAD": str(found[0]), "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+
+
+def scribe(*arguments: object, env: dict[str, str] | None = None) -> str:
+    command = [str(BIN / "scribe"), *map(str, arguments)]
+    env = {"SCRIBE_API_KEY": ADMIN_KEY} | (env or {})
+    return subprocess.run(command, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout.strip()
+
+
+def mount_disk(path: Path, mebibytes: int) -> None:
+    path.mkdir(parents=True, exist_ok=True)
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "tmpfs", path], check=True)
+
+
+def fill_disk(path: Path) -> Path:
+    """Leave no byte free, and return the file that takes the room."""
+    filler = path / "filler"
+    with suppress(OSError), filler.open("wb", buffering=0) as file:
+        while True:
+            file.write(bytes(1 << 20))
+    return filler
+
+
+def flip_bit(path: Path) -> None:
+    data = bytearray(path.read_bytes())
+    data[len(data) // 2] ^= 1
+    path.write_bytes(data)
+
+
+class Node(local_nodes.Node):
+    """One process with small files, a disk that can hang and a clock that can be wrong."""
+
+    def __init__(self, site: Site, node_id: int, settings: dict[str, object]) -> None:
+        """Choose the ports; nothing runs yet."""
+        super().__init__(site.dir, node_id)
+        self.site, self.data = site, self.dir / "data"
+        self.settings = SMALL | settings
+        self.peers: list[str] = []
+        self.hang, self.slow = self.dir / "hang", self.dir / "slow"
+
+    def launch(self, clock: str = "") -> None:
+        """Start it with the disk's switches, or else with a clock that is off, as by "+3d"."""
+        env = {"LD_PRELOAD": str(self.site.dir.parent / "shim.so"), "HANG": str(self.hang), "SLOW": str(self.slow)}
+        if clock:
+            self.set_clock(clock)
+            env = faketime() | {"FAKETIME_TIMESTAMP_FILE": str(self.dir / "clock"), "FAKETIME_NO_CACHE": "1"}
+        self.start(self.site.stack, self.peers, self.settings, env)
+
+    def set_clock(self, clock: str) -> None:
+        (self.dir / "clock.new").write_text(clock)
+        (self.dir / "clock.new").rename(self.dir / "clock")
+
+    def wait_ready(self) -> None:
+        wait_until(f"node {self.id} is ready", lambda: self.call("GET", "/readyz")[0] == 200)
+
+    def stop(self) -> None:
+        self.process.terminate()
+        self.process.wait()
+
+    def restart(self, clock: str = "") -> None:
+        self.stop()
+        self.launch(clock)
+        self.wait_ready()
+
+    def call(self, method: str, path: str, body: bytes | None = None, key: str = ADMIN_KEY) -> tuple[int, bytes]:
+        """Status 0 is no answer."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, 15)
+        with suppress(OSError, http.client.HTTPException), closing(connection):
+            connection.request(method, path, body, {"Authorization": f"Bearer {key}"})
+            answer = connection.getresponse()
+            return answer.status, answer.read()
+        return 0, b""
+
+    def scribe(self, *arguments: object) -> str:
+        return scribe("--server", self.url, *arguments)
+
+    def put(self, key: str = "key", size: int = 10) -> int:
+        return self.call("PUT", f"/{key}", os.urandom(size))[0]
+
+    def archive_segments(self, count: int) -> None:
+        """Write the keys 0, 1, ... each into a segment of its own, and wait until those are archived."""
+        for number in range(count):
+            self.put(str(number), 200_000)
+            self.scribe("seal")
+        wait_until("all is archived", lambda: self.status()["records"]["archived"] >= count)
+
+
+class Site:
+    """The nodes of one scenario, which end with it."""
+
+    def __init__(self, stack: ExitStack, place: Path) -> None:
+        """Make its directory."""
+        self.stack, self.dir, self.archive = stack, place, place / "archive"
+        self.nodes: list[Node] = []
+        place.mkdir()
+
+    def plan(self, count: int = 1, settings: dict[str, object] | None = None) -> list[Node]:
+        """Make the members of a cluster, and start none."""
+        settings = {"storage.archive_dir": str(self.archive)} | (settings or {})
+        self.nodes = [Node(self, number + 1, settings) for number in range(count)]
+        for node in self.nodes:
+            node.peers = [peer.address for peer in self.nodes]
+        return self.nodes
+
+    def start(self) -> list[Node]:
+        """Start all members. The leader comes first."""
+        for node in self.nodes:
+            node.launch()
+        for node in self.nodes:
+            node.wait_ready()
+        return sorted(self.nodes, key=lambda node: node.status().get("role") != "leader")
+
+    def cluster(self, count: int = 3, settings: dict[str, object] | None = None) -> list[Node]:
+        self.plan(count, settings)
+        return self.start()
+
+    def single(self, settings: dict[str, object] | None = None) -> Node:
+        return self.cluster(1, settings)[0]
+
+    def repeat(self, work: Callable[[], object], pause_secs: float = 0.05) -> threading.Event:
+        """Work again and again in the background, until the event is set."""
+        is_over = threading.Event()
+        self.stack.callback(is_over.set)
+
+        def loop() -> None:
+            while not is_over.wait(pause_secs):
+                work()
+
+        background(loop)
+        return is_over
+
+    def scrape(self) -> Scrape:
+        scrape: Scrape = {}
+        for node in self.nodes:
+            status, body = node.call("GET", "/metrics/prometheus")
+            scrape |= parse(f"node-{node.id}", body.decode() if status == 200 else None)
+        return scrape
