@@ -58,7 +58,7 @@ use crate::{
         founding::Founding,
     },
     proof::key::Signer,
-    raft::{Consensus, Consistency, Member, Sabotage, finish_changes, replace_who_is_gone},
+    raft::{Consensus, Consistency, Member, Positions, Sabotage, finish_changes, replace_who_is_gone},
     read::{KeyProofs, LiveKeys, Proofs, Reader},
     runtime::{Task, is_planted},
     sealed::cold::fetch::RemoteBlocks,
@@ -576,7 +576,10 @@ impl Start<'_> {
             tasks.spawn("finish-changes", finish_changes(consensus.clone())),
             tasks.spawn("replace-the-gone", replace_who_is_gone(consensus.clone(), network.clone())),
         ]);
-        if consensus.is_leader() && consensus.positions().voters.len() > 1 {
+        // A new ledger had no voters yet when the members were first asked for their clocks.
+        let Positions { voters, members, .. } = consensus.positions();
+        consensus.clocks().follow(consensus.id(), &voters, |id| members.contains_key(&id));
+        if consensus.is_leader() && voters.len() > 1 {
             consensus.clocks().compared(CLOCKS_PATIENCE).await;
         }
         ledger_time::warn_of_long_gap(consensus.clocks(), storage.state.last_time_ms());
