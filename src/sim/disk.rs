@@ -113,6 +113,7 @@ struct Disk {
     faults: Vec<Fault>,
     capacity_bytes: Option<u64>,
     refuses_direct: Refusal,
+    discards_at_once: bool,
     ops: u64,
     trace: u64,
 }
@@ -134,6 +135,7 @@ impl SimIo {
             faults: Vec::new(),
             capacity_bytes: None,
             refuses_direct: Refusal::Never,
+            discards_at_once: false,
             ops: 0,
             trace: 0,
         };
@@ -197,6 +199,12 @@ impl SimIo {
     /// Makes it a file system without `O_DIRECT`, or one with it.
     pub fn refuse_direct(&self, refusal: Refusal) {
         self.disk.lock().refuses_direct = refusal;
+    }
+
+    /// Makes it a file system that gives up a file's blocks before its removal is durable, as ext4 does with
+    /// `data=writeback,discard`: a file that a power cut brings back is zeros, all of it or some blocks.
+    pub fn discard_at_once(&self) {
+        self.disk.lock().discards_at_once = true;
     }
 
     /// How many operations have changed the disk.
@@ -325,11 +333,15 @@ impl Disk {
                 apply(&mut self.names_durable, op);
             }
         }
+        let in_use: BTreeSet<u64> = self.names.values().copied().collect();
         self.names = self.names_durable.clone();
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         self.inodes.retain(|number, _| named.contains(number));
-        for inode in self.inodes.values_mut() {
+        for (number, inode) in &mut self.inodes {
             inode.crash(&self.rng);
+            if self.discards_at_once && !in_use.contains(number) {
+                inode.discard(&self.rng);
+            }
         }
     }
 
@@ -420,6 +432,12 @@ impl Inode {
         }
         self.now = self.durable.clone();
         self.diverged = false;
+    }
+
+    fn discard(&mut self, rng: &SimRng) {
+        let all = rng.one_in(2);
+        self.durable.chunks_mut(BLOCK_BYTES).filter(|_| all || rng.one_in(2)).for_each(|block| block.fill(0));
+        self.now = self.durable.clone();
     }
 
     fn tear(&mut self, sector: usize, rng: &SimRng) {

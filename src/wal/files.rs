@@ -31,6 +31,19 @@ impl LogDir {
     pub(super) fn spare_path(&self) -> PathBuf {
         self.path.join(format!("spare-{:016x}.log", self.env.rng.next_u64()))
     }
+
+    /// Removes spares, once their names are durable. A file system may discard the blocks of a removed file before the
+    /// removal is durable (ext4 with `data=writeback,discard`): what a crash brings back then must not have a log file's name.
+    pub(super) fn remove_spares(&self, spares: &[PathBuf]) -> io::Result<()> {
+        if spares.is_empty() {
+            return Ok(());
+        }
+        match self.env.io.sync_dir(&self.path) {
+            // Making room must not need room.
+            Err(error) if !is_no_space(&error) => Err(error),
+            _ => spares.iter().try_for_each(|spare| self.env.io.remove(spare)),
+        }
+    }
 }
 
 /// A file that belongs to the log.

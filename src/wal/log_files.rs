@@ -11,7 +11,7 @@ use std::{
 };
 
 use super::{
-    files::{LogDir, LogFile, file_name},
+    files::{LogDir, LogFile, file_name, is_no_space},
     format::{FLAG_COPY, GROUP_HEADER_BYTES, GroupHeader, Sum},
     pool::FilePool,
     recover::LastGroup,
@@ -156,23 +156,36 @@ impl LogFiles {
     /// Frees files whose entries are all purged, oldest first. The current file has opened with the state
     /// by now, durably, so nothing else in them is needed either.
     pub(super) fn free_purged(&mut self, purged: Option<u64>) {
+        let mut unwanted = Vec::new();
         // A file without entries (`None`) holds nothing that a later one does not restate.
         while self.files.len() > 1
             && let Some(file) = self.files.front()
             && file.last_index <= purged
         {
             self.shared.files.remove(file.number);
-            let freed = if self.pool.wants(file.bytes) {
-                let spare = self.dir.spare_path();
-                self.dir.env.io.rename(&file.path, &spare).map(|()| self.pool.put(spare))
-            } else {
-                self.dir.env.io.remove(&file.path)
+            let spare = self.dir.spare_path();
+            let freed = match self.dir.env.io.rename(&file.path, &spare) {
+                Ok(()) => {
+                    if self.pool.wants(file.bytes) {
+                        self.pool.put(spare)
+                    } else {
+                        unwanted.push(spare)
+                    }
+                    Ok(())
+                }
+                // A full disk may have no room for a new name, and needs the file's.
+                Err(error) if is_no_space(&error) => self.dir.env.io.remove(&file.path),
+                Err(error) => Err(error),
             };
             if let Err(error) = freed {
                 // The file stays until the next start, which finds it purged again.
                 tracing::warn!(path = %file.path.display(), %error, "freeing a log file failed");
             }
             self.files.pop_front();
+        }
+        if let Err(error) = self.dir.remove_spares(&unwanted) {
+            // The next start removes them, or uses them.
+            tracing::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
         }
         self.note_disk();
     }

@@ -121,7 +121,7 @@ impl RecoveredWal {
         if let Some((path, offset)) = &recovered.cut {
             cut(&log_dir, path, *offset).map_err(doing("cutting a torn group"))?;
         }
-        let left = tidy(env, &recovered, config.file_bytes).map_err(doing("tidying log files"))?;
+        let left = tidy(&log_dir, &recovered, config.file_bytes).map_err(doing("tidying log files"))?;
         let spares_held_back = Arc::new(AtomicBool::new(false));
         let watermark =
             Watermark { free_bytes_min: config.disk_free_bytes_min, held_back: spares_held_back.clone() };
@@ -253,17 +253,15 @@ fn cut(dir: &LogDir, path: &Path, offset: u64) -> io::Result<()> {
 }
 
 /// Removes files that hold nothing, and gives back the spares that can be used again.
-fn tidy(env: &Env, recovered: &Recovered, file_bytes: u64) -> io::Result<Vec<PathBuf>> {
-    for file in &recovered.unused {
-        env.io.remove(&file.path)?;
-    }
-    let mut left = Vec::new();
+fn tidy(dir: &LogDir, recovered: &Recovered, file_bytes: u64) -> io::Result<Vec<PathBuf>> {
+    let io = &dir.env.io;
+    let (mut left, mut unwanted) = (Vec::new(), Vec::new());
     for path in &recovered.spares {
-        if env.io.open(path, OpenMode::Read)?.len()? == file_bytes {
-            left.push(path.clone());
-        } else {
-            env.io.remove(path)?;
-        }
+        let is_whole = io.open(path, OpenMode::Read)?.len()? == file_bytes;
+        if is_whole { &mut left } else { &mut unwanted }.push(path.clone());
     }
+    // A file without groups is as good as a spare, and may have been one until just before the last run ended.
+    unwanted.extend(recovered.unused.iter().map(|file| file.path.clone()));
+    dir.remove_spares(&unwanted)?;
     Ok(left)
 }

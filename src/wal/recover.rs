@@ -9,7 +9,8 @@
 //! unsynced, so a crash can only tear the last one. If there is something behind, bytes that were durable
 //! have changed: that is corruption, and nobody but an operator can judge it.
 //!
-//! Files before the purge point may be missing, since a crash may undo some removals and not others. Each
+//! Files before the purge point may be missing, since a crash may undo some removals and not others. A removal
+//! that is undone may also bring a file back as zeros, its blocks discarded: such a file counts as missing. Each
 //! file opens with all that is not an entry, so reading starts again at such a gap; what must hold in the
 //! end is that every entry behind the purge point is there.
 
@@ -115,6 +116,7 @@ pub(super) fn recover(
         doubt: None,
         gap: None,
         unexplained: None,
+        zeroed: Vec::new(),
     };
     let names = io.list(dir).map_err(|e| Error::io(format!("listing {}", dir.display()), &e))?;
     let mut files = Vec::new();
@@ -166,6 +168,8 @@ struct Scan<'a> {
     gap: Option<(PathBuf, u64)>,
     /// A file without groups, as long as no later file has any.
     unexplained: Option<LogFile>,
+    /// Numbers of the files that hold nothing but zeros.
+    zeroed: Vec<u32>,
 }
 
 /// What a place in a file holds.
@@ -196,7 +200,9 @@ impl Scan<'_> {
                 break;
             }
             let unused = self.unexplained.take().filter(|_| !is_planted(self.skip_damage_check));
-            let adjacent = unused.as_ref().filter(|unused| unused.number + 1 == file.number);
+            let adjacent = unused
+                .as_ref()
+                .filter(|unused| unused.number + 1 == file.number && !self.zeroed.contains(&unused.number));
             if let Some(unused) = adjacent.filter(|_| header.flags & FLAG_COPY == 0) {
                 // A start removes unused files, durably, before it writes to a new one. Only a group that
                 // was read from the page cache and never reached the disk may be gone, and the file after
@@ -238,6 +244,9 @@ impl Scan<'_> {
             self.doubt = Some((file.path.clone(), at));
             self.out.files.push(file);
         } else {
+            if window.is_zeros().map_err(|e| reading(&file.path, &e))? {
+                self.zeroed.push(file.number);
+            }
             self.unexplained = Some(file.clone());
             self.out.unused.push(file);
         }
@@ -302,7 +311,8 @@ impl Scan<'_> {
     fn gap(&mut self, file: &LogFile, header: &GroupHeader, unused_before: Option<LogFile>) -> Result<()> {
         let unused = |before: &LogFile| {
             let between = before.number + 1..file.number;
-            self.out.unused.iter().filter(|file| between.contains(&file.number)).count() as u32
+            let numbers = self.out.unused.iter().map(|file| file.number);
+            numbers.filter(|number| between.contains(number) && !self.zeroed.contains(number)).count() as u32
         };
         let suspect = unused_before.map(|file| (file.path, 0)).or(self.doubt.clone());
         let before = self.out.files.last();
@@ -384,7 +394,7 @@ impl Scan<'_> {
                 &path,
                 at,
                 &format!(
-                    "entries from {needed} on are needed, and of those found in this and the other files {found}: a file is missing"
+                    "entries from {needed} on are needed, and of those found in this and the other files {found}: a file is missing or blank"
                 ),
             ));
         }
@@ -483,6 +493,16 @@ impl Window {
         }
         let from = (at - self.start) as usize;
         Ok(&self.buffer.bytes()[from..from + count])
+    }
+
+    /// Whether the whole file holds nothing but zeros.
+    fn is_zeros(&mut self) -> io::Result<bool> {
+        for at in (0..self.bytes).step_by(BLOCK_BYTES) {
+            if self.has_bytes(at)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Whether the block at `at` holds anything but zeros.

@@ -128,6 +128,9 @@ impl World {
             1 => io.refuse_direct(Refusal::AtUse),
             _ => {}
         }
+        if seed % 2 == 1 {
+            io.discard_at_once();
+        }
         let env = sim_env(&io, rng.next_u64());
         Self {
             seed,
@@ -682,6 +685,57 @@ fn a_missing_file_is_damage_unless_it_is_purged() {
     world.io.rename(Path::new("/data/wal/elsewhere"), &files[2]).unwrap();
     let wal = world.open().unwrap();
     assert_eq!(wal.state().last.unwrap().index.0, 7);
+}
+
+/// On ext4 with `data=writeback,discard` a power cut brought a purged file back as zeros, and the log did not open.
+#[test]
+fn a_file_of_zeros_is_damage_unless_it_is_purged() {
+    let id = |index| LogId { term: 1, index: LogIndex(index) };
+    let mut world = World::new(9, Sabotage::default());
+    world.config.file_bytes = 8 << 10;
+    let wal = world.open().unwrap();
+    for index in 0..8 {
+        wal.append(vec![LogEntry { id: id(index), payload: vec![1; 3_000].into() }], world.done(1)).unwrap();
+        wal.step();
+    }
+    let files = |world: &World| {
+        let names =
+            world.io.list(Path::new(DIR)).unwrap().into_iter().filter(|name| name.starts_with("wal-"));
+        let read = |path: PathBuf| {
+            let file = world.io.open(&path, OpenMode::Read).unwrap();
+            let mut bytes = vec![0; file.len().unwrap() as usize];
+            file.read_at(&mut bytes, 0).unwrap();
+            (path, bytes)
+        };
+        names.map(|name| read(Path::new(DIR).join(name))).collect::<Vec<_>>()
+    };
+    let before = files(&world);
+    wal.purge(id(4), world.done(1)).unwrap();
+    wal.close().unwrap();
+    drop(wal);
+    let kept = files(&world);
+    let purged: Vec<_> = before.into_iter().filter(|(path, _)| *path < kept[0].0).collect();
+    assert!(purged.len() >= 3 && kept.len() >= 3, "{} and {}", purged.len(), kept.len());
+    let all = [&purged[..], &kept[..]].concat();
+    // The last file has no later one: only the node's high-water mark can tell that it was written.
+    for zeroed in 0..all.len() - 1 {
+        let io = SimIo::new(1);
+        for (at, (path, bytes)) in all.iter().enumerate() {
+            let bytes = if at == zeroed { &vec![0; bytes.len()] } else { bytes };
+            io.open(path, OpenMode::Buffered).unwrap().write_at(bytes, 0).unwrap();
+        }
+        world.env = sim_env(&io, 1);
+        match world.open() {
+            Ok(wal) => {
+                assert!(zeroed < purged.len(), "file {zeroed} was needed");
+                assert_eq!(wal.read(5..8, usize::MAX).unwrap().len(), 3);
+            }
+            Err(error) => {
+                assert!(zeroed >= purged.len() && error.code() == Code::Corrupt, "file {zeroed}: {error}");
+                assert!(error.message().contains(&*all[zeroed].0.to_string_lossy()), "{error}");
+            }
+        }
+    }
 }
 
 #[test]
