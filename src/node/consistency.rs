@@ -7,7 +7,7 @@
 //! ```
 //!
 //! Takes a directory whose lock is held, gives its log and its segments, read and not changed, but for segments that
-//! cannot be opened and are brought back from elsewhere. A start that refuses here leaves the disk as it was, so that
+//! are gone or cannot be opened, and are brought back from elsewhere. A start that refuses here leaves the disk as it was, so that
 //! whoever brings back what is missing finds the node as it was, too.
 
 use std::path::Path;
@@ -36,7 +36,7 @@ pub struct CheckedFiles {
     pub high_water: Option<HighWater>,
 }
 
-/// Reads the segments and the log. A segment that cannot be opened comes from the `archive` or a member.
+/// Reads the segments and the log. A segment that is gone or cannot be opened comes from the `archive` or a member.
 ///
 /// # Errors
 /// [`Code::Corrupt`] when something is missing or damaged, [`Code::Io`] when the disk fails.
@@ -58,14 +58,27 @@ pub async fn check_files(
         peers: &config.cluster.peers,
         free_bytes_min: config.wal.disk_free_bytes_min,
     };
-    let (segments, repaired) = repair.find_segments(data_dir, sealed_options(config, env)).await?;
-    let log_reset = LogReset::new(env.io.clone(), data_dir);
-    let (log, high_water) = read_log(env, data_dir, &segments, wal_options, &log_reset)?;
+    let options = sealed_options(config, env);
+    let (mut segments, mut repaired) = repair.find_segments(data_dir, options).await?;
+    let (log, high_water) = read_log(env, data_dir, &segments, wal_options)?;
+    let fetched = repair.fetch_up_to_log(segments.newest(), log.state().first).await?;
+    if fetched > 0 {
+        drop(segments);
+        let (found, also_repaired) = repair.find_segments(data_dir, options).await?;
+        (segments, repaired) = (found, repaired + fetched + also_repaired);
+    }
+    let newest = segments.newest().map(|newest| newest.last_log);
+    // The log does not yet reach segments that a catch-up has fetched.
+    if !LogReset::new(env.io.clone(), data_dir).has_announced(newest)? {
+        check_continues(&log.state(), newest)?;
+    }
+    if let Some(expected) = high_water {
+        check_log(data_dir, &log, expected)?;
+    }
     Ok(CheckedFiles { segments, repaired, log, high_water })
 }
 
-/// Reads the log and what is known of it and of the `segments`. `log_reset` knows of segments that were fetched, which the log does not
-/// reach yet.
+/// Reads the log and what is known of it and of the `segments`.
 ///
 /// # Errors
 /// [`Code::Corrupt`] when something is missing or damaged, [`Code::Io`] when the disk fails.
@@ -74,14 +87,11 @@ fn read_log(
     data_dir: &Path,
     segments: &ExistingSegments,
     wal_options: WalOptions,
-    log_reset: &LogReset,
 ) -> Result<(RecoveredWal, Option<HighWater>)> {
     let expected = HighWater::read(&*env.io, data_dir)?;
     let wal_dir = data_dir.join(WAL_DIR);
     let names = env.io.list(&wal_dir);
     let names = names.map_err(|e| Error::io(format!("listing {}", wal_dir.display()), &e))?;
-    let newest = segments.newest().map(|newest| newest.last_log);
-    let was_fetched = log_reset.has_announced(newest)?;
     // Votes are in the log alone: no segment that was fetched excuses that it is gone.
     if !names.iter().any(|name| name.starts_with("wal-")) {
         // A key is drawn after the log has begun.
@@ -90,14 +100,7 @@ fn read_log(
         let had_begun = names.iter().any(|name| name == SIGNING_KEY_FILE);
         check_first_start(data_dir, had_begun, segments, expected)?;
     }
-    let log = Wal::recover(env, &wal_dir, wal_options)?;
-    if !was_fetched {
-        check_continues(&log.state(), newest)?;
-    }
-    if let Some(expected) = expected {
-        check_log(data_dir, &log, expected)?;
-    }
-    Ok((log, expected))
+    Ok((Wal::recover(env, &wal_dir, wal_options)?, expected))
 }
 
 /// Whether a directory without a log may begin one: a node's first start may have been cut off.

@@ -11,6 +11,8 @@
 //! What is fetched has to be whole in itself, go on from the tree of the segment before it and end with the tree that
 //! the one behind it goes on from; the log tells at the start whether the newest one is the right one. The damaged file
 //! stays until then.
+//!
+//! That the newest segments are gone shows only in the log, which begins behind those that are left.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,11 +39,11 @@ use crate::{
     segment::{BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name},
     state::{State, boundary::Boundary},
     tree::Tree,
-    types::{NodeId, SegmentId},
+    types::{LogIndex, NodeId, SegmentId},
     verify::Chain,
 };
 
-/// How often members are asked, which may just be starting, too, and how long it is waited in between.
+/// How often members are asked, which may just be starting, too, or an archive that is away; and how long it is waited in between.
 const ROUNDS: u32 = 5;
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -92,6 +94,26 @@ impl StartupRepair<'_> {
         }
     }
 
+    /// Fetches the segments between the `newest` that is there and a log that begins at `first`; gives their number.
+    ///
+    /// # Errors
+    /// As [`StartupRepair::segment`]. What was fetched until then stays.
+    pub async fn fetch_up_to_log(&self, newest: Option<&SegmentSummary>, first: LogIndex) -> Result<u64> {
+        let behind = |segment: &SegmentSummary| (SegmentId(segment.id().0 + 1), segment.last_log.index.0 + 1);
+        let (mut id, mut next_entry) = newest.map_or((SegmentId(0), 0), behind);
+        let mut fetched = 0;
+        while next_entry < first.0 {
+            let what = format!(
+                "the log begins at entry {first}, and there is no segment {id} with the entries from {next_entry} on: files \
+                 of the write-ahead log or of segments are missing"
+            );
+            self.segment(id, &Error::new(Code::Corrupt, what)).await?;
+            (id, next_entry) = behind(self.open(id)?.summary());
+            fetched += 1;
+        }
+        Ok(fetched)
+    }
+
     /// Fetches a segment that cannot be opened, which is what `damage` says.
     ///
     /// # Errors
@@ -115,7 +137,8 @@ impl StartupRepair<'_> {
                     Err(error) => drop(failures.insert(place, error)),
                 }
             }
-            if members.is_empty() {
+            // An archive may need a moment, too: for its first credentials, say.
+            if members.is_empty() && failures.values().all(|error| error.code() != Code::Unavailable) {
                 break;
             }
             if round + 1 < ROUNDS {
@@ -163,6 +186,9 @@ impl StartupRepair<'_> {
     }
 
     fn incoming(&self, id: SegmentId, bytes: u64) -> Result<Incoming> {
+        self.io
+            .create_dir_all(self.dir)
+            .map_err(|e| Error::io(format!("creating {}", self.dir.display()), &e))?;
         check_space(&**self.io, self.dir, id, bytes, self.free_bytes_min)?;
         Incoming::create(self.io, self.dir, id)
     }

@@ -151,6 +151,43 @@ fn a_start_repairs_the_blocks_that_it_reads() {
     }
 }
 
+/// The log no longer had their entries, and the start refused although the archive had them.
+#[test]
+fn a_start_fetches_the_newest_segments_when_they_are_gone() {
+    for local_bytes_max in ["0", "1"] {
+        let home = tempfile::tempdir().unwrap();
+        let settings = [
+            ("STORAGE_SEGMENT_SIZE", "64KiB"),
+            ("STORAGE_TIERING_MAX_LAG_SECS", "1"),
+            ("STORAGE_TIERING_LOCAL_BYTES_MAX", local_bytes_max),
+            ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0"),
+            ("WAL_KEEP_BYTES", "0"),
+        ];
+        let mut node = Spec::new(home.path(), 1).with(&settings).start_ready();
+        write(&node);
+        wait_archived(&node, RECORDS);
+        wait_until("files have left, where they are to", || {
+            local_bytes_max == "0" || files(&node).len() == 1
+        });
+        let (tree, dir) = (node.tree(), node.spec.dir.join("segments"));
+        node.stop();
+        let mut names: Vec<_> = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()).collect();
+        names.retain(|path| path.extension().is_some());
+        names.sort();
+        names.iter().rev().take(5).for_each(|path| fs::remove_file(path).unwrap());
+        node.restart();
+        assert!(repaired(&node) > 0);
+        reads_all(&node);
+
+        node.stop();
+        fs::remove_dir_all(&dir).unwrap();
+        node.restart();
+        reads_all(&node);
+        wait_until("the tree is as it was", || node.tree() == tree);
+        assert_eq!(node.put("more", "value"), RECORDS);
+    }
+}
+
 /// Of three members with one archive two have let their files go. What is spoiled there is read from the third's.
 #[test]
 fn what_is_spoiled_in_the_archive_comes_from_a_member_that_has_it() {
