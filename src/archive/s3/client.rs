@@ -1,7 +1,7 @@
 //! The SDK's client as the archive wants it: which way it goes, how long it waits, how often it tries.
 //!
 //! Takes options, gives a client with their region, and their access key or providers. Connections are
-//! those of the SDK's own client: by TLS (rustls with ring, the system's roots) unless the endpoint is `http://`, and
+//! those of the SDK's own client: by TLS (rustls with ring, the CAs of `trust`) unless the endpoint is `http://`, and
 //! through the proxy that `HTTPS_PROXY`, `HTTP_PROXY` or `ALL_PROXY` names, but for the hosts of `NO_PROXY`.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ use aws_sdk_s3::{
 use aws_smithy_http_client::{
     Builder, ConnectorBuilder,
     proxy::ProxyConfig,
-    tls::{Provider, rustls_provider::CryptoMode},
+    tls::{Provider, TlsContext, rustls_provider::CryptoMode},
 };
 
 use super::{
@@ -27,12 +27,12 @@ use super::{
     providers::Renewing,
 };
 
-pub(super) fn client(options: &S3Options, place: &str) -> Client {
+pub(super) fn client(options: &S3Options, tls: &TlsContext, place: &str) -> Client {
     let Credentials { access_key_id, secret_access_key, session_token } = &options.credentials;
     let token = (!session_token.is_empty()).then(|| session_token.expose().to_owned());
     let region = Region::new(options.region.clone());
     let credentials = if access_key_id.is_empty() {
-        SharedCredentialsProvider::new(Renewing::new(options.providers.clone(), region.clone()))
+        SharedCredentialsProvider::new(Renewing::new(options, tls))
     } else {
         let key =
             SdkCredentials::new(access_key_id, secret_access_key.expose(), token, None, "scribe-ledger");
@@ -41,7 +41,7 @@ pub(super) fn client(options: &S3Options, place: &str) -> Client {
     let retry = RetryConfig::standard().with_max_attempts(options.attempts.max(1));
     let mut config = aws_sdk_s3::Config::builder()
         .behavior_version(BehaviorVersion::latest())
-        .http_client(connections(ProxyConfig::from_env()))
+        .http_client(connections(ProxyConfig::from_env(), tls.clone()))
         .credentials_provider(credentials)
         .identity_cache(IdentityCache::no_cache())
         .region(region)
@@ -72,10 +72,11 @@ pub(super) fn timeouts(options: &S3Options, one: Duration) -> TimeoutConfig {
         .build()
 }
 
-pub(super) fn connections(proxy: ProxyConfig) -> SharedHttpClient {
+pub(super) fn connections(proxy: ProxyConfig, tls: TlsContext) -> SharedHttpClient {
     Builder::new().build_with_connector_fn(move |settings, components| {
         let mut connector = ConnectorBuilder::default()
             .tls_provider(Provider::Rustls(CryptoMode::Ring))
+            .tls_context(tls.clone())
             .proxy_config(proxy.clone());
         connector.set_connector_settings(settings.cloned());
         if let Some(components) = components {

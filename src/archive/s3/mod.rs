@@ -18,6 +18,7 @@ use aws_sdk_s3::{
     operation::{get_object::GetObjectOutput, head_object::HeadObjectOutput},
     types::StorageClass,
 };
+use aws_smithy_http_client::tls::TlsContext;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -50,6 +51,7 @@ mod judge;
 mod list;
 mod options;
 mod providers;
+mod trust;
 mod write;
 
 /// A store in a bucket.
@@ -58,6 +60,7 @@ pub struct S3Store {
     /// Where a new access key comes from.
     reloaded: Mutex<Option<watch::Receiver<S3Config>>>,
     options: S3Options,
+    tls: TlsContext,
     place: String,
     unknown: Unknown,
     /// What the last request was told that was not answered in time; nothing since one was.
@@ -71,17 +74,19 @@ impl S3Store {
     /// The store that the options describe. Sends nothing: the probe does.
     ///
     /// # Errors
-    /// [`Trouble::Denied`] for options that cannot work.
+    /// [`Trouble::Denied`] for options or an `AWS_CA_BUNDLE` that cannot work.
     pub fn new(options: S3Options) -> Result<Self> {
         options.check()?;
         let slash = if options.prefix.is_empty() { "" } else { "/" };
         let place = format!("s3://{}{slash}{}", options.bucket, options.prefix);
-        let client = client(&options, &place);
+        let tls = trust::from_environment()?;
+        let client = client(&options, &tls, &place);
         let answer_time = Mutex::new(options.answer_time());
         Ok(Self {
             client: Mutex::new(client),
             reloaded: Mutex::default(),
             options,
+            tls,
             place,
             unknown: Unknown::default(),
             silence: Mutex::default(),
@@ -99,7 +104,7 @@ impl S3Store {
             let given = Credentials { access_key_id, secret_access_key, ..Credentials::default() };
             // A reload that would leave neither a key nor a provider is refused.
             if let Ok(credentials) = given.or_environment(|name| std::env::var(name).ok()) {
-                *current = client(&S3Options { credentials, ..self.options.clone() }, &self.place);
+                *current = client(&S3Options { credentials, ..self.options.clone() }, &self.tls, &self.place);
             }
         }
         current.clone()

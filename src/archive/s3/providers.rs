@@ -2,9 +2,12 @@
 //!
 //! The SDK's default chain is not used, because it ends at the instance metadata service on every machine. Its cache is not
 //! used either: that renews only seconds before expiry, so a short outage of STS would be one of the archive.
+//!
+//! A load is a task of its own. It may take longer than the request that began it can wait, and a later request has its result.
 
 use std::{
     path::Path,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -19,18 +22,24 @@ use aws_credential_types::{
     provider::{self, ProvideCredentials, SharedCredentialsProvider, error::CredentialsError, future},
 };
 use aws_sdk_s3::config::{BehaviorVersion, Region, SharedHttpClient};
-use aws_smithy_http_client::proxy::ProxyConfig;
-use tokio::{sync::Mutex, time::timeout};
+use aws_smithy_http_client::{proxy::ProxyConfig, tls::TlsContext};
+use parking_lot::Mutex;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
 use tracing::{Dispatch, instrument::WithSubscriber};
 
-use super::{client::connections, judge::chain};
+use super::{S3Options, client::connections, judge::chain};
 
 /// Credentials are renewed this long before they expire, or after half of a short lifetime.
 const RENEW_BEFORE: Duration = Duration::from_secs(300);
 /// Credentials without an expiry come from a file, which another program may rewrite.
 const REREAD_AFTER: Duration = Duration::from_secs(5);
-/// Shorter than a request's timeout, so that the error blames the provider instead of the store.
-const LOAD_TIMEOUT: Duration = Duration::from_secs(4);
+/// A load that takes longer is given up, and the next request begins another.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long after a renewal has begun requests wait for it, while the previous credentials are still valid.
+const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A source of credentials.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,41 +84,104 @@ impl Provider {
 /// The credentials of the first provider that has any.
 #[derive(Debug)]
 pub(super) struct Renewing {
+    sources: Arc<Sources>,
+    /// Shorter than a request's timeout, so that the error blames the provider instead of the store.
+    patience: Duration,
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// With the time of the next renewal.
+    cached: Option<(Credentials, SystemTime)>,
+    /// Why the last load failed, if it did.
+    failure: Option<String>,
+    /// The newest load and when it began. Its channel closes when it has ended.
+    load: Option<(watch::Receiver<()>, Instant)>,
+}
+
+impl State {
+    fn valid(&self) -> Option<Credentials> {
+        let (credentials, _) = self.cached.as_ref()?;
+        credentials.expiry().is_none_or(|expiry| now() < expiry).then(|| credentials.clone())
+    }
+
+    fn note(&mut self, loaded: Result<Credentials, String>) {
+        self.failure = loaded.as_ref().err().cloned();
+        let credentials = loaded.map(Some).unwrap_or_else(|why| {
+            self.valid().inspect(|_| {
+                tracing::warn!(%why, "renewing the archive's credentials failed; the previous ones stay in use");
+            })
+        });
+        self.cached =
+            credentials.map(|credentials| (credentials.clone(), renew_at(credentials.expiry(), now())));
+    }
+}
+
+impl Renewing {
+    pub fn new(options: &S3Options, tls: &TlsContext) -> Self {
+        let sources = Sources {
+            providers: options.providers.clone(),
+            region: Region::new(options.region.clone()),
+            proxied: connections(ProxyConfig::from_env(), tls.clone()),
+            direct: connections(ProxyConfig::disabled(), tls.clone()),
+        };
+        Self { sources: Arc::new(sources), patience: options.answer_time() * 4 / 5, state: Arc::default() }
+    }
+
+    async fn credentials(&self) -> provider::Result {
+        let (mut load, give_up) = {
+            let mut state = self.state.lock();
+            if let Some((credentials, _)) = state.cached.as_ref().filter(|(_, renew_at)| now() < *renew_at) {
+                return Ok(credentials.clone());
+            }
+            let running = state.load.take().filter(|(load, _)| load.has_changed().is_ok());
+            let (load, began) = state.load.insert(running.unwrap_or_else(|| self.begin_load())).clone();
+            (
+                load,
+                if state.valid().is_some() {
+                    began + RENEWAL_PATIENCE
+                } else {
+                    Instant::now() + self.patience
+                },
+            )
+        };
+        let has_ended = timeout_at(give_up, load.changed()).await.is_ok();
+        let state = self.state.lock();
+        // What has just been loaded is used even if this machine's clock calls it expired.
+        let loaded = state.cached.as_ref().filter(|_| has_ended).map(|(credentials, _)| credentials.clone());
+        loaded.or_else(|| state.valid()).ok_or_else(|| {
+            let silent = || format!("no answer yet from {:?}", self.sources.providers);
+            CredentialsError::provider_error(state.failure.clone().unwrap_or_else(silent))
+        })
+    }
+
+    fn begin_load(&self) -> (watch::Receiver<()>, Instant) {
+        let (running, load) = watch::channel(());
+        let (sources, state) = (self.sources.clone(), self.state.clone());
+        tokio::spawn(async move {
+            // The SDK would log several lines for each load.
+            let loaded = timeout(LOAD_TIMEOUT, sources.load().with_subscriber(Dispatch::none())).await;
+            state
+                .lock()
+                .note(loaded.unwrap_or_else(|_| Err(format!("no answer from {:?}", sources.providers))));
+            drop(running);
+        });
+        (load, Instant::now())
+    }
+}
+
+/// The providers, and the ways to them.
+#[derive(Debug)]
+struct Sources {
     providers: Vec<Provider>,
     region: Region,
     proxied: SharedHttpClient,
     /// The container and metadata endpoints are on this machine and answer in clear text: no proxy may see that.
     direct: SharedHttpClient,
-    /// With the time of the next renewal.
-    cached: Mutex<Option<(Credentials, SystemTime)>>,
 }
 
-impl Renewing {
-    pub fn new(providers: Vec<Provider>, region: Region) -> Self {
-        let (proxied, direct) = (connections(ProxyConfig::from_env()), connections(ProxyConfig::disabled()));
-        Self { providers, region, proxied, direct, cached: Mutex::default() }
-    }
-
-    async fn credentials(&self) -> provider::Result {
-        let mut cached = self.cached.lock().await;
-        if let Some((credentials, _)) = cached.as_ref().filter(|(_, renew_at)| now() < *renew_at) {
-            return Ok(credentials.clone());
-        }
-        // The SDK would log several lines for each load.
-        let loaded = timeout(LOAD_TIMEOUT, self.load().with_subscriber(Dispatch::none())).await;
-        let loaded = loaded.unwrap_or_else(|_| Err(format!("no answer from {:?}", self.providers)));
-        let credentials = match (loaded, cached.take()) {
-            (Ok(fresh), _) => fresh,
-            (Err(why), Some((old, _))) if old.expiry().is_none_or(|expiry| now() < expiry) => {
-                tracing::warn!(%why, "renewing the archive's credentials failed; the previous ones stay in use");
-                old
-            }
-            (Err(why), _) => return Err(CredentialsError::provider_error(why)),
-        };
-        *cached = Some((credentials.clone(), renew_at(credentials.expiry(), now())));
-        Ok(credentials)
-    }
-
+impl Sources {
     async fn load(&self) -> Result<Credentials, String> {
         let mut reasons = Vec::new();
         for provider in &self.providers {

@@ -1,13 +1,14 @@
 //! Credentials of roles and profiles. One mock on loopback plays STS, the container endpoint and the metadata service.
 
-use std::{fs, sync::Arc};
+use std::{fs, sync::Arc, time::Duration};
 
 use axum::{
     Router,
     http::{StatusCode, Uri},
 };
 use parking_lot::Mutex;
-use scribe_ledger::tls::{date, now_secs};
+use rustls::ServerConfig;
+use scribe_ledger::tls::{date, now_secs, pem::PemFile};
 use serde_json::json;
 use support::{
     process::{Node, Spec},
@@ -15,7 +16,13 @@ use support::{
     s3::{BUCKET, Server},
     wait::wait_until,
 };
-use tokio::{net::TcpListener, runtime::Runtime};
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    runtime::Runtime,
+    time::sleep,
+};
+use tokio_rustls::TlsAcceptor;
 
 const ROLE: &str = "arn:aws:iam::123456789012:role/ledger";
 
@@ -25,6 +32,7 @@ struct Issuer {
     secret: String,
     lifetime_secs: i64,
     is_refusing: bool,
+    delay: Duration,
     asked: Vec<String>,
 }
 
@@ -52,7 +60,7 @@ struct Cloud {
     issuer: Arc<Mutex<Issuer>>,
     store: Server,
     home: tempfile::TempDir,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 impl Cloud {
@@ -66,17 +74,49 @@ impl Cloud {
             secret,
             lifetime_secs: 3_600,
             is_refusing: false,
+            delay: Duration::ZERO,
             asked: Vec::new(),
         }));
         let shared = issuer.clone();
         let router = Router::new().fallback(move |uri: Uri, body: String| {
             let (status, answer) = shared.lock().answer(uri.path(), &body);
-            std::future::ready((status, [("x-aws-ec2-metadata-token-ttl-seconds", "21600")], answer))
+            let delay = shared.lock().delay;
+            async move {
+                sleep(delay).await;
+                (status, [("x-aws-ec2-metadata-token-ttl-seconds", "21600")], answer)
+            }
         });
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         runtime.spawn(axum::serve(listener, router).into_future());
-        Self { url, issuer, store, home: tempfile::tempdir().unwrap(), _runtime: runtime }
+        Self { url, issuer, store, home: tempfile::tempdir().unwrap(), runtime }
+    }
+
+    /// Makes a CA, and puts a relay with its certificate in front of each of these URLs. The CA's file, and the new URLs.
+    fn behind_tls(&self, urls: [&str; 2]) -> (String, [String; 2]) {
+        let certs = self.home.path().join("certs");
+        exits_with(&scribe().args(["certs", "init"]).arg(&certs).output().unwrap(), 0);
+        let pem = |name| PemFile::read("a test's file", certs.join(name)).unwrap();
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config =
+            config.with_single_cert(pem("node.pem").certificates().unwrap(), pem("node.key").key().unwrap());
+        let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+        let relay = |url: &str| {
+            let (acceptor, target) = (acceptor.clone(), url.trim_start_matches("http://").to_owned());
+            let listener = self.runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
+            let url = format!("https://{}", listener.local_addr().unwrap());
+            self.runtime.spawn(async move {
+                while let Ok((socket, _)) = listener.accept().await {
+                    let (accept, target) = (acceptor.accept(socket), target.clone());
+                    tokio::spawn(async move {
+                        copy_bidirectional(&mut accept.await?, &mut TcpStream::connect(target).await?).await
+                    });
+                }
+            });
+            url
+        };
+        (certs.join("ca.pem").display().to_string(), urls.map(relay))
     }
 
     fn file(&self, text: &str) -> String {
@@ -119,6 +159,41 @@ fn a_web_identity_is_exchanged_once_sts_accepts_it() {
     cloud.issuer.lock().is_refusing = false;
     wait_archived(&node);
     assert!(cloud.issuer.lock().asked.iter().all(|path| path == "/"));
+}
+
+/// Each request once gave the exchange up after 4 s, and the next one began it again.
+#[test]
+fn an_sts_that_takes_longer_than_a_request_waits_is_asked_once() {
+    let cloud = Cloud::start();
+    cloud.issuer.lock().delay = Duration::from_millis(4_500);
+    let node = cloud.node(&[("AWS_WEB_IDENTITY_TOKEN_FILE", &cloud.file("token")), ("AWS_ROLE_ARN", ROLE)]);
+    seal_a_record(&node);
+    wait_archived(&node);
+    assert_eq!(cloud.issuer.lock().asked.len(), 1);
+}
+
+#[test]
+fn the_store_and_sts_are_trusted_by_the_bundle_that_the_environment_names() {
+    let cloud = Cloud::start();
+    let (ca, [store, sts]) = cloud.behind_tls([&cloud.store.options().endpoint, &cloud.url]);
+    let token = cloud.file("token");
+    let start = |bundle: &str| {
+        cloud.node(&[
+            ("AWS_WEB_IDENTITY_TOKEN_FILE", &token),
+            ("AWS_ROLE_ARN", ROLE),
+            ("AWS_ENDPOINT_URL", &store),
+            ("AWS_ENDPOINT_URL_STS", &sts),
+            ("AWS_CA_BUNDLE", bundle),
+        ])
+    };
+    for (bundle, says) in [("", "UnknownIssuer"), (token.as_str(), "AWS_CA_BUNDLE names")] {
+        let node = start(bundle);
+        node.wait_says(says);
+        node.stop();
+    }
+    let node = start(&ca);
+    seal_a_record(&node);
+    wait_archived(&node);
 }
 
 #[test]
