@@ -103,6 +103,7 @@ class Node:
         env: dict[str, str] | None = None,
         flags: Sequence[str] = (),
         programs: Path = BIN,
+        launcher: Sequence[str] = (),
     ) -> None:
         settings: dict[str, object] = {
             "node.id": self.id,
@@ -118,7 +119,7 @@ class Node:
         config.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
         with (self.dir / "log").open("w") as log:
             node = programs / "scribe-node"
-            process = subprocess.Popen([node, "--config", config, *flags], env=env or {}, stderr=log)
+            process = subprocess.Popen([*launcher, node, "--config", config, *flags], env=env or {}, stderr=log)
         self.process = stack.enter_context(process)
         stack.callback(self.process.kill)
 

@@ -1,0 +1,81 @@
+"""A single node on loopback whose segments can be made cold, for scripts that measure reads."""
+
+from __future__ import annotations
+
+import gzip
+import http.client
+import json
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, closing
+from pathlib import Path
+from typing import Any
+
+from local_nodes import BIN, Node, wait_until
+
+TIERED: dict[str, object] = {"storage.tiering.local_bytes_max": 1, "storage.tiering.age_threshold_secs": 0}
+
+
+def lines_of(file: Path) -> list[bytes]:
+    content = file.read_bytes()
+    return (gzip.decompress(content) if file.suffix == ".gz" else content).splitlines()
+
+
+class Ledger:
+    """A node in a directory of its own. Threads may call it at once."""
+
+    def __init__(self, stack: ExitStack, env: dict[str, str] | None = None, launcher: list[str] | None = None) -> None:
+        """Make the directory. The launcher is a command that runs the node's."""
+        self.stack, self.env, self.launcher = stack, env, launcher or []
+        self.node = Node(Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="cold-ledger-"))), 1)
+
+    def start(self, settings: dict[str, object], programs: Path = BIN) -> None:
+        """Start the node, or start it again with empty caches."""
+        if hasattr(self.node, "process"):
+            self.node.process.kill()
+            self.node.process.wait()
+        self.node.start(self.stack, [], settings, self.env, programs=programs, launcher=self.launcher)
+        wait_until("the node starts", lambda: self.node.ask("/readyz")[0] == 200)
+
+    def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.node.port, 300)) as connection:
+            connection.request("GET" if body is None else "POST", path, body, {"Content-Type": content_type})
+            answer = connection.getresponse()
+            return answer.status, answer.read()
+
+    def json(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> Any:
+        status, answer = self.call(path, body, content_type)
+        if status != 200:
+            sys.exit(f"{path}: {status} {answer.decode()}")
+        return json.loads(answer)
+
+    def put_all(self, lines: list[bytes]) -> None:
+        for first in range(0, len(lines), 5_000):
+            self.json("/api/v1/batch", b"\n".join(lines[first : first + 5_000]), "application/x-ndjson")
+
+    def archive(self) -> None:
+        """Seal everything, and wait for the archive."""
+        self.json("/api/v1/seal", b"{}", "application/json")
+        sealed = self.node.status()["records"]["sealed"]
+        wait_long("all is archived", lambda: self.node.status()["records"]["archived"] >= sealed)
+
+    def make_cold(self) -> None:
+        """Wait until all records so far are only in the archive. The node runs with TIERED."""
+        self.archive()
+        self.node.ask("/~newest", b"stays")
+        self.archive()
+        wait_long("the files leave", lambda: len(list((self.node.dir / "data/segments").glob("*.seg"))) == 1)
+
+    def metric(self, name: str) -> float:
+        lines = self.call("/metrics/prometheus")[1].decode().splitlines()
+        return sum(float(line.split()[-1]) for line in lines if line.startswith(name))
+
+
+def wait_long(what: str, holds: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 300
+    while not holds():
+        if time.monotonic() > deadline:
+            raise TimeoutError(what)
+        time.sleep(0.1)
