@@ -125,7 +125,7 @@ fn examine(config: &Config, extra: &ExtraConfig) -> Result<Vec<Finding>, Failure
     let runs = disk::is_in_use(&config.node.data_dir);
     let mut findings = disk::examine(config, runs);
     findings.extend(machine::examine(config, &*real_env().clock));
-    findings.push(memory::examine(config));
+    findings.push(memory::examine(config, extra.limit()));
     findings.extend(tls::examine(config));
     let runtime = runtime()?;
     findings.extend(runtime.block_on(network::examine(config, runs)));

@@ -4,7 +4,7 @@
 //! [`ExtraConfig`] and a row of the table in `schema/extra.rs`; an operator sees no difference.
 
 use super::layers::invalid;
-use crate::{access::Subjects, error::Result};
+use crate::{access::Subjects, error::Result, runtime::memory::Limit};
 
 /// Further settings of a node, in [`Settings::extra`](super::Settings::extra).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +18,9 @@ pub struct ExtraConfig {
     pub compression: Compression,
     /// `ledger.key_proofs`: whether the node keeps a key map and serves key proofs. Default false.
     pub key_proofs: bool,
+    /// `node.memory_limit`: the bytes of memory that the process may take. Default 0: a node then takes the limit of its
+    /// control group, and an embedded ledger has none.
+    pub memory_limit: u64,
 }
 
 /// The values of `storage.compression`.
@@ -34,6 +37,10 @@ pub enum Compression {
 }
 
 impl ExtraConfig {
+    pub(crate) const fn limit(&self) -> Limit {
+        Limit(self.memory_limit)
+    }
+
     pub(crate) fn subjects(&self) -> Result<Subjects> {
         let mut subjects = Subjects::default();
         for item in &self.auth_subjects {

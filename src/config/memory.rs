@@ -10,6 +10,8 @@ const BASE_BYTES: u64 = 160 * MIB;
 /// With the smallest settings a bulk load still took 271 MiB.
 const NEEDED_MIN: u64 = 320 * MIB;
 
+const LIMIT_KEY: &str = "node.memory_limit";
+
 /// The settings that follow the limit.
 const KEYS: [&str; 6] = [
     "pipeline.ingest_bytes_max",
@@ -54,10 +56,20 @@ impl Config {
 }
 
 impl Settings {
-    /// Lowers the defaults that do not fit into `limit` bytes. Whatever a layer has set stays.
-    pub(super) fn fit_into(&mut self, limit: Option<u64>) {
-        self.memory_limit = limit;
-        let row = limit.and_then(|limit| DEFAULTS_BELOW.iter().find(|(below, _)| limit < below * MIB));
+    /// Lowers the defaults that do not fit into `node.memory_limit`, or else into the `found` one. Whatever a layer has set
+    /// stays.
+    pub(super) fn fit_into(&mut self, found: Option<u64>) {
+        self.memory_limit = found;
+        match self.extra.memory_limit {
+            0 => self.extra.memory_limit = found.unwrap_or(0),
+            set @ ..NEEDED_MIN => self.notes.push(format!(
+                "{LIMIT_KEY} is {}, and a node under load needs {} or more",
+                format_size(set),
+                format_size(NEEDED_MIN)
+            )),
+            _ => {}
+        }
+        let row = self.limit().and_then(|limit| DEFAULTS_BELOW.iter().find(|(below, _)| limit < below * MIB));
         let Some((_, values)) = row else { return };
         let [ingest, request, segment, unsealed, cache, tail] = std::array::from_fn(|at| {
             let is_default = *self.origin(KEYS[at]) == Origin::Default;
@@ -78,9 +90,16 @@ impl Settings {
         wal.tail_bytes_max = tail.map_or(wal.tail_bytes_max, |bytes| bytes as usize);
     }
 
+    fn limit(&self) -> Option<u64> {
+        Some(self.extra.memory_limit).filter(|&bytes| bytes > 0)
+    }
+
     /// Where a key's value came from, for people.
     pub(super) fn source(&self, name: &str) -> String {
-        match self.memory_limit.filter(|_| self.fitted.contains(&name)) {
+        if name == LIMIT_KEY && self.limit().is_some() && *self.origin(name) == Origin::Default {
+            return "the limit of the control group".into();
+        }
+        match self.limit().filter(|_| self.fitted.contains(&name)) {
             Some(limit) => format!("the default for a memory limit of {}", format_size(limit / MIB * MIB)),
             None => self.origin(name).to_string(),
         }
@@ -88,7 +107,7 @@ impl Settings {
 
     /// The settings that follow the memory limit, with their values, in one line; `None` if none does.
     pub(crate) fn fitted_defaults(&self) -> Option<String> {
-        let limit = self.memory_limit.filter(|_| !self.fitted.is_empty())?;
+        let limit = self.limit().filter(|_| !self.fitted.is_empty())?;
         let keys = super::schema::all_keys().filter(|key| self.fitted.contains(&key.name));
         let values: Vec<String> =
             keys.map(|key| format!("{} = {}", key.name, key.kind.write(&self.value_of(key)))).collect();
@@ -131,6 +150,17 @@ mod tests {
         assert!(render::in_force(&settings).contains(line));
         let said = settings.fitted_defaults().unwrap();
         assert!(said.contains("wal.tail_bytes_max = \"4MiB\"") && !said.contains("max_cache_size"), "{said}");
+    }
+
+    #[test]
+    fn a_limit_that_is_set_replaces_the_one_that_was_found() {
+        let (found, set) = (within(512, &[]), within(8_192, &[("NODE_MEMORY_LIMIT", "512MiB")]));
+        assert_eq!((&set.config, &set.extra), (&found.config, &found.extra));
+        assert_eq!(set.extra.memory_limit, 512 * MIB);
+        assert!(
+            render::in_force(&found).contains("memory_limit = \"512MiB\"  # the limit of the control group")
+        );
+        assert!(within(512, &[("NODE_MEMORY_LIMIT", "512")]).notes[0].contains("320MiB or more"));
     }
 
     #[test]

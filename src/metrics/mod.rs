@@ -232,6 +232,12 @@ impl Metrics {
         Self { lost_log_lines, ..self }
     }
 
+    /// Replaces the memory budget for requests.
+    #[must_use]
+    pub fn with_memory(self, budget: Budget) -> Self {
+        Self { memory: Arc::new(budget), ..self }
+    }
+
     /// Adds the tracer of requests, where traces are on.
     #[must_use]
     pub fn with_tracer(self, tracer: Option<Arc<Tracer>>) -> Self {

@@ -347,7 +347,8 @@ impl Start<'_> {
 
         let sources = members_and_archive(consensus.clone(), network.clone(), self.archive());
         let remote_blocks =
-            RemoteBlocks::new(sealed.clone(), cold_store(self.store.as_ref())).watched_by(tasks);
+            RemoteBlocks::within(self.options.extra.limit(), sealed.clone(), cold_store(self.store.as_ref()))
+                .watched_by(tasks);
         let damaged = DamagedObjects::open(self.env.io.clone(), &self.config.node.data_dir);
         let repairs = Repairs::new(sealed.clone(), sources, free_bytes_min)
             .reporting_to(damaged.clone())

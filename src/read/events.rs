@@ -82,7 +82,10 @@ impl Reader {
                 true => RecordWalk::step(&segment, step.caching, kept, |walk| {
                     walk_by_runs(&segment, walk, stream, step)
                 }),
-                false => walk_by_keys(&segment, stream, step),
+                false => walk_by_keys(&segment, stream, step).map_err(|error| match step.has_found {
+                    true => error,
+                    false => with_blocks_ahead(&segment, stream, step.left.clone(), error),
+                }),
             };
             // What was read is handed over first; the next step begins at the block that is cold or damaged.
             if step.has_found {
@@ -152,6 +155,14 @@ fn walk_by_keys(
             step.left.start = end;
             return Ok(());
         }
+    }
+}
+
+/// Where streams take turns in a cold segment of version 1, asks for the blocks of the stream's next events, too.
+fn with_blocks_ahead(segment: &Segment, stream: &StreamName, left: Range<Seq>, error: Error) -> Error {
+    match positions(segment, stream, left, Caching::Fill) {
+        Ok(next) => segment.ahead_at(next.map_while(Result::ok), error),
+        Err(_) => error,
     }
 }
 

@@ -5,7 +5,8 @@ use std::future::Future;
 
 use crate::{
     error::{Error, Result},
-    transfer::repair::{PinnedBlocks, Repairs},
+    sealed::cold::pins::PinnedBlocks,
+    transfer::repair::Repairs,
 };
 
 /// The most segments that are repaired for one answer: a page goes through many.
@@ -37,23 +38,21 @@ async fn retry<T, F>(repairs: &Repairs, mut read: impl FnMut() -> F, mut error: 
 where
     F: Future<Output = Result<T>>,
 {
-    let (mut repaired, mut fetched) = (Vec::new(), Vec::new());
+    // Kept until the answer is there: the next try finds all that was fetched for the ones before.
+    let mut pins = PinnedBlocks::default();
+    let (mut repaired, mut fetches) = (Vec::new(), 0);
     loop {
         if !is_repairable(&error) {
             return Err(error);
         }
         match error.damaged_segment() {
-            // Kept until the answer is there: the next try finds all that was fetched for the ones before.
-            None if fetched.len() < FETCHES_MAX => {
-                fetched.iter_mut().for_each(PinnedBlocks::release_those_on_disk);
-                fetched.push(repairs.repair_or_fetch(error).await?);
-            }
-            segment @ Some(_) if !repaired.contains(&segment) && repaired.len() < REPAIRS_MAX => {
-                drop(repairs.repair_or_fetch(error).await?);
-                repaired.push(segment);
+            None if fetches < FETCHES_MAX => fetches += 1,
+            Some(segment) if !repaired.contains(&segment) && repaired.len() < REPAIRS_MAX => {
+                repaired.push(segment)
             }
             _ => return Err(error),
         }
+        repairs.repair_or_fetch_more(&mut pins, error).await?;
         match read().await {
             Err(next) => error = next,
             done => return done,

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     error::Result,
     events::{StreamName, seq_in_key},
-    sealed::may_have_keyed_events,
+    sealed::{Missing, may_have_keyed_events},
     segment::{Caching, Segment, StoredKeys},
     state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
@@ -102,6 +102,7 @@ impl Reader {
             self.advance(&mut known)?;
         }
         let (mut after, mut summaries) = (after.cloned(), Vec::new());
+        let mut missing = Missing::default();
         while summaries.len() < limit {
             let listed = self.state.sealed().streams(after.as_ref(), PAGE_STREAMS)?;
             let last = listed.get(PAGE_STREAMS - 1).map(|(stream, _)| stream.clone());
@@ -123,7 +124,9 @@ impl Reader {
                 page.into_iter().filter(|(stream, _)| wanted(stream)).take(limit - summaries.len())
             {
                 let mut time_of = |at: usize| match (ends[at].timestamp_ms, known.streams.get_mut(&stream)) {
-                    (None, Some(kept)) => self.time_of(&mut kept[at]),
+                    (None, Some(kept)) => {
+                        missing.without(self.time_of(&mut kept[at])).map(Option::unwrap_or_default)
+                    }
                     (time, _) => Ok(time.unwrap_or_default()),
                 };
                 let (first_timestamp_ms, last_timestamp_ms) = (time_of(0)?, time_of(1)?);
@@ -139,7 +142,7 @@ impl Reader {
             let Some(last) = last else { break };
             after = Some(last);
         }
-        Ok(summaries)
+        missing.done().map(|()| summaries)
     }
 
     /// Adds the next segments, or the next records in memory.

@@ -104,9 +104,13 @@ impl Reader {
         } else if let Wanted::Stream(stream) = wanted {
             self.walk_sealed_events(stream, &mut step, kept)?;
         } else if let Some(segment) = self.state.sealed().open_at(step.left.start)? {
-            RecordWalk::step(&segment, caching, kept, |walk| {
+            let walked = RecordWalk::step(&segment, caching, kept, |walk| {
                 walk.visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))
-            })?;
+            });
+            // What was read is handed over first; the next step begins at the block that is cold or damaged.
+            if step.records == 0 {
+                walked?;
+            }
         }
         Ok(step.left.start)
     }

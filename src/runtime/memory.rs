@@ -2,9 +2,11 @@
 //!
 //! A request reserves in the order of [`Share`], and gives up what it has of a share before it waits for more of it, so
 //! waiting requests do not block each other. A reservation travels with its bytes ([`attach`]) until the socket has them.
+//! Under a memory limit every share is smaller ([`Limit`]).
 
 mod connections;
 mod heap;
+mod limit;
 mod values;
 
 use std::{
@@ -24,10 +26,14 @@ use tokio::{
 pub use self::{
     connections::{Account, Charge},
     heap::{release_now, release_under_pressure},
+    limit::Limit,
     values::{LARGE_VALUE_BYTES, is_metered, load_value, metered},
 };
 use super::steps::waiting;
-use crate::error::{Code, Error, Result};
+use crate::{
+    error::{Code, Error, Result},
+    types::VALUE_BYTES_MAX,
+};
 
 /// Up to this size nothing is reserved: the limits on connections and streams bound the sum.
 pub const FREE_BYTES: usize = 16 << 10;
@@ -47,6 +53,8 @@ pub enum Share {
     Exports,
     /// Records that were read for an answer.
     Records,
+    /// Large values from segments, where `Records` is too small for them. See [`Budget::share_of_values`].
+    LargeValues,
     /// etcd's watch events, before they are encoded.
     WatchEvents,
     /// Encoded gRPC messages.
@@ -55,24 +63,36 @@ pub enum Share {
     Small,
 }
 
-/// Name and size of each [`Share`]. The largest etcd range, and the value that makes it too large, fit into `records`.
-const SHARES: [(&str, usize); 7] = [
-    ("decoders", 128 << 20),
-    ("watchers", 32 << 20),
-    ("exports", 64 << 20),
-    ("records", 200 << 20),
-    ("watch_events", 32 << 20),
-    ("messages", 128 << 20),
-    ("small", 32 << 20),
+/// Name, full size and least size of each [`Share`]. The largest etcd range, and the value that makes it too large, fit into
+/// the full `records`; two pages fit into the least.
+const SHARES: [(&str, usize, usize); 8] = [
+    ("decoders", 128 << 20, 16 << 20),
+    ("watchers", 32 << 20, 8 << 20),
+    ("exports", 64 << 20, 16 << 20),
+    ("records", 200 << 20, 20 << 20),
+    ("large_values", 0, 0),
+    ("watch_events", 32 << 20, 4 << 20),
+    ("messages", 128 << 20, 8 << 20),
+    ("small", 32 << 20, 4 << 20),
 ];
+
+/// The large values of one page: the largest there is, behind others that nearly fill the page.
+const PAGE_VALUES_BYTES: usize = VALUE_BYTES_MAX + (8 << 20);
+/// A smaller `records` would leave a page with those values waiting for its own memory.
+const RECORDS_WITH_VALUES_BYTES: usize = PAGE_VALUES_BYTES + (24 << 20);
 
 /// The budget.
 #[derive(Debug)]
 pub struct Budget {
     shares: [Arc<Semaphore>; SHARES.len()],
+    sizes: [usize; SHARES.len()],
     refusals: [AtomicU64; SHARES.len()],
     connections: connections::Totals,
     values: values::InUse,
+    /// Reads at a time. Each has a thread, and up to a stripe of events that is not reserved.
+    pub(crate) read_turns: Arc<Semaphore>,
+    /// Pages of many records that are read at a time. They are reserved only once they are read.
+    pub(crate) long_page_turns: Semaphore,
 }
 
 /// One share, for the metrics.
@@ -90,16 +110,35 @@ pub struct Usage {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self {
-            shares: SHARES.map(|(_, bytes)| Arc::new(Semaphore::new(bytes))),
-            refusals: Default::default(),
-            connections: Default::default(),
-            values: Default::default(),
-        }
+        Self::within(Limit::default())
     }
 }
 
 impl Budget {
+    /// The budget of a process with this memory limit.
+    #[must_use]
+    pub fn within(limit: Limit) -> Self {
+        let mut sizes = SHARES.map(|(_, full, least)| limit.scale(full, least));
+        if sizes[Share::Records as usize] < RECORDS_WITH_VALUES_BYTES {
+            sizes[Share::LargeValues as usize] = PAGE_VALUES_BYTES;
+        }
+        Self {
+            shares: sizes.map(|bytes| Arc::new(Semaphore::new(bytes))),
+            sizes,
+            refusals: Default::default(),
+            connections: connections::Totals::within(limit),
+            values: Default::default(),
+            read_turns: Arc::new(Semaphore::new(limit.scale(32, 4))),
+            long_page_turns: Semaphore::new(limit.scale(8, 2)),
+        }
+    }
+
+    /// The share that pays for the large values that a read loads.
+    #[must_use]
+    pub const fn share_of_values(&self) -> Share {
+        if self.sizes[Share::LargeValues as usize] > 0 { Share::LargeValues } else { Share::Records }
+    }
+
     /// An empty reservation.
     #[must_use]
     pub fn reservation(self: &Arc<Self>, share: Share) -> Reservation {
@@ -118,13 +157,13 @@ impl Budget {
 
     /// All shares.
     pub fn usage(&self) -> impl Iterator<Item = Usage> {
-        let shares = SHARES.into_iter().enumerate().map(|(index, (share, bytes_max))| Usage {
-            share,
+        let shares = self.sizes.into_iter().enumerate().map(|(index, bytes_max)| Usage {
+            share: SHARES[index].0,
             bytes: bytes_max - self.shares[index].available_permits(),
             bytes_max,
             refusals: self.refusals[index].load(Relaxed),
         });
-        shares.chain(self.connections.usage())
+        shares.filter(|usage| usage.bytes_max > 0).chain(self.connections.usage())
     }
 }
 
@@ -142,7 +181,7 @@ impl Reservation {
     }
 
     fn capped(&self, bytes: usize) -> usize {
-        bytes.min(SHARES[self.share as usize].1)
+        bytes.min(self.budget.sizes[self.share as usize])
     }
 
     /// Grows to `bytes` in all, if that takes no waiting.
@@ -155,7 +194,7 @@ impl Reservation {
     }
 
     fn try_take(&mut self, share: Share, bytes: usize) -> bool {
-        let (bytes_max, share) = (SHARES[share as usize].1, &self.budget.shares[share as usize]);
+        let (bytes_max, share) = (self.budget.sizes[share as usize], &self.budget.shares[share as usize]);
         if share.available_permits() + self.bytes() < bytes + bytes_max / 2 {
             heap::note_pressure();
         }
@@ -230,6 +269,20 @@ pub fn attach(bytes: Bytes, guard: impl Send + 'static) -> Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
+        let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 179);
+        assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
+        for mib in (256..5_000).step_by(128) {
+            let budget = Arc::new(Budget::within(Limit(mib << 20)));
+            let page = [Share::Records, budget.share_of_values(), budget.share_of_values()];
+            let mut page = page.map(|share| budget.reservation(share));
+            let sizes = [16 << 20, 8 << 20, VALUE_BYTES_MAX];
+            assert!(page.iter_mut().zip(sizes).all(|(part, bytes)| part.try_cover(bytes)), "{mib}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_full_share_takes_only_small_reservations_until_its_bytes_are_sent() {

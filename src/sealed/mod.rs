@@ -128,10 +128,13 @@ impl Pinned {
 
 /// What a read that goes on finds cold: all of it is asked for at once.
 #[derive(Debug, Default)]
-pub struct Missing(Vec<ColdBlock>);
+pub struct Missing {
+    blocks: Vec<ColdBlock>,
+    reads: usize,
+}
 
 /// The most blocks that one read asks for at once.
-const MISSING_MAX: usize = 64;
+const MISSING_MAX: usize = 256;
 
 impl Missing {
     /// What was read; none where it is cold.
@@ -141,29 +144,32 @@ impl Missing {
     pub fn without<T>(&mut self, read: Result<T>) -> Result<Option<T>> {
         match read {
             Err(error) if !error.cold_blocks().is_empty() => {
-                self.0.extend_from_slice(error.cold_blocks());
+                self.reads += 1;
+                if !self.blocks.ends_with(error.cold_blocks()) {
+                    self.blocks.extend_from_slice(error.cold_blocks());
+                }
                 Ok(None)
             }
             read => read.map(Some),
         }
     }
 
-    /// How many are cold so far.
+    /// How many reads were cold so far.
     #[must_use]
-    pub fn len(&self) -> usize {
-        self.0.len()
+    pub const fn len(&self) -> usize {
+        self.reads
     }
 
     /// Whether none is.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub const fn is_empty(&self) -> bool {
+        self.reads == 0
     }
 
     /// Whether it is time to fetch them.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.0.len() >= MISSING_MAX
+        self.blocks.len() >= MISSING_MAX
     }
 
     /// Nothing was cold.
@@ -171,7 +177,7 @@ impl Missing {
     /// # Errors
     /// [`Error::cold`] otherwise.
     pub fn done(self) -> Result<()> {
-        if self.0.is_empty() { Ok(()) } else { Err(Error::cold(self.0)) }
+        if self.is_empty() { Ok(()) } else { Err(Error::cold(self.blocks)) }
     }
 }
 

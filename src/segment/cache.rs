@@ -27,6 +27,9 @@ pub trait ColdBlocks: fmt::Debug + Send + Sync {
     /// A copy of the decoded block; what it is worth is for the caller to check.
     fn get(&self, block: ColdBlock) -> Option<Bytes>;
 
+    /// Whether a copy is on the disk.
+    fn has(&self, block: ColdBlock) -> bool;
+
     /// The copy was of no worth.
     fn forget(&self, block: ColdBlock);
 }

@@ -36,6 +36,7 @@ use crate::types::{LogId, Op, SegmentId, Seq, TimestampMs};
 mod block_index;
 mod cache;
 mod codec;
+mod cold_blocks;
 mod contents;
 mod directory;
 mod events;

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// Stored bytes of cold blocks that are asked for together.
-const AHEAD_BYTES_MAX: u32 = 512 << 10;
+pub(super) const AHEAD_BYTES_MAX: u32 = 512 << 10;
 
 /// Who has so many records still to come goes through the segment.
 const WALK_RECORDS: usize = 64;

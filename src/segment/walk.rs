@@ -146,7 +146,7 @@ impl<'a> RecordWalk<'a> {
             let number = run.first + (left.start - run.ordinal);
             // The first cold block brings all that the walk needs of the stripe, in one request.
             if segment.stub().is_some() && !kept.has(left.start) {
-                kept.load_ahead(segment, (stream, number..end), *event_caching)?;
+                kept.load_ahead(segment, left.start, (stream, number..end), *event_caching)?;
             }
             let (ordinals, block) = kept.block(segment, left.start, *event_caching)?;
             let first_seq = segment.summary().head.first_seq.plus(number.into());

@@ -22,7 +22,7 @@ use crate::{
     error::{Error, Result},
     logging::{LogFilter, LogWriter},
     metrics::Metrics,
-    runtime::standby,
+    runtime::{memory::Budget, standby},
     tls::NodeTls,
 };
 
@@ -79,7 +79,12 @@ async fn serve(
     let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
     let exporter = traces::Exporter::new(env, config)?;
     let tracer = exporter.as_ref().map(|exporter| exporter.tracer.clone());
-    let metrics = Arc::new(Metrics::new().with_tracer(tracer).with_lost_log_lines(log.lost()));
+    let metrics = Arc::new(
+        Metrics::new()
+            .with_memory(Budget::within(settings.extra.limit()))
+            .with_tracer(tracer)
+            .with_lost_log_lines(log.lost()),
+    );
     let reloader = Reloader {
         args: args.clone(),
         settings: settings.clone(),

@@ -14,6 +14,8 @@ pub struct Page {
     pub next: Option<Bytes>,
     /// The position the page, and all that follow it, are pinned to: records with seq < this count.
     pub position: Seq,
+    /// Whether the page ends early, because the next record is only in the archive.
+    pub ends_before_cold: bool,
 }
 
 /// Which keys a scan visits.

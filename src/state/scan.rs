@@ -54,14 +54,16 @@ impl State {
                 page.next = Some(last);
                 break;
             }
-            let version = missing.without(view.live_version(
-                sealed,
-                &key,
-                newest_sealed,
-                position,
-                values,
-                &mut newer,
-            ))?;
+            let version = view.live_version(sealed, &key, newest_sealed, position, values, &mut newer);
+            // Reading the page again would need all of its blocks at once. The next page begins with the download.
+            if visited > 0
+                && missing.is_empty()
+                && version.as_ref().is_err_and(|error| !error.cold_blocks().is_empty())
+            {
+                (page.next, page.ends_before_cold) = (Some(last), true);
+                break;
+            }
+            let version = missing.without(version)?;
             keys.pass(&key, !matches!(version, Some(None)));
             if let Some(record) = version.flatten() {
                 bytes += record.key.len() + record.value.len();

@@ -41,7 +41,7 @@ use crate::{
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
     sealed::{
         Sealed,
-        cold::{cache::PinnedBlock, fetch::RemoteBlocks},
+        cold::{fetch::RemoteBlocks, pins::PinnedBlocks},
     },
     segment::SegmentSummary,
     types::SegmentId,
@@ -96,17 +96,6 @@ pub struct Repairs {
     inner: Arc<Inner>,
     remote_blocks: Option<RemoteBlocks>,
     damaged: DamagedObjects,
-}
-
-/// What a read needs that is made again: keep it until then.
-#[derive(Debug, Default)]
-pub struct PinnedBlocks(Vec<Arc<PinnedBlock>>);
-
-impl PinnedBlocks {
-    /// Lets go of the blocks that the disk cache has. A reader that waits for more must not sit on the memory for them.
-    pub fn release_those_on_disk(&mut self) {
-        self.0.retain(|block| !block.is_on_disk());
-    }
 }
 
 struct Inner {
@@ -185,23 +174,32 @@ impl Repairs {
         self.wait_for_repair(damage.of_damage(Some(id)), Damage::OfObject).await
     }
 
-    /// Waits until what a read has failed at is put right: damage repaired, cold blocks fetched. A segment whose object in
-    /// the archive is damaged or gone comes back from a member that still has its file.
+    /// As [`Repairs::repair_or_fetch_more`], for a read that has pinned nothing yet.
     ///
     /// # Errors
-    /// As [`Repairs::repair`] and [`RemoteBlocks::fetch_blocks`]; the error itself when it is neither.
+    /// As [`Repairs::repair_or_fetch_more`].
     pub async fn repair_or_fetch(&self, error: Error) -> Result<PinnedBlocks> {
+        let mut pins = PinnedBlocks::default();
+        self.repair_or_fetch_more(&mut pins, error).await.map(|()| pins)
+    }
+
+    /// Waits until what a read has failed at is put right: damage repaired, cold blocks added to `pins`. A segment whose
+    /// object in the archive is damaged or gone comes back from a member that still has its file.
+    ///
+    /// # Errors
+    /// As [`Repairs::repair`] and [`RemoteBlocks::fetch_more`]; the error itself when it is neither.
+    pub async fn repair_or_fetch_more(&self, pins: &mut PinnedBlocks, error: Error) -> Result<()> {
         match &self.remote_blocks {
             Some(remote_blocks) if !error.cold_blocks().is_empty() => {
-                match remote_blocks.fetch_blocks(error.cold_blocks()).await {
+                match remote_blocks.fetch_more(pins, error.cold_blocks()).await {
                     Err(lost) if lost.damaged_segment().is_some() => {
                         lost.damaged_segment().into_iter().for_each(|id| self.damaged.suspect(id));
-                        self.wait_for_repair(lost, Damage::OfObject).await.map(|()| PinnedBlocks::default())
+                        self.wait_for_repair(lost, Damage::OfObject).await
                     }
-                    fetched => fetched.map(PinnedBlocks),
+                    fetched => fetched,
                 }
             }
-            _ => self.repair(error).await.map(|()| PinnedBlocks::default()),
+            _ => self.repair(error).await,
         }
     }
 

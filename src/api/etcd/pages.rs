@@ -55,7 +55,7 @@ impl<'a> Pages<'a> {
 fn first_page(reader: &ScopedReader, keys: &Keys, position: Seq, limit: usize) -> error::Result<Page> {
     if keys.is_single() {
         let put = reader.as_of(&keys.start, Seq(position.0 - 1))?.filter(|record| record.op == Op::Put);
-        return Ok(Page { records: put.into_iter().collect(), next: None, position });
+        return Ok(Page { records: put.into_iter().collect(), position, ..Page::default() });
     }
     reader.scan(&Scan {
         prefix: keys.prefix(),

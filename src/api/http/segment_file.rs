@@ -86,7 +86,7 @@ pub async fn get(State(app): State<Arc<App>>, mut scope: Scope, parts: Parts) ->
         }
         true => {
             let file = blocking(&app, move || proofs.segment_file(id)).await?;
-            Body::from_stream(try_unfold(Rest { file, at, end }, piece))
+            Body::from_stream(try_unfold(Rest { app: app.clone(), file, at, end }, piece))
         }
     };
     scope.count_read(ReadKind::Segment);
@@ -144,6 +144,7 @@ fn id_in_path(parts: &Parts, ending: &str) -> Result<SegmentId, Problem> {
 
 /// What is still to be sent of a file.
 struct Rest {
+    app: Arc<App>,
     file: Arc<dyn File>,
     at: u64,
     end: u64,
@@ -155,11 +156,12 @@ async fn piece(rest: Rest) -> io::Result<Option<(Bytes, Rest)>> {
     if count == 0 {
         return Ok(None);
     }
+    let app = Arc::clone(&rest.app);
     let read = move || {
         let mut piece = vec![0; count as usize];
         rest.file.read_at(&mut piece, rest.at).map(|()| (Bytes::from(piece), rest))
     };
-    let (piece, rest) = on_thread(read).await.map_err(io::Error::other)??;
+    let (piece, rest) = on_thread(app.memory(), read).await.map_err(io::Error::other)??;
     Ok(Some((piece, Rest { at: rest.at + count, ..rest })))
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{blocking::blocking, watch};
+use super::{scan::fill_page, watch};
 use crate::{
     access::Scope,
     api::common::{app::App, problem::Problem, query::parse_digits},
@@ -107,8 +107,7 @@ pub(crate) async fn read_events(app: &Arc<App>, scope: Scope, wanted: Wanted<'_>
 }
 
 async fn by_key(app: &Arc<App>, scope: Scope, scan: Scan) -> Result<Page, Problem> {
-    let reading = Arc::clone(app);
-    let page = blocking(app, move || reading.backend.scan(&scope, &scan)).await?;
+    let page = fill_page(app, &scope, scan).await?;
     let next_cursor = match page.next.as_ref().and_then(|key| key.strip_prefix(AUDIT_KEY_PREFIX)) {
         Some(name) => format!("{}.{}", page.position, String::from_utf8_lossy(name)),
         None => page.position.to_string(),

@@ -1,24 +1,18 @@
 //! Runs reads: on which thread, within the memory budget for large values, and again after a repair.
 
-use std::future::ready;
+use std::{future::ready, sync::Arc};
 
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    task::JoinSet,
-};
+use tokio::{sync::OwnedSemaphorePermit, task::JoinSet};
 
 use crate::{
     api::common::app::App,
     error::{Code, Error, Result},
     read::retry_after_repair,
     runtime::{
-        memory::{Reservation, Share, metered},
+        memory::{Budget, Reservation, metered},
         steps::waiting,
     },
 };
-
-/// Reads at a time. Each has a thread, and about a megabyte that is not reserved yet.
-static THREADS: Semaphore = Semaphore::const_new(32);
 
 /// Runs a read where it may block.
 ///
@@ -30,7 +24,11 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let attempt = move |credit| {
         let read = read.clone();
-        async move { on_thread(move || metered(credit, read)).await.unwrap_or_else(|error| Ok(Err(error))) }
+        async move {
+            on_thread(app.memory(), move || metered(credit, read))
+                .await
+                .unwrap_or_else(|error| Ok(Err(error)))
+        }
     };
     waiting("read", retry_after_repair(app.backend.repairs(), move || with_credit(app, attempt.clone())))
         .await
@@ -51,7 +49,7 @@ where
     const ATTEMPTS_MAX: usize = 10;
     let mut bytes = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let credit = app.memory().reserve(Share::Records, bytes).await?;
+        let credit = app.memory().reserve(app.memory().share_of_values(), bytes).await?;
         match attempt(credit).await {
             Ok(result) => return result,
             Err(wanted) => bytes = wanted,
@@ -61,20 +59,23 @@ where
 }
 
 /// Runs work on one of the threads for reads.
-pub(crate) async fn on_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+pub(crate) async fn on_thread<T: Send + 'static>(
+    budget: &Budget,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T> {
     #[expect(clippy::disallowed_methods, reason = "reads of files take long; simulations run no servers")]
-    let start = |turn: SemaphorePermit<'static>| {
+    let start = |turn: OwnedSemaphorePermit| {
         tokio::task::spawn_blocking(move || {
             let _turn = turn;
             work()
         })
     };
-    let done = match THREADS.try_acquire() {
+    let done = match Arc::clone(&budget.read_turns).try_acquire_owned() {
         Ok(turn) => start(turn).await.ok(),
         Err(_) => {
             // A task of its own: a stream whose client does not read is not polled, and would sit on its turn.
-            let mut queued = JoinSet::new();
-            queued.spawn(async move { start(THREADS.acquire().await.ok()?).await.ok() });
+            let (mut queued, turns) = (JoinSet::new(), Arc::clone(&budget.read_turns));
+            queued.spawn(async move { start(turns.acquire_owned().await.ok()?).await.ok() });
             queued.join_next().await.and_then(Result::ok).flatten()
         }
     };

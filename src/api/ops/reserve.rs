@@ -5,8 +5,6 @@
 
 use std::{mem::take, sync::Arc};
 
-use tokio::sync::Semaphore;
-
 use super::blocking::blocking;
 use crate::{
     api::common::app::App,
@@ -18,9 +16,7 @@ use crate::{
 /// What a connection buffers of a large value while it is sent as JSON.
 const SENDING_BYTES: usize = 256 << 10;
 
-/// Pages of many records that are read at a time.
-static LONG_PAGES: Semaphore = Semaphore::const_new(8);
-/// A page of up to this many records does not queue behind those.
+/// A page of up to this many records does not queue behind longer ones.
 const SHORT_PAGE_RECORDS: usize = 100;
 
 /// What has to be reserved for records.
@@ -82,7 +78,8 @@ pub(crate) async fn reserved_page<T: Send + 'static>(
     read: impl Fn() -> Result<T> + Clone + Send + Sync + 'static,
 ) -> Result<T> {
     let read = || async {
-        let _turn = if limit > SHORT_PAGE_RECORDS { LONG_PAGES.acquire().await.ok() } else { None };
+        let _turn =
+            if limit > SHORT_PAGE_RECORDS { app.memory().long_page_turns.acquire().await.ok() } else { None };
         blocking(app, read.clone()).await
     };
     reserved(app, records, read).await

@@ -7,10 +7,11 @@
 //! The position makes later pages see what the first one saw. The checksum covers the bounds of the scan
 //! too, so that a cursor that was cut, edited or put into another scan is an error and not a wrong page.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::{keys::check_position, reserve::reserved_page};
 use crate::{
@@ -21,6 +22,9 @@ use crate::{
     state::batch::check_key,
     types::Seq,
 };
+
+/// After this time a page asks the archive for no more, and ends early.
+const FILL_TIME_MAX: Duration = Duration::from_secs(5);
 
 const CURSOR_VERSION: u8 = 1;
 
@@ -50,15 +54,36 @@ pub(crate) async fn read_page(
     if scan.position.is_some_and(|position| position > app.backend.next_seq()) {
         return Err(Problem::new(Code::Malformed, "the cursor's position is not written yet on this node"));
     }
-    let reading = Arc::clone(app);
+    Ok(fill_page(app, &scope, scan).await?)
+}
+
+/// A page, read in parts where its records are in the archive: no part needs the blocks of the ones before.
+pub(super) async fn fill_page(app: &Arc<App>, scope: &Scope, mut scan: Scan) -> Result<Page> {
+    let began = Instant::now();
+    let mut page = read_part(app, scope, &scan).await?;
+    let (limit, bytes_max) = (scan.limit, scan.bytes_max);
+    while page.ends_before_cold && began.elapsed() < FILL_TIME_MAX {
+        let bytes: usize = page.records.iter().map(|record| record.key.len() + record.value.len()).sum();
+        (scan.after, scan.position) = (page.next.clone(), Some(page.position));
+        (scan.limit, scan.bytes_max) = (limit - page.records.len(), bytes_max - bytes);
+        // The request for the next page meets the same failure, and reports it.
+        let Ok(mut part) = read_part(app, scope, &scan).await else { break };
+        page.records.append(&mut part.records);
+        page = Page { records: page.records, ..part };
+    }
+    Ok(page)
+}
+
+async fn read_part(app: &Arc<App>, scope: &Scope, scan: &Scan) -> Result<Page> {
+    let (reading, scope, scan) = (Arc::clone(app), scope.clone(), scan.clone());
     // A first scan sorts keys for long.
-    Ok(reserved_page(
+    reserved_page(
         app,
         scan.limit,
         |page: &mut Page| &mut page.records,
         move || reading.backend.scan(&scope, &scan),
     )
-    .await?)
+    .await
 }
 
 fn checksum(position: Seq, key: &[u8], scan: &Scan) -> [u8; 8] {

@@ -6,25 +6,24 @@ use super::{Finding, size};
 use crate::{
     config::Config,
     data_dir::files::SEGMENTS_DIR,
-    env::real::memory_limit,
-    runtime::memory::Budget,
+    runtime::memory::{Budget, Limit},
     segment::{SegmentHead, format::HEADER_BYTES},
 };
 
 const WHAT: &str = "memory";
 
-pub(super) fn examine(config: &Config) -> Finding {
-    match machine_bytes().into_iter().chain(memory_limit()).min() {
-        Some(there) => judge(config, ledger_segment_bytes(&config.node.data_dir), there),
+pub(super) fn examine(config: &Config, limit: Limit) -> Finding {
+    match machine_bytes().into_iter().chain((limit.0 > 0).then_some(limit.0)).min() {
+        Some(there) => judge(config, ledger_segment_bytes(&config.node.data_dir), there, limit),
         None => Finding::good(WHAT, "nothing tells how much there is"),
     }
 }
 
 /// `stored` is the segment size that the ledger has, which no configuration changes.
-fn judge(config: &Config, stored: Option<u64>, there: u64) -> Finding {
+fn judge(config: &Config, stored: Option<u64>, there: u64, limit: Limit) -> Finding {
     let segment_bytes = stored.unwrap_or(config.storage.segment_size);
     let needed = config.memory_needed(segment_bytes);
-    let readers: u64 = Budget::default().usage().map(|share| share.bytes_max as u64).sum();
+    let readers: u64 = Budget::within(limit).usage().map(|share| share.bytes_max as u64).sum();
     let segments = match stored {
         Some(_) => format!("this ledger's segments of {}", size(segment_bytes)),
         None => format!("segments of {}, unless it joins a ledger with larger ones", size(segment_bytes)),
@@ -86,8 +85,11 @@ mod tests {
         let there = 512 << 20;
         let config =
             Settings::load_within(&NodeArgs::default(), std::iter::empty(), Some(there)).unwrap().config;
-        assert_eq!(judge(&config, ledger_segment_bytes(dir.path()), there).verdict, Verdict::Bad);
-        assert_eq!(judge(&config, None, there).verdict, Verdict::Doubtful);
-        assert_eq!(judge(&config, None, 4 * there).verdict, Verdict::Good);
+        assert_eq!(
+            judge(&config, ledger_segment_bytes(dir.path()), there, Limit(there)).verdict,
+            Verdict::Bad
+        );
+        assert_eq!(judge(&config, None, there, Limit(there)).verdict, Verdict::Doubtful);
+        assert_eq!(judge(&config, None, 4 * there, Limit(4 * there)).verdict, Verdict::Good);
     }
 }

@@ -35,6 +35,13 @@ macro_rules! key {
 pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     key!(
         Restart,
+        "node.memory_limit",
+        memory_limit,
+        Kind::Size { min: 0, max: 1 << 50, step: 1 },
+        "The memory that the node may take, which budgets and the defaults of buffers and caches follow; 0 = the limit of its control group. Set it where the node cannot see its limit."
+    ),
+    key!(
+        Restart,
         "ledger.key_proofs",
         key_proofs,
         Kind::Bool,

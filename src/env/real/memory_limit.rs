@@ -17,7 +17,13 @@ pub fn memory_limit() -> Option<u64> {
 fn limit_in(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let (groups, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
     let files = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten();
-    files.filter_map(|file| read(&file)?.trim().parse().ok()).filter(|&bytes| bytes < UNLIMITED).min()
+    files.filter_map(|file| limit_of(&read(&file)?)).filter(|&bytes| bytes < UNLIMITED).min()
+}
+
+/// The limit in a file that is one number, or in `memory.stat`. Only that tells of groups above a container's mount.
+fn limit_of(text: &str) -> Option<u64> {
+    let inherited = text.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
+    inherited.unwrap_or(text).trim().parse().ok()
 }
 
 /// The files that limit this process below one line of `mountinfo`, if that line is a hierarchy with memory limits.
@@ -29,7 +35,9 @@ fn limit_files(mount: &str, groups: &str) -> Option<Vec<PathBuf>> {
     // Above `memory.high` the kernel throttles a process that has nothing to give back until it all but stands.
     let (controller, names): (&str, &[&str]) = match (kind.next()?, kind.nth(1)?) {
         ("cgroup2", _) => ("", &["memory.max", "memory.high"]),
-        ("cgroup", options) if lists(options, "memory") => ("memory", &["memory.limit_in_bytes"]),
+        ("cgroup", options) if lists(options, "memory") => {
+            ("memory", &["memory.limit_in_bytes", "memory.stat"])
+        }
         _ => return None,
     };
     let group = groups.lines().find_map(|line| {
@@ -66,6 +74,17 @@ mod tests {
             Some(400)
         );
         assert_eq!(limit("nonsense", "- - -", &files), None);
+    }
+
+    /// As on ECS, where the limit is the task's and the container sees only its own group.
+    #[test]
+    fn a_limit_above_the_mount_is_found_in_version_1() {
+        let mounts = "40 36 0:36 /ecs/task/node /cg rw - cgroup cgroup rw,memory";
+        let stat = "cache 7\nhierarchical_memory_limit 512\nhierarchical_memsw_limit 1024\ntotal_rss 9";
+        let files = [("/cg/memory.limit_in_bytes", "9223372036854771712"), ("/cg/memory.stat", stat)];
+        assert_eq!(limit("4:memory:/ecs/task/node", mounts, &files), Some(512));
+        let unlimited = [("/cg/memory.stat", "hierarchical_memory_limit 9223372036854771712")];
+        assert_eq!(limit("4:memory:/ecs/task/node", mounts, &unlimited), None);
     }
 
     #[test]

@@ -8,25 +8,31 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
-use super::{Budget, Usage, overloaded};
+use super::{Budget, Limit, Usage, overloaded};
 use crate::error::Result;
 
-/// For connections that have shown no valid credentials, and for the others.
-const SHARES: [(&str, usize); 2] = [("anonymous_streams", 16 << 20), ("streams", 128 << 20)];
+/// Name, full size and least size: for connections that have shown no valid credentials, and for the others.
+const SHARES: [(&str, usize, usize); 2] =
+    [("anonymous_streams", 16 << 20, 2 << 20), ("streams", 128 << 20, 8 << 20)];
 /// What a connection may always hold.
 const GUARANTEED_BYTES_MIN: usize = 96 << 10;
 
 #[derive(Debug, Default)]
 pub(super) struct Totals {
+    sizes: [usize; 2],
     accounts: AtomicUsize,
     bytes: [AtomicUsize; 2],
     refusals: [AtomicU64; 2],
 }
 
 impl Totals {
+    pub fn within(limit: Limit) -> Self {
+        Self { sizes: SHARES.map(|(_, full, least)| limit.scale(full, least)), ..Self::default() }
+    }
+
     pub fn usage(&self) -> impl Iterator<Item = Usage> {
-        SHARES.into_iter().enumerate().map(|(index, (share, bytes_max))| Usage {
-            share,
+        self.sizes.into_iter().enumerate().map(|(index, bytes_max)| Usage {
+            share: SHARES[index].0,
             bytes: self.bytes[index].load(Relaxed),
             bytes_max,
             refusals: self.refusals[index].load(Relaxed),
@@ -88,7 +94,7 @@ impl Account {
 
     fn check(&self, percent_max: usize) -> Result<()> {
         let (totals, share) = (&self.budget.connections, usize::from(self.is_authenticated()));
-        let (name, bytes_max) = SHARES[share];
+        let (name, bytes_max) = (SHARES[share].0, totals.sizes[share]);
         let guaranteed = || (bytes_max / 8 / totals.accounts.load(Relaxed)).max(GUARANTEED_BYTES_MIN);
         if totals.bytes[share].load(Relaxed) <= bytes_max / 100 * percent_max
             || self.bytes.load(Relaxed) <= guaranteed()

@@ -74,12 +74,16 @@ impl PinnedBlock {
         self.block
     }
 
+    /// The block's size.
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// Whether a read finds the block without this pin, in a disk cache that is no smaller than the memory for pins.
     #[must_use]
     pub fn is_on_disk(&self) -> bool {
         let kept = self.cache.kept.lock();
-        kept.ring.bytes_max >> 10 >= u64::from(super::fetch::MEMORY_KIB)
-            && kept.ring.place(self.block).is_some()
+        kept.ring.bytes_max >= super::pins::MEMORY_BYTES_MAX as u64 && kept.ring.place(self.block).is_some()
     }
 }
 
@@ -200,12 +204,6 @@ impl ColdCache {
         self.held.lock().get(&block)?.upgrade()
     }
 
-    /// Whether a copy is on the disk.
-    #[must_use]
-    pub fn has(&self, block: ColdBlock) -> bool {
-        self.kept.lock().ring.place(block).is_some()
-    }
-
     /// What the copies are and have saved.
     #[must_use]
     pub fn sizes(&self) -> ColdCacheSizes {
@@ -227,6 +225,12 @@ impl ColdCache {
             without_blocking_others(HEAVY_BYTES, || file.read_at(&mut out, offset))
         };
         let read: std::io::Result<()> = read();
+        if read.is_err() {
+            // The file was cut short, or its disk fails: the copies are fetched again, and the file is opened anew.
+            let mut kept = self.kept.lock();
+            kept.ring.forget_all();
+            (kept.file, kept.file_bytes) = (None, 0);
+        }
         read.is_ok().then(|| out.into())
     }
 }
@@ -242,6 +246,10 @@ impl ColdBlocks for ColdCache {
         let count = if found.is_some() { &self.hits } else { &self.misses };
         count.fetch_add(1, Relaxed);
         found
+    }
+
+    fn has(&self, block: ColdBlock) -> bool {
+        self.kept.lock().ring.place(block).is_some()
     }
 
     fn forget(&self, block: ColdBlock) {
@@ -289,6 +297,19 @@ mod tests {
         assert_eq!((cache.sizes().hits, cache.sizes().misses), (5, 2));
         assert!(!open(&io, 100, 0).has(block(3)), "a start begins anew");
         assert!(open(&io, 100, u64::MAX).reserve(block(1), 1).is_none(), "the disk is the log's first");
+    }
+
+    #[test]
+    fn a_file_that_was_cut_short_is_filled_again() {
+        let io: Arc<dyn Io> = Arc::new(SimIo::new(1));
+        let cache = open(&io, 1_000, 0);
+        let keep = |n| cache.keep(&cache.reserve(block(n), 40).unwrap(), &[7; 40]);
+        (0..3).for_each(keep);
+        io.open(&cache.path, OpenMode::Buffered).unwrap().set_len(10).unwrap();
+        assert_eq!(cache.get(block(1)), None);
+        assert!((0..3).all(|n| !cache.has(block(n))), "a copy that the cache claims to have is not fetched");
+        keep(1);
+        assert_eq!(cache.get(block(1)).unwrap(), vec![7; 40]);
     }
 
     #[test]

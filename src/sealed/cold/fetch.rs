@@ -1,23 +1,25 @@
 //! Fetches cold blocks: what a read has not found on this node's disk.
 //!
 //! ```text
-//!  read ─► cold: needs blocks ─► fetch ► not held, not on its way ─► runs of neighbours ─► room, slot, memory
+//!  read ─► cold: needs blocks ─► memory ► not held, not on its way ─► runs of neighbours ─► slot, room in the cache
 //!                                  └── on its way: wait                                         │
 //!  read, again ◄── held ◄── cold.cache ◄── decoded, checked against the directory ◄── one range of the object
 //! ```
 //!
-//! Takes the blocks that an error names, gives them held in memory, where the read finds them that is made again. A
-//! block that is not what was sealed is fetched once more, and then is an error that names the object, and the segment
-//! as damaged: another member may have it. Nothing wrong gets past this. A request that stands still is made once more
-//! beside it, because a store that has lost track of one answers the next. Downloads go on when the reader who wanted
-//! them has gone. Bounded are their number, the memory of all that is on its way or held, and how long a reader waits;
-//! while the archive is away (`breaker`), readers are told so at once, also where another request than theirs found it
-//! out.
+//! Takes the blocks that an error names, and pins them in memory, where the read finds them when it is made again. The
+//! read needs the first of them; the others are read ahead. A block that is not what was sealed is fetched once more.
+//! Then it is lost: a read that needs it gets an error that names the object, the positions, and the segment as damaged,
+//! since another member may have it. Its neighbours are not affected. Nothing wrong gets past this.
+//!
+//! A request that stands still is made once more beside it, because a store that has lost track of one answers the next.
+//! Downloads go on when the reader who wanted them has gone. Bounded are their number, the memory of all that is on its
+//! way or pinned (`pins`), and how long a reader waits; while the archive is away (`breaker`), readers are told so at
+//! once, also where another request than theirs found it out.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
-    ops::Range,
+    ops::{Range, RangeInclusive},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -37,24 +39,26 @@ use tokio::{
 
 use super::{
     breaker::{Breaker, Failed, REST},
-    cache::{ColdCache, PinnedBlock},
+    cache::PinnedBlock,
+    pins::{MEMORY_BYTES_MAX, Memory, PinnedBlocks, Room},
 };
 use crate::{
     archive::{
         Epoch, ObjectRef, Store, StoreError, Trouble, layout, name::Name, object::read, progress::Failure,
     },
     error::{Code, Error, Result},
-    runtime::{Tasks, without_blocking_others},
+    runtime::{Tasks, memory::Limit, without_blocking_others},
     sealed::Sealed,
-    segment::{Segment, StubObject},
-    types::ColdBlock,
+    segment::{ColdBlocks, Segment, StubObject},
+    types::{ColdBlock, Seq},
 };
 
-/// Downloads at once.
+/// Downloads at once, and under the lowest memory limit. Each holds the stored bytes of one run.
 const DOWNLOADS_MAX: usize = 16;
+const DOWNLOADS_MIN: usize = 8;
 
-/// Memory of blocks on their way and held, in KiB. A larger block has all of it for itself.
-pub(super) const MEMORY_KIB: u32 = 128 << 10;
+/// Memory that the blocks of one fetch take, unless the first one takes more. A stripe of events fits.
+const FETCH_BYTES_MAX: usize = 8 << 20;
 
 /// Bytes of an object that one download takes, unless one block is larger.
 const RUN_BYTES_MAX: u64 = 1 << 20;
@@ -83,7 +87,7 @@ struct Inner {
     store: ColdStore,
     runtime: Handle,
     slots: Semaphore,
-    memory: Arc<Semaphore>,
+    memory: Memory,
     state: Mutex<State>,
     downloads: AtomicU64,
     downloaded_bytes: AtomicU64,
@@ -100,7 +104,10 @@ struct State {
 }
 
 /// What a download has come to; none while it runs.
-type Outcome = Option<Result<Vec<Arc<PinnedBlock>>>>;
+type Outcome = Option<Result<Downloaded>>;
+
+/// The blocks of a run, each pinned or lost.
+type Downloaded = Vec<(ColdBlock, Result<Arc<PinnedBlock>>)>;
 
 /// Cold blocks that lie behind each other in one object.
 struct Run {
@@ -125,13 +132,19 @@ impl RemoteBlocks {
     /// Fetches what is cold of `sealed` from `store`, on the current runtime.
     #[must_use]
     pub fn new(sealed: Arc<Sealed>, store: ColdStore) -> Self {
+        Self::within(Limit::default(), sealed, store)
+    }
+
+    /// As [`RemoteBlocks::new`], in a process with a memory limit.
+    #[must_use]
+    pub fn within(limit: Limit, sealed: Arc<Sealed>, store: ColdStore) -> Self {
         let (downloads, downloaded_bytes, errors) = Default::default();
         Self(Arc::new(Inner {
             sealed,
             store,
             runtime: Handle::current(),
-            slots: Semaphore::new(DOWNLOADS_MAX),
-            memory: Arc::new(Semaphore::new(MEMORY_KIB as usize)),
+            slots: Semaphore::new(limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
+            memory: Memory::new(limit.scale(MEMORY_BYTES_MAX, 2 * FETCH_BYTES_MAX)),
             state: Mutex::default(),
             downloads,
             downloaded_bytes,
@@ -173,77 +186,104 @@ impl RemoteBlocks {
         state.under_way.clear();
     }
 
-    /// Fetches blocks. A read that is made while what this gives is kept finds them, however full the cache is.
+    /// As [`RemoteBlocks::fetch_more`], for a read that has pinned nothing yet.
     ///
     /// # Errors
-    /// [`Code::Unavailable`] with the reason: the store is away, it takes too long; or the object is missing or damaged,
-    /// when the error is of its segment ([`Error::damaged_segment`]).
-    pub async fn fetch_blocks(&self, blocks: &[ColdBlock]) -> Result<Vec<Arc<PinnedBlock>>> {
-        let Inner { sealed, store, .. } = &*self.0;
+    /// As [`RemoteBlocks::fetch_more`].
+    pub async fn fetch_blocks(&self, blocks: &[ColdBlock]) -> Result<PinnedBlocks> {
+        let mut pins = PinnedBlocks::default();
+        self.fetch_more(&mut pins, blocks).await.map(|()| pins)
+    }
+
+    /// Fetches the first of `blocks`, and as many of the others as one fetch takes. A read that is made while `pins` is kept
+    /// finds them, however full the cache is.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`] while other readers have the memory. [`Code::Unavailable`] with the reason: the store is away,
+    /// it takes too long; or the first block is missing or damaged, when the error is of its segment
+    /// ([`Error::damaged_segment`]).
+    pub async fn fetch_more(&self, pins: &mut PinnedBlocks, blocks: &[ColdBlock]) -> Result<()> {
         let away = self.0.away();
-        let mut held = Vec::new();
-        let mut waiting = Vec::new();
-        let mut runs: Vec<Run> = Vec::new();
-        {
-            let mut state = self.0.state.lock();
-            if state.is_stopped {
-                return Err(given_up());
-            }
-            while state.tasks.try_join_next().is_some() {}
-            let mut wanted = blocks.to_vec();
-            wanted.sort_unstable();
-            wanted.dedup();
-            for block in wanted {
-                if let Some(block) = sealed.cold().held(block) {
-                    held.push(block);
-                } else if let Some(outcome) =
-                    state.under_way.get(&block).filter(|outcome| is_under_way(outcome))
-                {
-                    waiting.push(outcome.clone());
-                } else if !sealed.cold().has(block) || blocks.len() == 1 {
-                    // The disk cache may have this block although the read failed on it: the copy is bad, or the ring
-                    // is overwriting it. Fetch it again.
-                    extend(&mut runs, sealed, block);
+        let patience = if away.is_some() { PATIENCE_AWAY } else { PATIENCE };
+        let late = |code, what: &str| {
+            let error = away.as_ref().map_or_else(
+                || Error::new(code, what),
+                |why| {
+                    let what =
+                        format!("the requested records are in the archive, which is unavailable: {why}");
+                    Error::new(Code::Unavailable, what)
+                },
+            );
+            error.retry_after(REST)
+        };
+        let (wanted, room) = timeout(patience, self.0.make_room(pins, blocks)).await.map_err(|_| {
+            late(Code::Overloaded, "other reads use the node's memory for blocks from the archive: retry")
+        })??;
+        let waiting = self.start_downloads(wanted, room, pins)?;
+        let all = async {
+            for (wanted, mut outcome) in waiting {
+                let outcome = outcome.wait_for(Option::is_some).await;
+                let Ok(Some(downloaded)) = outcome.as_deref() else { return Err(given_up()) };
+                for (block, pinned) in downloaded.as_ref().map_err(Error::clone)? {
+                    match pinned {
+                        Ok(pinned) if wanted.contains(block) => pins.blocks.push(pinned.clone()),
+                        Err(lost) if blocks.first() == Some(block) => return Err(lost.clone()),
+                        // The read names a lost block first if it comes to need it.
+                        _ => {}
+                    }
                 }
             }
-            for run in runs {
-                let store =
-                    store.as_ref().map_err(|error| self.0.cannot(&run, error.clone().into(), false))?;
-                let (tell, outcome) = watch::channel(None);
-                for block in &run.blocks {
-                    state.under_way.insert(*block, outcome.clone());
-                }
-                waiting.push(outcome);
-                let (inner, store) = (self.0.clone(), store.clone());
-                let download = async move {
-                    let result = inner.download(&*store, &run).await;
-                    let mut state = inner.state.lock();
-                    run.blocks.iter().for_each(|block| drop(state.under_way.remove(block)));
-                    drop(state);
-                    tell.send_replace(Some(result));
-                };
-                let download = state.watch.named("cold-fetch", download);
-                state.tasks.spawn_on(download, &self.0.runtime);
+            Ok(())
+        };
+        timeout(patience, all).await.unwrap_or_else(|_| {
+            Err(late(Code::Unavailable, "the archive takes long to give what was asked for: ask again"))
+        })
+    }
+
+    /// Pins the blocks that are in memory, and gives the downloads of the others with the blocks that are wanted of each.
+    fn start_downloads(
+        &self,
+        wanted: BTreeSet<ColdBlock>,
+        mut room: Room,
+        pins: &mut PinnedBlocks,
+    ) -> Result<Vec<(Vec<ColdBlock>, watch::Receiver<Outcome>)>> {
+        let Inner { sealed, store, .. } = &*self.0;
+        let (mut waiting, mut runs) = (Vec::new(), Vec::new());
+        let mut state = self.0.state.lock();
+        if state.is_stopped {
+            return Err(given_up());
+        }
+        while state.tasks.try_join_next().is_some() {}
+        for block in wanted {
+            if let Some(block) = sealed.cold().held(block) {
+                pins.blocks.push(block);
+            } else if let Some(outcome) = state.under_way.get(&block).filter(|outcome| is_under_way(outcome))
+            {
+                waiting.push((vec![block], outcome.clone()));
+            } else {
+                extend(&mut runs, sealed, block);
             }
         }
-        let all = async {
-            for mut outcome in waiting {
-                match outcome.wait_for(Option::is_some).await.as_deref() {
-                    Ok(Some(Ok(blocks))) => held.extend(blocks.iter().cloned()),
-                    Ok(Some(Err(error))) => return Err(error.clone()),
-                    _ => return Err(given_up()),
-                }
+        for run in runs {
+            let store = store.as_ref().map_err(|error| self.0.cannot(&run, error.clone().into(), false))?;
+            let (tell, outcome) = watch::channel(None);
+            for block in &run.blocks {
+                state.under_way.insert(*block, outcome.clone());
             }
-            Ok(held)
-        };
-        let patience = if away.is_some() { PATIENCE_AWAY } else { PATIENCE };
-        timeout(patience, all).await.unwrap_or_else(|_| {
-            let what = match away {
-                Some(why) => format!("the requested records are in the archive, which is unavailable: {why}"),
-                None => "the archive takes long to give what was asked for: ask again".to_owned(),
+            waiting.push((run.blocks.clone(), outcome));
+            let memory = room.split(run.blocks.iter().map(|block| self.0.memory_of(*block)).sum());
+            let (inner, store) = (self.0.clone(), store.clone());
+            let download = async move {
+                let result = inner.download(&*store, &run, memory).await;
+                let mut state = inner.state.lock();
+                run.blocks.iter().for_each(|block| drop(state.under_way.remove(block)));
+                drop(state);
+                tell.send_replace(Some(result));
             };
-            Err(Error::new(Code::Unavailable, what).retry_after(REST))
-        })
+            let download = state.watch.named("cold-fetch", download);
+            state.tasks.spawn_on(download, &self.0.runtime);
+        }
+        Ok(waiting)
     }
 }
 
@@ -286,52 +326,103 @@ impl Inner {
         breaker.why().map(str::to_owned)
     }
 
-    async fn download(&self, store: &dyn Store, run: &Run) -> Result<Vec<Arc<PinnedBlock>>> {
-        let stopped = |_| given_up();
-        let decoded = |block: &ColdBlock| run.segment.block_bytes(block.block);
-        let bytes: u64 = run.blocks.iter().filter_map(decoded).map(u64::from).sum();
+    /// The memory that a block takes. A download's slot covers the stored bytes of a run, but not of a larger block.
+    fn memory_of(&self, block: ColdBlock) -> usize {
+        let Some(Ok(segment)) = self.sealed.segment(block.segment).map(|segment| segment.open()) else {
+            return 0;
+        };
+        let stored = segment.cold_place(block.block).map_or(0, |place| place.end - place.start);
         // What is asked for twice may come twice.
-        let kib =
-            ((bytes + 2 * (run.range.end - run.range.start)) >> 10).clamp(1, u64::from(MEMORY_KIB)) as u32;
-        let memory = Arc::new(self.memory.clone().acquire_many_owned(kib).await.map_err(stopped)?);
-        let _slot = self.slots.acquire().await.map_err(stopped)?;
+        let passing = if stored > RUN_BYTES_MAX { 2 * stored } else { 0 };
+        segment.block_bytes(block.block).unwrap_or(0) as usize + passing as usize
+    }
+
+    /// Chooses the blocks of one fetch, and waits for their memory.
+    async fn make_room(
+        &self,
+        pins: &mut PinnedBlocks,
+        blocks: &[ColdBlock],
+    ) -> Result<(BTreeSet<ColdBlock>, Room)> {
+        let cache = self.sealed.cold();
+        let (mut wanted, mut bytes, mut new_bytes) = (BTreeSet::new(), 0, 0);
+        for &block in blocks {
+            // The disk cache may have the only block although the read failed on it: the ring is overwriting the copy.
+            if wanted.contains(&block) || (blocks.len() > 1 && cache.has(block)) {
+                continue;
+            }
+            let more = self.memory_of(block);
+            if bytes > 0 && bytes + more > FETCH_BYTES_MAX {
+                break;
+            }
+            wanted.insert(block);
+            bytes += more;
+            new_bytes += if cache.held(block).is_some() { 0 } else { more };
+        }
+        if let Some(room) = self.memory.try_reserve(pins, new_bytes)? {
+            return Ok((wanted, room));
+        }
+        let released = pins.release();
+        bytes += released.iter().map(|block| self.memory_of(*block)).sum::<usize>();
+        let room = self.memory.reserve(pins, bytes).await;
+        // Other readers may have fetched some meanwhile.
+        wanted.retain(|block| !cache.has(*block));
+        wanted.extend(released);
+        Ok((wanted, room))
+    }
+
+    async fn download(
+        &self,
+        store: &dyn Store,
+        run: &Run,
+        memory: Arc<dyn Send + Sync>,
+    ) -> Result<Downloaded> {
+        let _slot = self.slots.acquire().await.map_err(|_| given_up())?;
         let refused = self.breaker.lock().refuse(Instant::now());
         if let Some(why) = refused {
             return Err(Error::new(Code::Unavailable, self.describe(run, &why)).retry_after(REST));
         }
+        let blocks = self.fetch_checked(store, run).await?;
+        match blocks.iter().find_map(|bytes| bytes.as_ref().err()) {
+            Some(error) => drop(self.cannot(run, error.clone(), false)),
+            None => self.breaker.lock().note_success(),
+        }
         let cache = self.sealed.cold();
-        let rooms: Vec<_> = run.blocks.iter().map(|block| cache.reserve(*block, decoded(block)?)).collect();
-        let mut tries_left = 2;
-        let blocks = loop {
-            tries_left -= 1;
-            let began = Instant::now();
-            match self.fetch(store, run).await {
-                Ok(blocks) => break blocks,
-                Err(error) => {
-                    let is_silence = began.elapsed() >= STILL;
-                    self.errors.fetch_add(1, Relaxed);
-                    // The store answers, and will give nothing else later.
-                    let is_lost = matches!(error.code(), Code::Corrupt | Code::NotFound);
-                    if error.code() != Code::Corrupt || tries_left == 0 {
-                        let lost = is_lost.then(|| run.segment.summary().id());
-                        return Err(self.cannot(run, error, is_silence).of_damage(lost));
-                    }
-                }
-            }
+        let keep = |(&block, bytes): (&ColdBlock, Result<Bytes>)| {
+            let pinned = bytes.map(|bytes| {
+                cache.reserve(block, bytes.len() as u32).inspect(|room| cache.keep(room, &bytes));
+                cache.hold(block, bytes, memory.clone())
+            });
+            (block, pinned.map_err(|error| self.lost(run, block, &error)))
         };
-        self.breaker.lock().note_success();
-        let keep = || {
-            let kept = run.blocks.iter().zip(&rooms).zip(&blocks);
-            kept.filter_map(|((_, room), bytes)| Some((room.as_ref()?, bytes)))
-                .for_each(|(room, bytes)| cache.keep(room, bytes));
-        };
-        without_blocking_others(bytes as usize, keep);
-        let hold = |(block, bytes): (&ColdBlock, _)| ColdCache::hold(cache, *block, bytes, memory.clone());
-        Ok(run.blocks.iter().zip(blocks).map(hold).collect())
+        let bytes = blocks.iter().flatten().map(Bytes::len).sum();
+        Ok(without_blocking_others(bytes, || run.blocks.iter().zip(blocks).map(keep).collect()))
     }
 
-    /// One range of an object, decoded and checked.
-    async fn fetch(&self, store: &dyn Store, run: &Run) -> Result<Vec<Bytes>> {
+    /// The blocks of a run, or why each is lost. What arrives damaged is fetched once more.
+    async fn fetch_checked(&self, store: &dyn Store, run: &Run) -> Result<Vec<Result<Bytes>>> {
+        let mut blocks = self.fetch_once(store, run).await?;
+        if blocks.iter().any(|bytes| bytes.as_ref().is_err_and(|error| error.code() == Code::Corrupt)) {
+            let again = self.fetch_once(store, run).await?;
+            blocks = blocks.into_iter().zip(again).map(|(first, second)| first.or(second)).collect();
+        }
+        Ok(blocks)
+    }
+
+    /// As [`Inner::fetch`], and counts failures. Only a store that may give the blocks later fails the whole run.
+    async fn fetch_once(&self, store: &dyn Store, run: &Run) -> Result<Vec<Result<Bytes>>> {
+        let began = Instant::now();
+        let fetched = self.fetch(store, run).await;
+        if !fetched.as_ref().is_ok_and(|blocks| blocks.iter().all(Result::is_ok)) {
+            self.errors.fetch_add(1, Relaxed);
+        }
+        fetched.or_else(|error| match error.code() {
+            Code::Corrupt | Code::NotFound => Ok(vec![Err(error); run.blocks.len()]),
+            _ => Err(self.cannot(run, error, began.elapsed() >= STILL)),
+        })
+    }
+
+    /// One range of an object, decoded and checked block by block.
+    async fn fetch(&self, store: &dyn Store, run: &Run) -> Result<Vec<Result<Bytes>>> {
         let name = object_ref(run).name();
         let stored = match read_soon(store, &name, &run.range).await {
             Err(error) if error.code() == Code::NotFound => {
@@ -352,9 +443,22 @@ impl Inner {
             let part = part.ok_or("it has fewer bytes than were asked for")?;
             run.segment.decode_fetched(block.block, part)
         };
-        let blocks: Result<_, &'static str> =
-            without_blocking_others(stored.len(), || run.blocks.iter().map(decode).collect());
-        blocks.map_err(|what| Error::new(Code::Corrupt, what))
+        let checked = |block| decode(block).map_err(|what| Error::new(Code::Corrupt, what));
+        Ok(without_blocking_others(stored.len(), || run.blocks.iter().map(checked).collect()))
+    }
+
+    /// What a reader is told who needs a lost block.
+    fn lost(&self, run: &Run, block: ColdBlock, error: &Error) -> Error {
+        let summary = run.segment.summary();
+        let positions = match error.code() {
+            Code::NotFound => Some(summary.head.first_seq..=Seq(summary.end_seq.0 - 1)),
+            _ => run.segment.positions_in(block.block).ok().flatten(),
+        };
+        let mut what = self.describe(run, &error.to_string());
+        if let Some((first, last)) = positions.map(RangeInclusive::into_inner) {
+            what += &format!("; the affected records lie at positions {first} to {last}");
+        }
+        Error::new(Code::Unavailable, what).retry_after(REST).of_damage(Some(block.segment))
     }
 
     /// Why what is cold cannot be read now.

@@ -10,4 +10,5 @@ mod breaker;
 pub mod cache;
 mod evict;
 pub mod fetch;
+pub mod pins;
 mod ring;

@@ -101,6 +101,12 @@ impl Ring {
         }
     }
 
+    /// No copy is of any worth.
+    pub(super) fn forget_all(&mut self) {
+        self.filled.clear();
+        self.bytes = 0;
+    }
+
     /// Where a copy is and how many bytes it has.
     pub(super) fn place(&self, block: ColdBlock) -> Option<(u64, u32)> {
         self.filled.get(&block).map(|room| (room.offset, room.bytes))

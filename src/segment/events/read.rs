@@ -13,7 +13,7 @@ use crate::{
         cache::{BlockKey, Part, WalkPermit},
         directory::ByRecord,
     },
-    types::Seq,
+    types::{ColdBlock, Seq},
 };
 
 /// What a walk has decoded of one stripe. Where streams take turns, every step needs all of the stripe's blocks, so a long
@@ -117,11 +117,12 @@ impl KeptBlocks {
         self.blocks.get(at).is_some_and(|(ordinals, _)| ordinals.contains(&ordinal))
     }
 
-    /// Loads the blocks of the kept stripe that a walk over `numbers` needs, of one stream or of all. The error of a cold one
-    /// names all that are cold.
+    /// Loads the blocks of the kept stripe that a walk over `numbers` needs, of one stream or of all, unless the disk has
+    /// copies. Fails only for the block with the event `next`; if that is cold, the error goes on to name all that are.
     pub(in crate::segment) fn load_ahead(
         &mut self,
         segment: &Segment,
+        next: u32,
         (stream, numbers): (Option<u32>, Range<u32>),
         caching: Caching,
     ) -> Result<()> {
@@ -130,19 +131,26 @@ impl KeptBlocks {
             Some(stream) => stripe.runs_of(stream, numbers).collect(),
             None => stripe.runs(numbers).filter(|run| !run.is_keyed()).collect(),
         };
-        let (mut firsts, mut cold) = (BTreeSet::new(), Vec::new());
+        let mut cold = match self.block(segment, next, caching) {
+            Err(error) if error.cold_blocks().is_empty() => return Err(error),
+            Err(error) => error.cold_blocks().to_vec(),
+            Ok(_) => Vec::new(),
+        };
+        let mut blocks = BTreeSet::new();
         for mut ordinals in runs.iter().map(Run::ordinals) {
             while !ordinals.is_empty() {
-                let (_, of_block) = segment.event_block_of(ordinals.start)?;
-                firsts.insert(of_block.start);
+                let (block, of_block) = segment.event_block_of(ordinals.start)?;
+                blocks.extend((!of_block.contains(&next)).then_some((block, of_block.start)));
                 ordinals.start = of_block.end;
             }
         }
-        for first in firsts {
-            match self.block(segment, first, caching) {
-                Err(error) if error.cold_blocks().is_empty() => return Err(error),
-                Err(error) => cold.extend_from_slice(error.cold_blocks()),
-                Ok(_) => {}
+        for (block, first) in blocks {
+            let block = ColdBlock { segment: segment.summary().id(), block };
+            if !segment.cache.cold().is_some_and(|copies| copies.has(block))
+                && let Err(error) = self.block(segment, first, caching)
+                && !cold.is_empty()
+            {
+                cold.extend_from_slice(error.cold_blocks());
             }
         }
         if cold.is_empty() { Ok(()) } else { Err(Error::cold(cold)) }
@@ -172,7 +180,7 @@ impl Segment {
     }
 
     /// The number and the ordinals of the block with a keyless event.
-    fn event_block_of(&self, ordinal: u32) -> Result<(u32, Range<u32>)> {
+    pub(in crate::segment) fn event_block_of(&self, ordinal: u32) -> Result<(u32, Range<u32>)> {
         self.block_before(ByRecord::Events, ordinal)?.ok_or_else(|| self.no_block())
     }
 

@@ -9,6 +9,7 @@ mod cold;
 mod cold_deaths;
 mod cold_epochs;
 mod cold_full;
+mod cold_reads;
 mod cold_settings;
 mod crash;
 #[cfg(feature = "s3")]

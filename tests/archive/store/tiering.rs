@@ -36,7 +36,10 @@ struct Archived {
 }
 
 async fn archived(records: &[u64], packing: Packing) -> Archived {
-    let ledger = ledger(records);
+    archive(ledger(records), packing).await
+}
+
+async fn archive(ledger: Ledger, packing: Packing) -> Archived {
     let disk = SimIo::new(5);
     let store = simulated_directory(&disk);
     let mut objects = Vec::new();

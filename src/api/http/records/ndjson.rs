@@ -5,7 +5,7 @@
 //!
 //! Lines are written straight from the blocks that are read, and the next chunk is made while the last one is sent.
 
-use std::{io, ops::ControlFlow};
+use std::{io, ops::ControlFlow, sync::Arc};
 
 use axum::{body::Body, response::Response};
 use hyper::{
@@ -27,7 +27,7 @@ use crate::{
     },
     error::{Code, Error},
     read::{LentRecord, Record, detached},
-    runtime::memory::{Reservation, Share},
+    runtime::memory::{Budget, Reservation, Share},
     types::{Op, Seq, TimestampMs},
     wire::{NDJSON, json::write_string, time::LastIso},
 };
@@ -51,6 +51,7 @@ pub async fn reply(app: &App, cursor: Cursor, limit: u64, request: &HeaderMap) -
         text: Vec::new(),
         lines: None,
         compressor: Some(compressor),
+        budget: Arc::clone(app.memory()),
         _buffers: buffers,
     };
     // A failure of the first read still gets a status.
@@ -77,6 +78,7 @@ struct Transfer {
     lines: Option<Pieces<Lines>>,
     /// None after the last chunk.
     compressor: Option<Compressor>,
+    budget: Arc<Budget>,
     _buffers: Reservation,
 }
 
@@ -129,7 +131,8 @@ impl Transfer {
             self.compressor = Some(compressor);
             return Ok(Some((text, self)));
         }
-        let turn = on_thread(move || {
+        let budget = Arc::clone(&self.budget);
+        let turn = on_thread(&budget, move || {
             let text = match &mut self.lines {
                 Some(lines) if text.is_empty() => lines.next(TURN_BYTES, usize::MAX),
                 _ => text,

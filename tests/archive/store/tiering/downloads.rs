@@ -11,9 +11,10 @@ use scribe_ledger::archive::{
     name::Name,
     store::{Body, Object, Page, Put, Result as StoreResult, Swap, Version},
 };
+use scribe_ledger::{runtime::memory::Limit, sealed::cold::pins::PinnedBlocks, types::ColdBlock};
 use tokio::time::Instant;
 
-use super::*;
+use super::{super::ledger::ledger_with, *};
 
 impl Archived {
     /// A node that keeps no copies, whose first segment has left for a store that may fail.
@@ -270,5 +271,74 @@ fn readers_of_one_block_share_a_download_and_the_next_needs_none() {
         io.flip_bit(&cache, 100, 3).unwrap();
         assert_eq!(read(&sealed, &thaw, 2).await.unwrap(), archived.record(2));
         assert_eq!(store.asked.load(Relaxed), 2);
+    });
+}
+
+#[test]
+fn a_lost_block_names_its_positions_and_costs_no_others() {
+    sim::runtime(8).block_on(async {
+        let archived = archived(&[2_000, 10], Packing::Lz4).await;
+        let (sealed, _, thaw) = archived.without_cache().await;
+        let block_of = |seq: u64| sealed.record(Seq(seq)).unwrap_err().cold_blocks()[0];
+        let [before, lost, after] = [0, 1_000, 1_999].map(block_of);
+        let positions: Vec<_> = (0..2_000).filter(|seq| block_of(*seq) == lost).collect();
+        let place = sealed.segments()[0].open().unwrap().cold_place(lost.block).unwrap();
+        let object = Path::new("/archive").join(archived.objects[0].name().as_str());
+        archived.disk.flip_bit(&object, place.start.midpoint(place.end), 1).unwrap();
+        for _ in 0..5 {
+            let error = thaw.fetch_blocks(&[lost, after]).await.unwrap_err();
+            assert_eq!(error.damaged_segment(), Some(SegmentId(0)));
+            let named = format!("positions {} to {}", positions[0], positions[positions.len() - 1]);
+            assert!(error.message().contains(&named), "{named}: {error}");
+        }
+        let _pins = thaw.fetch_blocks(&[before, lost, after]).await.unwrap();
+        assert!([before, after].iter().all(|block| sealed.cold().held(*block).is_some()));
+    });
+}
+
+/// Each reader pins more than half of the memory, a little at a time, and the first more than all of it.
+#[test]
+fn readers_that_need_more_memory_than_there_is_wait_neither_for_themselves_nor_for_each_other() {
+    sim::runtime(9).block_on(async {
+        let archived =
+            archive(ledger_with(&[1_500, 10], |_, _| Some((b"key".into(), vec![7; 16 << 10]))), Packing::Lz4)
+                .await;
+        let sealed = open(&archived.node(1), 0).unwrap();
+        archived.evict(&sealed, 0).await.unwrap();
+        let thaw = RemoteBlocks::within(Limit(1), sealed.clone(), Ok(Spoiling::of(&archived)));
+        let segment = sealed.segments()[0].open().unwrap();
+        let blocks = (0..).take_while(|block| segment.block_bytes(*block).is_some());
+        let blocks = blocks.filter(|block| segment.cold_place(*block).is_some());
+        let blocks: Vec<_> = blocks.map(|block| ColdBlock { segment: SegmentId(0), block }).collect();
+        let bytes: u32 = blocks.iter().filter_map(|block| segment.block_bytes(block.block)).sum();
+        assert!(bytes > 20 << 20, "{bytes}");
+        let (first, second) = blocks.split_at(blocks.len() / 2);
+        let began = Instant::now();
+        join_all([&blocks[..], first, second].map(async |wanted| {
+            let mut pins = PinnedBlocks::default();
+            let is_missing = |block: &&ColdBlock| sealed.cold().held(**block).is_none();
+            while let next @ [_, ..] =
+                &wanted.iter().filter(is_missing).take(64).copied().collect::<Vec<_>>()[..]
+            {
+                thaw.fetch_more(&mut pins, next).await.unwrap();
+            }
+        }))
+        .await;
+        assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+    });
+}
+
+/// A stream of a version 1 segment that took turns with others was read with a request for each block.
+#[test]
+fn scattered_positions_of_a_walk_are_fetched_together() {
+    sim::runtime(10).block_on(async {
+        let archived = archived(&[2_000, 10], Packing::Lz4).await;
+        let (sealed, store, thaw) = archived.without_cache().await;
+        let positions = || (0..2_000).step_by(100).map(Seq);
+        let error =
+            sealed.segments()[0].open().unwrap().ahead_at(positions(), sealed.record(Seq(0)).unwrap_err());
+        let _pins = thaw.fetch_blocks(error.cold_blocks()).await.unwrap();
+        assert!(error.cold_blocks().iter().all(|block| sealed.cold().held(*block).is_some()));
+        assert!(error.cold_blocks().len() > 3 && store.asked.load(Relaxed) == 1);
     });
 }
