@@ -349,9 +349,11 @@ def object_damaged(site: Site, watch: Watch) -> None:
     watch.quiet()
     path = first_object(site)
     flip_bit(path)
+    # Or the read would be answered from memory.
+    node.restart()
     node.call("GET", "/0")
     node.call("GET", "/1")
-    # The audit finds the object in its place meanwhile.
+    # An audit, which finds the object in its place, must not clear it.
     time.sleep(5)
     watch.fires()
     flip_bit(path)
