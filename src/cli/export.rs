@@ -123,8 +123,8 @@ impl ExportArgs {
         }
     }
 
-    fn is_by_time(&self) -> bool {
-        [self.since, self.until, self.at].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
+    fn is_range_of_time(&self) -> bool {
+        [self.since, self.until].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
     }
 
     fn is_range_reversed(&self) -> bool {
@@ -144,9 +144,8 @@ pub(super) fn run<W: Write>(
     if args.is_range_reversed() {
         return Err(Failure::Usage("--since is after --until".to_owned()));
     }
-    args.at.map_or(Ok(()), Moment::refuse_future)?;
     let (client, format) = (asking.client()?, FileFormat::of(args)?);
-    let clock_warning = match args.is_by_time() {
+    let clock_warning = match args.is_range_of_time() {
         true => runtime()?.block_on(ledger_time::warn_if_off(&client, &args.filter()))?,
         false => None,
     };

@@ -7,7 +7,7 @@ use std::str::FromStr;
 
 use chrono::{DateTime, NaiveDateTime};
 
-use super::{Failure, patience::within_rate_limit};
+use super::{Failure, ledger_time::warn_if_off, patience::within_rate_limit};
 pub(super) use crate::wire::time::Iso;
 use crate::{
     client::{Client, ClientError, RecordFilter, error::BAD_ANSWER},
@@ -87,6 +87,7 @@ impl Moment {
             Self::Seq(seq) => Ok(seq),
             Self::Time(time) => {
                 let next = first_from(client, prefix, time + 1).await?;
+                warn_if_off(client, &under(prefix)).await?;
                 let last = next.0.checked_sub(1).map(Seq);
                 last.ok_or_else(|| {
                     Failure::Failed(format!("the ledger has no record from before {}", Iso(time)))
@@ -103,13 +104,21 @@ impl Moment {
     pub(super) async fn first_from(self, client: &Client, prefix: &[u8]) -> Result<Seq, Failure> {
         match self {
             Self::Seq(seq) => Ok(seq),
-            Self::Time(time) => Ok(first_from(client, prefix, time).await?),
+            Self::Time(time) => {
+                let first = first_from(client, prefix, time).await?;
+                warn_if_off(client, &under(prefix)).await?;
+                Ok(first)
+            }
         }
     }
 }
 
+fn under(prefix: &[u8]) -> RecordFilter {
+    RecordFilter { prefix: prefix.to_vec(), ..RecordFilter::default() }
+}
+
 async fn first_from(client: &Client, prefix: &[u8], time: TimestampMs) -> Result<Seq, ClientError> {
-    let filter = RecordFilter { prefix: prefix.to_vec(), ..RecordFilter::default() };
+    let filter = under(prefix);
     // An empty range, so that the server reads no records.
     let bound = Some(Bound::TimeMs(time));
     match within_rate_limit(|| client.record_range(&filter, bound, bound)).await {

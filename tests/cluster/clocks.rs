@@ -124,6 +124,7 @@ fn a_corrected_clock_is_followed_and_a_ledger_that_differs_from_it_says_so() {
     node.wait_says("ahead of the ledger's last record");
     assert!(write(&node) - right_ms >= 365 * 24 * HOUR_MS, "a restart accepts the jump");
     assert!(scribe(&node, &by_time, 0).contains("ahead of this machine's clock"));
+    assert!(scribe(&node, &format!("get key --at {}", Iso(right_ms)), 0).contains("warning: ledger time is"));
     set("+0");
     assert!(scribe(&node, &evidence, 0).contains("ahead of the server's clock"));
     fs::remove_file(home.path().join("e/clock-warning.txt")).unwrap();
