@@ -14,7 +14,10 @@ use scribe_ledger::{
     },
     error::{Code, Error, Result},
     logging::{self, LogWriter},
-    runtime::{Tasks, memory::release_under_pressure},
+    runtime::{
+        Tasks,
+        memory::{Limit, release_under_pressure},
+    },
     server,
     tls::NodeTls,
 };
@@ -80,8 +83,12 @@ fn main() -> ExitCode {
         for note in &settings.notes {
             tracing::warn!("configuration: {note}");
         }
-        release_under_pressure(allocator::release, settings.config.memory_release_mark())
-            .map_err(|error| Error::io("starting a thread", &error))?;
+        release_under_pressure(
+            allocator::release,
+            settings.config.memory_release_mark(),
+            Limit(settings.extra.memory_limit),
+        )
+        .map_err(|error| Error::io("starting a thread", &error))?;
         server::run(&env, &args, &settings, &log, log_filter)
     });
     let code = match ended {

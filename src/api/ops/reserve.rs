@@ -17,7 +17,7 @@ use crate::{
 const SENDING_BYTES: usize = 256 << 10;
 
 /// A page of up to this many records does not queue behind longer ones.
-const SHORT_PAGE_RECORDS: usize = 100;
+pub(super) const SHORT_PAGE_RECORDS: usize = 100;
 
 /// What has to be reserved for records.
 pub(crate) fn memory_of(app: &App, records: &[Record]) -> usize {

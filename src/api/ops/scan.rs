@@ -13,7 +13,10 @@ use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::{keys::check_position, reserve::reserved_page};
+use super::{
+    keys::check_position,
+    reserve::{SHORT_PAGE_RECORDS, reserved_page},
+};
 use crate::{
     access::Scope,
     api::common::{app::App, problem::Problem},
@@ -23,7 +26,7 @@ use crate::{
     types::Seq,
 };
 
-/// After this time a page asks the archive for no more, and ends early.
+/// After this time a long page asks the archive for no more, and ends early.
 const FILL_TIME_MAX: Duration = Duration::from_secs(5);
 
 const CURSOR_VERSION: u8 = 1;
@@ -62,12 +65,15 @@ pub(super) async fn fill_page(app: &Arc<App>, scope: &Scope, mut scan: Scan) -> 
     let began = Instant::now();
     let mut page = read_part(app, scope, &scan).await?;
     let (limit, bytes_max) = (scan.limit, scan.bytes_max);
-    while page.ends_before_cold && began.elapsed() < FILL_TIME_MAX {
+    while page.ends_before_cold && (limit <= SHORT_PAGE_RECORDS || began.elapsed() < FILL_TIME_MAX) {
         let bytes: usize = page.records.iter().map(|record| record.key.len() + record.value.len()).sum();
         (scan.after, scan.position) = (page.next.clone(), Some(page.position));
         (scan.limit, scan.bytes_max) = (limit - page.records.len(), bytes_max - bytes);
-        // The request for the next page meets the same failure, and reports it.
-        let Ok(mut part) = read_part(app, scope, &scan).await else { break };
+        let mut part = match read_part(app, scope, &scan).await {
+            // Sending what there is frees memory.
+            Err(error) if error.code() == Code::Overloaded => break,
+            part => part?,
+        };
         page.records.append(&mut part.records);
         page = Page { records: page.records, ..part };
     }

@@ -6,6 +6,9 @@
 //!
 //! Large writes leave as much behind: 300 MiB with 60,000 events a request. So freed memory is also returned whenever the
 //! process grows above a mark.
+//!
+//! Under a small memory limit the process takes no huge pages at all. Every thread touches some: under 64 senders and 64
+//! readers they took 720 MiB where small pages took 478.
 
 use std::{
     fs, io,
@@ -17,7 +20,11 @@ use std::{
     time::Duration,
 };
 
+use super::Limit;
 use crate::runtime::rest;
+
+/// The lowest memory limit under which the process takes huge pages.
+const HUGE_PAGES_LIMIT_MIN: u64 = 2 << 30;
 
 const RELEASE_EVERY: Duration = Duration::from_millis(10);
 
@@ -54,7 +61,10 @@ pub(super) fn note_pressure() {
 ///
 /// # Errors
 /// When the system has no thread left.
-pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> {
+pub fn release_under_pressure(release: fn(), mark_bytes: u64, limit: Limit) -> io::Result<()> {
+    if (1..HUGE_PAGES_LIMIT_MIN).contains(&limit.0) {
+        allow_huge_pages(false);
+    }
     let releaser = thread::Builder::new().name("heap".into()).spawn(move || {
         loop {
             release_above(mark_bytes, release);

@@ -82,8 +82,7 @@ impl PinnedBlock {
     /// Whether a read finds the block without this pin, in a disk cache that is no smaller than the memory for pins.
     #[must_use]
     pub fn is_on_disk(&self) -> bool {
-        let kept = self.cache.kept.lock();
-        kept.ring.bytes_max >= super::pins::MEMORY_BYTES_MAX as u64 && kept.ring.place(self.block).is_some()
+        self.cache.is_large() && self.cache.has(self.block)
     }
 }
 
@@ -140,7 +139,12 @@ impl ColdCache {
         remove(&*self.io, &self.path)
     }
 
-    /// Reserves room for a copy, before it is fetched; none where there is none.
+    /// Whether copies outlast the read that fetched them: the file is no smaller than the memory for pins can be.
+    pub(super) fn is_large(&self) -> bool {
+        self.kept.lock().ring.bytes_max >= super::pins::MEMORY_BYTES_MAX as u64
+    }
+
+    /// Reserves room for a copy; none where there is none.
     pub fn reserve(&self, block: ColdBlock, bytes: u32) -> Option<Reservation> {
         let mut kept = self.kept.lock();
         let room = kept.ring.reserve(block, bytes)?;

@@ -444,7 +444,24 @@ impl Inner {
             run.segment.decode_fetched(block.block, part)
         };
         let checked = |block| decode(block).map_err(|what| Error::new(Code::Corrupt, what));
-        Ok(without_blocking_others(stored.len(), || run.blocks.iter().map(checked).collect()))
+        Ok(without_blocking_others(stored.len(), || {
+            self.keep_gaps(run, decode);
+            run.blocks.iter().map(checked).collect()
+        }))
+    }
+
+    /// Keeps the blocks that came along between the wanted ones. A scan of scattered keys would download them many times.
+    fn keep_gaps(&self, run: &Run, decode: impl Fn(&ColdBlock) -> Result<Bytes, &'static str>) {
+        let cache = self.sealed.cold();
+        let gaps =
+            run.blocks.windows(2).filter(|_| cache.is_large()).flat_map(|pair| {
+                (pair[0].block + 1..pair[1].block).map(|block| ColdBlock { block, ..pair[0] })
+            });
+        for block in gaps.filter(|block| !cache.has(*block)) {
+            if let Ok(bytes) = decode(&block) {
+                cache.reserve(block, bytes.len() as u32).inspect(|room| cache.keep(room, &bytes));
+            }
+        }
     }
 
     /// What a reader is told who needs a lost block.

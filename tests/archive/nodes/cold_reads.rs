@@ -57,13 +57,13 @@ fn a_page_of_scattered_keys_needs_more_blocks_than_fit_into_memory() {
                 .is(200);
         }
     });
-    let (mut cursor, mut values) = (Some(String::new()), Vec::new());
+    let (mut cursor, mut keys) = (Some(String::new()), Vec::new());
     while let Some(next) = cursor {
         let page = node.get(&format!("/api/v1/kv?prefix=key-&limit=10000&cursor={next}")).is(200).json();
-        values.extend(page["items"].as_array().unwrap().iter().map(|item| item["value"].clone()));
+        keys.extend(page["items"].as_array().unwrap().iter().map(|item| item["key"].clone()));
         cursor = page["next_cursor"].as_str().map(str::to_owned);
     }
-    assert!(values.into_iter().eq((0..KEYS).map(|n| n.to_string())));
+    assert!(keys.into_iter().eq((0..KEYS).map(|n| format!("key-{n:04}"))));
     assert!(downloads(&node) < 100.0, "{}", downloads(&node));
     // A history is read whole, so this one takes all of the memory.
     let history = node.get("/api/v1/kv/other/history?limit=500").is(200).json();

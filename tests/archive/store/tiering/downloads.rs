@@ -328,11 +328,27 @@ fn readers_that_need_more_memory_than_there_is_wait_neither_for_themselves_nor_f
     });
 }
 
+#[test]
+fn blocks_between_the_wanted_ones_are_not_downloaded_again() {
+    sim::runtime(11).block_on(async {
+        let archived =
+            archive(ledger_with(&[300, 10], |_, _| Some((b"key".into(), vec![7; 900]))), Packing::Lz4).await;
+        let sealed = open(&archived.node(1), 1 << 30).unwrap();
+        archived.evict(&sealed, 0).await.unwrap();
+        let thaw = RemoteBlocks::new(sealed.clone(), Ok(archived.store.clone()));
+        let ends = [0, 299].map(|seq| sealed.record(Seq(seq)).unwrap_err().cold_blocks()[0]);
+        thaw.fetch_blocks(&ends).await.unwrap();
+        assert_eq!(sealed.record(Seq(150)).unwrap(), Some(archived.record(150)));
+    });
+}
+
 /// A stream of a version 1 segment that took turns with others was read with a request for each block.
 #[test]
 fn scattered_positions_of_a_walk_are_fetched_together() {
     sim::runtime(10).block_on(async {
-        let archived = archived(&[2_000, 10], Packing::Lz4).await;
+        let archived =
+            archive(ledger_with(&[2_000, 10], |_, _| Some((b"key".into(), vec![7; 900]))), Packing::Lz4)
+                .await;
         let (sealed, store, thaw) = archived.without_cache().await;
         let positions = || (0..2_000).step_by(100).map(Seq);
         let error =
