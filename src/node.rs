@@ -26,7 +26,7 @@ mod writes;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 pub use self::{
-    backup::{BackedUp, Backup, FromObject, backup, records_known},
+    backup::{BackedUp, Backup, FromObject, RemainsOf, backup, backup_remains, records_known},
     claim::{ExistingLedger, abandon, claim, claim_to_join, inspect},
     info::{ArchiveLag, NodeInfo, Unarchived},
     key_store::{KeySpec, KeyStore, NewKey},

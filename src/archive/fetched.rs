@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tempfile::SpooledTempFile;
 
 use super::{
+    name::Name,
     object::{ADVICE, ObjectRef, not_itself, pieces, read_twice},
     store::{Store, Trouble},
 };
@@ -53,9 +54,27 @@ async fn fetch_once(store: &dyn Store, object: &ObjectRef) -> Result<Arc<dyn Fil
     if size != object.bytes {
         return Err(not_itself(store, &name));
     }
+    let (file, hash) = download(store, &name, object.bytes).await?;
+    if hash == object.hash { Ok(file) } else { Err(not_itself(store, &name)) }
+}
+
+/// Fetches what there is of a damaged object, unchecked; none if it is gone.
+///
+/// # Errors
+/// As the store's; [`Code::Io`] when there is no room for it.
+pub async fn fetch_remains(store: &dyn Store, object: &ObjectRef) -> Result<Option<Arc<dyn File>>> {
+    let name = object.name();
+    match store.head(&name).await {
+        Err(error) if error.trouble() == Trouble::NotFound => Ok(None),
+        size => Ok(Some(download(store, &name, size?.min(object.bytes)).await?.0)),
+    }
+}
+
+/// The first `bytes` of an object, and their BLAKE3.
+async fn download(store: &dyn Store, name: &Name, bytes: u64) -> Result<(Arc<dyn File>, [u8; 32])> {
     let mut spool = SpooledTempFile::new(MEMORY_BYTES_MAX);
     let mut hasher = blake3::Hasher::new();
-    let mut pieces = pin!(pieces(store, &name, object.bytes));
+    let mut pieces = pin!(pieces(store, name, bytes));
     while let Some(piece) = pieces.next().await {
         let piece = piece?;
         let kept = without_blocking_others(piece.len(), || {
@@ -64,10 +83,18 @@ async fn fetch_once(store: &dyn Store, object: &ObjectRef) -> Result<Arc<dyn Fil
         });
         kept.map_err(|error| Error::io(format!("keeping {name} for a while"), &error))?;
     }
-    if *hasher.finalize().as_bytes() != object.hash {
-        return Err(not_itself(store, &name));
-    }
-    Ok(Arc::new(Fetched { bytes: object.bytes, spool: Mutex::new(spool) }))
+    Ok((Arc::new(Fetched { bytes, spool: Mutex::new(spool) }), *hasher.finalize().as_bytes()))
+}
+
+/// What `write` writes, kept like an object that was fetched.
+///
+/// # Errors
+/// Those of `write`; [`Code::Io`].
+pub fn spool(write: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<Arc<dyn File>> {
+    let mut spool = SpooledTempFile::new(MEMORY_BYTES_MAX);
+    write(&mut spool)?;
+    let bytes = spool.stream_position().map_err(|error| Error::io("measuring a temporary file", &error))?;
+    Ok(Arc::new(Fetched { bytes, spool: Mutex::new(spool) }))
 }
 
 impl File for Fetched {

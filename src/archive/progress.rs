@@ -260,7 +260,7 @@ impl Progress {
         }
     }
 
-    /// What is wrong with the newest checkpoint, if anything is: told while nothing worse is.
+    /// What the audit finds wrong, if anything is: told while nothing worse is.
     pub fn note_wrong(&self, error: Option<&Error>) {
         self.now.lock().wrong = error.map(|error| (Failure::of(error), error.message().to_owned()));
     }

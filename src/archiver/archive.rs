@@ -378,20 +378,16 @@ impl Archive {
     async fn look_for(&mut self) -> Result<()> {
         let ArchiveDeps { store, executor, progress, .. } = &self.deps;
         let objects = self.audit.next();
-        match executor.run(find_lost(store.clone(), self.store, objects.clone())).await {
-            Ok(lost) => {
-                lost.iter().for_each(|object| progress.suspect(object.segment));
-                Ok(())
-            }
-            Err(error) => {
-                self.audit.postpone(objects, self.options.retry_max);
-                if Failure::of(&error) != Failure::Away {
-                    // Another store may be in the archive's place.
-                    self.look().await?;
-                }
-                if self.store.is_some() { Err(error) } else { Ok(()) }
-            }
+        let lost = executor.run(find_lost(store.clone(), self.store, objects.clone())).await;
+        lost.iter().flatten().for_each(|object| progress.suspect(object.segment));
+        if lost.is_err() {
+            self.audit.postpone(objects, self.options.retry_max);
+            // The store may be away, or another one in its place.
+            self.look().await?;
         }
+        self.audit.note_look(lost.err().filter(|_| self.store.is_some()), self.deps.store.place());
+        self.deps.progress.note_wrong(self.audit.wrong());
+        Ok(())
     }
 
     /// Proposes an entry and waits until it is known what became of it; if nothing did, the next look shows it.
@@ -408,7 +404,7 @@ impl Archive {
         let segments = self.deps.state.sealed().segments();
         let at = |id: u64| usize::try_from(id).ok().and_then(|at| segments.get(at));
         let Some(segment) = at(id.0).map(|segment| segment.open()).transpose()? else { return Ok(()) };
-        let before = id.0.checked_sub(1).and_then(at).map_or([0; 32], |before| before.summary().digest);
+        let before = id.0.checked_sub(1).and_then(at).cloned();
         let bytes = segment.summary().file_bytes;
         let _stay = self.deps.gauge.enter(1, bytes);
         let add = add(

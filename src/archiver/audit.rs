@@ -24,6 +24,8 @@ pub(super) struct Audit {
     /// When the next ones may be looked for; none for at once.
     not_before: Option<Instant>,
     wrong_checkpoint: Option<Error>,
+    /// Why objects could not be looked for, until all have been.
+    failed: Option<Error>,
 }
 
 impl Audit {
@@ -50,6 +52,20 @@ impl Audit {
         self.not_before = Some(Instant::now() + retry);
     }
 
+    /// Records why objects cannot be looked for although the store answers; none after a look that worked.
+    pub(super) fn note_look(&mut self, failed: Option<Error>, archive: &str) {
+        match failed {
+            None if self.waiting.is_empty() => self.failed = None,
+            None => {}
+            Some(error) => {
+                if self.failed.is_none() {
+                    tracing::warn!(archive, %error, "objects of the archive cannot be looked for now: it is tried again");
+                }
+                self.failed = Some(error);
+            }
+        }
+    }
+
     /// What is wrong with the newest checkpoint; nothing where it is there.
     pub(super) fn note_checkpoint(&mut self, wrong: Option<Error>, archive: &str) {
         let before = mem::replace(&mut self.wrong_checkpoint, wrong);
@@ -63,9 +79,9 @@ impl Audit {
         }
     }
 
-    /// What is wrong with the newest checkpoint.
-    pub(super) const fn wrong(&self) -> Option<&Error> {
-        self.wrong_checkpoint.as_ref()
+    /// What an operator has to put right, before what may pass.
+    pub(super) fn wrong(&self) -> Option<&Error> {
+        self.wrong_checkpoint.as_ref().or(self.failed.as_ref())
     }
 }
 

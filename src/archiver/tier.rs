@@ -202,7 +202,9 @@ impl Tier {
                 local_bytes: segment.local_bytes(),
                 is_stub: segment.stub().is_some(),
                 last_timestamp_ms: summary.last_timestamp_ms,
-                may_go: summary.records() > 0 && !self.left.contains(&summary.id()),
+                may_go: summary.records() > 0
+                    && !segment.flags().is_salvaged
+                    && !self.left.contains(&summary.id()),
             }
         };
         let (mut rows, mut options) = (Vec::new(), self.options);

@@ -18,7 +18,7 @@ use crate::{
     env::{Io, Rng},
     error::{Code, Error, Result},
     runtime::memory,
-    sealed::Segments,
+    sealed::{ListedSegment, Segments},
     segment::{Packing, Segment},
     types::{SegmentId, Seq},
 };
@@ -132,12 +132,12 @@ pub(super) async fn read(
     if !target.claim().await? {
         return Ok(None);
     }
-    let own = |id: SegmentId| {
-        let summary = segments.get(usize::try_from(id.0).ok()?)?.summary();
-        Some((summary.digest, summary.end_seq))
-    };
+    let here = |id: SegmentId| segments.get(usize::try_from(id.0).ok()?);
+    let own = |id| Some((here(id)?.original_digest().ok()?, here(id)?.summary().end_seq));
+    let has_file =
+        |id| here(id).is_some_and(|segment| segment.stub().is_none() && !segment.flags().is_salvaged);
     let (carried, forks) = match tip.next {
-        SegmentId(0) => manifest.carry_over(own).await?,
+        SegmentId(0) => manifest.carry_over_for(own, has_file).await?,
         _ => (0, Vec::new()),
     };
     let (archive, epoch) = (target.store.place(), target.claim.epoch.0);
@@ -146,8 +146,8 @@ pub(super) async fn read(
     let (tip, gap) = manifest
         .follow_to_gap(tip, |entry| {
             let id = entry.object.segment;
-            match own(id) {
-                Some((digest, _)) if digest != entry.digest => Err(other_ledger(id)),
+            match here(id) {
+                Some(segment) if !segment.is_known_as(&entry.digest) => Err(other_ledger(id)),
                 _ => {
                     objects.push(entry.object);
                     Ok(())
@@ -233,14 +233,14 @@ fn other_ledger(id: SegmentId) -> Error {
     Error::new(Code::Corrupt, what)
 }
 
-/// Archives a segment, whose predecessor has this digest. One whose file has left is in the store already: it has lost its
+/// Archives a segment, which follows `before`. One whose file has left is in the store already: it has lost its
 /// entry, and gets it again.
 pub(super) async fn add(
     target: Target,
     manifest: Manifest,
     mut tip: Tip,
     segment: Arc<Segment>,
-    before: [u8; 32],
+    before: Option<Arc<ListedSegment>>,
     checkpoints: Vec<Bytes>,
     staging: Staging,
 ) -> Result<Added> {
@@ -250,7 +250,7 @@ pub(super) async fn add(
         return Ok(Added::OtherStore);
     }
     // What a leader before has archived may have been sealed here since it was read.
-    if tip.digest != before {
+    if !before.map_or(tip.digest == [0; 32], |before| before.is_known_as(&tip.digest)) {
         return Err(other_ledger(SegmentId(id.0.saturating_sub(1))));
     }
     let mut is_new = false;

@@ -16,18 +16,19 @@ use clap::Args;
 use serde_json::json;
 
 use super::{
-    Asking, Failure, place,
+    Asking, Failure, lost, place,
     print::{Format, Printer},
     runtime_beside,
     verify::failure,
 };
 use crate::{
-    archive::{Cold, ObjectRef},
+    archive::{Cold, ObjectRef, fetched, layout},
     data_dir::files::ARCHIVE_DIR,
     env::{File, real::real_env},
     error::{Code, Error},
     node,
     proof::key::VerifierKey,
+    segment::Loss,
     types::Seq,
 };
 
@@ -48,6 +49,9 @@ pub(super) struct BackupArgs {
     /// Do not seal first; the backup omits unsealed writes, up to storage.segment_age_max old.
     #[arg(long, conflicts_with = "data_dir")]
     no_seal: bool,
+    /// Go on without the records that are damaged or missing, name their positions, and exit with 3.
+    #[arg(long)]
+    skip_damaged: bool,
     /// Trusted verifier key, name+id+base64; repeatable. Defaults to the keys recorded in the ledger.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
@@ -58,13 +62,13 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    let server::Copied { done, covered, lacks } = match &args.data_dir {
+    let server::Copied { done, covered, lacks, losses } = match &args.data_dir {
         Some(dir) if !dir.is_dir() => {
             return Err(Failure::Usage(format!("{} is not a directory", dir.display())));
         }
         Some(dir) => {
-            let done = beside(dir, args, asking.timeout)?;
-            server::Copied { done, covered: None, lacks: nothing_of(dir, &done) }
+            let (done, losses) = beside(dir, args, asking.timeout)?;
+            server::Copied { done, covered: None, lacks: nothing_of(dir, &done), losses }
         }
         None => super::runtime()?.block_on(server::copy(&asking.client()?, args))?,
     };
@@ -88,14 +92,16 @@ pub(super) fn run<W: Write>(
                 "{to} has {end_seq} records in {segments} segments; {copied} of them are new, {copied_bytes} bytes\n  \
                  {covered}\n  \
                  prove it good: scribe verify {to}\n  \
-                 not copied: {unsealed}the signing key\n"
+                 not copied: {unsealed}the signing key\n{}",
+                lost::to_text(&losses)
             ))
         }
         Format::Json => printer.document(&json!({
             "backed_up": true, "records": end_seq.0, "segments": segments, "copied": copied,
-            "copied_bytes": copied_bytes, "checkpoint": covered, "lacks": lacks
+            "copied_bytes": copied_bytes, "checkpoint": covered, "lacks": lacks, "lost": lost::to_json(&losses)
         })),
     }?;
+    lost::check("the copy", &losses)?;
     match lacks {
         None => Ok(()),
         Some(why) => Err(Failure::Doubted(format!(
@@ -119,7 +125,7 @@ fn nothing_of(dir: &Path, done: &node::BackedUp) -> Option<String> {
 }
 
 /// Copies a directory, and from its archive what has left it.
-fn beside(dir: &Path, args: &BackupArgs, timeout: Duration) -> Result<node::BackedUp, Failure> {
+fn beside(dir: &Path, args: &BackupArgs, timeout: Duration) -> Result<(node::BackedUp, Vec<Loss>), Failure> {
     let io = real_env().io;
     let within = dir.join(ARCHIVE_DIR);
     let store = match &args.archive {
@@ -127,12 +133,28 @@ fn beside(dir: &Path, args: &BackupArgs, timeout: Duration) -> Result<node::Back
         None if within.is_dir() => Some(place::open(&within.to_string_lossy(), &args.config, timeout)?),
         None => None,
     };
-    let Some(store) = store else { return node::backup(&io, dir, &args.to, None).map_err(failed) };
     let runtime = runtime_beside()?;
-    let from_object = |object: &ObjectRef, digest: &[u8; 32], file: Arc<dyn File>| {
-        runtime.block_on(async { Cold::open(store.clone(), object, digest).await?.rebuild(file).await })
+    let from_object = store.as_ref().map(|store| {
+        |object: &ObjectRef, digest: &[u8; 32], file: Arc<dyn File>| {
+            runtime.block_on(async { Cold::open(store.clone(), object, digest).await?.rebuild(file).await })
+        }
+    });
+    let remains_of = |object: &ObjectRef| {
+        let Some(store) = &store else { return Ok(None) };
+        runtime.block_on(async {
+            // A place that is no archive lacks every object, and has lost none.
+            store.head(&layout::marker()).await?;
+            fetched::fetch_remains(&**store, object).await
+        })
     };
-    node::backup(&io, dir, &args.to, Some(&from_object)).map_err(failed)
+    let from_object = from_object.as_ref().map(|from_object| from_object as node::FromObject<'_>);
+    let remains_of = args.skip_damaged.then_some(&remains_of as node::RemainsOf<'_>);
+    node::backup_remains(&io, dir, &args.to, from_object, remains_of).map_err(|error| match error.code() {
+        Code::Corrupt | Code::NotFound if !args.skip_damaged => {
+            Failure::Failed(format!("{error}; {}", lost::ADVICE))
+        }
+        _ => failed(error),
+    })
 }
 
 /// Why a copy was not made; what has been copied stays, and the next run goes on with it.

@@ -17,6 +17,7 @@ mod import_etcd;
 pub mod input;
 mod lag;
 mod ledger_time;
+mod lost;
 mod manual;
 mod member;
 mod moment;

@@ -13,7 +13,7 @@ use serde_json::json;
 use tokio::runtime::Runtime;
 
 use super::{
-    Failure, bar, place,
+    Failure, bar, lost, place,
     print::{Format, Printer, Terms, left_behind_json},
     runtime_beside,
     verify::{cannot_tell, failure, keys_named_by, note, notes_within},
@@ -26,7 +26,7 @@ use crate::{
     error::{Code, Error},
     node::{Origin, Restore, Restored},
     proof::key::{VerifierKey, check_key_name},
-    segment::parse_name,
+    segment::{Loss, parse_name},
     transfer::{from_archive, room::KeyedShare},
     types::NodeId,
     verify::{Archived, Plan, Progress, Report},
@@ -35,6 +35,8 @@ use crate::{
 
 /// A ledger that was written to within this time may be alive.
 const LATELY_MS: u64 = 10 * 60 * 1_000;
+
+const KEYED_LOSS: &str = "Keyed records may be among the lost ones, so a key may show an older value";
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -60,6 +62,9 @@ pub(super) struct RestoreArgs {
     /// Revoke the API keys that are records of the ledger, as for a test copy. Without it they go on working.
     #[arg(long)]
     revoke_access: bool,
+    /// Go on without the records that are damaged or missing, name their positions, and exit with 3.
+    #[arg(long)]
+    skip_damaged: bool,
     /// Keep at most this much of an archive's segments on the disk, such as 100GiB: older ones become stubs, whose records
     /// are read from that archive. 0 keeps all. Defaults to storage.tiering.local_bytes_max.
     #[arg(long, value_name = "SIZE", value_parser = size)]
@@ -76,6 +81,7 @@ struct Done {
     named: Vec<VerifierKey>,
     /// How many segments are stubs.
     stubs: usize,
+    losses: Vec<Loss>,
 }
 
 pub(super) fn run<W: Write>(
@@ -84,7 +90,7 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
-    let Done { restored, report, named, stubs } = match is_copy(Path::new(&args.from)) {
+    let Done { restored, report, named, stubs, losses } = match is_copy(Path::new(&args.from)) {
         true => from_copy(args, &ledger)?,
         false => from_archive(args, &ledger, timeout)?,
     };
@@ -92,7 +98,7 @@ pub(super) fn run<W: Write>(
     let (dir, id, cluster, epoch) =
         (args.data_dir.display().to_string(), identity.node_id, &identity.cluster_id, link.epoch);
     match printer.format() {
-        Format::Json => Ok(printer.document(&json!({
+        Format::Json => printer.document(&json!({
             "restored": true,
             "records": report.records.0,
             "segments": report.segments,
@@ -108,14 +114,24 @@ pub(super) fn run<W: Write>(
             "last_timestamp_ms": report.last_timestamp_ms,
             "open_end": report.open_end,
             "left_behind": left_behind_json(&report),
-        }))?),
+            "lost": lost::to_json(&losses),
+        }))?,
         Format::Table => {
             let is_held = report.epoch.is_none() && !report.checkpoints.is_empty();
-            printer.report(
-                &report,
-                &Terms { named: &named, is_held, doubt: None, archive: None, heads: None },
-            )?;
+            if losses.is_empty() {
+                printer.report(
+                    &report,
+                    &Terms { named: &named, is_held, doubt: None, archive: None, heads: None },
+                )?;
+            } else {
+                let (segments, lost) = (report.segments, lost::to_text(&losses));
+                printer.text(&format!("{segments} segments are verified, but for these:\n{lost}"))?;
+            }
+            if losses.iter().any(|loss| !loss.keyed.is_empty()) {
+                printer.text(&format!("  {KEYED_LOSS}; all API keys in the ledger are revoked\n"))?;
+            }
             let proven = match report.checkpoints.iter().max_by_key(|note| note.size) {
+                _ if !losses.is_empty() => "not complete".to_owned(),
                 Some(note) => format!("proven up to record {} by a checkpoint of {}", note.size, note.origin),
                 None => "proven by its roots alone: no checkpoint covers it".to_owned(),
             };
@@ -131,7 +147,7 @@ pub(super) fn run<W: Write>(
                     args.from
                 ))?;
             }
-            Ok(printer.text(&format!(
+            printer.text(&format!(
                 "restored into {dir}: {proven}\n  \
                  it is node {id} of the new cluster {cluster}, in epoch {epoch}; record {} links it to {}\n  \
                  it signs with {key}\n  \
@@ -139,8 +155,36 @@ pub(super) fn run<W: Write>(
                 link.size,
                 link.origin,
                 args.config.flag().map_or_else(String::new, |path| format!("--config {} ", path.display())),
-            ))?)
+            ))?;
         }
+    }
+    lost::check("the restored ledger", &losses)
+}
+
+/// Refuses to end a restore with a loss that the command line has not accepted.
+fn accept(args: &RestoreArgs, losses: &[Loss]) -> Result<(), Failure> {
+    let named = || losses.iter().map(Loss::to_string).collect::<Vec<_>>().join("; ");
+    if !losses.is_empty() && !args.skip_damaged {
+        return Err(Failure::Failed(format!("{}; {}", named(), lost::ADVICE)));
+    }
+    if losses.iter().any(|loss| !loss.keyed.is_empty()) && !args.revoke_access {
+        return Err(Failure::Undecided(format!(
+            "the restore has not ended: {}. {KEYED_LOSS}, and a revoked API key may work again: run the same command with \
+             --revoke-access, and it goes on where it was",
+            named()
+        )));
+    }
+    Ok(())
+}
+
+/// As [`failed`], with the way past damage.
+fn damaged(args: &RestoreArgs, error: Error) -> Failure {
+    let is_of_segment = error.message().contains(".seg");
+    match error.code() {
+        Code::Corrupt | Code::NotFound if is_of_segment && !args.skip_damaged => {
+            Failure::Failed(format!("{error}; {}", lost::ADVICE))
+        }
+        _ => failed(error),
     }
 }
 
@@ -163,7 +207,11 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
     let (store, runtime, env) =
         (place::open(&args.from, &args.config, timeout)?, runtime_beside()?, real_env());
     let epoch = args.epoch.map(Epoch);
-    let archived = runtime.block_on(Archived::open_epoch(store.clone(), epoch)).map_err(failure)?;
+    let archived = runtime.block_on(Archived::open_with(store.clone(), epoch, args.skip_damaged));
+    let archived = archived.map_err(|error| match error.code() {
+        Code::Corrupt | Code::NotFound => damaged(args, error),
+        _ => failure(error),
+    })?;
     let named = if args.key.is_empty() { keys_named_by(archived.boundary()) } else { Vec::new() };
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let notes = notes_within(&runtime, &archived, keys)?;
@@ -174,11 +222,13 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
     let restore = begin(&env, args, origin)?;
     let share = runtime.block_on(from_archive::sample(&store, archived.entries()));
     plan_room(&restore, &archived, share, args.local_bytes_max.unwrap_or(tiering.local_bytes_max), &tiering)?;
-    let check =
-        |threads, progress: &Progress| archived.verify(runtime.handle(), &notes, threads, progress, &restore);
-    let report = bar::beside(archived.records(), check).map_err(failed)?;
+    let check = |threads, progress: &Progress| {
+        archived.verify_remains(runtime.handle(), &notes, threads, progress, &restore)
+    };
+    let (report, losses) = bar::beside(archived.records(), check).map_err(|error| damaged(args, error))?;
+    accept(args, &losses)?;
     let stubs = restore.stubs().map_err(failed)?;
-    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs })
+    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs, losses })
 }
 
 /// Says how much disk the segments need, and refuses a disk that has less.
@@ -217,15 +267,17 @@ fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure>
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let checkpoint = copy.checkpoint().filter(|_| !keys.is_empty());
     let notes: Vec<_> = checkpoint.map(|path| note(path, keys)).transpose()?.into_iter().collect();
-    let restore = begin(&env, args, origin)?;
-    restore.copy(&copy).map_err(failed)?;
+    accept(args, copy.losses())?;
+    let restore = begin(&env, args, origin)?.skipping_damage(args.skip_damaged);
+    restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
-    let check = |threads, progress: &Progress| there.verify(&notes, threads, progress);
-    let report = bar::beside(there.records(), check).map_err(failed)?;
+    let check = |threads, progress: &Progress| there.verify_remains(&notes, threads, progress);
+    let (report, losses) = bar::beside(there.records(), check).map_err(failed)?;
+    accept(args, &losses)?;
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));
     }
-    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs: 0 })
+    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs: 0, losses })
 }
 
 fn begin(env: &Env, args: &RestoreArgs, origin: Origin) -> Result<Restore, Failure> {

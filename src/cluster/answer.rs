@@ -15,8 +15,8 @@ use super::{
     cosigner::Cosigner,
     leases::LeaseKeeper,
     message::{
-        LISTED_MAX, Listed, Question, TimeToLive, encode_enrolled, encode_fingerprints, encode_list,
-        encode_part, encode_renewed,
+        LISTED_MAX, Listed, PART_BYTES_MAX, Question, TimeToLive, encode_enrolled, encode_fingerprints,
+        encode_list, encode_part, encode_renewed,
     },
     vitals::Vitals,
 };
@@ -25,13 +25,16 @@ use crate::{
     error::{Code, Error, Result},
     runtime::without_blocking_others,
     sealed::Sealed,
-    segment::file_name,
+    segment::{file_name, stub_name},
     trace::Timeline,
     types::{NodeId, SegmentId},
 };
 
 /// Read from the disk at once: a commit queues behind it.
 const READ_BYTES: usize = 128 << 10;
+
+/// Bytes of a stub in one answer.
+const STUB_PART_BYTES: u64 = 1 << 20;
 
 /// Says how this member is.
 pub type VitalsSource = dyn Fn() -> Vitals + Send + Sync;
@@ -81,6 +84,18 @@ impl Here {
                     without_blocking_others(bytes as usize, || part(sealed, id, offset, bytes))
                 };
                 self.read(read).await
+            }
+            question @ Question::Stub(id, offset) => {
+                let read = |sealed: &Sealed| {
+                    without_blocking_others(STUB_PART_BYTES as usize, || stub(sealed, id, offset))
+                };
+                self.read(|sealed| Ok(question.answer_with(&read(sealed)?))).await
+            }
+            question @ Question::AccessRecords(id) => {
+                self.read(|sealed| {
+                    Ok(question.answer_with(&sealed.access_records_of(id, PART_BYTES_MAX as usize)))
+                })
+                .await
             }
             Question::Lease { id, renews } => {
                 self.leases.upgrade().ok_or_else(stopping)?.answer(id, renews).await.map(TimeToLive::encode)
@@ -146,4 +161,14 @@ fn part(sealed: &Sealed, id: SegmentId, offset: u64, bytes: u32) -> Result<Bytes
         })
     });
     part.map_err(|error| Error::io(format!("reading {}", path.display()), &error))
+}
+
+fn stub(sealed: &Sealed, id: SegmentId, offset: u64) -> Result<Vec<u8>> {
+    let path = sealed.dir().join(stub_name(id));
+    let read = || {
+        let file = sealed.io().open(&path, OpenMode::Read)?;
+        let mut part = vec![0; file.len()?.saturating_sub(offset).min(STUB_PART_BYTES) as usize];
+        if part.is_empty() { Ok(part) } else { file.read_at(&mut part, offset).map(|()| part) }
+    };
+    read().map_err(|error| Error::io(format!("reading {}", path.display()), &error))
 }

@@ -10,6 +10,8 @@
 //! timings 7 | one each: seq u64                         when did you work on these records? answered in JSON, see `timings`
 //! lease   8 | id i64 | renew: 1 or 0                    how long does this lease last? From feature level 5 on
 //! renew   9 | one each: id i64                          renew these leases. From feature level 6 on
+//! stub   10 | number u64 | offset u64                   this segment's stub from here on? Older members refuse
+//! access 11 | number u64                                your copies of this segment's API keys? Older members refuse
 //!
 //! listed  1 | one each: file bytes u64 | digest 32 B    numbers follow each other from the first
 //! bytes   2 | the bytes
@@ -20,6 +22,8 @@
 //! enrol   6 | 1 or 0                                    it is in the log; it is not
 //! lease   8 | granted seconds u64 | seconds left u64    or 8 alone: there is no such lease
 //! renew   9 | one each: seconds left u64                0 where there is no such lease
+//! stub   10 | the next bytes                            none at its end
+//! access 11 | lines, as in `cold.access`
 //! ```
 //!
 //! All numbers are little-endian. All but lists and parts are asked for in ledgers of feature level 2. Nothing here
@@ -56,6 +60,8 @@ const ENROL: u8 = 6;
 const TIMINGS: u8 = 7;
 const LEASE: u8 = 8;
 const RENEW: u8 = 9;
+const STUB: u8 = 10;
+const ACCESS: u8 = 11;
 
 const SIGNED: u8 = 1;
 const BEHIND: u8 = 2;
@@ -113,6 +119,28 @@ pub enum Question {
     },
     /// Renew these leases, if you lead.
     Renew(Vec<i64>),
+    /// What does the stub of a segment have from this offset on?
+    Stub(SegmentId, u64),
+    /// Which records of API keys are in this cold segment?
+    AccessRecords(SegmentId),
+}
+
+impl Question {
+    /// The answer to [`Question::Stub`] or [`Question::AccessRecords`] that carries these bytes.
+    pub(super) fn answer_with(&self, bytes: &[u8]) -> Bytes {
+        [&self.encode()[..1], bytes].concat().into()
+    }
+
+    /// The bytes that the answer to [`Question::Stub`] or [`Question::AccessRecords`] carries.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`] for the answer to another question.
+    pub fn bytes_of(&self, answer: &Bytes) -> Result<Bytes> {
+        match answer.first() == self.encode().first() {
+            true => Ok(answer.slice(1..)),
+            false => Err(malformed("a stub was asked for")),
+        }
+    }
 }
 
 /// The answer to [`Question::Renew`].
@@ -200,6 +228,14 @@ impl Question {
                 out.extend_from_slice(&from.0.to_le_bytes());
             }
             Self::Vitals => out.push(VITALS),
+            Self::Stub(id, offset) => {
+                out.push(STUB);
+                out.extend([id.0, *offset].into_iter().flat_map(u64::to_le_bytes));
+            }
+            Self::AccessRecords(id) => {
+                out.push(ACCESS);
+                out.extend_from_slice(&id.0.to_le_bytes());
+            }
             Self::Lease { id, renews } => {
                 out.push(LEASE);
                 out.extend_from_slice(&id.to_le_bytes());
@@ -252,6 +288,13 @@ impl Question {
             (&FINGERPRINTS, rest) => {
                 let (from, rest) = word(rest)?;
                 rest.is_empty().then_some(Self::Fingerprints(SegmentId(from)))
+            }
+            (&STUB, rest) => {
+                let (id, rest) = word(rest)?;
+                Some(Self::Stub(SegmentId(id), u64::from_le_bytes(rest.try_into().ok()?)))
+            }
+            (&ACCESS, rest) => {
+                Some(Self::AccessRecords(SegmentId(u64::from_le_bytes(rest.try_into().ok()?))))
             }
             (&VITALS, []) => Some(Self::Vitals),
             (&LEASE, [id @ .., renews @ (0 | 1)]) => {

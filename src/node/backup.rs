@@ -21,12 +21,12 @@ use std::{
 };
 
 use crate::{
-    archive::{Epoch, ObjectRef, object::unpack},
+    archive::{ObjectRef, fetched, object::unpack},
     data_dir::{SmallFile, files::IDENTITY_FILE},
     env::{File, Io, OpenMode},
     error::{Code, Error, Result},
     segment::{
-        BlockCache, Segment, SegmentSummary, StubObject, file_name, is_unfinished, parse_name, partial_name,
+        BlockCache, Loss, Segment, SegmentSummary, file_name, is_unfinished, parse_name, partial_name,
         remove, unfinished,
     },
     transfer::install::Incoming,
@@ -57,6 +57,7 @@ pub struct Backup {
     there: BTreeSet<SegmentId>,
     cache: Arc<BlockCache>,
     done: BackedUp,
+    losses: Vec<Loss>,
     _lock: Box<dyn Send + Sync>,
 }
 
@@ -104,11 +105,13 @@ impl Backup {
             there,
             cache,
             done: BackedUp::default(),
+            losses: Vec::new(),
             _lock: lock,
         })
     }
 
-    /// Whether the copy has the segment with this digest. One that cannot be opened any more it does not have.
+    /// Whether the copy has the segment with this digest. It does not have one that cannot be opened any more, nor one of
+    /// which an earlier backup could copy only the remains.
     ///
     /// # Errors
     /// [`Code::InvalidConfig`] when it has another one; [`Code::Io`].
@@ -125,6 +128,9 @@ impl Backup {
             }
             opened => opened?,
         };
+        if segment.summary().digest != *digest && segment.original_digest()? == *digest {
+            return Ok(false);
+        }
         if segment.summary().digest != *digest {
             let what = format!("{} is of another ledger: copy into a directory of its own", path.display());
             return Err(Error::new(Code::InvalidConfig, what));
@@ -155,11 +161,55 @@ impl Backup {
             let what = format!("{} is not the segment {id} that was asked for", incoming.path.display());
             Err(Error::new(Code::Corrupt, what))
         })?;
+        self.install(incoming, &summary)
+    }
+
+    /// Salvages the partial file of a segment that has been copied with its damage, and keeps the result.
+    ///
+    /// # Errors
+    /// As [`Backup::keep`].
+    pub fn keep_partial_remains(&mut self, id: SegmentId, digest: &[u8; 32]) -> Result<()> {
+        let partial = Incoming::resume(&self.io, &self.to, id)?;
+        let damaged = Segment::from_ends(partial.file, &partial.path, self.cache.clone())?;
+        if damaged.summary().digest != *digest {
+            let what = format!("{} is not the segment {id} that was asked for", partial.path.display());
+            return Err(Error::new(Code::Corrupt, what));
+        }
+        self.keep_remains(&damaged, None)
+    }
+
+    /// Keeps what is left of a damaged segment, unless an earlier backup has copied more of it.
+    fn keep_remains(&mut self, damaged: &Segment, object: Option<&dyn File>) -> Result<()> {
+        let (id, file) =
+            (damaged.summary().id(), fetched::spool(|mut out| damaged.salvage(object, &mut out).map(drop))?);
+        let remains = Segment::from_file(file, damaged.path(), self.cache.clone())?;
+        let earlier = Segment::open(&*self.io, &self.to.join(file_name(id)), self.cache.clone());
+        let lost = |segment: &Segment| segment.loss().ok().flatten().map_or(u64::MAX, |loss| loss.count());
+        if let Some(earlier) = earlier.ok().filter(|earlier| lost(earlier) <= lost(&remains)) {
+            self.losses.extend(earlier.loss()?);
+            self.count(earlier.summary());
+            return remove(&*self.io, &self.to.join(partial_name(id)));
+        }
+        let incoming = Incoming::create(&self.io, &self.to, id)?;
+        unpack(&remains, incoming.file.clone())?;
+        let summary = incoming.verify(|_| Ok(()))?;
+        self.losses.extend(remains.loss()?);
+        self.install(incoming, &summary)
+    }
+
+    /// What the copy lacks of the original's segments.
+    #[must_use]
+    pub fn losses(&self) -> &[Loss] {
+        &self.losses
+    }
+
+    fn install(&mut self, incoming: Incoming, summary: &SegmentSummary) -> Result<()> {
         let bytes = incoming
             .file
             .len()
             .map_err(|e| Error::io(format!("measuring {}", incoming.path.display()), &e))?;
-        if incoming.open()?.has_streams() {
+        let segment = incoming.open()?;
+        if segment.has_streams() || segment.is_salvaged() {
             let marked = self.io.open(&self.to.join(COPY_VERSION_FILE), OpenMode::Buffered);
             let marked = marked.and_then(|_| self.io.sync_dir(&self.to));
             marked.map_err(|e| Error::io(format!("writing into {}", self.to.display()), &e))?;
@@ -167,7 +217,7 @@ impl Backup {
         incoming.install()?;
         self.done.copied += 1;
         self.done.copied_bytes += bytes;
-        self.count(&summary);
+        self.count(summary);
         Ok(())
     }
 
@@ -220,6 +270,9 @@ impl Backup {
 /// Writes the file of a segment whose records are in the archive alone, by its object and its digest.
 pub type FromObject<'a> = &'a dyn Fn(&ObjectRef, &[u8; 32], Arc<dyn File>) -> Result<()>;
 
+/// Fetches what there is of a damaged object; none if it is gone.
+pub type RemainsOf<'a> = &'a dyn Fn(&ObjectRef) -> Result<Option<Arc<dyn File>>>;
+
 /// Brings a copy up to what is sealed in a data directory, or in a directory of segments. What has left that for the
 /// archive comes `from_object`.
 ///
@@ -233,26 +286,45 @@ pub fn backup(
     to: &Path,
     from_object: Option<FromObject<'_>>,
 ) -> Result<BackedUp> {
+    backup_remains(io, data_dir, to, from_object, None).map(|(done, _)| done)
+}
+
+/// As [`backup`]. With `remains_of`, it copies what is left of damaged segments, and gives what is not.
+///
+/// # Errors
+/// As [`backup`].
+pub fn backup_remains(
+    io: &Arc<dyn Io>,
+    data_dir: &Path,
+    to: &Path,
+    from_object: Option<FromObject<'_>>,
+    remains_of: Option<RemainsOf<'_>>,
+) -> Result<(BackedUp, Vec<Loss>)> {
     let from = Listing::of(&**io, data_dir)?;
     let mut copy = Backup::open(io, to)?;
     for id in (0..from.segments).map(SegmentId) {
-        let original = from.open(&**io, id.0, copy.cache.clone())?;
+        let original = Segment::open_ends_in(&**io, &from.segments_dir, id, copy.cache.clone())?;
         let digest = original.summary().digest;
-        if !copy.has(id, &digest)? {
-            let file = copy.partial(id)?;
-            file.set_len(0).map_err(|e| Error::io(format!("writing into {}", to.display()), &e))?;
-            match (original.stub(), from_object) {
-                (None, _) => unpack(&original, file)?,
-                (Some(StubObject { epoch, bytes, hash }), Some(from_object)) => {
-                    let object = ObjectRef { epoch: Epoch(*epoch), segment: id, bytes: *bytes, hash: *hash };
-                    from_object(&object, &digest, file)?;
-                }
-                (Some(_), None) => return Err(cold(id, data_dir)),
+        if copy.has(id, &digest)? {
+            continue;
+        }
+        let file = copy.partial(id)?;
+        file.set_len(0).map_err(|e| Error::io(format!("writing into {}", to.display()), &e))?;
+        let object = original.stub().map(|stub| ObjectRef::of_stub(id, stub));
+        let copied = match (&object, from_object) {
+            (None, _) => unpack(&original, file),
+            (Some(object), Some(from_object)) => from_object(object, &digest, file),
+            (Some(_), None) => return Err(cold(id, data_dir)),
+        };
+        match (copied.and_then(|()| copy.keep(id, &digest)), remains_of) {
+            (Err(error), Some(remains_of)) if matches!(error.code(), Code::Corrupt | Code::NotFound) => {
+                let remains = object.map(|object| remains_of(&object)).transpose()?.flatten();
+                copy.keep_remains(&original, remains.as_deref())?;
             }
-            copy.keep(id, &digest)?;
+            (kept, _) => kept?,
         }
     }
-    copy.done(data_dir.display())
+    Ok((copy.done(data_dir.display())?, copy.losses))
 }
 
 /// How many records a data directory is known to have held, sealed or not; a running node notes that once a second.

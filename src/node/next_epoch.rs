@@ -28,11 +28,11 @@ use crate::{
     },
     env::{Env, Io},
     error::{Code, Error, Result},
-    proof::{Hash, frontier::Frontier, growth::Growth, key::VerifierKey, leaf::Leaf},
+    proof::{growth::Growth, key::VerifierKey, leaf::Leaf},
     raft::reseed,
     segment::{
-        FinishInfo, LEAF_HASH_BYTES, RecordRef, Segment, SegmentHead, SegmentWriter, file_name,
-        is_unfinished, parse_name, remove,
+        FinishInfo, RecordRef, Segment, SegmentHead, SegmentWriter, file_name, is_unfinished, parse_name,
+        remove,
     },
     state::{
         archived::Archived,
@@ -135,12 +135,7 @@ impl NextEpoch<'_> {
         let Self { env, data_dir, last, boundary, link, revokes_access, .. } = self;
         let settings = boundary.settings.ok_or_else(|| corrupt("it has no settings"))?;
         let summary = last.summary();
-        let mut frontier =
-            Frontier::decode(&summary.frontier_before).map_err(|error| corrupt(&error.to_string()))?;
-        let leaves = last.leaf_hashes(summary.head.first_seq..summary.end_seq)?;
-        for leaf in leaves.as_chunks::<LEAF_HASH_BYTES>().0 {
-            frontier.append(Hash(*leaf));
-        }
+        let frontier = last.frontier_after()?;
         if frontier.root() != link.root {
             return Err(corrupt("its leaves are not those of its root"));
         }

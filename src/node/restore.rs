@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 pub use self::origin::Origin;
 use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
 use crate::{
-    archive::{Entry, Epoch, object::unpack},
+    archive::{Entry, Epoch, fetched, object::unpack},
     config::LedgerConfig,
     data_dir::{
         SmallFile, create,
@@ -58,6 +58,7 @@ pub struct Restore {
     origin: Origin,
     cache: Arc<BlockCache>,
     revokes_access: bool,
+    skips_damage: bool,
     room: Mutex<Room>,
     access_records: AccessRecords,
     _lock: Box<dyn Send + Sync>,
@@ -146,6 +147,7 @@ impl Restore {
             origin,
             cache,
             revokes_access: false,
+            skips_damage: false,
             room,
             access_records,
             _lock: lock,
@@ -158,6 +160,12 @@ impl Restore {
     #[must_use]
     pub fn revoking_access(self, revokes_access: bool) -> Self {
         Self { revokes_access, ..self }
+    }
+
+    /// Sets whether a damaged file of a copy is salvaged.
+    #[must_use]
+    pub fn skipping_damage(self, skips_damage: bool) -> Self {
+        Self { skips_damage, ..self }
     }
 
     /// Keeps the oldest of an archive's segments as stubs, so that all take `local_bytes_max` at most; 0 keeps all files.
@@ -214,7 +222,8 @@ impl Restore {
         let dir = self.segments();
         let last = Segment::open(&*self.env.io, &dir.join(file_name(self.origin.last)), self.cache.clone())?;
         let summary = last.summary();
-        if (summary.digest, summary.end_seq) != (self.origin.digest, report.records) {
+        let is_it = [summary.digest, last.original_digest()?].contains(&self.origin.digest);
+        if !is_it || summary.end_seq != report.records {
             return Err(Error::new(Code::Internal, "the last segment is not the one that was verified"));
         }
         let boundary = Boundary::decode(&summary.boundary)?;
@@ -265,7 +274,13 @@ impl Restore {
             let original = copy.segment(number)?;
             let (id, digest) = (original.summary().id(), original.summary().digest);
             if self.in_place(id, false)?.is_none_or(|there| there.summary().digest != digest) {
-                self.put(id, &original)?;
+                match self.put(id, &original) {
+                    Err(error) if self.skips_damage && error.code() == Code::Corrupt => {
+                        let file = fetched::spool(|mut out| original.salvage(None, &mut out).map(drop))?;
+                        self.put(id, &Segment::from_file(file, original.path(), self.cache.clone())?)?
+                    }
+                    put => put?,
+                };
             }
         }
         Ok(())
@@ -341,10 +356,10 @@ impl Keeper for Restore {
     }
 
     fn keep(&self, entry: &Entry, segment: &Segment) -> Result<()> {
-        if segment.summary().digest != entry.digest {
+        if ![segment.summary().digest, segment.original_digest()?].contains(&entry.digest) {
             return Err(Error::new(Code::Internal, "another segment was verified than is kept"));
         }
-        let (id, wants_stub) = (entry.object.segment, self.wants_stub(entry));
+        let (id, wants_stub) = (entry.object.segment, self.wants_stub(entry) && !segment.is_salvaged());
         self.remove_other(id, wants_stub)?;
         let bytes = if wants_stub { self.put_stub(entry, segment)? } else { self.put(id, segment)? };
         self.arrived(entry, bytes);

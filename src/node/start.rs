@@ -362,7 +362,8 @@ impl Start<'_> {
         };
         let fetcher = Fetcher::new(network.clone(), sealed.clone(), self.log_reset(), options)
             .with_archive(self.archive())
-            .with_tiering(self.tiering());
+            .with_tiering(self.tiering())
+            .reporting_to(damaged.clone());
 
         let serving = Arc::<OnceLock<NodeInfo>>::default();
         let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());

@@ -102,7 +102,7 @@ impl Frontier {
     }
 
     /// The peaks, largest first.
-    pub(super) fn peaks(&self) -> &[Hash] {
+    pub(crate) fn peaks(&self) -> &[Hash] {
         &self.peaks
     }
 

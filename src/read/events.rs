@@ -13,7 +13,7 @@ use super::{
 use crate::{
     error::{Code, Error, Result},
     events::{StreamName, seq_in_key},
-    segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys},
+    segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys, lost},
     state::settings::LEVEL_EVENTS,
     types::{Op, Seq, TimestampMs},
 };
@@ -78,6 +78,8 @@ impl Reader {
                 break;
             };
             let segment = segment.open()?;
+            let end = step.left.end;
+            step.left.end = end.min(first_unknown(&segment, stream, step.left.start)?);
             let walked = match segment.has_streams() {
                 true => RecordWalk::step(&segment, step.caching, kept, |walk| {
                     walk_by_runs(&segment, walk, stream, step)
@@ -87,6 +89,7 @@ impl Reader {
                     false => with_blocks_ahead(&segment, stream, step.left.clone(), error),
                 }),
             };
+            step.left.end = end;
             // What was read is handed over first; the next step begins at the block that is cold or damaged.
             if step.has_found {
                 break;
@@ -94,6 +97,20 @@ impl Reader {
             walked?;
         }
         Ok(())
+    }
+}
+
+/// The first position behind `from` at which a salvaged segment may have lost an event of the stream without knowing it.
+fn first_unknown(segment: &Segment, stream: &StreamName, from: Seq) -> Result<Seq> {
+    let Some(loss) = segment.loss()? else { return Ok(Seq(u64::MAX)) };
+    let may_be_keyed = !segment.has_streams()
+        || segment.stream(stream.prefix())?.is_some_and(|part| part.events > part.keyless);
+    match loss.keyed.iter().find(|lost| may_be_keyed && lost.end > from) {
+        Some(Range { start, end }) if *start <= from => Err(lost(format_args!(
+            "records from {start} to {} are lost, and reads can go on at {end}",
+            end.0 - 1
+        ))),
+        next => Ok(next.map_or(Seq(u64::MAX), |lost| lost.start)),
     }
 }
 

@@ -106,13 +106,17 @@ impl From<Stored> for Row {
             boundary: Vec::new(),
             digest: stored.digest,
         };
-        let flags = Flags { has_streams, has_leases, has_idempotency, has_client_keys };
+        let flags = Flags { has_streams, has_leases, has_idempotency, has_client_keys, is_salvaged: false };
         let stub = stored.object.map(|(epoch, bytes, hash)| StubObject { epoch, bytes, hash });
         Self { summary, stored_bytes, local_bytes, keyless, flags, stub }
     }
 }
 
 fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
+    // No row can say that, so every start reads such a segment's footer.
+    if row.flags.is_salvaged {
+        return Ok(());
+    }
     let archive = rkyv::to_bytes::<rancor::Error>(&Stored::from(row)).map_err(io::Error::other)?;
     out.extend((archive.len() as u32).to_le_bytes());
     out.extend_from_slice(&archive);

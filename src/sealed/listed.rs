@@ -32,6 +32,8 @@ pub struct Flags {
     pub has_idempotency: bool,
     /// Whether its key table may have other keys than the ledger's own.
     pub has_client_keys: bool,
+    /// Whether it is what was left of a damaged segment.
+    pub is_salvaged: bool,
 }
 
 /// What is known of a segment without reading it.
@@ -68,6 +70,7 @@ impl Row {
                 has_leases: segment.has_leases(),
                 has_idempotency: segment.has_idempotency(),
                 has_client_keys,
+                is_salvaged: segment.is_salvaged(),
             },
             stub: segment.stub().copied(),
         }
@@ -120,6 +123,20 @@ impl ListedSegment {
     #[must_use]
     pub fn is_mostly_events(&self) -> bool {
         u64::from(self.row.keyless) * 10 > self.summary().records() * 9
+    }
+
+    /// See [`Segment::original_digest`]. Opens only a salvaged segment.
+    ///
+    /// # Errors
+    /// As [`ListedSegment::open`].
+    pub fn original_digest(self: &Arc<Self>) -> Result<[u8; 32]> {
+        if self.flags().is_salvaged { self.open()?.original_digest() } else { Ok(self.summary().digest) }
+    }
+
+    /// Whether a manifest that has this digest means this segment: an archive keeps the original of a salvaged one.
+    #[must_use]
+    pub fn is_known_as(self: &Arc<Self>, digest: &[u8; 32]) -> bool {
+        self.summary().digest == *digest || self.original_digest().is_ok_and(|original| original == *digest)
     }
 
     /// See [`Segment::stub`].

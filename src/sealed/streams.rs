@@ -240,7 +240,13 @@ impl Sealed {
     /// # Errors
     /// As [`Sealed::newest`].
     pub fn skip_to_stream(&self, stream: &StreamName, from: Seq) -> Result<Seq> {
-        self.with_or_without_index(|pinned| pinned.skip_to_stream(stream, from))
+        let to = self.with_or_without_index(|pinned| pinned.skip_to_stream(stream, from))?;
+        // The index does not know whose events a salvaged segment has lost.
+        let segments = self.segments();
+        let passed = segments[segments.partition_point(|segment| segment.summary().end_seq <= from)..].iter();
+        let mut passed = passed.take_while(|segment| segment.summary().head.first_seq < to);
+        let salvaged = passed.find(|segment| segment.flags().is_salvaged);
+        Ok(salvaged.map_or(to, |segment| segment.summary().head.first_seq.max(from)))
     }
 
     /// Runs a read, and again from the segments alone if the index fails.

@@ -67,6 +67,8 @@ pub(super) struct BlockIndex {
     pub(super) subtrees: u32,
     /// Only in version 2.
     pub(super) tail: Option<u32>,
+    /// Only in a salvaged segment.
+    pub(super) loss: Option<u32>,
     /// Numbers of the blocks of streams.
     pub(super) streams: Range<u32>,
     /// How many of the records are keyless events.
@@ -181,6 +183,7 @@ impl BlockIndex {
         Ok(Self {
             arrays,
             tail,
+            loss: numbers(Kind::Loss).first().copied(),
             streams,
             keyless: facts.records - keyed,
             leases: leases.first().copied(),

@@ -57,6 +57,8 @@ pub(super) enum Kind {
     Senders = 15,
     /// A hash over each stream's events and senders.
     Pieces = 16,
+    /// What a salvaged segment of either version lacks.
+    Loss = 17,
 }
 
 impl Kind {
@@ -78,19 +80,25 @@ impl Kind {
             14 => Some(Self::Tail),
             15 => Some(Self::Senders),
             16 => Some(Self::Pieces),
+            17 => Some(Self::Loss),
             _ => None,
         }
     }
 
     /// Whether only version 2 has such blocks.
     pub(super) const fn is_of_streams(self) -> bool {
-        self as u8 >= Self::Events as u8
+        Self::Events as u8 <= self as u8 && self as u8 <= Self::Pieces as u8
     }
 
     /// Whether it leaves this node with a segment's file: records and what is kept for each event do, and nothing that
     /// keys, checkpoints or a start need.
     pub(super) const fn is_payload(self) -> bool {
         matches!(self, Self::Records | Self::Value | Self::Events | Self::Senders | Self::Pieces)
+    }
+
+    /// Whether an empty block of this kind stands for a lost one in a salvaged segment.
+    pub(super) const fn may_be_lost(self) -> bool {
+        self.is_payload() || matches!(self, Self::Notes)
     }
 
     /// Whether the block holds hashes, which no compressor shrinks.
@@ -124,7 +132,7 @@ impl Kind {
             Self::Runs => 8 * STRIPE_BYTES,
             Self::Streams => STREAMS_PER_BLOCK * 256,
             Self::Tail => SUBTREE_LEAVES as usize * LEAF_HASH_BYTES,
-            Self::Senders | Self::Pieces => 1 << 27,
+            Self::Senders | Self::Pieces | Self::Loss => 1 << 27,
         }
     }
 }

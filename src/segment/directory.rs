@@ -82,6 +82,8 @@ pub(super) struct Directory {
     pub(super) subtrees: u32,
     /// Only in version 2.
     pub(super) tail: Option<u32>,
+    /// Only in a salvaged segment.
+    pub(super) loss: Option<u32>,
     /// Numbers of the blocks of streams.
     pub(super) streams: Range<u32>,
     /// How many of the records are keyless events.
@@ -128,6 +130,7 @@ impl Directory {
             pages: pages.into(),
             totals,
             tail: index.tail,
+            loss: index.loss,
             streams: index.streams.clone(),
             keyless: index.keyless,
             sums_at: contents_at + index.arrays.sums_at,

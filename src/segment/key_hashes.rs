@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::{KeptBlocks, Segment, key_block::KeyBlockView};
+use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
 use crate::{
     error::Result,
     events::key_of,
@@ -16,6 +16,9 @@ impl Segment {
     /// # Errors
     /// As [`Segment::subtrees`].
     pub fn visit_key_hashes(&self, range: Range<Seq>, mut visit: impl FnMut(Seq, &Hash)) -> Result<()> {
+        if let Some(loss) = self.loss()?.filter(|loss| !loss.keyed.is_empty()) {
+            return Err(lost(loss));
+        }
         let (wanted, first_seq) = (self.numbers(range), self.summary().head.first_seq);
         let (mut nth, mut visited) = (0, 0);
         while let Some(number) = self.key_block(nth)? {

@@ -10,7 +10,11 @@ use super::{
     cache::{BlockKey, Part},
     directory::ByRecord,
 };
-use crate::{error::Result, proof::leaf::Leaf, types::Seq};
+use crate::{
+    error::Result,
+    proof::{Hash, frontier::Frontier, growth::Growth, leaf::Leaf},
+    types::Seq,
+};
 
 impl Segment {
     /// The leaf hash of the record at a position.
@@ -28,6 +32,27 @@ impl Segment {
     /// [`Code::NotFound`](crate::error::Code::NotFound) when not all of the range is this segment's; else as
     /// [`Segment::record`]: a stub needs its archive for keyless events.
     pub fn leaf_hashes(&self, range: Range<Seq>) -> Result<Bytes> {
+        let hashes = self.leaves_of(range)?;
+        self.check_known(&hashes).map(|()| hashes)
+    }
+
+    /// The frontier of the tree behind the segment's last record, from its subtrees and its last leaves.
+    ///
+    /// # Errors
+    /// As [`Segment::leaf_hashes`]; [`Code::Corrupt`](crate::error::Code::Corrupt) if that is not the segment's root.
+    pub fn frontier_after(&self) -> Result<Frontier> {
+        let summary = self.summary();
+        let mut tree = Growth::from_frontier(&Frontier::decode(&summary.frontier_before)?);
+        self.subtrees()?.as_chunks().0.iter().for_each(|root| tree.append_tile(Hash(*root), |_, _| ()));
+        let leaves = self.leaf_hashes(Seq(tree.size())..summary.end_seq)?;
+        leaves.as_chunks().0.iter().for_each(|leaf| tree.append(Hash(*leaf), |_, _| ()));
+        match tree.root().0 == summary.root_after {
+            true => Ok(tree.frontier()),
+            false => Err(self.corrupt(self.contents_offset(), "the root is not that of the hashes")),
+        }
+    }
+
+    fn leaves_of(&self, range: Range<Seq>) -> Result<Bytes> {
         if range.end <= range.start {
             return Ok(Bytes::new());
         }

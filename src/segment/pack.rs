@@ -55,7 +55,8 @@ impl Segment {
 
     fn layout(&self, packing: Packing, leaves_out: bool) -> Result<Layout> {
         let keeps = packing == Packing::AsSealed && self.entries()?.iter().any(|at| at.codec == Codec::Zstd);
-        Ok(Layout { packing, leaves_out, keeps })
+        // The records that are left do not give all of its leaf hashes.
+        Ok(Layout { packing, leaves_out: leaves_out && !self.is_salvaged(), keeps })
     }
 
     /// Decodes every block that the file holds, and compares it with its hash.
@@ -64,10 +65,12 @@ impl Segment {
     /// [`Code::Io`], [`Code::Corrupt`].
     pub fn check_blocks(&self) -> Result<()> {
         let blocks = (0..).zip(self.entries()?);
-        blocks.filter(|(_, at)| at.codec != Codec::Derived).try_for_each(|(number, _)| {
-            budget::pause();
-            self.load(number).map(drop)
-        })
+        blocks.filter(|(_, at)| at.codec != Codec::Derived && !self.is_lost(at)).try_for_each(
+            |(number, _)| {
+                budget::pause();
+                self.load(number).map(drop)
+            },
+        )
     }
 
     fn copy(&self, source: Source<'_>, layout: Layout, out: &mut impl Write) -> Result<()> {
@@ -101,6 +104,9 @@ impl Segment {
     ) -> Result<(Codec, Bytes)> {
         if leaves_out && at.kind.is_derivable() {
             return Ok((Codec::Derived, Bytes::new()));
+        }
+        if self.is_lost(at) {
+            return Ok((Codec::None, Bytes::new()));
         }
         if keeps && at.codec == Codec::Zstd {
             let stored = source.read(at.offset, at.stored_bytes as usize)?;

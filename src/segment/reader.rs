@@ -109,6 +109,15 @@ impl Segment {
         Self::assemble(file, name, cache, &parts)
     }
 
+    /// As [`Segment::from_file`], but reads and checks only the ends: for a file whose blocks may be damaged.
+    ///
+    /// # Errors
+    /// As [`Segment::open`].
+    pub fn from_ends(file: Arc<dyn File>, name: &Path, cache: Arc<BlockCache>) -> Result<Self> {
+        let parts = Self::file_parts(&*file, name)?;
+        Ok(Self::without_tables(file, name, cache, &parts)?.0)
+    }
+
     fn file_parts(file: &dyn File, name: &Path) -> Result<Parts> {
         let source = Source::new(file, name);
         let file_bytes = file.len().map_err(|error| source.failed("measuring", &error))?;
@@ -416,7 +425,7 @@ impl Segment {
         caching: Caching,
     ) -> Result<Bytes> {
         let at = (number < self.directory.blocks).then(|| self.entry(number)).transpose()?;
-        if at.is_none_or(|at| at.kind != Kind::Value || at.bytes != bytes) {
+        if at.is_none_or(|at| at.kind != Kind::Value || (at.bytes != bytes && !self.is_lost(&at))) {
             return Err(self.corrupt_block(record_block, "a record points to a value that is not there"));
         }
         memory::load_value(seq, bytes as usize, || self.block_with(number, caching))
@@ -453,6 +462,7 @@ impl Segment {
     /// As [`Segment::load`], with the directory's entry at hand. The file may be read through another handle.
     pub(super) fn load_at(&self, source: Source<'_>, number: u32, at: &Block) -> Result<Bytes> {
         let block = match at.codec {
+            _ if self.is_lost(at) => return Err(self.lost_block(number)),
             _ if at.kind.is_payload() && self.stub.is_some() => self.load_cold(number, at)?,
             Codec::Derived => self.load_derived(number)?,
             _ => source.load(at)?,
@@ -477,7 +487,8 @@ impl Segment {
             | Kind::Filter
             | Kind::Subtrees
             | Kind::Tail
-            | Kind::Pieces => Ok(()),
+            | Kind::Pieces
+            | Kind::Loss => Ok(()),
         }
         .map_err(|what| self.corrupt(at.offset, what))?;
         Ok(block)

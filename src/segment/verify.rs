@@ -45,7 +45,7 @@ const LEAF_BLOCKS_AHEAD_MAX: usize = 8;
 impl Segment {
     /// Checks every byte of the file as it is now, and that what it holds belongs together. `on_leaf` gets the
     /// leaf hash of every record, made anew from it, in order; a stub of version 2 gives none. Memory is one stripe, every record's key, and
-    /// the blocks that an object leaves out.
+    /// the blocks that an object leaves out. Of a [salvaged](Segment::is_salvaged) segment it checks only the blocks' hashes.
     ///
     /// # Errors
     /// [`Code::Corrupt`](crate::error::Code::Corrupt) with the first thing that is wrong;
@@ -56,6 +56,9 @@ impl Segment {
         }
         // The ends may have rotted since the segment was opened.
         let segment = Self::from_file(self.file.clone(), &self.path, self.cache.clone())?;
+        if segment.is_salvaged() {
+            return segment.check_blocks().and_then(|()| segment.loss().map(drop));
+        }
         let summary = segment.summary();
         let frontier = Frontier::decode(&summary.frontier_before)
             .ok()
@@ -231,7 +234,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             // Read in the order of their records.
             Kind::Events | Kind::Runs | Kind::Senders | Kind::Streams => {}
             // Compared when all records have been seen.
-            Kind::Keys | Kind::KeyIndex | Kind::Filter | Kind::Subtrees => {}
+            Kind::Keys | Kind::KeyIndex | Kind::Filter | Kind::Subtrees | Kind::Loss => {}
         }
         Ok(())
     }

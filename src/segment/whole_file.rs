@@ -9,7 +9,13 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{Segment, codec::Codec, contents::Place, format::align, pack::Packer};
+use super::{
+    Segment,
+    codec::Codec,
+    contents::Place,
+    format::{HEADER_BYTES, align},
+    pack::Packer,
+};
 use crate::{
     error::{Code, Error, Result},
     types::ColdBlock,
@@ -36,7 +42,7 @@ impl Segment {
                 Place { offset: align(packer.end()), stored_bytes: block.bytes, codec: Codec::None as u8 };
             let offset = place.offset;
             packer.place(place);
-            if part.touches(offset..packer.end()) {
+            if part.touches(offset..packer.end()) && !self.is_lost(block) {
                 match self.load(number) {
                     Ok(bytes) => part.put(offset, &bytes),
                     Err(error) if error.cold_blocks().is_empty() => return Err(error),
@@ -52,6 +58,20 @@ impl Segment {
             part.put(end, &packer.ends(&self.contents()?, self.summary().digest)?);
         }
         Ok(part.bytes.into())
+    }
+
+    /// Cuts a range of the uncompressed file into parts that need one block each at most.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`].
+    pub fn cut_by_blocks(&self, range: Range<u64>) -> Result<Vec<Range<u64>>> {
+        let (mut cuts, mut end) = (vec![range.start], HEADER_BYTES as u64);
+        for bytes in [0].into_iter().chain(self.entries()?.iter().map(|block| block.bytes)) {
+            end = align(end) + u64::from(bytes);
+            cuts.extend(Some(end).filter(|end| range.contains(end)));
+        }
+        cuts.push(range.end);
+        Ok(cuts.windows(2).map(|pair| pair[0]..pair[1]).filter(|part| !part.is_empty()).collect())
     }
 }
 

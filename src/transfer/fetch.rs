@@ -13,7 +13,7 @@
 //!
 //! Nothing is downloaded unless the disk has room for all that is listed. With [`Tiering`], segments above the node's
 //! bound arrive as stubs: the object is downloaded from the node's own archive and verified in full, and only its stub is
-//! written.
+//! written. Where an object is damaged and the leader has no file either, the leader's stub is taken.
 
 use std::{path::Path, sync::Arc, time::Duration};
 
@@ -21,13 +21,13 @@ use parking_lot::Mutex;
 
 use super::{
     from_archive::FromArchive,
-    from_member::{Download, PART_BYTES, ask_with_retries},
+    from_member::{Download, PART_BYTES, ask_for_bytes, ask_with_retries, download_stub},
     install::{Incoming, check_space, free_bytes, has_key_under},
     log_reset::LogReset,
     room::{KeyedShare, Room},
 };
 use crate::{
-    archive::{ObjectRef, object::unpack},
+    archive::{ObjectRef, damaged::DamagedObjects, object::unpack},
     cluster::{
         message::{LISTED_MAX, Listed, PART_BYTES_MAX, Question, decode_list},
         peer::Peer,
@@ -97,6 +97,7 @@ pub struct Fetcher {
     archive: Option<FromArchive>,
     tiering: Option<Tiering>,
     progress: Progress,
+    damaged: DamagedObjects,
 }
 
 /// How far fetching has come; nothing while nothing is fetched. Cheap to clone; all clones are the same.
@@ -147,6 +148,7 @@ impl Fetcher {
             archive: None,
             tiering: None,
             progress: Progress::default(),
+            damaged: DamagedObjects::default(),
         }
     }
 
@@ -160,6 +162,12 @@ impl Fetcher {
     #[must_use]
     pub fn with_tiering(self, tiering: Option<Tiering>) -> Self {
         Self { tiering, ..self }
+    }
+
+    /// Reports the objects that it finds damaged.
+    #[must_use]
+    pub fn reporting_to(self, damaged: DamagedObjects) -> Self {
+        Self { damaged, ..self }
     }
 
     /// How far [`Fetcher::fetch_all`] has come.
@@ -178,6 +186,7 @@ impl Fetcher {
         let _ends = EndsWithIt(&self.progress);
         let mut archive = self.archive.as_ref();
         let mut chain = Chain::behind(self.sealed.segments().iter().map(|segment| segment.summary()));
+        let mut verified = Vec::new();
         loop {
             let listed = self.list(leader, chain.segments).await?;
             if listed.is_empty() {
@@ -187,18 +196,24 @@ impl Fetcher {
             let mut room = self.plan(leader, &chain, &listed).await?;
             for (at, listed) in listed.into_iter().enumerate() {
                 self.progress.have(chain.segments, of);
-                let (Verified { incoming, summary, bytes }, from) =
+                let (Verified { incoming, summary, bytes, is_salvaged }, from) =
                     self.fetch(leader, &mut archive, listed, &chain, room.wants_stub(at)).await?;
                 room.arrived(at, bytes);
                 let id = summary.id();
-                let last = summary.last_log;
-                self.log_reset.announce(if last.index > leader.boundary.index {
-                    last
-                } else {
-                    leader.boundary
-                })?;
-                incoming.install()?;
-                *installed += 1;
+                verified.push(incoming);
+                // No start can begin behind a salvaged segment, so it gets its name with the next one.
+                if !is_salvaged {
+                    let last = summary.last_log;
+                    self.log_reset.announce(if last.index > leader.boundary.index {
+                        last
+                    } else {
+                        leader.boundary
+                    })?;
+                    for incoming in verified.drain(..) {
+                        incoming.install()?;
+                        *installed += 1;
+                    }
+                }
                 chain.follow(&summary, &self.sealed.dir().join(file_name(id)))?;
                 tracing::info!(%id, end = %chain.end_seq, bytes, %from, "a segment was fetched");
             }
@@ -280,6 +295,7 @@ impl Fetcher {
         chain: &Chain,
         wants_stub: bool,
     ) -> Result<(Verified, String)> {
+        let mut damage = None;
         if let Some(from) = *archive {
             let fetched = match wants_stub {
                 true => self.fetch_stub(from, listed, chain).await,
@@ -295,6 +311,13 @@ impl Fetcher {
                     *archive = None;
                     tracing::debug!(%error, "the leader is asked for segments");
                 }
+                Err(error) if error.code() == Code::Conflict => {
+                    tracing::debug!(%error, "the leader is asked for it")
+                }
+                Err(error) if error.code() == Code::Corrupt => {
+                    tracing::warn!(%error, "an object of the archive is damaged: the leader is asked for its segment");
+                    damage = Some(error);
+                }
                 Err(error) => {
                     let place = from.place();
                     tracing::warn!(%error, archive = place, "the archive gives no segments: the leader is asked for them");
@@ -302,8 +325,33 @@ impl Fetcher {
                 }
             }
         }
-        let verified = self.fetch_from(Origin::Leader(leader), listed, chain).await?;
+        let verified = match (self.fetch_from(Origin::Leader(leader), listed, chain).await, &damage) {
+            (Err(error), Some(_)) if matches!(error.code(), Code::Unavailable | Code::DiskFull) => {
+                self.fetch_leaders_stub(leader, listed, chain).await.map_err(|_| error)?
+            }
+            (verified, _) => verified?,
+        };
+        if let Some(damage) = damage {
+            self.damaged.confirm(verified.summary.id(), damage.message());
+        }
         Ok((verified, format!("member {}", leader.leader)))
+    }
+
+    /// Takes the leader's stub of the segment behind `chain`, and its copies of the API keys in it.
+    async fn fetch_leaders_stub(&self, leader: &Ahead, listed: Listed, chain: &Chain) -> Result<Verified> {
+        let (id, peer) = (SegmentId(chain.segments), self.peer(leader));
+        let incoming = Incoming::create_stub(self.sealed.io(), self.sealed.dir(), id)?;
+        let fetched = async {
+            download_stub(peer, id, &*incoming.file, listed.file_bytes.saturating_mul(2)).await?;
+            let lines = ask_for_bytes(peer, Question::AccessRecords(id)).await?;
+            without_blocking_others(HEAVY_BYTES, || {
+                let stub = incoming.verify_stub()?;
+                check_continues(stub.summary(), listed, chain.clone(), &incoming.path)?;
+                self.sealed.keep_access_lines(&stub, &lines).map(|()| stub)
+            })
+        };
+        let stub = incoming.discard_on_error(fetched.await)?;
+        Ok(Verified::of(incoming, &stub))
     }
 
     async fn fetch_from(&self, origin: Origin<'_>, listed: Listed, chain: &Chain) -> Result<Verified> {
@@ -327,11 +375,11 @@ impl Fetcher {
         incoming.discard_on_error(filled)?;
         let (filled, chain) = (incoming.clone(), chain.clone());
         let verified = behind_others(move || match is_planted(skip_verification) {
-            true => Ok(filled.open()?.summary().clone()),
-            false => verify(&filled, listed, chain),
+            true => filled.open(),
+            false => verify(&filled, listed, chain).and_then(|_| filled.open()),
         });
-        let summary = incoming.discard_on_error(verified.await.flatten())?;
-        Ok(Verified { incoming, summary, bytes: listed.file_bytes })
+        let segment = incoming.discard_on_error(verified.await.flatten())?;
+        Ok(Verified::of(incoming, &segment))
     }
 
     /// Fetches the object of the segment behind `chain` and verifies it, and writes its stub; or its file, if tiered
@@ -347,7 +395,10 @@ impl Fetcher {
         });
         let (has_link, packed) = verified.await.flatten()?;
         // The link says whose archive it is, so it is read before the archive can be.
-        let stays = has_link || packed.summary().records() == 0 || !self.is_old(packed.summary());
+        let stays = has_link
+            || packed.is_salvaged()
+            || packed.summary().records() == 0
+            || !self.is_old(packed.summary());
         without_blocking_others(HEAVY_BYTES, || match stays {
             true => self.write_file(&packed, listed),
             false => self.write_stub(&packed, &object),
@@ -373,14 +424,14 @@ impl Fetcher {
         )?;
         self.sealed.keep_access_records_of(packed)?;
         let (incoming, bytes) = Incoming::stub(io, dir, packed, object)?;
-        Ok(Verified { incoming, summary, bytes })
+        Ok(Verified { incoming, summary, bytes, is_salvaged: false })
     }
 
     fn write_file(&self, packed: &Segment, listed: Listed) -> Result<Verified> {
         let incoming = self.create(packed.summary().id(), listed)?;
         let written = unpack(packed, incoming.file.clone()).and_then(|()| incoming.open());
         let file = incoming.discard_on_error(written)?;
-        Ok(Verified { incoming, summary: file.summary().clone(), bytes: file.local_bytes() })
+        Ok(Verified::of(incoming, &file))
     }
 
     /// An empty file for a segment, if the disk has room for all of it.
@@ -417,6 +468,14 @@ struct Verified {
     summary: SegmentSummary,
     /// What it takes on the disk.
     bytes: u64,
+    is_salvaged: bool,
+}
+
+impl Verified {
+    fn of(incoming: Incoming, segment: &Segment) -> Self {
+        let (summary, bytes) = (segment.summary().clone(), segment.local_bytes());
+        Self { incoming, summary, bytes, is_salvaged: segment.is_salvaged() }
+    }
 }
 
 /// Where a segment comes from.

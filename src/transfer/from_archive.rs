@@ -52,7 +52,7 @@ impl FromArchive {
     /// Writes the file of the segment with this digest, and syncs it.
     ///
     /// # Errors
-    /// [`Code::NotFound`] when the archive does not have it, [`Code::Unavailable`] when that takes too long; others as
+    /// [`Code::NotFound`] when the archive does not have it, [`Code::Conflict`] when it has another, [`Code::Unavailable`] when that takes too long; others as
     /// the store's and the file's.
     pub async fn fetch(&self, id: SegmentId, digest: &[u8; 32], file: Arc<dyn File>) -> Result<()> {
         self.patiently(self.rebuild(id, Wanted::Digest(digest), file)).await
@@ -87,6 +87,7 @@ impl FromArchive {
                 match self.entry(SegmentId(first + at as u64), Wanted::Digest(&listed[at].digest)).await {
                     Ok(entry) => (from, newest) = (at + 1, Some(entry)),
                     Err(error) if error.code() == Code::NotFound => to = at,
+                    Err(error) if matches!(error.code(), Code::Conflict | Code::Corrupt) => from = at + 1,
                     Err(error) => return Err(error),
                 }
             }
@@ -131,7 +132,13 @@ impl FromArchive {
 
     async fn rebuild(&self, id: SegmentId, wanted: Wanted<'_>, file: Arc<dyn File>) -> Result<()> {
         let entry = self.entry(id, wanted).await?;
-        Cold::open(self.store.clone(), &entry.object, &entry.digest).await?.rebuild(file).await
+        let cold = Cold::open(self.store.clone(), &entry.object, &entry.digest).await;
+        // The manifest names the object, so one that is not there is lost.
+        let cold = cold.map_err(|error| match error.code() {
+            Code::NotFound => Error::new(Code::Corrupt, error.message()),
+            _ => error,
+        });
+        cold?.rebuild(file).await
     }
 
     async fn entry(&self, id: SegmentId, wanted: Wanted<'_>) -> Result<Entry> {
@@ -153,7 +160,10 @@ impl FromArchive {
         }
         let manifest = Manifest::new(self.store.clone(), marker.ledger, self.epoch);
         match (manifest.entry(id).await?, wanted) {
-            (Some(entry), Wanted::Digest(digest)) if entry.digest != *digest => absent("there is another"),
+            (Some(entry), Wanted::Digest(digest)) if entry.digest != *digest => {
+                // It may have the later ones all the same: a salvaged segment's original stays in the archive.
+                absent("there is another").map_err(|error| Error::new(Code::Conflict, error.message()))
+            }
             (Some(entry), _) => Ok(entry),
             (None, _) => absent("there is no"),
         }

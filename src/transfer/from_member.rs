@@ -41,6 +41,34 @@ pub(super) async fn look_up(member: Peer<'_>, id: SegmentId) -> Result<Listed> {
     list.first().copied().ok_or_else(|| Error::new(Code::NotFound, "it has not sealed it yet"))
 }
 
+/// Writes a member's stub of segment `id` into `file`, up to `bytes_max`.
+///
+/// # Errors
+/// As [`Download::write_to`].
+pub(super) async fn download_stub(
+    member: Peer<'_>,
+    id: SegmentId,
+    file: &dyn File,
+    bytes_max: u64,
+) -> Result<()> {
+    let mut offset = 0;
+    while offset <= bytes_max {
+        let part = ask_for_bytes(member, Question::Stub(id, offset)).await?;
+        if part.is_empty() {
+            break;
+        }
+        without_blocking_others(part.len(), || file.write_at(&part, offset))
+            .map_err(|error| Error::io(format!("writing the stub of segment {id}"), &error))?;
+        offset += part.len() as u64;
+    }
+    Ok(())
+}
+
+/// Asks a question that is answered with bytes.
+pub(super) async fn ask_for_bytes(member: Peer<'_>, question: Question) -> Result<Bytes> {
+    question.bytes_of(&ask_with_retries(member, question.clone()).await?)
+}
+
 /// One segment to download.
 pub(super) struct Download<'a> {
     pub from: Peer<'a>,

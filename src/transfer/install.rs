@@ -71,6 +71,11 @@ impl Incoming {
         Self::create_as(io, dir, &partial_name(id), file_name(id))
     }
 
+    /// An empty file for the stub of segment `id` in `dir`.
+    pub fn create_stub(io: &Arc<dyn Io>, dir: &Path, id: SegmentId) -> Result<Self> {
+        Self::create_as(io, dir, &partial_stub_name(id), stub_name(id))
+    }
+
     fn create_as(io: &Arc<dyn Io>, dir: &Path, partial: &str, name: String) -> Result<Self> {
         // An older partial file may have pages that a failed sync lost and that look clean: never write over it.
         remove(&**io, &dir.join(partial))?;
@@ -94,8 +99,7 @@ impl Incoming {
     /// The stub of `packed`, which the caller has fetched as `object` and verified: written, synced and verified, so
     /// that it only lacks its name. Gives its size, too.
     pub fn stub(io: &Arc<dyn Io>, dir: &Path, packed: &Segment, object: &ObjectRef) -> Result<(Self, u64)> {
-        let id = packed.summary().id();
-        let incoming = Self::create_as(io, dir, &partial_stub_name(id), stub_name(id))?;
+        let incoming = Self::create_stub(io, dir, packed.summary().id())?;
         let bytes = incoming.discard_on_error(incoming.fill_with_stub(packed, object))?;
         Ok((incoming, bytes))
     }
@@ -104,14 +108,19 @@ impl Incoming {
         let mut out = Writer::new(self.file.clone());
         packed.write_stub_of_object(&object.for_stub(), &mut out)?;
         out.finish().map_err(|e| failed("writing", &self.path, &e))?;
-        self.file.sync().map_err(|e| failed("syncing", &self.path, &e))?;
-        let file = self.io.open(&self.path, OpenMode::Read).map_err(|e| failed("opening", &self.path, &e))?;
-        let stub = Segment::from_stub(file, &self.path, BlockCache::scratch())?;
+        let stub = self.verify_stub()?;
         if stub.summary() != packed.summary() {
             return Err(Error::new(Code::Corrupt, format!("another segment is in {}", self.path.display())));
         }
-        stub.verify(|_| ())?;
         Ok(stub.local_bytes())
+    }
+
+    /// Syncs the filled file, opens it as a stub, and checks every byte.
+    pub fn verify_stub(&self) -> Result<Segment> {
+        self.file.sync().map_err(|e| failed("syncing", &self.path, &e))?;
+        let file = self.io.open(&self.path, OpenMode::Read).map_err(|e| failed("opening", &self.path, &e))?;
+        let stub = Segment::from_stub(file, &self.path, BlockCache::scratch())?;
+        stub.verify(|_| ()).map(|()| stub)
     }
 
     /// Syncs the filled file and opens it, which checks its header and footer only: [`Code::Corrupt`] if they are damaged.

@@ -235,7 +235,7 @@ impl Repairs {
                         "{damage}; segment {id} could not be repaired now: {why}; start the other members, make the \
                          archive reachable, or copy the file from a member or a backup while this node is stopped"
                     );
-                    let error = Error::new(damage.code(), what);
+                    let error = Error::new(damage.code(), what).of_damage(Some(id));
                     Err(damage.retry_delay().into_iter().fold(error, Error::retry_after))
                 }
                 _ => Ok(()),

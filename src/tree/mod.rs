@@ -13,6 +13,7 @@
 
 mod cosigned;
 mod edge;
+mod gaps;
 mod high_water_mark;
 mod signed;
 
@@ -20,13 +21,14 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 
-use self::edge::Edge;
 pub use self::{
     cosigned::{Cosigned, CosignedCheckpoint},
     edge::ValueCommitment,
+    gaps::TreeAt,
     high_water_mark::{HighWater, HighWaterMark},
     signed::{Checkpoints, ShowCheckpoint, Signed},
 };
+use self::{edge::Edge, gaps::Gaps};
 use crate::{
     error::{Code, Error, Result},
     proof::{
@@ -47,6 +49,7 @@ use crate::{
 pub struct Tree {
     sealed: Arc<Sealed>,
     edge: RwLock<Edge>,
+    gaps: Gaps,
 }
 
 /// What a segment keeps of the tree.
@@ -74,10 +77,10 @@ impl Tree {
         let high =
             segments.iter().flat_map(|segment| &segment.summary().high_subtrees).map(|root| Hash(*root));
         let edge = Edge::new(sealed.end_seq(), Growth::default(), high.collect());
-        let tree = Self { sealed, edge: RwLock::new(edge) };
+        let tree = Self { sealed, edge: RwLock::new(edge), gaps: Gaps::of(&segments)? };
         if let Some(newest) = segments.last().map(|segment| segment.summary()) {
             let size = newest.end_seq.0;
-            let frontier = frontier(&TiledTree::new(&tree, size), size)?;
+            let frontier = frontier(&tree.at(Seq(size)), size)?;
             if frontier.root().0 != newest.root_after {
                 return Err(Error::new(
                     Code::Corrupt,
@@ -106,7 +109,7 @@ impl Tree {
             if first / SUBTREE_LEAVES < end / SUBTREE_LEAVES {
                 listed.open()?.subtrees()?;
             }
-            if end > leaves_from {
+            if end > leaves_from && !listed.flags().is_salvaged {
                 listed.open()?.leaf_hashes(Seq(first.max(leaves_from))..Seq(end))?;
             }
         }
@@ -137,7 +140,7 @@ impl Tree {
     /// # Errors
     /// As [`Tree::root_at`].
     pub fn of_segment(&self, first: Seq, end: Seq) -> Result<SegmentTree> {
-        let frontier_before = frontier(&TiledTree::new(self, first.0), first.0)?;
+        let frontier_before = frontier(&self.at(first), first.0)?;
         let root_after = self.root_at(end)?;
         let edge = self.edge.read();
         Ok(SegmentTree {
@@ -172,8 +175,8 @@ impl Tree {
 
     /// The tree as it was at a size, for proofs.
     #[must_use]
-    pub fn at(&self, size: Seq) -> TiledTree<&Self> {
-        TiledTree::new(self, size.0)
+    pub fn at(&self, size: Seq) -> TreeAt<'_> {
+        TreeAt { tree: self, tiled: TiledTree::new(self, size.0) }
     }
 
     fn check_size(&self, size: Seq) -> Result<()> {
@@ -185,6 +188,24 @@ impl Tree {
             Code::Malformed,
             format!("the tree has {proven} leaves, not {size}: ask for less, or later"),
         ))
+    }
+
+    /// The hashes of a level of tiles from number `from` to before `to`.
+    fn hashes(&self, level: u8, from: u64, to: u64) -> Result<Vec<Hash>> {
+        match level {
+            0 => self.leaf_tile(from, to),
+            1 => self.subtree_tile(from, to).and_then(|hashes| self.gaps.check(&hashes).map(|()| hashes)),
+            level => {
+                let edge = self.edge.read();
+                let width = 1usize << (8 * (u32::from(level) - 2));
+                let high = edge.high.get(from as usize * width..to as usize * width);
+                let beyond =
+                    || ProofError::OutOfRange(format!("hash {to} of level {level} is not in the tree"));
+                let high = high.ok_or_else(beyond)?;
+                self.gaps.check(high)?;
+                Ok(high.chunks_exact(width).map(complete_root).collect())
+            }
+        }
     }
 
     fn leaf_tile(&self, from: u64, to: u64) -> Result<Vec<Hash>> {
@@ -244,18 +265,6 @@ impl TileSource for Tree {
 
     fn tile(&self, tile: Tile) -> Result<Vec<Hash>> {
         let from = tile.index() * u64::from(TILE_WIDTH);
-        let to = from + u64::from(tile.width());
-        match tile.level() {
-            0 => self.leaf_tile(from, to),
-            1 => self.subtree_tile(from, to),
-            level => {
-                let edge = self.edge.read();
-                let width = 1usize << (8 * (u32::from(level) - 2));
-                let high = edge.high.get(from as usize * width..to as usize * width);
-                let high =
-                    high.ok_or_else(|| ProofError::OutOfRange(format!("tile {tile} is not in the tree")))?;
-                Ok(high.chunks_exact(width).map(complete_root).collect())
-            }
-        }
+        self.hashes(tile.level(), from, from + u64::from(tile.width()))
     }
 }

@@ -21,6 +21,7 @@
 
 mod ends;
 mod notes;
+mod remains;
 mod walk;
 
 use std::{
@@ -34,7 +35,7 @@ use tokio::runtime::Handle;
 
 use self::{notes::Places, walk::Walked};
 use super::{
-    directory::{LeftBehind, Note, Progress, Report},
+    directory::{LeftBehind, Note, Progress, Report, whole},
     links,
 };
 use crate::{
@@ -47,7 +48,7 @@ use crate::{
     },
     error::{Code, Error, Result},
     proof::{Hash, checkpoint::Checkpoint, note},
-    segment::{BlockCache, Segment},
+    segment::{BlockCache, Loss, Segment},
     types::{SegmentId, Seq},
 };
 
@@ -107,6 +108,10 @@ pub struct Archived {
     open_end: Option<String>,
     /// Where its checkpoints are, besides the newest.
     checkpoints: Places,
+    /// Whether damaged objects are salvaged.
+    skips_damage: bool,
+    /// The last segments, which are left out because no epoch can go on from them.
+    lost_end: Vec<Loss>,
 }
 
 impl Archived {
@@ -125,11 +130,20 @@ impl Archived {
     /// # Errors
     /// As [`Archived::open`]; [`Code::Malformed`] for an epoch that has not archived here.
     pub async fn open_epoch(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
-        // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
-        read_twice(|| Self::open_once(store.clone(), epoch)).await
+        Self::open_with(store, epoch, false).await
     }
 
-    async fn open_once(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
+    /// As [`Archived::open_epoch`]. With `skips_damage`, what is left of a damaged object takes its place.
+    pub(crate) async fn open_with(
+        store: Arc<dyn Store>,
+        epoch: Option<Epoch>,
+        skips_damage: bool,
+    ) -> Result<Self> {
+        // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
+        read_twice(|| Self::open_once(store.clone(), epoch, skips_damage)).await
+    }
+
+    async fn open_once(store: Arc<dyn Store>, epoch: Option<Epoch>, skips_damage: bool) -> Result<Self> {
         let marker = read_marker(&*store).await?;
         let newest = manifest::newest_epoch(&*store).await?.unwrap_or(Epoch::FIRST);
         let unknown = |epoch: Epoch| {
@@ -148,10 +162,14 @@ impl Archived {
             entries.push(entry.clone());
             Ok(())
         });
-        let tip = tip.await?;
+        let mut tip = tip.await?;
         if entries.is_empty() && epoch < newest {
             return unknown(epoch);
         }
+        let whole_tip = (tip.next, tip.end_seq);
+        let lost_end =
+            if skips_damage { remains::cut_lost_end(&*store, &mut entries).await? } else { Vec::new() };
+        tip.end_seq = entries.last().map_or(Seq(0), |last| last.end_seq);
         let boundary = match entries.last() {
             Some(last) => {
                 Cold::open(store.clone(), &last.object, &last.digest).await?.summary().boundary.clone()
@@ -181,7 +199,7 @@ impl Archived {
         later.extend(holder.map(|holder| holder.epoch).filter(|claimed| !later.contains(claimed)));
         // An earlier one was chosen by somebody who knows that there are others.
         later.retain(|later| *later > newest && epoch == newest);
-        let open_end = ends::judge(&manifest, (tip.next, tip.end_seq), &later).await?;
+        let open_end = ends::judge(&manifest, whole_tip, &later).await?;
         let cache = BlockCache::scratch();
         Ok(Self {
             store,
@@ -198,6 +216,8 @@ impl Archived {
             later,
             open_end,
             checkpoints,
+            skips_damage,
+            lost_end,
         })
     }
 
@@ -267,27 +287,45 @@ impl Archived {
         progress: &Progress,
         keeper: &impl Keeper,
     ) -> Result<Report> {
+        whole(self.verify_remains(runtime, notes, threads, progress, keeper)?)
+    }
+
+    /// As [`Archived::verify`], and gives what is lost. The report does not vouch for the records of salvaged segments.
+    pub(crate) fn verify_remains(
+        &self,
+        runtime: &Handle,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        keeper: &impl Keeper,
+    ) -> Result<(Report, Vec<Loss>)> {
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
         // The root at a segment's end is in its footer, and need not be computed.
         let sizes = notes.iter().map(|note| note.checkpoint.size());
         let mut sizes: Vec<u64> = sizes.filter(|size| self.root_at_end(*size).is_none()).collect();
         sizes.sort_unstable();
-        let Walked { roots, links, chain, raw_bytes, .. } =
+        let Walked { roots, links, chain, raw_bytes, mut losses, .. } =
             walk::all(self, runtime, threads, sizes, progress, keeper)?;
+        losses.sort_by_key(|loss| loss.segment);
+        losses.extend(self.lost_end.iter().cloned());
         // Which names a log had before its last one is its operator's affair.
         let newest: Vec<&Note> = notes.iter().copied().filter(|note| !note.is_earlier).collect();
         links::check_order(&links, &newest, Some(&self.marker.ledger.to_string()))?;
         let (mut checkpoints, mut earlier_checkpoints) = (Vec::new(), 0);
         for note in notes {
-            let checked = note.check(self.known_root(note.checkpoint.size(), &roots).as_ref())?;
+            let root = self.known_root(note.checkpoint.size(), &roots);
+            if root.is_none() && !losses.is_empty() {
+                continue;
+            }
+            let checked = note.check(root.as_ref())?;
             match note.is_earlier {
                 true => earlier_checkpoints += 1,
                 false => checkpoints.push(checked),
             }
         }
         let open_end = self.open_end(runtime)?;
-        Ok(Report {
+        let report = Report {
             records: chain.end_seq,
             segments: chain.segments,
             cold: Vec::new(),
@@ -307,7 +345,8 @@ impl Archived {
             epoch: Some(self.epoch.0),
             left_behind: self.left_behind(),
             damaged_earlier: self.damaged_earlier(),
-        })
+        };
+        Ok((report, losses))
     }
 
     /// Fetches the segment with this number. Its bytes are those that its entry names.

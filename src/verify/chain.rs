@@ -89,9 +89,14 @@ impl Chain {
             let what = format!("it begins with record {}, not {}", next.head.first_seq, self.end_seq);
             return Err((first_seq_at, what));
         }
-        let frontier = Frontier::decode(&next.frontier_before)
+        // Only what stands in for a lost segment has no frontier: `Segment::verify` refuses any other.
+        let frontier = (!next.frontier_before.is_empty()).then(|| Frontier::decode(&next.frontier_before));
+        let frontier = frontier
+            .transpose()
             .map_err(|error| (None, format!("the tree before it is not one: {error}")))?;
-        if frontier.size() != self.end_seq.0 || frontier.root() != self.root {
+        if let Some(frontier) =
+            frontier.filter(|tree| tree.size() != self.end_seq.0 || tree.root() != self.root)
+        {
             let (size, root) = (frontier.size(), frontier.root());
             let what = format!(
                 "it goes on from a tree of {size} records with root {root}, the one before it ends with {} and {}",

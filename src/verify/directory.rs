@@ -32,7 +32,7 @@ use crate::{
         Hash, ProofError, checkpoint::Checkpoint, frontier::Frontier, growth::Growth, key::VerifierKey,
         link::Link, note,
     },
-    segment::{BlockCache, SUBTREE_LEAVES, Segment},
+    segment::{BlockCache, Loss, SUBTREE_LEAVES, Segment},
     types::{LogId, Seq, TimestampMs},
 };
 
@@ -208,6 +208,8 @@ pub struct Plan {
     raw_bytes: u64,
     file_bytes: u64,
     boundary: Vec<u8>,
+    /// What the salvaged segments lack.
+    losses: Vec<Loss>,
 }
 
 impl Plan {
@@ -220,7 +222,17 @@ impl Plan {
         let listing = Listing::of(&*io, dir)?;
         let cache = BlockCache::scratch();
         let (parts, chain, boundary) = (Vec::new(), Chain::new(), Vec::new());
-        let mut plan = Self { io, listing, cache, parts, chain, raw_bytes: 0, file_bytes: 0, boundary };
+        let mut plan = Self {
+            io,
+            listing,
+            cache,
+            parts,
+            chain,
+            raw_bytes: 0,
+            file_bytes: 0,
+            boundary,
+            losses: Vec::new(),
+        };
         for number in 0..plan.listing.segments {
             let segment = plan.segment(number)?;
             let summary = segment.summary();
@@ -231,6 +243,7 @@ impl Plan {
             let (end_seq, root_after) = (summary.end_seq, Hash(summary.root_after));
             plan.boundary.clone_from(&summary.boundary);
             let (digest, is_cold) = (summary.digest, segment.stub().is_some());
+            plan.losses.extend(segment.loss()?);
             plan.parts.push(Part { end_seq, root_after, digest, is_cold });
         }
         Ok(plan)
@@ -252,6 +265,11 @@ impl Plan {
     #[must_use]
     pub const fn root(&self) -> &Hash {
         &self.chain.root
+    }
+
+    /// What its salvaged segments lack.
+    pub(crate) fn losses(&self) -> &[Loss] {
+        &self.losses
     }
 
     /// How many segments there are.
@@ -292,8 +310,18 @@ impl Plan {
     ///
     /// # Errors
     /// [`Code::Corrupt`] with the first file that is damaged, and where, or the first note that does not agree;
-    /// [`Code::Io`].
+    /// [`Code::Unavailable`] where nothing is wrong but that a backup or a restore has left damaged records out; [`Code::Io`].
     pub fn verify(&self, notes: &[Note], threads: usize, progress: &Progress) -> Result<Report> {
+        whole(self.verify_remains(notes, threads, progress)?)
+    }
+
+    /// As [`Plan::verify`], and gives what salvaged segments lack. The report does not vouch for their records.
+    pub(crate) fn verify_remains(
+        &self,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+    ) -> Result<(Report, Vec<Loss>)> {
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
         let sizes: Vec<u64> = notes.iter().map(|note| note.checkpoint.size()).collect();
@@ -307,13 +335,15 @@ impl Plan {
         links::check_order(&links, &notes, None)?;
         let checkpoints = notes
             .iter()
-            .map(|note| note.check(self.known_root(note.checkpoint.size(), &roots)))
+            .map(|note| (note, self.known_root(note.checkpoint.size(), &roots)))
+            .filter(|(_, root)| root.is_some() || self.losses.is_empty())
+            .map(|(note, root)| note.check(root))
             .collect::<Result<_>>()?;
         let Chain { segments, end_seq, root, last_log, last_timestamp_ms } = self.chain.clone();
         let Listing { unfinished, stray, wal, .. } = self.listing.clone();
         let cold =
             self.parts.iter().zip(0..).filter(|(part, _)| part.is_cold).map(|(_, number)| number).collect();
-        Ok(Report {
+        let report = Report {
             records: end_seq,
             segments,
             cold,
@@ -333,7 +363,8 @@ impl Plan {
             open_end: None,
             left_behind: Vec::new(),
             damaged_earlier: Vec::new(),
-        })
+        };
+        Ok((report, self.losses.clone()))
     }
 
     fn known_root<'a>(&'a self, size: u64, roots: &'a BTreeMap<u64, Hash>) -> Option<&'a Hash> {
@@ -384,6 +415,20 @@ impl Plan {
     pub fn segment(&self, number: u64) -> Result<Segment> {
         self.listing.open(&*self.io, number, Arc::clone(&self.cache))
     }
+}
+
+/// The report, unless it is of salvaged segments.
+pub(super) fn whole((report, losses): (Report, Vec<Loss>)) -> Result<Report> {
+    if losses.is_empty() {
+        return Ok(report);
+    }
+    let lost: Vec<_> = losses.iter().map(Loss::to_string).collect();
+    let what = format!(
+        "{}; --skip-damaged has left them out. No checkpoint proves the other records of these segments; all other segments \
+         are verified",
+        lost.join("; ")
+    );
+    Err(Error::new(Code::Unavailable, what))
 }
 
 /// The root at a size within a verified stub of version 2, which has no leaf hashes of events before its last tile.

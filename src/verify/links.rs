@@ -21,13 +21,13 @@ use crate::{
 pub(super) type Links = BTreeMap<u64, Link>;
 
 /// The links among a segment's records, each of which has to tell the truth of the tree before it. None of a segment
-/// whose records are not here. `path` is what errors call it.
+/// whose records are not here, or not all of them. `path` is what errors call it.
 ///
 /// # Errors
 /// [`Code::Corrupt`] with the first one that does not; [`Code::Io`].
 pub(super) fn within(segment: &Segment, path: &Path) -> Result<Links> {
     let mut links = Links::new();
-    if segment.stub().is_some() {
+    if segment.stub().is_some() || segment.is_salvaged() {
         return Ok(links);
     }
     let prefix = Link::key_prefix();

@@ -9,7 +9,7 @@
 //! so that a copy can be gone on with at another member. What has left for the archive is fetched from there. A piece
 //! is in memory at once, pulled by the client.
 
-use std::{io, sync::Arc};
+use std::{io, ops::Range, sync::Arc};
 
 use axum::{body::Body, extract::State};
 use bytes::Bytes;
@@ -31,7 +31,7 @@ use crate::{
             headers::{Part, range_of},
             json,
             problem::Problem,
-            query::{no_query, parse_digits},
+            query::{Query, no_query, parse_digits},
         },
         ops::blocking::{blocking, on_thread},
     },
@@ -57,7 +57,7 @@ const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000
 /// 404 for a segment that is not sealed here; 416 for a range outside of it; 503 where its records are in the archive,
 /// and that does not give them.
 pub async fn get(State(app): State<Arc<App>>, mut scope: Scope, parts: Parts) -> Reply {
-    no_query(&parts)?;
+    let skips_damage = Query::parse(parts.uri.query(), &["skip_damaged"])?.flag("skip_damaged")?;
     let id = id_in_path(&parts, "/file")?;
     let proofs = app.backend.proofs()?.clone();
     let segment = proofs.segment(id)?;
@@ -72,7 +72,7 @@ pub async fn get(State(app): State<Arc<App>>, mut scope: Scope, parts: Parts) ->
     let buffers = app.memory().reserve(Share::Exports, (end - at).min(2 * piece_bytes) as usize).await?;
     let body = match segment.is_plain() {
         false => {
-            let rest = DecodedRest { app: app.clone(), id, at, end, piece_bytes };
+            let rest = DecodedRest { app: app.clone(), id, at, end, piece_bytes, skips_damage };
             // Whatever keeps the archive from giving it is said while that can be said.
             let first = decoded_piece(rest).await?;
             let (first, rest) = first.unzip();
@@ -105,11 +105,15 @@ pub async fn get(State(app): State<Arc<App>>, mut scope: Scope, parts: Parts) ->
     let (tag, content_range) =
         described().map_err(|_| Problem::new(Code::Internal, "a number is no header"))?;
     let headers = response.headers_mut();
-    headers.insert(ETAG, tag);
     headers.insert(CONTENT_LENGTH, HeaderValue::from(end - at));
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     headers.insert(ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    headers.insert(CACHE_CONTROL, FOR_EVER);
+    if skips_damage {
+        headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    } else {
+        headers.insert(ETAG, tag);
+        headers.insert(CACHE_CONTROL, FOR_EVER);
+    }
     if status == StatusCode::PARTIAL_CONTENT {
         headers.insert(CONTENT_RANGE, content_range);
     }
@@ -172,17 +176,36 @@ struct DecodedRest {
     at: u64,
     end: u64,
     piece_bytes: u64,
+    /// Whether a block that is damaged and cannot be repaired is sent as zeros.
+    skips_damage: bool,
 }
 
 /// As [`piece`]: the blocks that it needs are fetched and decoded first.
 async fn decoded_piece(rest: DecodedRest) -> Result<Option<(Bytes, DecodedRest)>, Error> {
-    let DecodedRest { app, id, at, end, piece_bytes } = rest;
+    let DecodedRest { ref app, id, at, end, piece_bytes, skips_damage } = rest;
     let next = end.min(at.saturating_add(piece_bytes));
     if at >= next {
         return Ok(None);
     }
-    let proofs = app.backend.proofs()?.clone();
-    // Its file may come back meanwhile, or leave.
-    let piece = blocking(&app, move || proofs.segment(id)?.file_part(at..next)).await?;
-    Ok(Some((piece, DecodedRest { app, id, at: next, end, piece_bytes })))
+    let proofs = app.backend.proofs()?;
+    let read = |range: Range<u64>| {
+        let proofs = proofs.clone();
+        // Its file may come back meanwhile, or leave.
+        blocking(app, move || proofs.segment(id)?.file_part(range.clone()))
+    };
+    let is_skipped = |error: &Error| skips_damage && error.damaged_segment().is_some();
+    let piece = match read(at..next).await {
+        Err(error) if is_skipped(&error) => {
+            let (mut piece, proofs) = (Vec::new(), proofs.clone());
+            for part in blocking(app, move || proofs.segment(id)?.cut_by_blocks(at..next)).await? {
+                match read(part.clone()).await {
+                    Err(error) if is_skipped(&error) => piece.resize((part.end - at) as usize, 0),
+                    bytes => piece.extend_from_slice(&bytes?),
+                }
+            }
+            piece.into()
+        }
+        piece => piece?,
+    };
+    Ok(Some((piece, DecodedRest { at: next, ..rest })))
 }

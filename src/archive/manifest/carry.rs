@@ -38,6 +38,19 @@ impl Manifest {
         &self,
         own: impl Fn(SegmentId) -> Option<Own>,
     ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
+        self.carry_over_for(own, |_| true).await
+    }
+
+    /// As [`Manifest::carry_over`], for a node that can archive a segment again only where it `has_file`. Another segment
+    /// keeps its entry although its object is lost, or nothing behind it could be archived.
+    ///
+    /// # Errors
+    /// As [`Manifest::carry_over`].
+    pub async fn carry_over_for(
+        &self,
+        own: impl Fn(SegmentId) -> Option<Own>,
+        has_file: impl Fn(SegmentId) -> bool,
+    ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
         if self.epoch == Epoch::FIRST {
             return Ok((0, Vec::new()));
         }
@@ -53,7 +66,7 @@ impl Manifest {
         good.sort_by_key(|fork| std::cmp::Reverse(fork.segments));
         for Fork { epoch, segments, .. } in good {
             let earlier = Self { epoch: *epoch, ..self.clone() };
-            let entries = earlier.shared(*segments).await?;
+            let entries = earlier.shared(*segments, &has_file).await?;
             if let Some(last) = entries.last() {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
@@ -69,8 +82,8 @@ impl Manifest {
         Ok((0, forks))
     }
 
-    /// The entries of its first `segments` segments, up to the first whose object is not there.
-    async fn shared(&self, segments: u64) -> Result<Vec<Entry>> {
+    /// The entries of its first `segments` segments, up to the first whose object is not there and can be made again.
+    async fn shared(&self, segments: u64, has_file: &impl Fn(SegmentId) -> bool) -> Result<Vec<Entry>> {
         let mut shared = Vec::new();
         let follow = self.follow(Tip::default(), |entry| {
             if entry.object.segment.0 < segments {
@@ -86,7 +99,7 @@ impl Manifest {
                 Err(error) if error.trouble() == Trouble::NotFound => false,
                 Err(error) => return Err(error.into()),
             };
-            if !is_there {
+            if !is_there && has_file(object.segment) {
                 tracing::warn!(
                     object = %object.name(),
                     archive = self.store.place(),

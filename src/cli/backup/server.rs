@@ -15,12 +15,13 @@ use tokio::time::sleep;
 
 use super::{BackupArgs, failed};
 use crate::{
-    cli::{Failure, patience::within_rate_limit, verify::keys_named_by},
+    cli::{Failure, lost, patience::within_rate_limit, verify::keys_named_by},
     client::{Client, ClientError, error::TIMED_OUT},
     env::{Io, real::RealIo},
     error::{Code, Error},
     node::{BackedUp, Backup},
     proof::{Hash, checkpoint::Checkpoint, note::Note},
+    segment::Loss,
     types::{SegmentId, Seq},
     verify::Plan,
 };
@@ -52,6 +53,8 @@ pub(super) struct Copied {
     pub(super) covered: Option<u64>,
     /// Why it may lack what was answered before it began.
     pub(super) lacks: Option<String>,
+    /// What `--skip-damaged` has left out.
+    pub(super) losses: Vec<Loss>,
 }
 
 /// Has the server seal what it holds, unless that is not wanted; how far it has, or why it has not.
@@ -85,7 +88,7 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
     let mut copy = Backup::open(&io, &args.to).map_err(failed)?;
     for row in &rows {
         if !copy.has(SegmentId(row.id), &row.digest.0).map_err(failed)? {
-            fetch(client, &mut copy, row).await?;
+            fetch(client, &mut copy, row, args.skip_damaged).await?;
         }
     }
     let done = copy.done(client.authority()).map_err(failed)?;
@@ -100,12 +103,14 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
         Ok(sealed) => Some(format!("{} had sealed {sealed} records", client.authority())),
         Err(why) => Some(why),
     };
-    Ok(Copied { done, covered, lacks })
+    Ok(Copied { done, covered, lacks, losses: copy.losses().to_vec() })
 }
 
 /// Copies one segment, from where an earlier run has come to.
-async fn fetch(client: &Client, copy: &mut Backup, row: &Row) -> Result<(), Failure> {
-    let (id, path) = (SegmentId(row.id), format!("/api/v1/segments/{}/file", row.id));
+async fn fetch(client: &Client, copy: &mut Backup, row: &Row, skips_damage: bool) -> Result<(), Failure> {
+    let query = if skips_damage { "?skip_damaged=true" } else { "" };
+    let (id, path) = (SegmentId(row.id), format!("/api/v1/segments/{}/file{query}", row.id));
+    let mut is_second_copy = false;
     let broken = |error| failed(Error::io(format!("copying segment {id}"), &error));
     let file = copy.partial(id).map_err(failed)?;
     let mut at = file.len().map_err(broken)?;
@@ -117,7 +122,18 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row) -> Result<(), Fail
         file.set_len(at).map_err(broken)?;
         while at < row.bytes {
             let end = row.bytes.min(at + PART_BYTES);
-            let part = patiently(|| client.get_part(&path, at..end)).await?;
+            let part =
+                patiently(|| client.get_part(&path, at..end)).await.map_err(|failure| match failure {
+                    Failure::Call(error)
+                        if error.status().is_some_and(|status| status >= 500) && !skips_damage =>
+                    {
+                        Failure::Call(error.with_advice(&format!(
+                            "if it is damage that cannot be repaired: {}",
+                            lost::ADVICE
+                        )))
+                    }
+                    other => other,
+                })?;
             file.write_at(&part, at).map_err(broken)?;
             at = end;
         }
@@ -125,12 +141,20 @@ async fn fetch(client: &Client, copy: &mut Backup, row: &Row) -> Result<(), Fail
             Ok(()) => return Ok(()),
             // A crash may have left anything in what was there.
             Err(error) if error.code() == Code::Corrupt && goes_on => at = 0,
+            Err(error) if error.code() == Code::Corrupt && skips_damage => {
+                // The first copy may have been spoiled on its way.
+                if std::mem::replace(&mut is_second_copy, true) {
+                    return copy.keep_partial_remains(id, &row.digest.0).map_err(failed);
+                }
+                at = 0;
+            }
             Err(error) => {
                 file.set_len(0).map_err(broken)?;
                 return Err(match error.code() {
                     Code::Corrupt => Failure::Failed(format!(
-                        "{} has sent a damaged segment {id}: {error}; run the same command again, or ask another node",
-                        client.authority()
+                        "{} has sent a damaged segment {id}: {error}; run the same command again, or ask another node; {}",
+                        client.authority(),
+                        lost::ADVICE
                     )),
                     _ => failed(error),
                 });

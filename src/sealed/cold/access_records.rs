@@ -24,7 +24,7 @@ use crate::{
     proof::leaf::Leaf,
     sealed::Sealed,
     segment::Segment,
-    types::{ACCESS_KEY_PREFIX, Op, Record, Seq, TimestampMs},
+    types::{ACCESS_KEY_PREFIX, Op, Record, SegmentId, Seq, TimestampMs},
 };
 
 /// Several times what the most keys with the longest grants take.
@@ -63,6 +63,27 @@ impl Sealed {
         self.access_records.keep_those_of(&*self.io, segment)
     }
 
+    /// The lines of the copies that are of one segment, as many as fit into `bytes_max`.
+    #[must_use]
+    pub fn access_records_of(&self, id: SegmentId, bytes_max: usize) -> Vec<u8> {
+        let Some(segment) = self.segment(id) else { return Vec::new() };
+        let (copies, summary) = (self.access_records.by_seq.load(), segment.summary());
+        let lines =
+            copies.range(summary.head.first_seq..summary.end_seq).filter_map(|(_, record)| encode(record));
+        let mut bytes = 0;
+        let fits = |line: &String| {
+            bytes += line.len();
+            bytes <= bytes_max
+        };
+        lines.take_while(fits).collect::<String>().into_bytes()
+    }
+
+    /// Keeps those of another member's `lines` that are records of API keys in `stub`.
+    pub(crate) fn keep_access_lines(&self, stub: &Segment, lines: &[u8]) -> Result<()> {
+        let is_true = |record: &Record| record.key.starts_with(ACCESS_KEY_PREFIX) && is_in(stub, record);
+        self.access_records.keep(&*self.io, decode(lines).into_values().filter(is_true).collect())
+    }
+
     /// Reads the file, at a start.
     pub(in crate::sealed) fn load_access_records(&self) {
         if self.sizes().cold_segments == 0 {
@@ -72,9 +93,7 @@ impl Sealed {
         let file = read_small(&*self.io, &path, FILE_BYTES_MAX).unwrap_or_default();
         let mut by_seq = decode(&file);
         by_seq.retain(|&seq, record| {
-            let leaf = Leaf::of(record.op, seq, record.timestamp_ms, &record.key, &record.value);
-            self.open_at(seq).ok().flatten().and_then(|segment| segment.leaf_hash(seq).ok())
-                == Some(leaf.hash().0)
+            self.open_at(seq).ok().flatten().is_some_and(|segment| is_in(&segment, record))
         });
         self.access_records.by_seq.store(Arc::new(by_seq));
     }
@@ -110,6 +129,12 @@ impl AccessRecords {
         by_seq.store(Arc::new(decode(file.as_bytes())));
         Ok(())
     }
+}
+
+/// Whether the segment has this record's leaf hash.
+fn is_in(segment: &Segment, record: &Record) -> bool {
+    let leaf = Leaf::of(record.op, record.seq, record.timestamp_ms, &record.key, &record.value);
+    segment.leaf_hash(record.seq).is_ok_and(|hash| hash == leaf.hash().0)
 }
 
 /// A record's line; none for a record that is not text, and so is no API key.

@@ -11,7 +11,7 @@ use crate::{
     archive::{Entry, layout},
     error::{Code, Error, Result},
     proof::Hash,
-    segment::{Segment, SegmentSummary},
+    segment::{Loss, Segment, SegmentSummary},
     verify::{
         chain::Chain,
         directory::{Progress, TICK_RECORDS},
@@ -25,7 +25,7 @@ use crate::{
 const THREADS_MIN: usize = 2;
 
 /// What a segment says of itself, the roots that checkpoints need, and its links.
-type Verified = (SegmentSummary, Vec<(u64, Hash)>, Links);
+type Verified = (SegmentSummary, Vec<(u64, Hash)>, Links, Option<Loss>);
 
 /// Verifies every segment on `threads` threads, two at least. What was found, where nothing is wrong.
 ///
@@ -43,7 +43,8 @@ pub(super) fn all(
     let mut found = Walked::default();
     let segment = |number| walk.segment(number);
     in_turn::all(archived.entries.len() as u64, threads.max(THREADS_MIN), segment, |number, verified| {
-        let (summary, roots, links) = verified;
+        let (summary, roots, links, loss) = verified;
+        found.losses.extend(loss);
         found.roots.extend(roots);
         found.links.extend(links);
         found.raw_bytes = found.raw_bytes.saturating_add(summary.raw_bytes);
@@ -74,6 +75,8 @@ pub(super) struct Walked {
     waiting: BTreeMap<u64, SegmentSummary>,
     /// Bytes of keys and values.
     pub(super) raw_bytes: u64,
+    /// What salvaged segments lack, in any order.
+    pub(super) losses: Vec<Loss>,
 }
 
 impl<K: Keeper> Walk<'_, K> {
@@ -90,7 +93,7 @@ impl<K: Keeper> Walk<'_, K> {
     /// Verifies a segment.
     fn segment(&self, number: u64) -> Result<Verified> {
         let entry = self.archived.entry(number)?;
-        if let Some(segment) = self.keeper.at_hand(entry)? {
+        if let Some(segment) = self.keeper.at_hand(entry)?.filter(|segment| !segment.is_salvaged()) {
             match self.verify(entry, &segment) {
                 Err(error) if error.code() == Code::Corrupt => {
                     tracing::warn!(%error, "what was in place is damaged: it is fetched again");
@@ -98,7 +101,12 @@ impl<K: Keeper> Walk<'_, K> {
                 outcome => return outcome,
             }
         }
-        let segment = self.archived.segment(self.runtime, number)?;
+        let segment = match self.archived.segment(self.runtime, number) {
+            Err(error) if self.archived.skips_damage && error.code() == Code::Corrupt => {
+                self.runtime.block_on(self.archived.salvage(entry))?
+            }
+            segment => segment?,
+        };
         let outcome = self.verify(entry, &segment)?;
         self.keeper.keep(entry, &segment)?;
         Ok(outcome)
@@ -106,8 +114,9 @@ impl<K: Keeper> Walk<'_, K> {
 
     fn verify(&self, entry: &Entry, segment: &Segment) -> Result<Verified> {
         let summary = segment.summary();
+        let digest = if summary.digest == entry.digest { entry.digest } else { segment.original_digest()? };
         let says = (entry.object.segment, entry.first_seq, entry.end_seq, entry.last_log, entry.digest);
-        let is = (summary.id(), summary.head.first_seq, summary.end_seq, summary.last_log, summary.digest);
+        let is = (summary.id(), summary.head.first_seq, summary.end_seq, summary.last_log, digest);
         if says != is || entry.root_after != summary.root_after {
             let name = layout::entry(self.archived.epoch, entry.object.segment);
             let what = format!(
@@ -133,6 +142,6 @@ impl<K: Keeper> Walk<'_, K> {
         }
         self.progress.add(seen - told);
         let summary = SegmentSummary { high_subtrees: Vec::new(), boundary: Vec::new(), ..summary.clone() };
-        Ok((summary, roots.found(), links::within(segment, &self.archived.path(entry))?))
+        Ok((summary, roots.found(), links::within(segment, &self.archived.path(entry))?, segment.loss()?))
     }
 }

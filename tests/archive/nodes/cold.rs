@@ -91,7 +91,7 @@ fn everything_in_a_bucket_alone_is_read_back_as_it_was() {
 /// An object that is damaged, one that is missing, and every fault in between: what could not be read back is here, and
 /// what is missing is put back first.
 #[test]
-fn what_the_bucket_does_not_give_back_stays_and_the_rest_leaves() {
+fn what_the_bucket_does_not_give_back_is_uploaded_again_before_it_leaves() {
     let (runtime, home) = (runtime(), tempfile::tempdir().unwrap());
     let server = runtime.block_on(Server::start());
     let spec = spec(home.path(), &server).with(&ALL_LEAVES);
@@ -129,18 +129,12 @@ fn what_the_bucket_does_not_give_back_stays_and_the_rest_leaves() {
         server.arm(Method::GET, *fault, 1);
     }
     let state = |id: usize| node.get("/api/v1/segments").is(200).json()[id]["state"].clone();
-    let stays = |id: usize| id == damaged || id + 1 == objects.len();
-    wait_until("the others have left", || (0..objects.len()).all(|id| stays(id) || state(id) == "archived"));
+    wait_until("all have left", || (0..objects.len() - 1).all(|id| state(id) == "archived"));
     wait_until("all of it has happened", || faults.iter().all(|fault| server.fired(*fault) == 1));
     node.wait_says("segments stay here although");
-    assert_eq!(std::fs::read(object(missing)).unwrap(), lost);
-    assert_eq!(state(damaged), "both");
     node.wait_says(&objects[damaged]);
-    assert!(node.spec.dir.join("segments").join(file_name(SegmentId(damaged as u64))).is_file());
-    all_is_right(&node, &expected);
-
-    std::fs::write(object(damaged), &whole).unwrap();
-    wait_cold(&node);
+    assert_eq!(std::fs::read(object(missing)).unwrap(), lost);
+    assert_eq!(std::fs::read(object(damaged)).unwrap(), whole);
     all_is_right(&node, &expected);
     node.stop();
     told(&scribe(&server, &["verify", "--archive", &place()]));

@@ -233,8 +233,20 @@ fn a_bucket_of_another_ledger_is_refused() {
     node.stop();
     let mut other = spec(home.path(), &server);
     other.dir = home.path().join("other");
+    // As after a lost volume: the node is ready, and founds no second ledger.
+    let founder = other.start_ready();
+    for (method, path) in [("PUT", "/key"), ("POST", "/api/v1/events/audit")] {
+        let problem = founder.call(method, path, &[], b"value").is_problem(503, "unavailable");
+        assert!(problem["detail"].as_str().unwrap().contains("scribe restore"), "{problem}");
+    }
+    assert_eq!(founder.status().unwrap()["writes"]["reason"], "other-ledger");
+    founder.stop();
+    // A ledger that has records goes on, whatever its archive holds.
+    let elsewhere = other.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready();
+    write(&elsewhere, 0..100);
+    elsewhere.stop();
     let other = other.start_ready();
-    write(&other, 0..300);
+    write(&other, 100..300);
     let why = wait_state(&other, "refused");
     assert!(why.contains("is the archive of the ledger") && why.contains("take another bucket"), "{why}");
     other.stop();

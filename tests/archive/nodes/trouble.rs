@@ -191,27 +191,18 @@ fn an_object_that_goes_under_a_leader_is_put_back() {
 }
 
 #[test]
-fn an_object_that_nobody_can_put_back_is_told_and_holds_up_nothing() {
+fn an_object_of_another_size_is_uploaded_again() {
     sim::runtime(10).block_on(async {
         let (mut group, disk, before) = archived(10).await;
         let damaged = Path::new(ARCHIVE).join(before[0].object.name().as_str());
         let file = disk.open(&damaged, OpenMode::Buffered).unwrap();
-        let mut whole = vec![0; file.len().unwrap() as usize];
-        file.read_at(&mut whole, 0).unwrap();
         file.set_len(7).unwrap();
-        group.wait_until("it is told", |group| state(group) == "broken").await;
-        let why = group[0].info().status().archive.error.unwrap();
-        assert!(why.contains(before[0].object.name().as_str()) && why.contains("remove it"), "{why}");
-        group.write("second", 100).await;
+        let bytes = || disk.open(&damaged, OpenMode::Read).unwrap().len().unwrap();
         group
-            .wait_until("what is new is archived", |group| {
-                let info = group[0].info();
-                info.archived() == info.applied()
+            .wait_until("it is whole again", |group| {
+                bytes() == before[0].object.bytes && state(group) == "ok"
             })
             .await;
-        assert_eq!(state(&group), "broken");
-        file.write_at(&whole, 0).unwrap();
-        group.wait_until("it is there again", |group| state(group) == "ok").await;
         assert_eq!(group.check_archive(0, true).await[..before.len()], before);
     });
 }

@@ -169,29 +169,25 @@ async fn bits_that_flip_on_the_way_are_found() {
     let object = *pack().unwrap().object();
     let at = server.bucket().join("some/prefix").join(object.name().as_str());
     assert!(!at.exists());
-    // Where the store has spoiled it all the same, no entry says otherwise, and it stays so until it is removed: the
-    // store is not written over.
+    // Where the store has spoiled it all the same, the next upload replaces it.
     std::fs::create_dir_all(at.parent().unwrap()).unwrap();
     std::fs::write(&at, vec![7; object.bytes as usize]).unwrap();
-    let error = soon(manifest.add(&mut Tip::default(), segment, &[], pack)).await.unwrap_err();
-    assert!(error.code() == Code::Corrupt && error.message().contains("remove it"), "{error}");
-    assert!(error.message().contains(".seg"), "{error}");
-    assert_eq!(restore(&store, &ledger).await.unwrap(), 0);
-    std::fs::remove_file(&at).unwrap();
     let notes = &ledger.checkpoints[..1];
     soon(manifest.add(&mut Tip::default(), segment, notes, pack)).await.unwrap();
-    // Down: whatever is read is right or refused.
-    server.arm(Method::GET, Fault::Flip, 1);
-    assert_eq!(soon(object::check(&*store, &object)).await.unwrap_err().code(), Code::Corrupt);
-    server.arm(Method::GET, Fault::FlipEnd, 1);
-    let cold = soon(Cold::open(store.clone(), &object, &segment.digest)).await.map(drop);
-    assert_eq!(cold.unwrap_err().code(), Code::Corrupt);
-    let cold = Cold::open(store.clone(), &object, &segment.digest).await.unwrap();
-    server.arm(Method::GET, Fault::Flip, 1);
-    let file = ledger.io.open("/staging/back.seg".as_ref(), OpenMode::Buffered).unwrap();
-    let error = soon(cold.rebuild(file)).await.unwrap_err();
-    assert!(error.message().contains("not those that its name stands for"), "{error}");
-    assert_eq!((server.fired(Fault::Flip), server.fired(Fault::FlipEnd)), (2, 1));
+    // Down: what is spoiled once is read again, and what is spoiled twice is refused.
+    for times in [1, 2] {
+        server.arm(Method::GET, Fault::Flip, times);
+        let checked = soon(object::check(&*store, &object)).await;
+        server.arm(Method::GET, Fault::FlipEnd, times);
+        let opened = soon(Cold::open(store.clone(), &object, &segment.digest)).await.map(drop);
+        let cold = Cold::open(store.clone(), &object, &segment.digest).await.unwrap();
+        server.arm(Method::GET, Fault::Flip, times);
+        let file = ledger.io.open(format!("/staging/{times}.seg").as_ref(), OpenMode::Buffered).unwrap();
+        for read in [checked, opened, soon(cold.rebuild(file)).await] {
+            assert_eq!(read.err().map(|error| error.code()), (times == 2).then_some(Code::Corrupt));
+        }
+    }
+    assert_eq!((server.fired(Fault::Flip), server.fired(Fault::FlipEnd)), (6, 3));
     assert_eq!(restore(&store, &ledger).await.unwrap(), 1);
 }
 
