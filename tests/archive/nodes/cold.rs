@@ -14,7 +14,6 @@ use std::{
 };
 
 use hyper::Method;
-use scribe_ledger::{segment::file_name, types::SegmentId};
 use support::{
     process::Node,
     s3::{Fault, Server},

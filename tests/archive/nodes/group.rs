@@ -54,7 +54,7 @@ impl DerefMut for Group {
     }
 }
 
-fn configure(config: &mut Config, local_bytes_max: u64) {
+fn configure(config: &mut Config, change: impl Fn(&mut Config)) {
     config.wal.file_bytes = 16 << 10;
     config.wal.tail_bytes_max = 4 << 10;
     config.storage.segment_age_max = Duration::from_secs(2);
@@ -62,9 +62,9 @@ fn configure(config: &mut Config, local_bytes_max: u64) {
     config.storage.tiering.archival_check_interval_secs = 4;
     config.storage.tiering.audit_interval_secs = 30;
     config.storage.tiering.enable_auto_archival = true;
-    config.storage.tiering.local_bytes_max = local_bytes_max;
     config.storage.tiering.age_threshold_secs = 0;
-    if local_bytes_max > 0 {
+    change(config);
+    if config.storage.tiering.local_bytes_max > 0 {
         // What was just sealed is not kept in memory.
         config.storage.max_cache_size = 0;
     }
@@ -78,6 +78,14 @@ impl Group {
 
     /// The same, with a bound for segments on each member's disk.
     pub async fn tiered(seed: u64, count: u64, shared: bool, local_bytes_max: u64) -> Self {
+        Self::configured(seed, count, shared, |config| {
+            config.storage.tiering.local_bytes_max = local_bytes_max
+        })
+        .await
+    }
+
+    /// The same, with this change to each member's configuration.
+    pub async fn configured(seed: u64, count: u64, shared: bool, change: impl Fn(&mut Config)) -> Self {
         let cluster = Cluster { patience: PATIENCE, ..Cluster::new(seed, count) };
         let (rng, mut disks, mut cluster_id) = (cluster.rng.fork(), Vec::new(), String::new());
         let archive = SimIo::new(rng.next_u64());
@@ -86,7 +94,7 @@ impl Group {
             let both = Disks::new(machine.disk.clone(), archive);
             machine.io = Arc::new(Behind::new(both.clone()));
             disks.push(both);
-            configure(&mut machine.config, local_bytes_max);
+            configure(&mut machine.config, &change);
             // The archive is named after the cluster, so all members need the id that the founder draws.
             if machine.id == 1 {
                 let env = sim::sim_env(&machine.disk, rng.next_u64());

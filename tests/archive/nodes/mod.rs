@@ -14,6 +14,7 @@ mod cold_settings;
 mod crash;
 #[cfg(feature = "s3")]
 mod credentials;
+mod damaged;
 #[cfg(feature = "s3")]
 mod deaths;
 mod disks;
@@ -24,6 +25,7 @@ mod forked;
 mod group;
 #[cfg(feature = "s3")]
 mod hands;
+mod incidents;
 mod leaving;
 mod outgrown;
 mod real;
