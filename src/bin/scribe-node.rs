@@ -16,7 +16,7 @@ use scribe_ledger::{
     logging::{self, LogWriter},
     runtime::{
         Tasks,
-        memory::{Limit, release_under_pressure},
+        memory::{Limit, forgo_huge_pages, release_under_pressure},
     },
     server,
     tls::NodeTls,
@@ -26,11 +26,28 @@ use scribe_ledger::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-#[expect(unsafe_code, reason = "the crate mimalloc does not wrap this call")]
+#[expect(unsafe_code, reason = "the crate mimalloc does not wrap these calls")]
 mod allocator {
-    // SAFETY: as `mimalloc.h` declares it; any thread may call it at any time.
+    use std::ffi::{c_int, c_long};
+
+    // SAFETY: as `mimalloc.h` declares them. Any thread may collect at any time; options are set before other threads
+    // allocate much, and an unknown option is ignored.
     unsafe extern "C" {
         safe fn mi_collect(force: bool);
+        safe fn mi_option_get(option: c_int) -> c_long;
+        safe fn mi_option_set(option: c_int, value: c_long);
+    }
+
+    /// The numbers and the defaults of `mi_option_purge_delay` and `mi_option_page_full_retain` in mimalloc 3.
+    const RESERVES: [(c_int, c_long); 2] = [(15, 1_000), (36, 2)];
+
+    /// Keeps no freed memory, neither for a while nor for each thread. An option that an operator has set stays.
+    pub fn keep_no_reserves() {
+        for (option, default) in RESERVES {
+            if mi_option_get(option) == default {
+                mi_option_set(option, 0);
+            }
+        }
     }
 
     /// Returns freed memory to the system.
@@ -83,12 +100,12 @@ fn main() -> ExitCode {
         for note in &settings.notes {
             tracing::warn!("configuration: {note}");
         }
-        release_under_pressure(
-            allocator::release,
-            settings.config.memory_release_mark(),
-            Limit(settings.extra.memory_limit),
-        )
-        .map_err(|error| Error::io("starting a thread", &error))?;
+        if Limit(settings.extra.memory_limit).is_small() {
+            allocator::keep_no_reserves();
+            forgo_huge_pages();
+        }
+        release_under_pressure(allocator::release, settings.config.memory_release_mark())
+            .map_err(|error| Error::io("starting a thread", &error))?;
         server::run(&env, &args, &settings, &log, log_filter)
     });
     let code = match ended {

@@ -25,7 +25,7 @@ use tokio::{
 
 pub use self::{
     connections::{Account, Charge},
-    heap::{release_now, release_under_pressure},
+    heap::{forgo_huge_pages, release_now, release_under_pressure},
     limit::Limit,
     values::{LARGE_VALUE_BYTES, is_metered, load_value, metered},
 };

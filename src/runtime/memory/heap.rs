@@ -7,8 +7,8 @@
 //! Large writes leave as much behind: 300 MiB with 60,000 events a request. So freed memory is also returned whenever the
 //! process grows above a mark.
 //!
-//! Under a small memory limit the process takes no huge pages at all. Every thread touches some: under 64 senders and 64
-//! readers they took 720 MiB where small pages took 478.
+//! Under a small memory limit that is not enough, because each of up to a hundred threads has reserves of its own. The process
+//! then takes no huge pages at all, and the program tells its allocator to keep nothing.
 
 use std::{
     fs, io,
@@ -20,11 +20,7 @@ use std::{
     time::Duration,
 };
 
-use super::Limit;
 use crate::runtime::rest;
-
-/// The lowest memory limit under which the process takes huge pages.
-const HUGE_PAGES_LIMIT_MIN: u64 = 2 << 30;
 
 const RELEASE_EVERY: Duration = Duration::from_millis(10);
 
@@ -47,6 +43,11 @@ pub fn release_now() {
     RELEASE.get().inspect(|release| release());
 }
 
+/// Takes no huge pages from now on.
+pub fn forgo_huge_pages() {
+    allow_huge_pages(false);
+}
+
 /// A share of the budget is more than half used.
 pub(super) fn note_pressure() {
     if !IS_PRESSED.swap(true, Relaxed)
@@ -61,10 +62,7 @@ pub(super) fn note_pressure() {
 ///
 /// # Errors
 /// When the system has no thread left.
-pub fn release_under_pressure(release: fn(), mark_bytes: u64, limit: Limit) -> io::Result<()> {
-    if (1..HUGE_PAGES_LIMIT_MIN).contains(&limit.0) {
-        allow_huge_pages(false);
-    }
+pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> {
     let releaser = thread::Builder::new().name("heap".into()).spawn(move || {
         loop {
             release_above(mark_bytes, release);
