@@ -277,6 +277,10 @@ fn tasks_and_threads_are_watched() {
         ("api/ops/blocking.rs", "one request"),
         ("api/events/refusal.rs", "it only logs a count"),
         ("node/key_store.rs", "one read, whose caller gets a panic as an error"),
+        (
+            "archive/s3/providers.rs",
+            "one load of credentials: a panic fails its requests, and the next begins another",
+        ),
         ("server/access.rs", "wrapped"),
         ("membership/mod.rs", "it is waited for"),
         ("pipeline/stage.rs", "wrapped"),

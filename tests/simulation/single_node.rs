@@ -379,7 +379,11 @@ impl World {
                     return Err(format!("request {id} was refused ({code:?}) and is at {at} all the same"));
                 }
                 (Fate::Written(written), places) if places != [written.first_seq.0 as usize] => {
-                    return Err(format!("request {id} was answered {written:?} and is at {places:?}"));
+                    // Not all of the answer: its `Instant` differs from one replay of a seed to the next.
+                    let first = written.first_seq;
+                    return Err(format!(
+                        "request {id} was answered with position {first} and is at {places:?}"
+                    ));
                 }
                 (_, [_, _, ..]) => {
                     return Err(format!("request {id} is in the ledger more than once: {places:?}"));
