@@ -133,7 +133,7 @@ fn needs_nobody(node: &Node) -> bool {
 async fn play(seed: u64) -> bool {
     let mut pairs = (0..FAULTS.len()).flat_map(|a| (0..a).map(move |b| [FAULTS[a], FAULTS[b]])).cycle();
     let mut pair = pairs.nth(seed as usize % 10).unwrap();
-    let members = if seed / 10 % 2 == 0 { 3 } else { 1 };
+    let members = if (seed / 10).is_multiple_of(2) { 3 } else { 1 };
     let mut group = Group::configured(seed, members, true, |config| {
         config.storage.segment_size = SEGMENT_BYTES;
         config.storage.segment_age_max = Duration::from_secs(20);
