@@ -40,7 +40,9 @@ impl Room {
             io,
             data_dir: config.node.data_dir.clone(),
             free_bytes_min: wal.disk_free_bytes_min,
-            short_below_bytes: wal.disk_free_bytes_min.saturating_add(wal.file_bytes.max(segment_bytes)),
+            short_below_bytes: wal
+                .disk_free_bytes_min
+                .saturating_add(wal.file_bytes.saturating_add(segment_bytes)),
             reserve_bytes: segment_bytes.min(RESERVE_BYTES_MAX) + RESERVE_BYTES_EXTRA,
         }
     }

@@ -189,7 +189,7 @@ impl Tier {
         }
     }
 
-    /// The next segment whose file is to leave. On a disk that `is_short` of room, none is too young. Nor does the log decide
+    /// The next segment whose file is to leave. On a disk that `is_short` of room, neither bound nor age keeps one. Nor does the log decide
     /// then what is archived, because it may be waiting for that room: the manifest does.
     fn due(&self, is_short: bool) -> Option<SegmentId> {
         let TierDeps { ledger: Ledger { state, epoch, .. }, clock, .. } = &self.deps;
@@ -220,7 +220,7 @@ impl Tier {
         let now_ms = clock.now_ms().max(state.last_time_ms());
         let mut archived = SegmentId(state.archived().end);
         if is_short {
-            (archived, options.age_min) = (SegmentId(u64::MAX), Duration::ZERO);
+            (archived, options.age_min, options.local_bytes_max) = (SegmentId(u64::MAX), Duration::ZERO, 0);
         }
         loop {
             let id = decide(&rows, archived, now_ms, &options)?;

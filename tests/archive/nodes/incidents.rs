@@ -35,7 +35,7 @@ const FAULTS: [Fault; 5] =
 
 const SEGMENT_BYTES: u64 = 32 << 10;
 const LOCAL_BYTES_MAX: u64 = 4 * SEGMENT_BYTES;
-const DISK_BYTES: u64 = 28 * SEGMENT_BYTES;
+const DISK_BYTES: u64 = 34 * SEGMENT_BYTES;
 const VALUE_BYTES: usize = 4 << 10;
 const DAY_MS: i64 = 24 * 3_600 * 1_000;
 
@@ -129,6 +129,24 @@ fn needs_nobody(node: &Node) -> bool {
         && info.archive().eviction_stalled_for().is_zero()
 }
 
+/// Says what fills the disks when a seed fails.
+struct DiskReport(Vec<SimIo>);
+
+impl Drop for DiskReport {
+    fn drop(&mut self) {
+        for disk in self.0.iter().filter(|_| std::thread::panicking()) {
+            let bytes = |dir: &Path| -> u64 {
+                let size = |name| disk.open(&dir.join(name), OpenMode::Read).and_then(|file| file.len());
+                disk.list(dir).into_iter().flatten().filter_map(|name: String| size(name).ok()).sum()
+            };
+            eprintln!(
+                "{:?}",
+                ["/ledger", "/ledger/wal", "/ledger/segments"].map(|dir| (dir, bytes(dir.as_ref())))
+            );
+        }
+    }
+}
+
 /// Plays one pair of faults. True if writes were refused for a full disk meanwhile.
 async fn play(seed: u64) -> bool {
     let mut pairs = (0..FAULTS.len()).flat_map(|a| (0..a).map(move |b| [FAULTS[a], FAULTS[b]])).cycle();
@@ -141,11 +159,13 @@ async fn play(seed: u64) -> bool {
         config.storage.tiering.local_bytes_max = LOCAL_BYTES_MAX;
         config.storage.tiering.age_threshold_secs = 1;
         config.storage.tiering.cache_disk_size = 0;
-        config.wal.disk_free_bytes_min = 2 * SEGMENT_BYTES;
+        config.wal.disk_free_bytes_min = 6 * SEGMENT_BYTES;
+        config.wal.file_bytes = SEGMENT_BYTES;
         config.wal.keep_bytes = 0;
         config.wal.keep_bytes_for_followers = 2 * SEGMENT_BYTES;
     })
     .await;
+    let _report = DiskReport(group.machines.iter().map(|machine| machine.disk.clone()).collect());
     group.excuses = &["is full and the node cannot start"];
     end_causes(&group);
     write(&mut group, 60).await;
@@ -155,7 +175,7 @@ async fn play(seed: u64) -> bool {
     let mut was_full = false;
     for fault in pair {
         cause(&mut group, fault).await;
-        write(&mut group, 90).await;
+        write(&mut group, 130).await;
         was_full |=
             group.running().any(|node| node.ingest().check_disk().is_err() || node.info().writes().is_err());
     }
