@@ -76,10 +76,12 @@ const SHARES: [(&str, usize, usize); 8] = [
     ("small", 32 << 20, 4 << 20),
 ];
 
-/// The large values of one page: the largest there is, behind others that nearly fill the page.
-const PAGE_VALUES_BYTES: usize = VALUE_BYTES_MAX + (8 << 20);
-/// A smaller `records` would leave a page with those values waiting for its own memory.
-const RECORDS_WITH_VALUES_BYTES: usize = PAGE_VALUES_BYTES + (24 << 20);
+/// Most of a page that lies before its last value.
+const PAGE_BYTES: usize = 8 << 20;
+/// A smaller `records` would leave a page with the largest value waiting for its own memory.
+const RECORDS_WITH_VALUES_BYTES: usize = VALUE_BYTES_MAX + 4 * PAGE_BYTES;
+/// The size of `large_values`. A value is charged for all but a page of it at most, so two such values never fit.
+const LARGE_VALUES_BYTES: usize = 32 << 20;
 
 /// The budget.
 #[derive(Debug)]
@@ -120,7 +122,7 @@ impl Budget {
     pub fn within(limit: Limit) -> Self {
         let mut sizes = SHARES.map(|(_, full, least)| limit.scale(full, least));
         if sizes[Share::Records as usize] < RECORDS_WITH_VALUES_BYTES {
-            sizes[Share::LargeValues as usize] = PAGE_VALUES_BYTES;
+            sizes[Share::LargeValues as usize] = LARGE_VALUES_BYTES;
         }
         Self {
             shares: sizes.map(|bytes| Arc::new(Semaphore::new(bytes))),
@@ -137,6 +139,14 @@ impl Budget {
     #[must_use]
     pub const fn share_of_values(&self) -> Share {
         if self.sizes[Share::LargeValues as usize] > 0 { Share::LargeValues } else { Share::Records }
+    }
+
+    /// What a value of `bytes` takes of that share.
+    fn charge_of_value(&self, bytes: usize) -> usize {
+        match self.share_of_values() {
+            Share::LargeValues => bytes.min(LARGE_VALUES_BYTES - PAGE_BYTES),
+            _ => bytes,
+        }
     }
 
     /// An empty reservation.
@@ -273,13 +283,13 @@ mod tests {
     #[test]
     fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
         let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
-        assert_eq!(size(&Budget::within(Limit(512 << 20))), 179);
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 139);
         assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
         for mib in (256..5_000).step_by(128) {
             let budget = Arc::new(Budget::within(Limit(mib << 20)));
             let page = [Share::Records, budget.share_of_values(), budget.share_of_values()];
             let mut page = page.map(|share| budget.reservation(share));
-            let sizes = [16 << 20, 8 << 20, VALUE_BYTES_MAX];
+            let sizes = [16 << 20, PAGE_BYTES, budget.charge_of_value(VALUE_BYTES_MAX)];
             assert!(page.iter_mut().zip(sizes).all(|(part, bytes)| part.try_cover(bytes)), "{mib}");
         }
     }

@@ -86,7 +86,7 @@ pub fn load_value(seq: Seq, bytes: usize, load: impl FnOnce() -> Result<Bytes>) 
             return Ok(value);
         }
         meter.asked_bytes += bytes;
-        if !meter.credit.try_cover(bytes) {
+        if !meter.credit.try_cover(budget.charge_of_value(bytes)) {
             meter.was_refused = true;
             return Err(overloaded("records"));
         }
