@@ -160,6 +160,12 @@ impl Missing {
         self.reads
     }
 
+    /// How many blocks they need.
+    #[must_use]
+    pub const fn blocks(&self) -> usize {
+        self.blocks.len()
+    }
+
     /// Whether none is.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

@@ -24,6 +24,11 @@ use crate::{
 /// nothing is left but tombstones.
 pub(super) const SCAN_KEYS_MAX: usize = 1 << 15;
 
+/// How far a page looks ahead of a cold record where the disk cache is small: in cold blocks, and in records that are here.
+/// Blocks from further ahead would push out those that the next pages need first.
+const AHEAD_BLOCKS_MAX: usize = 64;
+const AHEAD_RECORDS_MAX: usize = 32;
+
 impl State {
     /// A page of live keys in byte order, as of `position`.
     pub(super) fn scan_at(&self, scan: &Scan, position: Seq, values: Values) -> Result<Page> {
@@ -44,7 +49,9 @@ impl State {
                 keys.skip_to(HIDDEN_KEYS_END);
                 continue;
             }
-            if missing.is_full() {
+            let is_far_ahead =
+                missing.blocks() >= AHEAD_BLOCKS_MAX || page.records.len() >= AHEAD_RECORDS_MAX;
+            if missing.is_full() || (!missing.is_empty() && is_far_ahead && !sealed.cold().is_large()) {
                 break;
             }
             if page.records.len() + missing.len() >= scan.limit

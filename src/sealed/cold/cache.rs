@@ -140,7 +140,7 @@ impl ColdCache {
     }
 
     /// Whether copies outlast the read that fetched them: the file is no smaller than the memory for pins can be.
-    pub(super) fn is_large(&self) -> bool {
+    pub(crate) fn is_large(&self) -> bool {
         self.kept.lock().ring.bytes_max >= super::pins::MEMORY_BYTES_MAX as u64
     }
 
