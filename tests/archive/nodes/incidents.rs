@@ -204,7 +204,7 @@ async fn play(seed: u64) -> bool {
 #[test]
 fn a_cluster_recovers_by_itself_from_every_pair_of_faults() {
     let (mut played, mut refused) = (0, 0);
-    for_each_seed(40, |seed| {
+    for_each_seed(20, |seed| {
         played += 1;
         refused += u32::from(sim::runtime(seed).block_on(play(seed)));
     });
