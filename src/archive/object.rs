@@ -255,8 +255,8 @@ fn damaged(store: &dyn Store, name: &Name, what: &str) -> Error {
 }
 
 /// What to do about an object that is damaged or missing.
-pub(super) const ADVICE: &str = "remove nothing: a running member that has the segment's file uploads it again; otherwise bring it \
-                                 back from a copy of the archive";
+pub(super) const ADVICE: &str = "remove nothing: bring it back from a copy of the archive, or have a member that has the segment's \
+                                 file upload it again (docs/recovery.md, \"A damaged object\")";
 
 /// Pieces of an object that are under way at once.
 const PIECES: usize = 3;

@@ -112,7 +112,7 @@ impl Mend {
             let (first, last) = (summary.head.first_seq, summary.end_seq.0.saturating_sub(1));
             Ok(Found::Damaged(format!(
                 "{name} in {place} {what}, and {why}. It holds records {first} to {last}: bring it back from a copy of the \
-                 archive, or copy its segment's file from a backup to a stopped member; remove nothing"
+                 archive, or copy its segment's file from an earlier backup to a stopped member; remove nothing"
             )))
         };
         let Some(packing) = self.packing else { return stays("this node does not write to the archive") };

@@ -35,7 +35,7 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar, ledger_time,
+    Asking, Failure, bar, ledger_time, lost,
     moment::Moment,
     print::{Format, Printer},
     runtime,
@@ -141,6 +141,14 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
+    export(args, asking, printer)?;
+    if args.is_records() || args.evidence.is_some() {
+        return Ok(());
+    }
+    runtime()?.block_on(lost::check_keys(&asking.client()?))
+}
+
+fn export<W: Write>(args: &ExportArgs, asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
     if args.is_range_reversed() {
         return Err(Failure::Usage("--since is after --until".to_owned()));
     }

@@ -1,9 +1,9 @@
-//! How `backup` and `restore` report the records that `--skip-damaged` has left out.
+//! How commands report the records that `--skip-damaged` has left out.
 
 use serde_json::{Value, json};
 
 use super::Failure;
-use crate::segment::Loss;
+use crate::{client::Client, segment::Loss};
 
 /// Added to an error about damage.
 pub(super) const ADVICE: &str = "to go on without the records that are lost, add --skip-damaged";
@@ -20,6 +20,18 @@ pub(super) fn to_json(losses: &[Loss]) -> Value {
 /// A line for each segment.
 pub(super) fn to_text(losses: &[Loss]) -> String {
     losses.iter().map(|loss| format!("  {loss}\n")).collect()
+}
+
+/// Exit code 3 for an export of keys from a ledger that has lost records, whose keys nobody knows.
+pub(super) async fn check_keys(client: &Client) -> Result<(), Failure> {
+    // A caller without the grant for the status cannot be told.
+    let lost = client.status().await.ok().and_then(|status| status["records"]["lost"].as_u64());
+    match lost.filter(|lost| *lost > 0) {
+        None => Ok(()),
+        Some(lost) => Err(Failure::Doubted(format!(
+            "the export may lack keys, or have older values: {lost} records were lost before this ledger was restored"
+        ))),
+    }
 }
 
 /// Exit code 3 where `what` lacks something.

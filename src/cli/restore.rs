@@ -168,7 +168,7 @@ fn accept(args: &RestoreArgs, losses: &[Loss]) -> Result<(), Failure> {
         return Err(Failure::Failed(format!("{}; {}", named(), lost::ADVICE)));
     }
     if losses.iter().any(|loss| !loss.keyed.is_empty()) && !args.revoke_access {
-        return Err(Failure::Undecided(format!(
+        return Err(Failure::Usage(format!(
             "the restore has not ended: {}. {KEYED_LOSS}, and a revoked API key may work again: run the same command with \
              --revoke-access, and it goes on where it was",
             named()

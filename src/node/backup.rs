@@ -135,6 +135,7 @@ impl Backup {
             let what = format!("{} is of another ledger: copy into a directory of its own", path.display());
             return Err(Error::new(Code::InvalidConfig, what));
         }
+        self.losses.extend(segment.loss()?);
         self.count(segment.summary());
         Ok(true)
     }
@@ -193,11 +194,10 @@ impl Backup {
         let incoming = Incoming::create(&self.io, &self.to, id)?;
         unpack(&remains, incoming.file.clone())?;
         let summary = incoming.verify(|_| Ok(()))?;
-        self.losses.extend(remains.loss()?);
         self.install(incoming, &summary)
     }
 
-    /// What the copy lacks of the original's segments.
+    /// What the copy's salvaged segments lack.
     #[must_use]
     pub fn losses(&self) -> &[Loss] {
         &self.losses
@@ -209,6 +209,7 @@ impl Backup {
             .len()
             .map_err(|e| Error::io(format!("measuring {}", incoming.path.display()), &e))?;
         let segment = incoming.open()?;
+        self.losses.extend(segment.loss()?);
         if segment.has_streams() || segment.is_salvaged() {
             let marked = self.io.open(&self.to.join(COPY_VERSION_FILE), OpenMode::Buffered);
             let marked = marked.and_then(|_| self.io.sync_dir(&self.to));

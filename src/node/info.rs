@@ -280,6 +280,12 @@ impl NodeInfo {
         })
     }
 
+    /// How many records a restore with `--skip-damaged` has left out.
+    #[must_use]
+    pub fn lost_records(&self) -> u64 {
+        self.state.sealed().lost_records()
+    }
+
     /// Sizes of what is sealed.
     #[must_use]
     pub fn sealed_sizes(&self) -> SealedSizes {

@@ -109,6 +109,8 @@ impl KeyStore {
     /// # Errors
     /// [`Code::NoQuorum`]; those of a read, while the table is loaded.
     pub async fn current(&self) -> Result<&LedgerKeys> {
+        // The keys that clients show are in the ledger that the archive holds, and senders drop what gets a 401.
+        self.node.ingest.check_first_record().await?;
         self.node.consensus.read_barrier(Consistency::Linearizable).await?;
         let mut after = None;
         while !self.is_loaded.load(SeqCst) {

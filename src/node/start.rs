@@ -268,6 +268,9 @@ impl Start<'_> {
         let CheckedFiles { segments, repaired, log, high_water } = files;
         let data_dir = &config.node.data_dir;
         let sealed = Arc::new(segments.open()?);
+        if Epoch(self.identity.epoch()) == Epoch::FIRST {
+            sealed.segments().iter().try_for_each(|segment| segment.check_whole(sealed.dir()))?;
+        }
         let tree = Arc::new(Tree::open(sealed.clone())?);
         let state = Arc::new(State::open(sealed, state_options(config, env))?);
         state.settings().map_or(Ok(()), |settings| settings.check_known(options.feature_level))?;

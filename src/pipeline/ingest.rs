@@ -165,6 +165,7 @@ impl Ingest {
     /// Those of ending the segment, and of [`Ingest::permit`].
     pub async fn end_segment(&self) -> Result<Seq> {
         self.0.check_open()?;
+        self.0.check_first_record().await?;
         self.0.end_segment.end().await
     }
 

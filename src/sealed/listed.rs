@@ -3,7 +3,7 @@
 
 use std::{
     collections::VecDeque,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{Arc, Weak},
 };
 
@@ -14,7 +14,9 @@ use crate::{
     env::Io,
     error::{Code, Error, Result},
     events::seq_in_key,
-    segment::{BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject},
+    segment::{
+        BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, file_name,
+    },
     types::{RESERVED_KEY_PREFIX, Seq},
 };
 
@@ -137,6 +139,22 @@ impl ListedSegment {
     #[must_use]
     pub fn is_known_as(self: &Arc<Self>, digest: &[u8; 32]) -> bool {
         self.summary().digest == *digest || self.original_digest().is_ok_and(|original| original == *digest)
+    }
+
+    /// Refuses a salvaged segment where no restore has put it: this member would know other keys than the rest.
+    ///
+    /// # Errors
+    /// [`Code::Corrupt`].
+    pub fn check_whole(&self, dir: &Path) -> Result<()> {
+        if !self.flags().is_salvaged {
+            return Ok(());
+        }
+        let what = format!(
+            "{} lacks records: it was written by `scribe backup --skip-damaged`, and only `scribe restore` can use it. Move it out \
+             of this directory, and take the segment from a backup that was made before the damage",
+            dir.join(file_name(self.summary().id())).display()
+        );
+        Err(Error::new(Code::Corrupt, what))
     }
 
     /// See [`Segment::stub`].

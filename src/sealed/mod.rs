@@ -393,6 +393,18 @@ impl Sealed {
         self.hot_bytes.saturating_sub(self.hot.bytes())
     }
 
+    /// How many records a restore has left out of salvaged segments.
+    #[must_use]
+    pub fn lost_records(&self) -> u64 {
+        let segments = self.segments();
+        let salvaged = segments.iter().filter(|segment| segment.flags().is_salvaged);
+        let lost = |segment: &Arc<ListedSegment>| match segment.open().and_then(|segment| segment.loss()) {
+            Ok(loss) => loss.map_or(0, |loss| loss.count()),
+            Err(_) => segment.summary().records(),
+        };
+        salvaged.map(lost).sum()
+    }
+
     /// Sizes for status and metrics.
     #[must_use]
     pub fn sizes(&self) -> SealedSizes {

@@ -101,6 +101,9 @@ impl Sealed {
             let before = at.checked_sub(1).map(|before| segments[before].summary());
             check_follows(before, segment.summary(), &dir.join(file_name(SegmentId(at as u64))))?;
         }
+        for id in leftovers.iter().filter_map(|name| parse_stub_name(name)) {
+            segments[id.0 as usize].check_whole(&dir)?;
+        }
         for segment in recent::newest(&segments, options.tables_bytes_max()) {
             segment.open()?.hold_tables()?;
         }

@@ -160,6 +160,8 @@ pub struct RecordPositions {
     pub archived: u64,
     /// In the key map, a multiple of 256; `null` while `ledger.key_proofs` is off.
     pub mapped: Option<u64>,
+    /// Not a position: how many a restore with `--skip-damaged` has left out.
+    pub lost: u64,
 }
 
 /// The tree over the proven records.

@@ -50,6 +50,7 @@ impl NodeView for NodeInfo {
                 sealed: self.sealed().0,
                 archived: self.archived().0,
                 mapped: mapping.map(|mapping| mapping.mapped().0),
+                lost: self.lost_records(),
             },
             tree: TreeStatus { size: size.0, root: root.to_string() },
             writes: self.writes().into(),

@@ -81,6 +81,9 @@ impl<W: Write> Printer<W> {
             None => ("archive", true, format!("{place}: {}", text_of(&archive["state"]))),
         });
         conditions.extend(archive_details(archive));
+        if let Some(lost) = warning("/records/lost").filter(|lost| lost != "0") {
+            conditions.push(("records", false, format!("{lost} were lost before this ledger was restored")));
+        }
         for (name, path) in
             [("clock", "/clock/warning"), ("index", "/index/error"), ("security", "/security/warning")]
         {

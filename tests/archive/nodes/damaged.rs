@@ -139,10 +139,20 @@ fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
     joined.stop();
     node.stop();
 
+    // What is left of a segment must not pass for the segment.
+    let name = "segment-00000000000000000001.seg";
+    fs::copy(Path::new(&copy).join(name), node.spec.dir.join("segments").join(name)).unwrap();
+    let refused = node.spec.start();
+    assert!(
+        refused.wait_ended() != Some(0) && refused.said().contains("lacks records"),
+        "{}",
+        refused.said()
+    );
+
     for (from, name) in [(&copy, "of-copy"), (&archive, "of-archive")] {
         let restore = ["restore", "--from", from, "--data-dir", &path(name)];
         assert!(scribe(1, &restore).contains("--skip-damaged"));
-        assert!(scribe(3, &[&restore[..], &["--skip-damaged"]].concat()).contains("--revoke-access"));
+        assert!(scribe(2, &[&restore[..], &["--skip-damaged"]].concat()).contains("--revoke-access"));
         assert_eq!(lost_by(&[&restore[..], &["--revoke-access"]].concat()), lost);
     }
     let elsewhere = [("STORAGE_ARCHIVE_DIR", &*path("other-archive"))];
@@ -151,6 +161,9 @@ fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
         check_records(&restored, &lost, RECORDS);
         let of_stream = restored.get("/api/v1/records?stream=audit&from=1800");
         assert!(of_stream.json()["detail"].to_string().contains("1800"), "no stream is read across the gap");
+        let (url, again) = (restored.url(), path(&format!("again-{id}")));
+        assert!(scribe(3, &["--server", &url, "export", "--prefix", "key-18"]).contains("may lack keys"));
+        assert!(scribe(3, &["--server", &url, "backup", "--to", &again]).contains("1800 to 2399"));
         restored.put("after", "the restore");
         restored.post("/api/v1/seal", &json!({})).is(200);
         wait_archived(&restored, RECORDS + 3);

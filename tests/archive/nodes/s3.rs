@@ -239,6 +239,7 @@ fn a_bucket_of_another_ledger_is_refused() {
         let problem = founder.call(method, path, &[], b"value").is_problem(503, "unavailable");
         assert!(problem["detail"].as_str().unwrap().contains("scribe restore"), "{problem}");
     }
+    founder.post("/api/v1/seal", &serde_json::json!({})).is_problem(503, "unavailable");
     assert_eq!(founder.status().unwrap()["writes"]["reason"], "other-ledger");
     founder.stop();
     // A ledger that has records goes on, whatever its archive holds.

@@ -5,14 +5,20 @@ use std::sync::Arc;
 use hyper::HeaderMap;
 
 use super::{Guard, Policy, credentials::credentials};
-use crate::access::{
-    Identity, Scope, Source, TokenVerifier,
-    key::{self, KeyHash, KeyId},
+use crate::{
+    access::{
+        Identity, Scope, Source, TokenVerifier,
+        key::{self, KeyHash, KeyId},
+    },
+    node::Reason,
 };
 
 const NOT_KNOWN: &str = "this key is not known here: it may have been revoked";
 const NOT_LOADED: &str = "this node cannot check the key now, because it is starting, hears no leader or cannot read the \
                           ledger's keys: keep the key and try again, here or at another node";
+
+const OTHER_LEDGER: &str = "this node has no records, and its archive holds another ledger: keep the key and try again after its \
+                            operator has run `scribe restore`";
 
 impl Policy {
     pub(super) const fn stranger(&self, wrong: Option<&'static str>) -> Scope {
@@ -45,7 +51,9 @@ impl Guard {
     /// Who has a key that may have been made through another member a moment ago: catches up with the leader first.
     pub(in crate::api) async fn authenticate_afresh(&self, shown: &[u8]) -> Scope {
         if async { self.key_store()?.refresh().await }.await.is_err() {
-            return Scope::Unverified(NOT_LOADED);
+            let refusal = self.key_store().ok().and_then(|store| store.node().writes().err());
+            let is_other_ledger = refusal.is_some_and(|refusal| refusal.reason == Reason::OtherLedger);
+            return Scope::Unverified(if is_other_ledger { OTHER_LEDGER } else { NOT_LOADED });
         }
         let policy = self.0.policy.load();
         match self.authenticate(&policy, shown) {
