@@ -122,9 +122,9 @@ impl Tier {
         let mut backoff = Backoff::new(retry_min, self.options.retry_max);
         let mut forget_at = Instant::now() + self.options.retry_max;
         loop {
-            self.keep_reserve().await;
             let is_short = self.deps.room.is_short();
             let due = self.due(is_short);
+            self.keep_reserve(!is_short || due.is_some()).await;
             if due.is_none() && self.left.is_empty() {
                 self.deps.progress.note_evicted();
             }
@@ -173,9 +173,13 @@ impl Tier {
         }
     }
 
-    async fn keep_reserve(&mut self) {
-        if !self.has_reserve {
-            let room = self.deps.room.clone();
+    /// Where the disk is full and no file can leave, the reserve is not `wanted`: the log may need it to record a purge.
+    async fn keep_reserve(&mut self, wanted: bool) {
+        let room = self.deps.room.clone();
+        if !wanted {
+            self.has_reserve = false;
+            room.release_reserve();
+        } else if !self.has_reserve {
             self.has_reserve =
                 self.deps.executor.run(async move { Ok(room.keep_reserve()) }).await == Ok(true);
         }
