@@ -43,6 +43,8 @@ pub mod node;
 #[doc(hidden)]
 pub mod pipeline;
 pub mod proof;
+#[doc(hidden)]
+pub mod query;
 pub mod raft;
 pub mod read;
 #[doc(hidden)]

@@ -1,0 +1,227 @@
+//! The literals that every matching line has. Piece filters and the prefilter skip what lacks them.
+//!
+//! A field's value always stands in the stored or the decoded line, with no word character on either side: JSON and
+//! logfmt put quotes, `=`, white space or punctuation there. The exception is U+FFFD, which may stand for other bytes.
+
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+use super::{
+    log::{Expected, LabelFilter, LogQuery, Needle, Stage, TextTest, is_reserved},
+    pattern::Extent,
+};
+
+/// How many strings a part of a pattern is expanded to.
+const STRINGS_MAX: usize = 16;
+/// The largest class that is expanded.
+const CLASS_CHARS_MAX: usize = 4;
+
+/// What every matching line has, in its stored bytes or with JSON escapes decoded, up to ASCII case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Needs {
+    /// Any line may match.
+    Nothing,
+    /// These bytes, anywhere.
+    Text(Vec<u8>),
+    /// These bytes, with no word character before or after them.
+    Value(Vec<u8>),
+    /// Each of two or more.
+    All(Vec<Needs>),
+    /// One of two or more.
+    Any(Vec<Needs>),
+}
+
+/// [`Needs`], with what the prefilter has to know about case.
+#[derive(Clone, Debug)]
+pub(super) enum Required {
+    Nothing,
+    Literal(Literal),
+    All(Vec<Required>),
+    Any(Vec<Required>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Literal {
+    pub bytes: Vec<u8>,
+    pub ignores_case: bool,
+    is_value: bool,
+}
+
+impl LogQuery {
+    /// What every matching line has.
+    #[must_use]
+    pub fn needs(&self) -> Needs {
+        self.required().into_needs()
+    }
+
+    pub(super) fn required(&self) -> Required {
+        let lines = self.line_filters.iter().filter(|filter| !filter.is_negated).map(|filter| {
+            Required::any(filter.any_of.iter().map(|needle| match needle {
+                Needle::Text(finder, _) => Required::literal(finder.needle(), false, Extent::Part),
+                Needle::Pattern(pattern) => pattern.required.clone(),
+            }))
+        });
+        let labels = self.stages.iter().map(|stage| match stage {
+            Stage::Filter(filter) => Required::of_filter(filter),
+            _ => Required::Nothing,
+        });
+        Required::all(lines.chain(labels))
+    }
+}
+
+impl Required {
+    fn literal(bytes: &[u8], ignores_case: bool, extent: Extent) -> Self {
+        if bytes.is_empty() {
+            return Self::Nothing;
+        }
+        Self::Literal(Literal { bytes: bytes.to_vec(), ignores_case, is_value: extent == Extent::Whole })
+    }
+
+    /// For text that is compared after invalid bytes became U+FFFD.
+    fn lossy(text: &str, ignores_case: bool, extent: Extent) -> Self {
+        let extent = if text.contains(char::REPLACEMENT_CHARACTER) { Extent::Part } else { extent };
+        let parts = text.split(char::REPLACEMENT_CHARACTER);
+        Self::all(parts.map(|part| Self::literal(part.as_bytes(), ignores_case, extent)))
+    }
+
+    fn all(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut parts: Vec<_> = parts.into_iter().filter(|part| !matches!(part, Self::Nothing)).collect();
+        if parts.len() > 1 { Self::All(parts) } else { parts.pop().unwrap_or(Self::Nothing) }
+    }
+
+    fn any(parts: impl IntoIterator<Item = Self>) -> Self {
+        let mut parts: Vec<_> = parts.into_iter().collect();
+        if parts.iter().any(|part| matches!(part, Self::Nothing)) {
+            return Self::Nothing;
+        }
+        if parts.len() > 1 { Self::Any(parts) } else { parts.pop().unwrap_or(Self::Nothing) }
+    }
+
+    fn of_filter(filter: &LabelFilter) -> Self {
+        match filter {
+            LabelFilter::Text(name, TextTest { expected, is_negated: false })
+                if !is_reserved(name.as_bytes()) =>
+            {
+                match expected {
+                    Expected::Text(text) => Self::lossy(text, false, Extent::Whole),
+                    Expected::Pattern(pattern) => pattern.required.clone(),
+                }
+            }
+            LabelFilter::And(parts) => Self::all(parts.iter().map(Self::of_filter)),
+            LabelFilter::Or(parts) => Self::any(parts.iter().map(Self::of_filter)),
+            LabelFilter::Text(..) | LabelFilter::Number(..) => Self::Nothing,
+        }
+    }
+
+    pub fn of_pattern(tree: &Hir, extent: Extent) -> Self {
+        if let Some(strings) = Strings::of(tree) {
+            return strings.required(extent);
+        }
+        match tree.kind() {
+            HirKind::Capture(group) => Self::of_pattern(&group.sub, extent),
+            HirKind::Repetition(repeated) if repeated.min > 0 => {
+                Self::of_pattern(&repeated.sub, Extent::Part)
+            }
+            HirKind::Alternation(parts) => Self::any(parts.iter().map(|part| Self::of_pattern(part, extent))),
+            HirKind::Concat(parts) => Self::of_sequence(parts),
+            _ => Self::Nothing,
+        }
+    }
+
+    /// Joins neighbours into runs for as long as a run has few strings.
+    fn of_sequence(parts: &[Hir]) -> Self {
+        let (mut required, mut run) = (Vec::new(), Strings::one(""));
+        for part in parts {
+            match Strings::of(part) {
+                Some(next) if run.append(&next) => {}
+                Some(next) => required.push(std::mem::replace(&mut run, next).required(Extent::Part)),
+                None => {
+                    required.push(std::mem::replace(&mut run, Strings::one("")).required(Extent::Part));
+                    required.push(Self::of_pattern(part, Extent::Part));
+                }
+            }
+        }
+        required.push(run.required(Extent::Part));
+        Self::all(required)
+    }
+
+    fn into_needs(self) -> Needs {
+        match self {
+            Self::Nothing => Needs::Nothing,
+            Self::Literal(Literal { bytes, is_value: true, .. }) => Needs::Value(bytes),
+            Self::Literal(Literal { bytes, .. }) => Needs::Text(bytes),
+            Self::All(parts) => Needs::All(parts.into_iter().map(Self::into_needs).collect()),
+            Self::Any(parts) => Needs::Any(parts.into_iter().map(Self::into_needs).collect()),
+        }
+    }
+}
+
+/// All strings that a part of a pattern can match.
+struct Strings {
+    all: Vec<String>,
+    /// An ASCII letter stands for both its cases. U+212A and U+017F, which `(?i)k` and `(?i)s` match, are spelled out.
+    ignores_case: bool,
+}
+
+impl Strings {
+    fn one(text: &str) -> Self {
+        Self { all: vec![text.to_owned()], ignores_case: false }
+    }
+
+    /// None if there are too many.
+    fn of(tree: &Hir) -> Option<Self> {
+        match tree.kind() {
+            HirKind::Empty | HirKind::Look(_) => Some(Self::one("")),
+            HirKind::Literal(literal) => str::from_utf8(&literal.0).ok().map(Self::one),
+            HirKind::Class(Class::Unicode(class)) => {
+                let members = class.iter().flat_map(|range| range.start()..=range.end());
+                Self::of_class(&members.take(CLASS_CHARS_MAX + 1).collect::<Vec<_>>())
+            }
+            HirKind::Capture(group) => Self::of(&group.sub),
+            HirKind::Repetition(repeated) if repeated.max == Some(1) => {
+                Self::of(&repeated.sub)?.or(Self::one(""))
+            }
+            HirKind::Concat(parts) => parts
+                .iter()
+                .try_fold(Self::one(""), |mut run, part| run.append(&Self::of(part)?).then_some(run)),
+            HirKind::Alternation(parts) => {
+                let (first, others) = parts.split_first()?;
+                others.iter().try_fold(Self::of(first)?, |strings, part| strings.or(Self::of(part)?))
+            }
+            HirKind::Class(Class::Bytes(_)) | HirKind::Repetition(_) => None,
+        }
+    }
+
+    fn of_class(members: &[char]) -> Option<Self> {
+        let is_twin =
+            |member: &char| member.is_ascii_uppercase() && members.contains(&member.to_ascii_lowercase());
+        (1..=CLASS_CHARS_MAX).contains(&members.len()).then(|| Self {
+            all: members.iter().filter(|member| !is_twin(member)).map(char::to_string).collect(),
+            ignores_case: members.iter().any(is_twin),
+        })
+    }
+
+    fn or(mut self, other: Self) -> Option<Self> {
+        self.all.extend(other.all);
+        self.ignores_case |= other.ignores_case;
+        (self.all.len() <= STRINGS_MAX).then_some(self)
+    }
+
+    /// Changes nothing and returns false if there would be too many.
+    fn append(&mut self, next: &Self) -> bool {
+        match next.all.as_slice() {
+            [only] => self.all.iter_mut().for_each(|head| head.push_str(only)),
+            tails if self.all.len() * tails.len() > STRINGS_MAX => return false,
+            tails => {
+                let joined =
+                    self.all.iter().flat_map(|head| tails.iter().map(move |tail| format!("{head}{tail}")));
+                self.all = joined.collect();
+            }
+        }
+        self.ignores_case |= next.ignores_case;
+        true
+    }
+
+    fn required(&self, extent: Extent) -> Required {
+        Required::any(self.all.iter().map(|text| Required::lossy(text, self.ignores_case, extent)))
+    }
+}
