@@ -41,6 +41,8 @@ pub mod metrics;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
+pub mod piece_filter;
+#[doc(hidden)]
 pub mod pipeline;
 pub mod proof;
 #[doc(hidden)]

@@ -113,6 +113,7 @@ pub struct Node {
     background: Background,
     /// The stage of `ledger.key_proofs`.
     key_map: Option<Running>,
+    search_filters: Running,
     catch_up: CatchUp,
     /// What it does for the ledger as a whole, with other members, and to know of them; ends with it.
     tasks: Vec<Task>,
@@ -196,7 +197,7 @@ impl Node {
     ///
     /// # Errors
     /// A stage that panicked or a log that cannot be closed; what was answered is on disk all the same.
-    pub async fn stop(self) -> Result<()> {
+    pub async fn stop(mut self) -> Result<()> {
         for task in self.tasks {
             task.stop().await;
         }
@@ -204,6 +205,7 @@ impl Node {
             Some(mut stage) => stage.stop().await,
             None => None,
         };
+        let search_filters = self.search_filters.stop().await;
         if let Some(archiving) = &self.archiving {
             archiving.stop().await;
         }
@@ -230,6 +232,10 @@ impl Node {
             let _ = self.info.mark.write(size, &root);
         }
         self.info.wal.close().map_err(|e| Error::io("closing the write-ahead log", &e))?;
-        stage.or(background).or(key_map).map_or(Ok(()), |why| Err(Error::new(Code::Internal, why)))
+        stage
+            .or(background)
+            .or(key_map)
+            .or(search_filters)
+            .map_or(Ok(()), |why| Err(Error::new(Code::Internal, why)))
     }
 }

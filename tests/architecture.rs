@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["archive"],
     &["wal", "segment", "index", "key_map"],
     &["metrics", "logging", "data_dir", "tls"],
-    &["trace", "audit"],
+    &["trace", "audit", "piece_filter"],
     &["env", "config", "crypto"],
     &["proof", "access", "query"],
     &["runtime", "events"],
@@ -190,6 +190,7 @@ fn a_stage_knows_only_the_next_one() {
 fn formats_and_proofs_do_no_io() {
     let pure = [
         "access",
+        "piece_filter",
         "membership/announcement.rs",
         "membership/bootstrap.rs",
         "proof",

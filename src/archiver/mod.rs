@@ -5,6 +5,7 @@
 //!    │                             └────► audit ─────────────────────────────────┐
 //!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
+//!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
 //!    └──► owner (a ledger's founders): whether the archive holds another ledger
 //! ```
 //!
@@ -22,6 +23,7 @@ mod mend;
 mod open;
 mod owner;
 pub mod room;
+mod search_filters;
 pub mod tier;
 mod work;
 

@@ -11,6 +11,7 @@ use super::{
     mend::Mend,
     owner::OwnerCheck,
     room::Room,
+    search_filters::FilterCopies,
     tier::{Tier, TierDeps, TierOptions},
 };
 use crate::{
@@ -71,12 +72,13 @@ pub struct Archiver {
     tier: Option<Tier>,
     mend: Option<Mend>,
     owner: Option<OwnerCheck>,
+    filters: Option<FilterCopies>,
 }
 
 impl Archiver {
     /// A node that archives nothing.
     fn off(progress: Arc<Progress>) -> Self {
-        Self { progress, executor: None, stage: None, tier: None, mend: None, owner: None }
+        Self { progress, executor: None, stage: None, tier: None, mend: None, owner: None, filters: None }
     }
 
     /// Starts all loops but [`Archiver::stage`]. They run while the node still waits for its log, which on a full disk waits
@@ -85,7 +87,8 @@ impl Archiver {
         let tier = self.tier.take().map(|tier| tasks.spawn("tier", tier.run()));
         let mend = self.mend.take().map(|mend| tasks.spawn("mend", mend.run()));
         let owner = self.owner.take().map(|owner| tasks.spawn("archive-owner", owner.run()));
-        [tier, mend, owner].into_iter().flatten().collect()
+        let filters = self.filters.take().map(|filters| tasks.spawn("archive-filters", filters.run()));
+        [tier, mend, owner, filters].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -138,8 +141,25 @@ impl Archiver {
             packing: archives.then_some(packing),
             retry_max,
         });
+        let audit_every = Duration::from_secs(tiering.audit_interval_secs);
+        let filters = Some(FilterCopies {
+            consensus: consensus.clone(),
+            ledger: ledger.clone(),
+            store: store.clone(),
+            executor: executor.clone(),
+            room: room.clone(),
+            archives,
+            local_bytes_max: tiering.local_bytes_max,
+            retry_max,
+            audit_every,
+        });
         if !archives {
-            return Ok(Self { executor: Some(executor), mend, ..Self::off(Progress::read_only(damaged)) });
+            return Ok(Self {
+                executor: Some(executor),
+                mend,
+                filters,
+                ..Self::off(Progress::read_only(damaged))
+            });
         }
         let progress = Progress::of(store.place(), damaged);
         let owner = (epoch == Epoch::FIRST).then(|| {
@@ -180,7 +200,7 @@ impl Archiver {
             room,
             archive_dir: config.storage.s3.bucket.is_empty().then(|| directory(config)),
             retry_max,
-            audit_every: Duration::from_secs(tiering.audit_interval_secs),
+            audit_every,
         };
         Ok(Self {
             progress,
@@ -189,6 +209,7 @@ impl Archiver {
             tier,
             mend,
             owner,
+            filters,
         })
     }
 }
@@ -228,7 +249,7 @@ pub fn cold_store(store: Option<&OpenedStore>) -> ColdStore {
     }
 }
 
-fn directory(config: &Config) -> PathBuf {
+pub(super) fn directory(config: &Config) -> PathBuf {
     match config.storage.archive_dir.as_os_str().is_empty() {
         true => config.node.data_dir.join(ARCHIVE_DIR),
         false => config.storage.archive_dir.clone(),

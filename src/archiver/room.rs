@@ -29,6 +29,8 @@ pub struct Room {
     /// With less than this free, writes are refused, or soon will be.
     short_below_bytes: u64,
     reserve_bytes: u64,
+    /// The archive's directory, unless it is a bucket.
+    archive_dir: Option<PathBuf>,
 }
 
 impl Room {
@@ -44,7 +46,19 @@ impl Room {
                 .disk_free_bytes_min
                 .saturating_add(wal.file_bytes.saturating_add(segment_bytes)),
             reserve_bytes: segment_bytes.min(RESERVE_BYTES_MAX) + RESERVE_BYTES_EXTRA,
+            archive_dir: config.storage.s3.bucket.is_empty().then(|| super::open::directory(config)),
         }
+    }
+
+    /// The free space below which writes are refused, or soon will be. Search filters leave that much.
+    #[must_use]
+    pub const fn short_below_bytes(&self) -> u64 {
+        self.short_below_bytes
+    }
+
+    /// Whether the archive can take `bytes` without taking the log's room, should both be on one disk.
+    pub(super) fn has_in_archive(&self, bytes: u64) -> bool {
+        self.archive_dir.as_ref().is_none_or(|dir| self.has(dir, bytes))
     }
 
     /// Whether the disk of `dir` has room for `bytes` beside what is the log's. A disk that does not say has.

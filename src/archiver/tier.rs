@@ -12,6 +12,9 @@
 //! switched on for all members, or for none. Which files leave first is by number; the newest segment never does, nor
 //! one that may hold the link to the epoch before, which has to be read before the archive can be.
 //!
+//! Search filters count towards the bound. Those of cold segments are cut to their heads, oldest first, once the bound cannot
+//! be met by segments alone.
+//!
 //! This module does not own how a file is exchanged for its stub (`sealed`), nor how records are read then
 //! (`sealed::cold`).
 
@@ -19,7 +22,7 @@ use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
-use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
+use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room, search_filters};
 use crate::{
     archive::{Epoch, Manifest, Progress, Store, fetched, marks},
     env::Clock,
@@ -101,13 +104,34 @@ fn decide(
     if local <= options.local_bytes_max {
         return None;
     }
+    may_leave(rows, now_ms, options).find(|row| row.id < archived).map(|row| row.id)
+}
+
+/// The segments whose files may leave once they are archived.
+fn may_leave<'a>(
+    rows: &'a [Row],
+    now_ms: TimestampMs,
+    options: &TierOptions,
+) -> impl Iterator<Item = &'a Row> {
     let age_ms = u64::try_from(options.age_min.as_millis()).unwrap_or(u64::MAX);
-    let (_newest, older) = rows.split_last()?;
-    let due = older.iter().find(|row| {
-        let is_old = now_ms.saturating_sub(row.last_timestamp_ms) >= age_ms;
-        row.may_go && !row.is_stub && row.id < archived && is_old
-    });
-    due.map(|row| row.id)
+    let older = rows.split_last().map_or(rows, |(_newest, older)| older);
+    older.iter().filter(move |row| {
+        row.may_go && !row.is_stub && now_ms.saturating_sub(row.last_timestamp_ms) >= age_ms
+    })
+}
+
+/// Whether the bound would be exceeded even if the archive had caught up. An archive that lags for a moment costs no filters.
+fn must_filters_leave(rows: &[Row], now_ms: TimestampMs, options: &TierOptions) -> bool {
+    let local: u64 = rows.iter().map(|row| row.local_bytes).sum();
+    local - may_leave(rows, now_ms, options).map(|row| row.local_bytes).sum::<u64>() > options.local_bytes_max
+}
+
+/// What is to leave next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Due {
+    Nothing,
+    Segment(SegmentId),
+    FilterPages,
 }
 
 impl Tier {
@@ -123,7 +147,8 @@ impl Tier {
         let mut forget_at = Instant::now() + self.options.retry_max;
         loop {
             let is_short = self.deps.room.is_short();
-            let due = self.due(is_short);
+            let next = self.due(is_short);
+            let due = if let Due::Segment(id) = next { Some(id) } else { None };
             self.keep_reserve(!is_short || due.is_some()).await;
             if due.is_none() && self.left.is_empty() {
                 self.deps.progress.note_evicted();
@@ -137,7 +162,7 @@ impl Tier {
             if due.is_some() {
                 self.deps.progress.note_evicting(None);
             }
-            match self.step(due).await {
+            match self.step(next).await {
                 Ok(has_evicted) => {
                     backoff.reset();
                     if !has_evicted {
@@ -160,16 +185,26 @@ impl Tier {
     }
 
     /// Puts this member's mark into its store, as soon as that is the ledger's, and then lets a file go. True if one has left.
-    async fn step(&mut self, due: Option<SegmentId>) -> Result<bool> {
+    async fn step(&mut self, due: Due) -> Result<bool> {
         let Some(manifest) = self.deps.ledger.manifest(&self.deps.store)? else { return Ok(false) };
         if !self.is_marked {
             let (store, ledger, node) = (self.deps.store.clone(), manifest.ledger(), self.deps.node);
             let mark = async move { marks::mark(&*store, ledger, node).await };
             self.is_marked = self.deps.executor.run(mark).await?;
         }
-        match due.filter(|_| self.is_marked) {
-            Some(id) => self.evict(manifest, id).await.map(|()| true),
-            None => Ok(false),
+        match due {
+            Due::Segment(id) if self.is_marked => self.evict(manifest, id).await.map(|()| true),
+            Due::FilterPages if self.is_marked => {
+                let TierDeps { ledger, executor, room, .. } = &self.deps;
+                let sealed = ledger.state.sealed().clone();
+                let Some(segment) = search_filters::oldest_cold_filter(&sealed) else { return Ok(false) };
+                // A failure must not make the next segment wait for a longer backoff.
+                let evicted =
+                    executor.run(search_filters::evict_pages(sealed, manifest, room.clone(), segment)).await;
+                Ok(evicted.inspect_err(|error| tracing::debug!(%error, "a search filter stays here"))
+                    == Ok(true))
+            }
+            _ => Ok(false),
         }
     }
 
@@ -193,9 +228,9 @@ impl Tier {
         }
     }
 
-    /// The next segment whose file is to leave. On a disk that `is_short` of room, neither bound nor age keeps one. Nor does the log decide
+    /// What is to leave next. On a disk that `is_short` of room, neither bound nor age keeps one. Nor does the log decide
     /// then what is archived, because it may be waiting for that room: the manifest does.
-    fn due(&self, is_short: bool) -> Option<SegmentId> {
+    fn due(&self, is_short: bool) -> Due {
         let TierDeps { ledger: Ledger { state, epoch, .. }, clock, .. } = &self.deps;
         let segments = state.sealed().segments();
         let link = (*epoch != Epoch::FIRST).then(|| Lookup::of(&Link::key(epoch.0)));
@@ -212,6 +247,8 @@ impl Tier {
             }
         };
         let (mut rows, mut options) = (Vec::new(), self.options);
+        options.local_bytes_max =
+            options.local_bytes_max.saturating_sub(state.sealed().search_filters().bytes());
         for segment in segments.iter() {
             match segment.stub() {
                 Some(_) => {
@@ -226,14 +263,14 @@ impl Tier {
         if is_short {
             (archived, options.age_min, options.local_bytes_max) = (SegmentId(u64::MAX), Duration::ZERO, 0);
         }
-        loop {
-            let id = decide(&rows, archived, now_ms, &options)?;
+        while let Some(id) = decide(&rows, archived, now_ms, &options) {
             // The epoch's link stays. Only the segment that is due is asked for it: an old filter has to be read.
             if link.is_none_or(|link| !segments[id.0 as usize].may_hold(&link).unwrap_or(true)) {
-                return Some(id);
+                return Due::Segment(id);
             }
             rows.iter_mut().filter(|row| row.id == id).for_each(|row| row.may_go = false);
         }
+        if must_filters_leave(&rows, now_ms, &options) { Due::FilterPages } else { Due::Nothing }
     }
 
     async fn evict(&mut self, manifest: Manifest, id: SegmentId) -> Result<()> {
@@ -293,6 +330,7 @@ async fn evict(
         return Err(Error::new(Code::Corrupt, format!("{name} in {place} holds another segment")));
     }
     packed.check_blocks()?;
+    search_filters::build_before_eviction(&sealed, &room, segment);
     if marks::store_id(&**store, ledger).await? != Some(there) {
         return Err(Error::new(
             Code::NotFound,
@@ -318,6 +356,18 @@ mod tests {
             last_timestamp_ms: id * 1_000,
             may_go: true,
         }
+    }
+
+    #[test]
+    fn filters_leave_for_young_segments_and_not_for_an_archive_that_lags() {
+        let rows: Vec<Row> = (0..5).map(row).collect();
+        let must_leave = |local_bytes_max, age_secs| {
+            let options =
+                TierOptions { local_bytes_max, age_min: Duration::from_secs(age_secs), retry_max: PAUSE };
+            must_filters_leave(&rows, 4_000, &options)
+        };
+        assert_eq!([must_leave(10, 0), must_leave(9, 0)], [false, true], "only the newest stays");
+        assert_eq!([must_leave(30, 3), must_leave(29, 3)], [false, true]);
     }
 
     #[test]

@@ -22,6 +22,8 @@ pub const SEGMENTS_DIR: &str = "segments";
 pub const CATALOG_FILE: &str = "catalog";
 /// The index of sealed keys.
 pub const INDEX_DIR: &str = "index";
+/// The filters that searches skip by.
+pub const SEARCH_DIR: &str = "search";
 /// The key map, where `ledger.key_proofs` is or was on.
 pub const KEY_MAP_DIR: &str = "keymap";
 /// The archive, unless the configuration names another place.

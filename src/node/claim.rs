@@ -11,7 +11,7 @@ use crate::{
         Lock, create,
         files::{
             ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, KEY_MAP_DIR, LAST_ADDRESS_FILE,
-            LAST_BACKUP_FILE, SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
+            LAST_BACKUP_FILE, SEARCH_DIR, SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
         },
         identity, lock,
     },
@@ -103,7 +103,7 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
     let io = &*env.io;
     let failed = |e| Error::io(format!("emptying {}", data_dir.display()), &e);
     // Without the log first: a directory with a log and no identity is taken for a damaged one.
-    for dir in [WAL_DIR, SEGMENTS_DIR, KEY_MAP_DIR] {
+    for dir in [WAL_DIR, SEGMENTS_DIR, KEY_MAP_DIR, SEARCH_DIR] {
         remove_files(io, &data_dir.join(dir)).map_err(failed)?;
     }
     for name in [

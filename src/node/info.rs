@@ -37,6 +37,7 @@ use crate::{
             cache::ColdCacheSizes,
             fetch::{Downloads, RemoteBlocks},
         },
+        search::SearchFilterSizes,
     },
     state::{Sizes, State, settings::Settings},
     trace::Timings,
@@ -290,6 +291,12 @@ impl NodeInfo {
     #[must_use]
     pub fn sealed_sizes(&self) -> SealedSizes {
         self.state.sealed().sizes()
+    }
+
+    /// How many search filters there are, and how they were used.
+    #[must_use]
+    pub fn search_filter_sizes(&self) -> SearchFilterSizes {
+        self.state.sealed().search_filters().sizes()
     }
 
     /// What is kept of what was read from the archive, and what was fetched from there.

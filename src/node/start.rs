@@ -56,6 +56,7 @@ use crate::{
         apply::Apply,
         background::{Background, BackgroundDeps},
         founding::Founding,
+        search_filters::BuildFilters,
     },
     proof::key::Signer,
     raft::{Consensus, Consistency, Member, Positions, Sabotage, finish_changes, replace_who_is_gone},
@@ -528,11 +529,15 @@ impl Start<'_> {
             grpc_port: config.network.grpc_port_advertised(),
         };
         joined.serving.get_or_init(|| info.clone());
+        let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
+        let search_filters =
+            BuildFilters::spawn(state.sealed().clone(), free_bytes_min, self.options.wal.driver, &env.tasks);
         let mut node = Node {
             info,
             pipeline,
             background,
             key_map: None,
+            search_filters,
             catch_up: joined.catch_up,
             tasks: joined.tasks,
             watch: env.tasks.clone(),

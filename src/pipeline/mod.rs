@@ -15,7 +15,7 @@
 //! ```
 //!
 //! Positions, in this order always: proposed ≥ committed ≥ applied ≥ proven ≥ sealed ≥ archived.
-//! With `ledger.key_proofs`, [`map`] follows apply too.
+//! With `ledger.key_proofs`, [`map`] follows apply too. [`search_filters`] follows seal.
 //!
 //! A stage knows its messages and the handle of the next stage, never another stage. Only `batch` has a
 //! queue; what may wait in it is bounded in bytes by the permits of `ingest`.
@@ -44,6 +44,7 @@ mod no_quorum;
 pub mod prove;
 pub mod replicate;
 pub mod seal;
+pub mod search_filters;
 pub mod stage;
 mod stalled;
 pub mod waiting_room;

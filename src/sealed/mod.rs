@@ -24,6 +24,7 @@ mod lookup;
 mod open;
 mod recent;
 mod scan;
+pub mod search;
 mod stream_rows;
 mod streams;
 
@@ -46,6 +47,7 @@ use self::{
     hot::HotRecords,
     index_outage::Outage,
     listed::Opener,
+    search::SearchFilters,
 };
 pub use self::{
     feed::UNINDEXED_MAX,
@@ -78,6 +80,7 @@ pub struct Sealed {
     /// Copies of blocks whose segments are in the archive alone.
     cold: Arc<ColdCache>,
     access_records: AccessRecords,
+    search_filters: SearchFilters,
     hot: HotRecords,
     /// Memory for hot records, before they borrow or lend any.
     hot_bytes: u64,
@@ -251,6 +254,7 @@ impl Sealed {
         // From here on readers find its records here.
         self.segments.store(Arc::new(all));
         self.catalog.append(&segment.row);
+        self.search_filters.note_segment(&self.segments.load(), segments.len());
         Ok(segment)
     }
 

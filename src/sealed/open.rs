@@ -28,6 +28,7 @@ use super::{
     index_outage::Outage,
     listed::{Opener, Row},
     recent,
+    search::SearchFilters,
 };
 use crate::{
     data_dir::files::{INDEX_DIR, SEGMENTS_DIR},
@@ -169,6 +170,7 @@ impl ExistingSegments {
         };
         let first_with_streams = segments.iter().position(|segment| segment.flags().has_streams);
         let sealed = Sealed {
+            search_filters: SearchFilters::new(io.clone(), &data_dir, &segments),
             io,
             dir,
             cache,

@@ -71,6 +71,8 @@ pub use self::loss::{Loss, lost};
 pub use self::packed_view::PackedView;
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
+#[doc(hidden)]
+pub use events::EventLines;
 pub use events::{AllKeys, EventKeys, KeptBlocks, Keys, StreamPart};
 pub use filter::KeyHash;
 pub use format::SegmentHead;

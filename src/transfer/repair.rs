@@ -38,9 +38,10 @@ use crate::{
     archive::damaged::DamagedObjects,
     env::File,
     error::{Code, Error, Result},
+    piece_filter::{Candidates, Plan},
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
     sealed::{
-        Sealed,
+        ListedSegment, Sealed,
         cold::{fetch::RemoteBlocks, pins::PinnedBlocks},
     },
     segment::SegmentSummary,
@@ -201,6 +202,12 @@ impl Repairs {
             }
             _ => self.repair(error).await,
         }
+    }
+
+    /// The events of a cold segment that may match, by its search filter in the archive. `None` if any of them may.
+    pub async fn fetch_candidates(&self, segment: Arc<ListedSegment>, plan: &Plan) -> Option<Candidates> {
+        let filters = self.inner.sealed.search_filters();
+        filters.fetch_candidates(self.remote_blocks.as_ref()?, segment.summary(), plan).await
     }
 
     /// How many segments have been fetched anew.

@@ -4,6 +4,7 @@
 
 mod archive;
 mod numbers;
+mod search_filters;
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -240,6 +240,17 @@ impl RemoteBlocks {
         })
     }
 
+    /// A range of an object that a read can do without, unchecked. `None` after any failure, and at once while the archive is
+    /// away. The breaker is left to the downloads of blocks that follow.
+    pub async fn fetch_range(&self, name: &Name, range: Range<u64>) -> Option<Bytes> {
+        let store = self.0.store.as_ref().ok().filter(|_| self.0.away().is_none())?;
+        let _slot = timeout(STILL, self.0.slots.acquire()).await.ok()?.ok()?;
+        let bytes = timeout(STILL, read(&**store, name, range)).await.ok()?.ok()?;
+        self.0.downloads.fetch_add(1, Relaxed);
+        self.0.downloaded_bytes.fetch_add(bytes.len() as u64, Relaxed);
+        Some(bytes)
+    }
+
     /// Pins the blocks that are in memory, and gives the downloads of the others with the blocks that are wanted of each.
     fn start_downloads(
         &self,

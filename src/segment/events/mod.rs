@@ -18,6 +18,7 @@ mod block;
 mod check;
 mod encoder;
 mod keys;
+mod lines;
 mod pieces;
 mod read;
 mod runs;
@@ -36,6 +37,7 @@ pub(super) use self::{
 };
 pub use self::{
     keys::{AllKeys, EventKeys, Keys},
+    lines::EventLines,
     read::KeptBlocks,
     streams::StreamPart,
 };

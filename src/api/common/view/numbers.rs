@@ -26,6 +26,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
         log(&wal),
         raft(node),
         archive::stats(node),
+        super::search_filters::stats(node),
         clock(node),
         witnesses(node),
         network(node),

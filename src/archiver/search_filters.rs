@@ -1,0 +1,262 @@
+//! Copies search filters to the archive, and brings back those of cold segments that this member lacks.
+//!
+//! A filter follows from its segment's digest, which is in the object's name. So any member of any epoch may write the object,
+//! also over a damaged one. No manifest names it and nothing depends on it: a failure here only makes searches scan.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::{Instant, sleep};
+
+use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
+use crate::{
+    archive::{
+        Manifest, Store, layout, marks,
+        object::read,
+        store::{Body, Put, is_same},
+    },
+    error::{Code, Error, Result},
+    piece_filter::{HEAD_PREFIX_BYTES, Head},
+    raft::Consensus,
+    sealed::{
+        ListedSegment, Sealed,
+        search::{Build, Check, Stored},
+    },
+    types::SegmentId,
+};
+
+/// Between two looks at what this member has.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Between two rounds while nothing changes here. A round goes through all segments.
+const IDLE_PAUSE: Duration = Duration::from_secs(5);
+
+/// The loop that runs on every member.
+#[derive(Debug)]
+pub(super) struct FilterCopies {
+    pub(super) consensus: Consensus,
+    pub(super) ledger: Ledger,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) executor: Arc<ArchiveExecutor>,
+    pub(super) room: Room,
+    /// Whether this node writes to the archive.
+    pub(super) archives: bool,
+    /// `storage.tiering.local_bytes_max`; 0 without a bound.
+    pub(super) local_bytes_max: u64,
+    pub(super) retry_max: Duration,
+    /// The longest time for which a listing is believed.
+    pub(super) audit_every: Duration,
+}
+
+/// Which filters the archive has.
+struct Listing {
+    there: BTreeSet<SegmentId>,
+    /// Wanted here, and missing or damaged there.
+    absent: BTreeSet<SegmentId>,
+    at: Instant,
+    /// After this time the archive is asked again for the absent ones: the leader may not have copied them yet.
+    patience: Duration,
+}
+
+impl FilterCopies {
+    /// Goes on until its task is ended.
+    pub(super) async fn run(mut self) {
+        let (mut backoff, mut listing) = (Backoff::new(PAUSE, self.retry_max), None);
+        let (mut done, mut again_at) = (None, Instant::now());
+        loop {
+            sleep(PAUSE).await;
+            let state = &self.ledger.state;
+            let seen = Some((state.sealed().search_filters().changes(), state.archived().end));
+            if seen == done && Instant::now() < again_at {
+                continue;
+            }
+            match self.round(&mut listing).await {
+                Ok(()) => {
+                    backoff.reset();
+                    (done, again_at) = (seen, Instant::now() + IDLE_PAUSE);
+                }
+                Err(error) => {
+                    // The archive stage reports a store that fails.
+                    tracing::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
+                    backoff.wait().await;
+                }
+            }
+        }
+    }
+
+    async fn round(&mut self, listing: &mut Option<Listing>) -> Result<()> {
+        let sealed = self.ledger.state.sealed().clone();
+        let (to_archive, wanted) = self.sort(&sealed);
+        if to_archive.is_empty() && wanted.is_empty() {
+            return Ok(());
+        }
+        let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(()) };
+        let listing = self.refresh(listing, &wanted).await?;
+        for segment in to_archive {
+            let id = segment.summary().id();
+            if !listing.there.contains(&id) {
+                let work = upload(sealed.clone(), manifest.clone(), self.room.clone(), segment);
+                let is_there = self.executor.run(work).await?;
+                listing.there.extend(is_there.then_some(id));
+            }
+        }
+        for segment in wanted {
+            let id = segment.summary().id();
+            if listing.there.contains(&id) {
+                let (store, room) = (self.store.clone(), self.room.clone());
+                match self
+                    .executor
+                    .run(download(sealed.clone(), store, room, self.local_bytes_max, segment))
+                    .await
+                {
+                    Ok(()) => continue,
+                    Err(error) if matches!(error.code(), Code::Corrupt | Code::NotFound) => {
+                        listing.there.remove(&id);
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+            listing.absent.insert(id);
+        }
+        Ok(())
+    }
+
+    /// The segments whose filters the archive should have from this member, and the cold ones that lack theirs; newest first.
+    fn sort(&self, sealed: &Sealed) -> (Vec<Arc<ListedSegment>>, Vec<Arc<ListedSegment>>) {
+        let uploads = self.archives && self.consensus.is_leader();
+        let archived = SegmentId(if uploads { self.ledger.state.archived().end } else { 0 });
+        let (mut to_archive, mut wanted) = (Vec::new(), Vec::new());
+        for (id, stored) in sealed.search_filters().all().into_iter().rev() {
+            match stored {
+                Stored::Whole(_) if id < archived => to_archive.extend(sealed.segment(id)),
+                Stored::Missing => {
+                    wanted.extend(sealed.segment(id).filter(|segment| segment.stub().is_some()))
+                }
+                _ => {}
+            }
+        }
+        (to_archive, wanted)
+    }
+
+    /// Lists the archive's filters again if the `last` listing is old, or says nothing of one that is `wanted`.
+    async fn refresh<'a>(
+        &self,
+        last: &'a mut Option<Listing>,
+        wanted: &[Arc<ListedSegment>],
+    ) -> Result<&'a mut Listing> {
+        let mut patience = PAUSE;
+        if let Some(listing) = last.take() {
+            let mut ids = wanted.iter().map(|segment| segment.summary().id());
+            if ids.all(|id| listing.there.contains(&id) || listing.absent.contains(&id)) {
+                let age_max = if listing.absent.is_empty() { self.audit_every } else { listing.patience };
+                if listing.at.elapsed() < age_max {
+                    return Ok(last.insert(listing));
+                }
+                patience = listing.patience.saturating_mul(2).min(self.audit_every);
+            }
+        }
+        let there = self.executor.run(list(self.ledger.state.sealed().clone(), self.store.clone())).await?;
+        Ok(last.insert(Listing { there, absent: BTreeSet::new(), at: Instant::now(), patience }))
+    }
+}
+
+/// The segments of this ledger whose filters the archive has.
+async fn list(sealed: Arc<Sealed>, store: Arc<dyn Store>) -> Result<BTreeSet<SegmentId>> {
+    let (mut there, mut after) = (BTreeSet::new(), None);
+    loop {
+        let page = store.list(layout::SEARCH_FILTERS, after.as_deref()).await?;
+        for (id, digest) in page.names.iter().filter_map(layout::parse_search_filter) {
+            there.extend(sealed.segment(id).filter(|segment| segment.summary().digest == digest).map(|_| id));
+        }
+        match page.next {
+            Some(next) if Some(&next) > after.as_ref() => after = Some(next),
+            _ => return Ok(there),
+        }
+    }
+}
+
+/// Makes sure that the archive has this member's file, and reads it back. False if the file is gone or damaged here.
+async fn upload(
+    sealed: Arc<Sealed>,
+    manifest: Manifest,
+    room: Room,
+    segment: Arc<ListedSegment>,
+) -> Result<bool> {
+    let (store, summary) = (&**manifest.store(), segment.summary());
+    let Some(file) = sealed.search_filters().read_whole(summary) else { return Ok(false) };
+    let (name, body) = (layout::search_filter(summary.id(), &summary.digest), Body::from(file));
+    // A directory where nothing is mounted must not be written to.
+    let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
+    marks::store_id(store, manifest.ledger()).await?.ok_or_else(unmounted)?;
+    if !room.has_in_archive(body.len()) {
+        let no_room = || Error::new(Code::DiskFull, format!("{} has no room for {name}", store.place()));
+        return is_same(store, &name, &body).await.unwrap_or(false).then_some(true).ok_or_else(no_room);
+    }
+    match store.put_once(&name, body.clone()).await? {
+        Put::AlreadyThereSame => return Ok(true),
+        Put::Created => {}
+        Put::Conflict => store.put_again(&name, body.clone()).await?,
+    }
+    let differs =
+        || Error::new(Code::Corrupt, format!("{name} in {} is not what was written", store.place()));
+    is_same(store, &name, &body).await?.then_some(true).ok_or_else(differs)
+}
+
+/// Fetches a cold segment's filter: all of it while the filters fit into `local_bytes_max`, and otherwise its head.
+async fn download(
+    sealed: Arc<Sealed>,
+    store: Arc<dyn Store>,
+    room: Room,
+    local_bytes_max: u64,
+    segment: Arc<ListedSegment>,
+) -> Result<()> {
+    let (filters, summary) = (sealed.search_filters(), segment.summary());
+    if room.is_short() {
+        return Err(Error::new(Code::DiskFull, "the disk has no room for search filters"));
+    }
+    let name = layout::search_filter(summary.id(), &summary.digest);
+    let damaged = || Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place()));
+    let prefix = read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await?;
+    let mut bytes = read(&*store, &name, 0..Head::bytes_of(&prefix).ok_or_else(damaged)? as u64).await?;
+    let file_bytes = Head::decode(&bytes, &summary.digest).ok_or_else(damaged)?.file_bytes();
+    let fits = local_bytes_max == 0 || filters.bytes() + file_bytes <= local_bytes_max;
+    // No filter is larger than its events, so a head that says otherwise does not decide what is allocated.
+    if fits && file_bytes <= summary.raw_bytes {
+        bytes = read(&*store, &name, 0..file_bytes).await?;
+    }
+    filters.store(summary, &bytes, room.short_below_bytes())
+}
+
+/// Builds the filter of a segment whose file is about to leave, if the stage that builds them has not come to it. A failure
+/// keeps no file here. Blocks.
+pub(super) fn build_before_eviction(sealed: &Sealed, room: &Room, segment: &Arc<ListedSegment>) {
+    let filters = sealed.search_filters();
+    let build = || {
+        let mut build = Build::start(filters, segment.clone(), Check::Pages, room.short_below_bytes())?;
+        while let Some(unfinished) = build {
+            build = unfinished.step(filters)?;
+        }
+        Ok::<_, Error>(())
+    };
+    if let Err(error) = build() {
+        tracing::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
+    }
+}
+
+/// The oldest cold segment whose whole filter is on this disk.
+pub(super) fn oldest_cold_filter(sealed: &Sealed) -> Option<Arc<ListedSegment>> {
+    let is_cold = |id| sealed.segment(id).is_some_and(|segment| segment.stub().is_some());
+    sealed.segment(sealed.search_filters().oldest_whole(is_cold)?)
+}
+
+/// Leaves only the head of a cold segment's filter here, once the archive has the file. False if the file is damaged here.
+pub(super) async fn evict_pages(
+    sealed: Arc<Sealed>,
+    manifest: Manifest,
+    room: Room,
+    segment: Arc<ListedSegment>,
+) -> Result<bool> {
+    if !upload(sealed.clone(), manifest, room, segment.clone()).await? {
+        return Ok(false);
+    }
+    sealed.search_filters().keep_only_head(segment.summary()).map(|()| true)
+}

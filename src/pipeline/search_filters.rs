@@ -1,0 +1,83 @@
+//! Builds the search filters of sealed segments, newest first.
+//!
+//! Nobody waits for this stage, and none of its failures stops the node: a segment without a filter is scanned.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use tokio::time::Instant;
+
+use super::worker::{self, Next, Notifier, Running, Worker};
+use crate::{
+    error::{Code, Error, Result},
+    runtime::{Priority, Tasks},
+    sealed::{Sealed, search::Build},
+    types::SegmentId,
+    wal::Driver,
+};
+
+/// How often the directory is compared with what it should hold, and failed builds are tried again.
+const REVIEW_EVERY: Duration = Duration::from_secs(30);
+
+/// The stage.
+pub struct BuildFilters {
+    sealed: Arc<Sealed>,
+    free_bytes_min: u64,
+    building: Option<(SegmentId, Build)>,
+    review_at: Instant,
+    /// The failures that have been logged: of a segment, or of the full disk.
+    logged: BTreeSet<Option<SegmentId>>,
+}
+
+impl BuildFilters {
+    /// Starts the stage. Its files leave `free_bytes_min` of the disk free.
+    #[must_use]
+    pub fn spawn(sealed: Arc<Sealed>, free_bytes_min: u64, driver: Driver, tasks: &Tasks) -> Running {
+        let notifier = Notifier::default();
+        let on_due = notifier.clone();
+        sealed.search_filters().on_due(move || on_due.notify());
+        notifier.notify();
+        let stage = Self {
+            sealed,
+            free_bytes_min,
+            building: None,
+            review_at: Instant::now(),
+            logged: BTreeSet::new(),
+        };
+        worker::spawn(stage, notifier, driver, Arc::new(|_| false), tasks)
+    }
+
+    fn note_failure(&mut self, id: SegmentId, error: &Error) {
+        if self.logged.insert((error.code() != Code::DiskFull).then_some(id)) {
+            tracing::warn!(segment = %id, %error, "a search filter cannot be built now; searches scan the segment");
+            let _ = self.sealed.start_repair(error);
+        }
+    }
+}
+
+impl Worker for BuildFilters {
+    const NAME: &'static str = "search-filters";
+    const LINGER: Duration = Duration::ZERO;
+    const FINISHES: bool = false;
+    const PRIORITY: Option<Priority> = Some(Priority::Lowest);
+
+    fn work(&mut self) -> Result<Next> {
+        let (filters, now) = (self.sealed.search_filters(), Instant::now());
+        let (id, next) = if let Some((id, build)) = self.building.take() {
+            (id, build.step(filters))
+        } else if let Some((id, check)) = filters.next_due() {
+            let Some(segment) = self.sealed.segment(id) else { return Ok(Next::Now) };
+            (id, Build::start(filters, segment, check, self.free_bytes_min))
+        } else if now >= self.review_at {
+            self.review_at = now + REVIEW_EVERY;
+            filters.review(&self.sealed);
+            return Ok(Next::Now);
+        } else {
+            return Ok(Next::In(self.review_at - now));
+        };
+        match next {
+            Ok(build) => self.building = build.map(|build| (id, build)),
+            Err(error) => self.note_failure(id, &error),
+        }
+        Ok(Next::Now)
+    }
+}

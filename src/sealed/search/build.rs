@@ -1,0 +1,78 @@
+//! Builds the filter of one segment, in steps of about one block.
+
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+use super::{Check, SearchFilters, Stored};
+use crate::{
+    error::Result,
+    piece_filter::Builder,
+    runtime::budget,
+    sealed::ListedSegment,
+    segment::{EventLines, format::LEVEL_STREAMS},
+};
+
+/// A filter that is being built.
+#[derive(Debug)]
+pub struct Build {
+    segment: Arc<ListedSegment>,
+    lines: EventLines,
+    builder: Builder,
+    free_bytes_min: u64,
+}
+
+impl Build {
+    /// Examines a segment's file, and starts a build if one is needed and the events are on this disk. The new file will
+    /// leave `free_bytes_min` free.
+    ///
+    /// # Errors
+    /// [`Code::DiskFull`](crate::error::Code::DiskFull), and as [`ListedSegment::open`].
+    pub fn start(
+        filters: &SearchFilters,
+        segment: Arc<ListedSegment>,
+        check: Check,
+        free_bytes_min: u64,
+    ) -> Result<Option<Self>> {
+        let (summary, is_cold) = (segment.summary(), segment.stub().is_some());
+        if !filters.can_have(summary.id()) {
+            return Ok(None);
+        }
+        match filters.examine(summary, check) {
+            Stored::Whole(_) | Stored::NoEvents => return Ok(None),
+            Stored::Head(_) if is_cold => return Ok(None),
+            Stored::Missing if is_cold && segment.flags().has_streams => return Ok(None),
+            Stored::Head(_) | Stored::Missing => {}
+        }
+        let lines = EventLines::new(segment.open()?)?;
+        let builder = Builder::new(summary.digest, summary.head.first_seq);
+        if lines.is_done() {
+            filters.set(summary.id(), Stored::NoEvents);
+            // An old ledger has many such segments. An empty filter saves each start from reading their key tables.
+            if summary.head.feature_level < LEVEL_STREAMS {
+                filters.store(summary, &builder.finish(), free_bytes_min)?;
+            }
+            return Ok(None);
+        }
+        if is_cold {
+            return Ok(None);
+        }
+        filters.check_room(free_bytes_min)?;
+        Ok(Some(Self { segment, lines, builder, free_bytes_min }))
+    }
+
+    /// Adds the next events, or stores the file and returns `None`.
+    ///
+    /// # Errors
+    /// Those of reading the segment, and of [`SearchFilters::store`].
+    pub fn step(mut self, filters: &SearchFilters) -> Result<Option<Self>> {
+        budget::pause();
+        if self.lines.is_done() {
+            filters.store(self.segment.summary(), &self.builder.finish(), self.free_bytes_min)?;
+            filters.built.fetch_add(1, Relaxed);
+            return Ok(None);
+        }
+        if !self.lines.next_block(|first, lines| self.builder.add_block(first, lines))? {
+            self.lines.next_keyed(|seq, line| self.builder.add_keyed(seq, line))?;
+        }
+        Ok(Some(self))
+    }
+}

@@ -1,0 +1,196 @@
+//! The [filters](crate::piece_filter) of sealed segments, in `search/segment-N`.
+//!
+//! ```text
+//!  sealed, or doubted by a lookup ─► due ─► examined ─► Missing ─► built, or fetched ─► Whole ─► cut to its Head
+//! ```
+//!
+//! Nothing of a file stays open or in memory: a lookup opens it, and reads its head and a few pages. The stage
+//! `pipeline::search_filters` builds the files, and `archiver::search_filters` moves them to and from the archive.
+
+mod build;
+mod files;
+mod lookup;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use parking_lot::Mutex;
+
+pub use self::{build::Build, files::Check};
+use super::{ListedSegment, Sealed, may_have_keyed_events};
+use crate::{data_dir::files::SEARCH_DIR, env::Io, types::SegmentId};
+
+/// What this node has of a segment's filter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stored {
+    /// Nothing that can be used.
+    Missing,
+    /// The segment has turned out to have no events.
+    NoEvents,
+    /// The head, of this size. The pages are in the archive.
+    Head(u64),
+    /// The file, of this size.
+    Whole(u64),
+}
+
+impl Stored {
+    const fn bytes(self) -> u64 {
+        match self {
+            Self::Head(bytes) | Self::Whole(bytes) => bytes,
+            Self::Missing | Self::NoEvents => 0,
+        }
+    }
+}
+
+/// The filter files of one data directory.
+pub struct SearchFilters {
+    io: Arc<dyn Io>,
+    dir: PathBuf,
+    known: Mutex<Known>,
+    /// Held while a file is examined or changed.
+    changing: Mutex<()>,
+    wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    built: AtomicU64,
+    local_lookups: AtomicU64,
+    archive_lookups: AtomicU64,
+    scans: AtomicU64,
+}
+
+#[derive(Default)]
+struct Known {
+    /// A row for each segment that can have a filter; `None` until its file has been examined.
+    stored: BTreeMap<SegmentId, Option<Stored>>,
+    /// The segments that the stage has to look at.
+    due: BTreeMap<SegmentId, Check>,
+    bytes: u64,
+    changes: u64,
+}
+
+/// Numbers for metrics.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct SearchFilterSizes {
+    /// Bytes of the files on this node's disk.
+    pub bytes: u64,
+    /// Segments that may have events, and are not known to have a filter.
+    pub unfiltered_segments: u64,
+    /// Files built since the start.
+    pub built: u64,
+    /// Lookups that a local file answered.
+    pub local_lookups: u64,
+    /// Lookups that pages from the archive answered.
+    pub archive_lookups: u64,
+    /// Lookups that no filter answered.
+    pub scans: u64,
+}
+
+impl SearchFilters {
+    /// Touches no file.
+    pub(super) fn new(io: Arc<dyn Io>, data_dir: &Path, segments: &[Arc<ListedSegment>]) -> Self {
+        let (known, changing, wake, built, local_lookups, archive_lookups, scans) = Default::default();
+        let dir = data_dir.join(SEARCH_DIR);
+        let filters = Self { io, dir, known, changing, wake, built, local_lookups, archive_lookups, scans };
+        (0..segments.len()).for_each(|at| filters.note_segment(segments, at));
+        filters
+    }
+
+    /// Makes the segment at this place due, if it can have a filter.
+    pub(super) fn note_segment(&self, segments: &[Arc<ListedSegment>], at: usize) {
+        let (flags, summary) = (segments[at].flags(), segments[at].summary());
+        let may_have_events = flags.has_streams || (summary.keys > 0 && may_have_keyed_events(segments, at));
+        if may_have_events && !flags.is_salvaged {
+            self.known.lock().stored.entry(summary.id()).or_default();
+            self.make_due(summary.id(), Check::Head);
+        }
+    }
+
+    fn make_due(&self, id: SegmentId, check: Check) {
+        self.known.lock().due.entry(id).and_modify(|due| *due = check.max(*due)).or_insert(check);
+        self.wake.get().inspect(|wake| wake());
+    }
+
+    /// From now on `wake` is called whenever a segment becomes due. The first one counts.
+    pub fn on_due(&self, wake: impl Fn() + Send + Sync + 'static) {
+        let _ = self.wake.set(Box::new(wake));
+    }
+
+    /// Takes the newest segment that is due.
+    pub fn next_due(&self) -> Option<(SegmentId, Check)> {
+        self.known.lock().due.pop_last()
+    }
+
+    /// What is known of a segment's filter; `None` if it cannot have one, or has not been examined.
+    #[must_use]
+    pub fn stored(&self, id: SegmentId) -> Option<Stored> {
+        self.known.lock().stored.get(&id).copied().flatten()
+    }
+
+    fn can_have(&self, id: SegmentId) -> bool {
+        self.known.lock().stored.contains_key(&id)
+    }
+
+    /// The segments that have been examined, oldest first.
+    #[must_use]
+    pub fn all(&self) -> Vec<(SegmentId, Stored)> {
+        self.known.lock().stored.iter().filter_map(|(id, stored)| Some((*id, (*stored)?))).collect()
+    }
+
+    /// The oldest segment whose whole file is here and that `is_wanted`.
+    pub fn oldest_whole(&self, is_wanted: impl Fn(SegmentId) -> bool) -> Option<SegmentId> {
+        let known = self.known.lock();
+        known
+            .stored
+            .iter()
+            .find(|(id, it)| matches!(it, Some(Stored::Whole(_))) && is_wanted(**id))
+            .map(|(id, _)| *id)
+    }
+
+    /// A number that grows whenever [`SearchFilters::all`] may have changed.
+    #[must_use]
+    pub fn changes(&self) -> u64 {
+        self.known.lock().changes
+    }
+
+    fn set(&self, id: SegmentId, stored: Stored) -> Stored {
+        let known = &mut *self.known.lock();
+        let before = known.stored.insert(id, Some(stored)).flatten();
+        known.changes += 1;
+        known.bytes = known.bytes + stored.bytes() - before.map_or(0, Stored::bytes);
+        stored
+    }
+
+    /// Bytes of the files on this node's disk.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.known.lock().bytes
+    }
+
+    /// Numbers for metrics.
+    #[must_use]
+    pub fn sizes(&self) -> SearchFilterSizes {
+        let known = self.known.lock();
+        let unfiltered =
+            known.stored.values().filter(|stored| matches!(stored, None | Some(Stored::Missing)));
+        SearchFilterSizes {
+            bytes: known.bytes,
+            unfiltered_segments: unfiltered.count() as u64,
+            built: self.built.load(Relaxed),
+            local_lookups: self.local_lookups.load(Relaxed),
+            archive_lookups: self.archive_lookups.load(Relaxed),
+            scans: self.scans.load(Relaxed),
+        }
+    }
+}
+
+impl Sealed {
+    /// The filters that searches skip by.
+    #[must_use]
+    pub const fn search_filters(&self) -> &SearchFilters {
+        &self.search_filters
+    }
+}

@@ -1,0 +1,3 @@
+//! Searches, with the real programs.
+
+mod filters;
