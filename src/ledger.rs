@@ -20,6 +20,7 @@ mod events;
 mod key_proof;
 mod proof;
 mod scan;
+mod search;
 mod typed;
 mod wait;
 
@@ -38,6 +39,7 @@ pub use self::{
     events::Events,
     key_proof::KeyEvidence,
     scan::{History, Keys, Scan},
+    search::{Matches, Sample},
 };
 use crate::{
     config::{Config, ExtraConfig},

@@ -30,6 +30,8 @@ pub const SCRIBE_END: HeaderName = HeaderName::from_static("scribe-end");
 pub const SCRIBE_TIME_MS: HeaderName = HeaderName::from_static("scribe-time-ms");
 /// How far ledger time is ahead of the node's clock, where they differ by more than clocks may.
 pub const SCRIBE_TIME_OFFSET_MS: HeaderName = HeaderName::from_static("scribe-time-offset-ms");
+/// A trailer: how many events a search has left out because they lack its time field.
+pub const SCRIBE_WITHOUT_TIME: HeaderName = HeaderName::from_static("scribe-without-time");
 /// Asks for a receipt.
 pub const SCRIBE_RECEIPT: HeaderName = HeaderName::from_static("scribe-receipt");
 /// Names a write, so that a retry is recognised.

@@ -6,6 +6,8 @@
 
 use std::ops::{ControlFlow, Range};
 
+use bytes::Bytes;
+
 use super::{
     Reader, Stretch,
     walk::{Step, Wanted},
@@ -62,6 +64,18 @@ impl Reader {
         self.gather(Wanted::Stream(stream), range)
     }
 
+    /// Who sent the event at a position: empty without authentication, and before feature level 7.
+    pub(super) fn sender(&self, event: Seq) -> Result<Bytes> {
+        let span = self.state.span(event, 1);
+        if !span.is_empty() {
+            return Ok(Bytes::copy_from_slice(span.sender(0)));
+        }
+        self.state
+            .sealed()
+            .open_at(event)?
+            .map_or(Ok(Bytes::new()), |segment| Ok(segment.sender(event)?.into()))
+    }
+
     pub(super) fn walk_sealed_events(
         &self,
         stream: &StreamName,
@@ -106,12 +120,14 @@ fn first_unknown(segment: &Segment, stream: &StreamName, from: Seq) -> Result<Se
     let may_be_keyed = !segment.has_streams()
         || segment.stream(stream.prefix())?.is_some_and(|part| part.events > part.keyless);
     match loss.keyed.iter().find(|lost| may_be_keyed && lost.end > from) {
-        Some(Range { start, end }) if *start <= from => Err(lost(format_args!(
-            "records from {start} to {} are lost, and reads can go on at {end}",
-            end.0 - 1
-        ))),
+        Some(lost) if lost.start <= from => Err(lost_records(lost)),
         next => Ok(next.map_or(Seq(u64::MAX), |lost| lost.start)),
     }
+}
+
+/// The error of a read that meets lost records.
+pub(super) fn lost_records(Range { start, end }: &Range<Seq>) -> Error {
+    lost(format_args!("records from {start} to {} are lost, and reads can go on at {end}", end.0 - 1))
 }
 
 fn walk_by_runs(

@@ -15,6 +15,8 @@ mod live_keys;
 mod proofs;
 mod retry;
 mod scoped;
+#[doc(hidden)]
+pub mod search;
 mod streams;
 mod walk;
 

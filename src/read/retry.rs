@@ -7,6 +7,7 @@ use crate::{
     error::{Error, Result},
     sealed::cold::pins::PinnedBlocks,
     transfer::repair::Repairs,
+    types::SegmentId,
 };
 
 /// The most segments that are repaired for one answer: a page goes through many.
@@ -34,25 +35,36 @@ fn is_repairable(error: &Error) -> bool {
     error.damaged_segment().is_some() || !error.cold_blocks().is_empty()
 }
 
+/// What was repaired and fetched for one read.
+#[derive(Default)]
+pub(super) struct Retries {
+    repaired: Vec<SegmentId>,
+    fetches: usize,
+}
+
+impl Retries {
+    /// Gives an error as `Ok` if it is worth one more repair or download.
+    pub(super) fn allow(&mut self, error: Error) -> Result<Error> {
+        match error.damaged_segment() {
+            None if is_repairable(&error) && self.fetches < FETCHES_MAX => self.fetches += 1,
+            Some(segment) if !self.repaired.contains(&segment) && self.repaired.len() < REPAIRS_MAX => {
+                self.repaired.push(segment)
+            }
+            _ => return Err(error),
+        }
+        Ok(error)
+    }
+}
+
 async fn retry<T, F>(repairs: &Repairs, mut read: impl FnMut() -> F, mut error: Error) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
     // Kept until the answer is there: the next try finds all that was fetched for the ones before.
     let mut pins = PinnedBlocks::default();
-    let (mut repaired, mut fetches) = (Vec::new(), 0);
+    let mut retries = Retries::default();
     loop {
-        if !is_repairable(&error) {
-            return Err(error);
-        }
-        match error.damaged_segment() {
-            None if fetches < FETCHES_MAX => fetches += 1,
-            Some(segment) if !repaired.contains(&segment) && repaired.len() < REPAIRS_MAX => {
-                repaired.push(segment)
-            }
-            _ => return Err(error),
-        }
-        repairs.repair_or_fetch_more(&mut pins, error).await?;
+        repairs.repair_or_fetch_more(&mut pins, retries.allow(error)?).await?;
         match read().await {
             Err(next) => error = next,
             done => return done,

@@ -27,7 +27,7 @@ pub use self::{
     connections::{Account, Charge},
     heap::{forgo_huge_pages, release_now, release_under_pressure},
     limit::Limit,
-    values::{LARGE_VALUE_BYTES, is_metered, load_value, metered},
+    values::{LARGE_VALUE_BYTES, is_metered, load_value, metered, with_credit},
 };
 use super::steps::waiting;
 use crate::{
@@ -51,6 +51,8 @@ pub enum Share {
     Watchers,
     /// Buffers and compressors of NDJSON exports and segment downloads.
     Exports,
+    /// Searches while they scan: their hits and counts so far.
+    Searches,
     /// Records that were read for an answer.
     Records,
     /// Large values from segments, where `Records` is too small for them. See [`Budget::share_of_values`].
@@ -65,10 +67,11 @@ pub enum Share {
 
 /// Name, full size and least size of each [`Share`]. The largest etcd range, and the value that makes it too large, fit into
 /// the full `records`; two pages fit into the least.
-const SHARES: [(&str, usize, usize); 8] = [
+const SHARES: [(&str, usize, usize); 9] = [
     ("decoders", 128 << 20, 16 << 20),
     ("watchers", 32 << 20, 8 << 20),
     ("exports", 64 << 20, 16 << 20),
+    ("searches", 128 << 20, 16 << 20),
     ("records", 200 << 20, 20 << 20),
     ("large_values", 0, 0),
     ("watch_events", 32 << 20, 4 << 20),
@@ -147,6 +150,12 @@ impl Budget {
             Share::LargeValues => bytes.min(LARGE_VALUES_BYTES - PAGE_BYTES),
             _ => bytes,
         }
+    }
+
+    /// The size of a share in bytes.
+    #[must_use]
+    pub const fn size(&self, share: Share) -> usize {
+        self.sizes[share as usize]
     }
 
     /// An empty reservation.

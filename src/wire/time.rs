@@ -14,6 +14,13 @@ pub fn parse_time(text: &str) -> Option<TimestampMs> {
     Some(TimestampMs::try_from(time.timestamp_millis() + i64::from(has_rest)).unwrap_or(0))
 }
 
+/// An RFC 3339 time in nanoseconds since 1970.
+#[must_use]
+pub fn parse_time_ns(text: &str) -> Option<i128> {
+    let time = DateTime::parse_from_rfc3339(text).ok()?;
+    Some(i128::from(time.timestamp()) * 1_000_000_000 + i128::from(time.timestamp_subsec_nanos()))
+}
+
 /// A time as ISO 8601 has it, in UTC.
 #[derive(Clone, Copy, Debug)]
 pub struct Iso(pub TimestampMs);

@@ -17,8 +17,11 @@ use crate::{
         ingest::{self, Ingest},
         message::Written,
     },
-    read::{Consistency, KeyProofs, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber},
-    runtime::steps::waiting,
+    read::{
+        Consistency, KeyProofs, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber,
+        search::Searcher,
+    },
+    runtime::{memory::Budget, steps::waiting},
     state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner},
     transfer::repair::Repairs,
     types::Seq,
@@ -152,6 +155,10 @@ impl Live {
 
     pub(crate) fn reader(&self, scope: &Scope) -> ScopedReader {
         ScopedReader::new(self.reader.clone(), scope.clone())
+    }
+
+    pub(crate) fn searcher(&self, scope: Scope, budget: &Arc<Budget>) -> Searcher {
+        Searcher::new(self.reader.clone(), scope, self.repairs.clone(), Arc::clone(budget))
     }
 
     pub(crate) fn subscriber(&self) -> Subscriber {

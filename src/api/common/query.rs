@@ -14,7 +14,7 @@ use crate::{
     read::Consistency,
     state::batch::check_key,
     types::{Seq, TimestampMs, is_reserved_segment},
-    wire::time::parse_time,
+    wire::time::{parse_time, parse_time_ns},
 };
 
 /// Decodes `%XX`. Everything else, `+` included, stands for itself.
@@ -119,11 +119,23 @@ impl<'a> Query<'a> {
     /// # Errors
     /// `Malformed`, naming it.
     pub fn time(&self, name: &str) -> Result<Option<TimestampMs>> {
+        self.time_by(name, parse_time)
+    }
+
+    /// As [`Query::time`], in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// As [`Query::time`].
+    pub fn time_ns(&self, name: &str) -> Result<Option<i128>> {
+        self.time_by(name, parse_time_ns)
+    }
+
+    fn time_by<T>(&self, name: &str, parse: fn(&str) -> Option<T>) -> Result<Option<T>> {
         let Some(text) = self.bytes(name).map(String::from_utf8_lossy) else { return Ok(None) };
         // The plus of an offset that was not escaped has become a space.
         let with_plus =
-            || text.rsplit_once(' ').and_then(|(time, offset)| parse_time(&format!("{time}+{offset}")));
-        parse_time(&text).or_else(with_plus).map(Some).ok_or_else(|| {
+            || text.rsplit_once(' ').and_then(|(time, offset)| parse(&format!("{time}+{offset}")));
+        parse(&text).or_else(with_plus).map(Some).ok_or_else(|| {
             malformed(format!(
                 "query parameter {name:?} is an RFC 3339 time such as 2026-03-01T12:00:00Z, not {text:?}"
             ))

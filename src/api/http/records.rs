@@ -1,15 +1,17 @@
-//! `GET /api/v1/records`: the ledger's records in the order they were written, a page at a time or all as NDJSON.
+//! `GET /api/v1/records`: the ledger's records in the order they were written or newest first, a page at a time or all as NDJSON.
 //!
 //! For whoever wants some of them and then no more; who wants all that come watches (`watch`), from the same stretches.
 
 mod compress;
 mod ndjson;
+mod search;
 
 use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::http::request::Parts;
 
+use self::{ndjson::Source, search::Search};
 use crate::{
     access::Scope,
     api::{
@@ -35,7 +37,7 @@ use crate::{
 
 const PAGE_PARAMETERS: [&str; 6] = ["from", "limit", "prefix", "prefix_b64", "keys_only", "consistency"];
 /// With any of these, a request without `from` begins at the first record instead of the newest ones.
-const RANGE_PARAMETERS: [&str; 7] = ["to", "since", "until", "stream", "contains", "contains_b64", "format"];
+const RANGE_PARAMETERS: [&str; 5] = ["to", "since", "until", "stream", "format"];
 
 /// `GET /api/v1/records`
 ///
@@ -46,34 +48,46 @@ pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Rep
 }
 
 async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
-    let query = Query::parse(parts.uri.query(), &[&PAGE_PARAMETERS[..], &RANGE_PARAMETERS].concat())?;
-    let is_range = RANGE_PARAMETERS.iter().any(|name| query.bytes(name).is_some());
+    let known = [&PAGE_PARAMETERS[..], &RANGE_PARAMETERS, &search::PARAMETERS].concat();
+    let query = Query::parse(parts.uri.query(), &known)?;
+    let has_any = |names: &[&str]| names.iter().any(|name| query.bytes(name).is_some());
+    let is_range = has_any(&RANGE_PARAMETERS);
     let keys_only = query.flag("keys_only")?;
     let page_limit = match query.bytes("format") {
         None | Some(b"json") => Some(page_limit(query.number("limit")?)?),
         Some(b"ndjson") if !keys_only => None,
         Some(_) => return Err(Problem::new(Code::Malformed, "format is json, or ndjson without keys_only")),
     };
-    let selection = Selection {
-        from: query.number("from")?.map(Seq),
-        to: query.number("to")?.map(Seq),
-        since: query.time("since")?,
-        until: query.time("until")?,
-        stream: query.stream("stream")?,
-        prefix: query.text_or_b64("prefix")?.unwrap_or_default().into(),
-        contains: query.text_or_b64("contains")?.unwrap_or_default().into(),
-        newest: page_limit.filter(|_| !is_range),
+    let source = if has_any(&search::PARAMETERS) {
+        Source::Search(Search::open(app, scope, &query).await?)
+    } else {
+        let selection = Selection {
+            from: query.number("from")?.map(Seq),
+            to: query.number("to")?.map(Seq),
+            since: query.time("since")?,
+            until: query.time("until")?,
+            stream: query.stream("stream")?,
+            prefix: query.text_or_b64("prefix")?.unwrap_or_default().into(),
+            newest: page_limit.filter(|_| !is_range),
+            ..Selection::default()
+        };
+        Source::Cursor(Cursor::open(app, scope, selection, query.consistency()?).await?)
     };
-    let mut cursor = Cursor::open(app, scope, selection, query.consistency()?).await?;
-    let range = cursor.left.clone();
-    let mut response = match page_limit {
-        None => {
-            ndjson::reply(app, cursor, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers).await?
+    let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
+    let mut response = match (page_limit, source) {
+        (None, source) => {
+            ndjson::reply(app, source, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers).await?
         }
-        Some(limit) => {
+        (Some(limit), Source::Cursor(mut cursor)) => {
             let records = cursor.page(limit, PAGE_BYTES_MAX).await?;
             let (next, end) = (cursor.left.start, is_range.then_some(range.end));
-            document::reply(Page { records, next, end, keys_only, written: 0, open: false }, 1 << 10)
+            document::reply(Page { records, next, end, ..page }, 1 << 10)
+        }
+        (Some(limit), Source::Search(mut search)) => {
+            let records = search.page(limit, PAGE_BYTES_MAX).await?;
+            let (next, end) = search.next_and_end();
+            let without_time = search.has_time_field.then(|| search.hits.without_time());
+            document::reply(Page { records, next, end: Some(end), without_time, ..page }, 1 << 10)
         }
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
@@ -86,12 +100,15 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
 }
 
 /// The answer while it is being written.
+#[derive(Default)]
 struct Page {
     records: Vec<Record>,
     /// Where the next page begins.
     next: Seq,
     /// Where the last page ends, if a range was asked for.
     end: Option<Seq>,
+    /// How many events were left out for lack of the time field, if one was named.
+    without_time: Option<u64>,
     keys_only: bool,
     /// How many records are written.
     written: usize,
@@ -112,7 +129,9 @@ impl Document for Page {
         }
         let Some(Record { op, key, value, .. }) = self.records.get(self.written) else {
             let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
-            out.extend_from_slice(format!("],\"next\":{}{end}}}", self.next).as_bytes());
+            let without =
+                self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
+            out.extend_from_slice(format!("],\"next\":{}{end}{without}}}", self.next).as_bytes());
             return Next::End;
         };
         out.extend_from_slice(if self.written > 0 { b",{" } else { b"{" });

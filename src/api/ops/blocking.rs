@@ -9,7 +9,7 @@ use crate::{
     error::{Code, Error, Result},
     read::retry_after_repair,
     runtime::{
-        memory::{Budget, Reservation, metered},
+        memory::{Budget, metered, with_credit},
         steps::waiting,
     },
 };
@@ -30,32 +30,19 @@ pub(crate) async fn blocking<T: Send + 'static>(
                 .unwrap_or_else(|error| Ok(Err(error)))
         }
     };
-    waiting("read", retry_after_repair(app.backend.repairs(), move || with_credit(app, attempt.clone())))
-        .await
+    waiting(
+        "read",
+        retry_after_repair(app.backend.repairs(), move || with_credit(app.memory(), attempt.clone())),
+    )
+    .await
 }
 
 /// As [`blocking`], on the caller's thread: for a read that is mostly answered from memory.
 pub(crate) async fn in_place<T>(app: &App, read: impl Fn() -> Result<T>) -> Result<T> {
-    retry_after_repair(app.backend.repairs(), || with_credit(app, |credit| ready(metered(credit, &read))))
-        .await
-}
-
-/// Repeats a [`metered`] read until it has had room for its values.
-async fn with_credit<T, F>(app: &App, attempt: impl Fn(Reservation) -> F) -> Result<T>
-where
-    F: Future<Output = Result<Result<T>, usize>>,
-{
-    /// The credit at least doubles each time, and is the whole share by then.
-    const ATTEMPTS_MAX: usize = 10;
-    let mut bytes = 0;
-    for _ in 0..ATTEMPTS_MAX {
-        let credit = app.memory().reserve(app.memory().share_of_values(), bytes).await?;
-        match attempt(credit).await {
-            Ok(result) => return result,
-            Err(wanted) => bytes = wanted,
-        }
-    }
-    Err(Error::new(Code::Overloaded, "too many large values are being read: retry"))
+    retry_after_repair(app.backend.repairs(), || {
+        with_credit(app.memory(), |credit| ready(metered(credit, &read)))
+    })
+    .await
 }
 
 /// Runs work on one of the threads for reads.

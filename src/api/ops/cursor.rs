@@ -54,6 +54,15 @@ pub struct Cursor {
     pub left: Range<Seq>,
 }
 
+/// Refuses a range that begins beyond the ledger's `end`.
+pub fn check_start(start: Seq, end: Seq) -> Result<Seq, Problem> {
+    if start > end {
+        let detail = format!("there is nothing at {start} yet: the next record will be {end}");
+        return Err(Problem::new(Code::Malformed, detail));
+    }
+    Ok(start)
+}
+
 impl Cursor {
     /// Checks the caller's grants, passes the barrier, and turns times into positions.
     pub async fn open(
@@ -70,10 +79,7 @@ impl Cursor {
         app.backend.barrier(consistency).await?;
         let end = app.backend.next_seq();
         let start = from.unwrap_or(Seq(newest.map_or(0, |count| end.0.saturating_sub(count as u64))));
-        if start > end {
-            let detail = format!("there is nothing at {start} yet: the next record will be {end}");
-            return Err(Problem::new(Code::Malformed, detail));
-        }
+        check_start(start, end)?;
         let contains = (!contains.is_empty()).then(|| Arc::new(Finder::new(&contains).into_owned()));
         let left = start..to.unwrap_or(end).clamp(start, end);
         let mut cursor =

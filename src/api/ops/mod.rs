@@ -14,6 +14,7 @@ pub mod proofs;
 pub mod receipt;
 pub mod reserve;
 pub mod scan;
+pub mod search;
 pub mod segments;
 pub mod status;
 pub mod streams;

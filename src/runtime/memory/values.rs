@@ -13,7 +13,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::{Budget, Reservation, attach, overloaded};
-use crate::{error::Result, runtime::without_blocking_others, types::Seq};
+use crate::{
+    error::{Code, Error, Result},
+    runtime::without_blocking_others,
+    types::Seq,
+};
 
 /// From this size on a value has a reservation of its own.
 pub const LARGE_VALUE_BYTES: usize = 1 << 20;
@@ -66,6 +70,27 @@ pub fn metered<T>(credit: Reservation, read: impl FnOnce() -> Result<T>) -> Resu
         (Err(_), Some(meter)) if meter.was_refused => Err(meter.asked_bytes.max(2 * credit_bytes)),
         (result, _) => Ok(result),
     }
+}
+
+/// Repeats a [`metered`] read until it has had room for its values.
+///
+/// # Errors
+/// The read's own, and [`Code::Overloaded`].
+pub async fn with_credit<T, F>(budget: &Arc<Budget>, attempt: impl Fn(Reservation) -> F) -> Result<T>
+where
+    F: Future<Output = Result<Result<T>, usize>>,
+{
+    /// The credit at least doubles each time, and is the whole share by then.
+    const ATTEMPTS_MAX: usize = 10;
+    let mut bytes = 0;
+    for _ in 0..ATTEMPTS_MAX {
+        let credit = budget.reserve(budget.share_of_values(), bytes).await?;
+        match attempt(credit).await {
+            Ok(result) => return result,
+            Err(wanted) => bytes = wanted,
+        }
+    }
+    Err(Error::new(Code::Overloaded, "too many large values are being read: retry"))
 }
 
 /// Whether this thread is reading for an answer.

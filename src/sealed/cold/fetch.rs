@@ -115,6 +115,8 @@ struct Run {
     object: StubObject,
     blocks: Vec<ColdBlock>,
     range: Range<u64>,
+    /// Whether the blocks go into the disk cache.
+    is_cached: bool,
 }
 
 /// What has been fetched since the start.
@@ -272,7 +274,7 @@ impl RemoteBlocks {
             {
                 waiting.push((vec![block], outcome.clone()));
             } else {
-                extend(&mut runs, sealed, block);
+                extend(&mut runs, sealed, block, !pins.bypasses_cache);
             }
         }
         for run in runs {
@@ -308,7 +310,7 @@ fn given_up() -> Error {
 }
 
 /// Puts a block into the run that it continues, or begins one.
-fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock) {
+fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock, is_cached: bool) {
     // The read that is tried again says why a segment cannot be opened.
     let Some(Ok(segment)) = sealed.segment(block.segment).map(|segment| segment.open()) else { return };
     // The segment's file may have come back meanwhile.
@@ -322,7 +324,13 @@ fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock) {
         run.range.end = place.end;
         return;
     }
-    runs.push(Run { segment: segment.clone(), object: *object, blocks: vec![block], range: place });
+    runs.push(Run {
+        segment: segment.clone(),
+        object: *object,
+        blocks: vec![block],
+        range: place,
+        is_cached,
+    });
 }
 
 impl Inner {
@@ -400,7 +408,9 @@ impl Inner {
         let cache = self.sealed.cold();
         let keep = |(&block, bytes): (&ColdBlock, Result<Bytes>)| {
             let pinned = bytes.map(|bytes| {
-                cache.reserve(block, bytes.len() as u32).inspect(|room| cache.keep(room, &bytes));
+                if run.is_cached {
+                    cache.reserve(block, bytes.len() as u32).inspect(|room| cache.keep(room, &bytes));
+                }
                 cache.hold(block, bytes, memory.clone())
             });
             (block, pinned.map_err(|error| self.lost(run, block, &error)))
@@ -465,7 +475,7 @@ impl Inner {
     fn keep_gaps(&self, run: &Run, decode: impl Fn(&ColdBlock) -> Result<Bytes, &'static str>) {
         let cache = self.sealed.cold();
         let gaps =
-            run.blocks.windows(2).filter(|_| cache.is_large()).flat_map(|pair| {
+            run.blocks.windows(2).filter(|_| run.is_cached && cache.is_large()).flat_map(|pair| {
                 (pair[0].block + 1..pair[1].block).map(|block| ColdBlock { block, ..pair[0] })
             });
         for block in gaps.filter(|block| !cache.has(*block)) {

@@ -20,6 +20,8 @@ pub(super) const MEMORY_BYTES_MAX: usize = 128 << 20;
 #[derive(Debug, Default)]
 pub struct PinnedBlocks {
     pub(super) blocks: Vec<Arc<PinnedBlock>>,
+    /// Whether the blocks that are downloaded for this read stay out of the disk cache, as those of a long scan do.
+    pub(crate) bypasses_cache: bool,
     /// All of the memory, while a block of this read has it.
     all_memory: Weak<OwnedSemaphorePermit>,
 }
@@ -27,7 +29,8 @@ pub struct PinnedBlocks {
 impl PinnedBlocks {
     /// Lets go of all blocks, and says which they were.
     pub(super) fn release(&mut self) -> Vec<ColdBlock> {
-        std::mem::take(self).blocks.iter().map(|pinned| pinned.block()).collect()
+        self.all_memory = Weak::new();
+        std::mem::take(&mut self.blocks).iter().map(|pinned| pinned.block()).collect()
     }
 }
 

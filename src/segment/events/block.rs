@@ -9,6 +9,8 @@
 //! zero. Its rank is the distance of its first event from the segment's first position of that millisecond. Lengths above
 //! [`INLINE_VALUE_BYTES_MAX`] are refused; 0xFFFE and 0xFFFF are reserved for values that have expired.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::{put_varint, take_varint, take_varints};
@@ -88,8 +90,8 @@ pub struct EventBlock {
     bytes: Bytes,
     /// Where each value begins, and where the last one ends.
     offsets: Box<[u32]>,
-    /// The first slot and the time of each run.
-    times: Box<[(u32, TimestampMs)]>,
+    /// The first slot, its rank and the time of each run.
+    times: Box<[(u32, u32, TimestampMs)]>,
 }
 
 impl EventBlock {
@@ -102,11 +104,11 @@ impl EventBlock {
         let rest = &mut &bytes[..];
         let runs = take_varint(rest)?;
         let (counts, deltas) = (take_varints::<u32>(rest, runs)?, take_varints::<u64>(rest, runs)?);
-        take_varints::<u32>(rest, runs)?;
+        let ranks = take_varints::<u32>(rest, runs)?;
         let (mut times, mut slot, mut time) = (Vec::with_capacity(runs), 0u32, 0u64);
-        for (count, delta) in counts.into_iter().zip(deltas) {
+        for ((count, delta), rank) in counts.into_iter().zip(deltas).zip(ranks) {
             time = time.wrapping_add((delta >> 1) ^ (delta & 1).wrapping_neg());
-            times.push((slot, time));
+            times.push((slot, rank, time));
             slot = slot.checked_add(count).filter(|_| count > 0)?;
         }
         let (low, rest) = rest.split_at_checked(events)?;
@@ -129,9 +131,33 @@ impl EventBlock {
     /// The time and value at a slot below the number of its events.
     #[inline]
     pub fn event(&self, slot: u32) -> (TimestampMs, &[u8]) {
-        let run = self.times.partition_point(|(first, _)| *first <= slot) - 1;
-        let (from, to) = (self.offsets[slot as usize], self.offsets[slot as usize + 1]);
-        (self.times[run].1, &self.bytes[from as usize..to as usize])
+        (self.time(slot).0, self.values(slot..slot + 1))
+    }
+
+    /// The time and rank at a slot below the number of its events.
+    #[inline]
+    pub fn time(&self, slot: u32) -> (TimestampMs, u32) {
+        let (first, rank, time) = self.times[self.times.partition_point(|(first, ..)| *first <= slot) - 1];
+        (time, rank.saturating_add(slot - first))
+    }
+
+    /// Whether any of its events has this time.
+    pub fn has_time(&self, timestamp_ms: TimestampMs) -> bool {
+        self.times.iter().any(|(.., time)| *time == timestamp_ms)
+    }
+
+    /// The values of some slots, back to back.
+    #[inline]
+    pub fn values(&self, slots: Range<u32>) -> &[u8] {
+        &self.bytes[self.offsets[slots.start as usize] as usize..self.offsets[slots.end as usize] as usize]
+    }
+
+    /// The slot whose value has the byte at `offset` of [`EventBlock::values`].
+    pub fn slot_at(&self, slots: Range<u32>, offset: usize) -> Option<u32> {
+        let at = self.offsets[slots.start as usize] as usize + offset;
+        let ends = &self.offsets[slots.start as usize + 1..=slots.end as usize];
+        Some(slots.start + ends.partition_point(|end| *end as usize <= at) as u32)
+            .filter(|slot| *slot < slots.end)
     }
 
     /// A value of [`EventBlock::event`] without a copy.
@@ -162,7 +188,10 @@ mod tests {
             let (count, bytes) = builder.take();
             prop_assert!(EventBlock::decode(bytes.clone().into(), count as usize + 1).is_err());
             let block = EventBlock::decode(bytes.into(), count as usize).unwrap();
-            for (slot, (time, _, value)) in (0..).zip(&events) {
+            for (slot, (time, rank, value)) in (0..).zip(&events) {
+                prop_assert_eq!(block.time(slot), (*time, *rank));
+                let offset = block.values(0..slot).len();
+                prop_assert!(value.is_empty() || block.slot_at(0..count, offset) == Some(slot));
                 prop_assert_eq!(block.event(slot), (*time, &value[..]));
             }
         }

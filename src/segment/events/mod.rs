@@ -12,7 +12,7 @@
 //! keyless events in the order of their blocks.
 //!
 //! `block`, `runs`, `streams`, `senders` and `pieces` are the formats, and `encoder` makes them of records, for the writer and
-//! for the verifier's `check`. `read` finds events by position, `keys` by key.
+//! for the verifier's `check`. `read` finds events by position, `keys` by key, and `search` block by block.
 
 mod block;
 mod check;
@@ -22,11 +22,13 @@ mod lines;
 mod pieces;
 mod read;
 mod runs;
+mod search;
 mod senders;
 mod streams;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::search::{BlockRuns, StripeSenders};
 pub(super) use self::{
     block::{EVENT_BLOCK_BYTES, EventBlock},
     check::EventCheck,

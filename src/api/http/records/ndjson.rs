@@ -5,16 +5,26 @@
 //!
 //! Lines are written straight from the blocks that are read, and the next chunk is made while the last one is sent.
 
-use std::{io, ops::ControlFlow, sync::Arc};
+use std::{
+    io,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
 
 use axum::{body::Body, response::Response};
+use bytes::Bytes;
+use http_body_util::StreamBody;
 use hyper::{
     HeaderMap,
-    header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, VARY},
+    body::Frame,
+    header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, TRAILER, VARY},
 };
-use tokio::task::JoinSet;
+use tokio::{task::JoinSet, time::Instant};
 
-use super::compress::Compressor;
+use super::{
+    compress::Compressor,
+    search::{PAGE_TIME_MAX, Search},
+};
 use crate::{
     api::{
         common::{
@@ -29,7 +39,7 @@ use crate::{
     read::{LentRecord, Record, detached},
     runtime::memory::{Budget, Reservation, Share},
     types::{Op, Seq, TimestampMs},
-    wire::{NDJSON, json::write_string, time::LastIso},
+    wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string, time::LastIso},
 };
 
 /// Bytes of lines that are written in one turn on a blocking thread.
@@ -37,16 +47,40 @@ const TURN_BYTES: usize = 256 << 10;
 /// A longer value is written in pieces.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// Streams at most `limit` records of a cursor.
-pub async fn reply(app: &App, cursor: Cursor, limit: u64, request: &HeaderMap) -> Reply {
+/// Where the records of an answer come from.
+pub enum Source {
+    Cursor(Cursor),
+    Search(Search),
+}
+
+impl Source {
+    /// The positions that are still to be looked at.
+    pub fn left(&self) -> Range<Seq> {
+        match self {
+            Self::Cursor(cursor) => cursor.left.clone(),
+            Self::Search(search) => search.hits.left(),
+        }
+    }
+
+    /// What follows the last line: how many events lacked the time field, if one was named.
+    fn trailers(&self) -> Option<HeaderMap> {
+        let Self::Search(search) = self else { return None };
+        let without_time = (SCRIBE_WITHOUT_TIME, search.hits.without_time().into());
+        search.has_time_field.then(|| HeaderMap::from_iter([without_time]))
+    }
+}
+
+/// Streams at most `limit` records.
+pub async fn reply(app: &App, source: Source, limit: u64, request: &HeaderMap) -> Reply {
     // The connection may hold the rest of one chunk and the next, while a third is made.
     let buffers =
         app.memory().reserve(Share::Exports, 3 * TURN_BYTES + Compressor::memory_bytes(request)).await?;
     let compressor =
         Compressor::accepted_by(request).map_err(|error| Error::io("starting compression", &error))?;
-    let coding = compressor.name();
+    let (coding, has_trailers) = (compressor.name(), source.trailers().is_some());
     let mut transfer = Transfer {
-        cursor,
+        has_trailers,
+        source,
         limit,
         text: Vec::new(),
         lines: None,
@@ -55,21 +89,31 @@ pub async fn reply(app: &App, cursor: Cursor, limit: u64, request: &HeaderMap) -
         _buffers: buffers,
     };
     // A failure of the first read still gets a status.
+    let began = Instant::now();
     transfer.read().await?;
+    while matches!(transfer.source, Source::Search(_))
+        && transfer.has_to_read()
+        && began.elapsed() < PAGE_TIME_MAX
+    {
+        transfer.read().await?;
+    }
     let chunks = futures_util::stream::try_unfold(transfer.ahead(), |mut ahead| async move {
         let Some(next) = ahead.join_next().await else { return Ok(None) };
         io::Result::Ok(next??.map(|(chunk, transfer)| (chunk, transfer.ahead())))
     });
-    let mut response = Response::new(Body::from_stream(chunks));
+    let mut response = Response::new(Body::new(StreamBody::new(chunks)));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(NDJSON));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
     headers.extend(coding.map(|name| (CONTENT_ENCODING, HeaderValue::from_static(name))));
+    headers.extend(has_trailers.then(|| (TRAILER, HeaderValue::from_name(SCRIBE_WITHOUT_TIME))));
     Ok(response)
 }
 
 struct Transfer {
-    cursor: Cursor,
+    source: Source,
+    /// Whether trailers are still to be sent.
+    has_trailers: bool,
     /// How many more records may be read.
     limit: u64,
     /// Lines that are ready to be sent.
@@ -83,21 +127,32 @@ struct Transfer {
 }
 
 /// A chunk, and the transfer that goes on behind it; none at the end.
-type Chunk = Option<(Vec<u8>, Transfer)>;
+type Chunk = Option<(Frame<Bytes>, Transfer)>;
 
 impl Transfer {
-    fn has_more_to_read(&self) -> bool {
-        self.limit > 0 && !self.cursor.left.is_empty()
+    /// Whether nothing is ready to be sent, and there is more to read.
+    fn has_to_read(&self) -> bool {
+        self.text.is_empty() && self.lines.is_none() && self.limit > 0 && !self.source.left().is_empty()
     }
 
     async fn read(&mut self) -> Result<(), Problem> {
-        if self.has_more_to_read() {
-            let Turn { text, kept, limit, .. } =
-                self.cursor.fold(Turn { limit: self.limit, ..Turn::default() }, Turn::take).await?;
-            (self.text, self.limit) = (text, limit);
-            self.lines = (!kept.is_empty())
-                .then(|| Pieces::new(Lines { records: kept.into_iter(), ..Lines::default() }));
+        if !self.has_to_read() {
+            return Ok(());
         }
+        let records = match &mut self.source {
+            Source::Cursor(cursor) => {
+                let turn = cursor.fold(Turn { limit: self.limit, ..Turn::default() }, Turn::take).await?;
+                (self.text, self.limit) = (turn.text, turn.limit);
+                turn.kept
+            }
+            Source::Search(search) => {
+                let records = search.read(usize::try_from(self.limit).unwrap_or(usize::MAX)).await?;
+                self.limit -= records.len() as u64;
+                records
+            }
+        };
+        self.lines = (!records.is_empty())
+            .then(|| Pieces::new(Lines { records: records.into_iter(), ..Lines::default() }));
         Ok(())
     }
 
@@ -109,14 +164,17 @@ impl Transfer {
     }
 
     async fn next(mut self) -> io::Result<Chunk> {
-        let Some(mut compressor) = self.compressor.take() else { return Ok(None) };
-        while self.text.is_empty() && self.lines.is_none() && self.has_more_to_read() {
+        let Some(mut compressor) = self.compressor.take() else {
+            let trailers = self.source.trailers().filter(|_| std::mem::take(&mut self.has_trailers));
+            return Ok(trailers.map(|trailers| (Frame::trailers(trailers), self)));
+        };
+        while self.has_to_read() {
             // An export that has begun waits for memory as long as it takes.
             if let Err(problem) = self.read().await
                 && problem.slug() != Code::Overloaded.slug()
             {
                 tracing::warn!(
-                    next = self.cursor.left.start.0,
+                    next = self.source.left().start.0,
                     reason = problem.detail(),
                     "an export of records failed"
                 );
@@ -125,11 +183,11 @@ impl Transfer {
         }
         let text = std::mem::take(&mut self.text);
         if text.is_empty() && self.lines.is_none() {
-            return Ok(Some((compressor.finish()?, self)));
+            return Ok(Some((Frame::data(compressor.finish()?.into()), self)));
         }
         if !text.is_empty() && matches!(compressor, Compressor::Identity) {
             self.compressor = Some(compressor);
-            return Ok(Some((text, self)));
+            return Ok(Some((Frame::data(text.into()), self)));
         }
         let budget = Arc::clone(&self.budget);
         let turn = on_thread(&budget, move || {
@@ -140,7 +198,7 @@ impl Transfer {
             let chunk = compressor.compress(text)?;
             self.lines.take_if(|lines| lines.is_over());
             self.compressor = Some(compressor);
-            Ok(Some((chunk, self)))
+            Ok(Some((Frame::data(chunk.into()), self)))
         });
         turn.await.map_err(io::Error::other)?
     }

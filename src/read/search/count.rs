@@ -1,0 +1,192 @@
+//! Searches that count: metric queries, and the estimate of what a query would read.
+
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
+
+use parking_lot::Mutex;
+
+use super::{
+    Order, Searcher, Source, Stats,
+    driver::{Fetched, Shared},
+    on_pool,
+    plan::Wants,
+    scan::{Candidate, Scan, Sink},
+};
+use crate::{
+    error::{Code, Error, Result},
+    piece_filter::Plan,
+    query::{Counter, MetricQuery, Selector, Series, Steps},
+    runtime::memory::{Reservation, Share},
+    types::Seq,
+};
+
+/// What a count reserves for its plan and the block that it reads.
+const SCAN_BYTES: usize = 1 << 20;
+
+/// How much a query would have to read without filters.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Estimate {
+    /// The streams that have events in the range.
+    pub streams: u64,
+    /// The segments, stripes or parts of memtables that those events lie in.
+    pub chunks: u64,
+    /// The events.
+    pub entries: u64,
+    /// Their size, from the mean size of each segment's records.
+    pub bytes: u64,
+}
+
+/// A sink whose memory grows with its result.
+trait Tally: Sink {
+    fn memory_bytes(&self) -> usize;
+}
+
+struct Samples {
+    /// None once the result is taken.
+    counter: Option<Counter>,
+    /// The time that events which are not read are counted at.
+    time_ns: i64,
+}
+
+impl Sink for Samples {
+    fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
+        self.counter.as_mut().map_or(Ok(()), |counter| counter.add(candidate.time_ns, &candidate.event))
+    }
+
+    fn count(&mut self, stream: &str, events: u64, _bytes: u64) -> Result<()> {
+        self.counter.as_mut().map_or(Ok(()), |counter| counter.add_count(self.time_ns, stream, events))
+    }
+}
+
+impl Tally for Samples {
+    fn memory_bytes(&self) -> usize {
+        self.counter.as_ref().map_or(0, Counter::memory_bytes)
+    }
+}
+
+#[derive(Default)]
+struct Sizes {
+    estimate: Estimate,
+    streams: BTreeSet<String>,
+    names_bytes: usize,
+    /// The entries before the current window.
+    closed: u64,
+}
+
+impl Sink for Sizes {
+    fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
+        self.count(candidate.event.stream, 1, candidate.event.line.len() as u64)
+    }
+
+    fn count(&mut self, stream: &str, events: u64, bytes: u64) -> Result<()> {
+        if !self.streams.contains(stream) {
+            self.streams.insert(stream.into());
+            self.names_bytes += stream.len() + 2 * size_of::<String>();
+        }
+        self.estimate.entries += events;
+        self.estimate.bytes += bytes;
+        Ok(())
+    }
+
+    fn close(&mut self, _window: &Range<Seq>) -> std::ops::ControlFlow<()> {
+        self.estimate.chunks += u64::from(self.estimate.entries > self.closed);
+        self.closed = self.estimate.entries;
+        std::ops::ControlFlow::Continue(())
+    }
+}
+
+impl Tally for Sizes {
+    fn memory_bytes(&self) -> usize {
+        self.names_bytes
+    }
+}
+
+/// The ranges of time that a counter needs. Events that are not read have no time, so each interval is then a range.
+fn wanted_times(counter: &Counter) -> Vec<Range<i64>> {
+    let mut times: Vec<Range<i64>> = Vec::new();
+    for (_, edges) in counter.edges().windows(2).enumerate().filter(|(at, _)| counter.is_wanted(*at)) {
+        match times.last_mut() {
+            Some(last) if last.end == edges[0] && counter.needs_lines() => last.end = edges[1],
+            _ => times.push(edges[0]..edges[1]),
+        }
+    }
+    times
+}
+
+impl Searcher {
+    /// The result of a metric query.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`] past a limit of steps, series or memory; else as [`Hits::next`](super::Hits::next).
+    pub async fn count(&self, query: &MetricQuery, steps: Steps) -> Result<(Vec<Series>, Stats)> {
+        let counter = Counter::new(query, steps, self.budget.size(Share::Searches) / 2)?;
+        let Some(log) = query.log() else { return Ok((counter.finish()?, Stats::default())) };
+        let times = wanted_times(&counter);
+        let mut edges: Vec<i64> = times.iter().flat_map(|times| [times.start, times.end]).collect();
+        edges.dedup();
+        let positions = self.positions_at(edges.clone()).await?;
+        let position = |ns: i64| positions[edges.partition_point(|edge| *edge < ns)];
+
+        let reads_lines = counter.needs_lines();
+        let wants = Wants {
+            source: Source::of(log.selector(), &self.scope),
+            order: Order::Ascending,
+            pieces: Plan::new(&log.needs()),
+            counts_only: !reads_lines,
+            senders: counter.uses_sender(),
+            exact_times: reads_lines,
+        };
+        let sink = Samples { counter: Some(counter), time_ns: 0 };
+        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, log.prefilter(), sink)));
+        let mut memory = self.budget.reserve(Share::Searches, SCAN_BYTES).await?;
+        for times in times {
+            scan.lock().sink.time_ns = times.start;
+            self.tally(&scan, position(times.start)..position(times.end), &mut memory).await?;
+        }
+        let (counter, stats) = {
+            let mut scan = scan.lock();
+            (scan.sink.counter.take(), scan.stats)
+        };
+        let counter = counter.ok_or_else(|| Error::new(Code::Internal, "a count has lost its result"))?;
+        Ok((on_pool(|| counter.finish()).await??, stats))
+    }
+
+    /// Counts the events of some streams without reading those that are sealed.
+    ///
+    /// # Errors
+    /// As [`Hits::next`](super::Hits::next).
+    pub async fn estimate(&self, selector: &Selector, positions: Range<Seq>) -> Result<Estimate> {
+        let wants = Wants {
+            source: Source::of(selector, &self.scope),
+            order: Order::Ascending,
+            pieces: None,
+            counts_only: true,
+            senders: false,
+            exact_times: false,
+        };
+        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, None, Sizes::default())));
+        let mut memory = self.budget.reserve(Share::Searches, SCAN_BYTES).await?;
+        self.tally(&scan, positions.start..positions.end.min(self.end), &mut memory).await?;
+        let sizes = &scan.lock().sink;
+        Ok(Estimate { streams: sizes.streams.len() as u64, ..sizes.estimate })
+    }
+
+    async fn tally<S: Tally>(
+        &self,
+        scan: &Shared<S>,
+        positions: Range<Seq>,
+        memory: &mut Reservation,
+    ) -> Result<()> {
+        let (mut is_done, mut fetched) = (positions.is_empty(), Fetched::default());
+        scan.lock().start(positions);
+        while !is_done {
+            match self.step(scan).await {
+                Ok(done) => is_done = done,
+                Err(error) => self.recover(scan, &mut fetched, error).await?,
+            }
+            let bytes = scan.lock().sink.memory_bytes();
+            memory.cover(SCAN_BYTES + bytes).await?;
+        }
+        Ok(())
+    }
+}

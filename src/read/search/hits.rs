@@ -1,0 +1,343 @@
+//! The records that match, in order of position, a few megabytes at a time.
+
+use std::{
+    mem::take,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use memchr::memmem::Finder;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::{
+    Order, Searcher, Source, Stats,
+    driver::{Fetched, Shared},
+    plan::Wants,
+    scan::{Candidate, Scan, Sink},
+    stream_name,
+};
+use crate::{
+    error::Result,
+    events::{SEQ_DIGITS, seq_digits},
+    piece_filter::Plan,
+    query::{Event, LogQuery, Matcher, TimeField},
+    runtime::memory::{LARGE_VALUE_BYTES, Share, attach},
+    types::{Op, Record, Seq},
+};
+
+/// The hits of one call take this much memory, and one hit more. A usual stripe fits.
+const HITS_BYTES_MAX: usize = 6 << 20;
+
+/// A call ends after about this long, so that its memory goes to the search that has waited longest.
+const TURN: Duration = Duration::from_millis(200);
+
+/// What a record has to be like.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    query: LogQuery,
+    prefix: Option<Bytes>,
+    exact: Option<Finder<'static>>,
+    time_field: Option<(TimeField, Range<i128>)>,
+    exact_times: bool,
+}
+
+impl Filter {
+    /// The events that a query matches.
+    #[must_use]
+    pub const fn query(query: LogQuery) -> Self {
+        Self { query, prefix: None, exact: None, time_field: None, exact_times: false }
+    }
+
+    /// Looks at all records whose keys have this prefix, in place of the query's streams. The caller checks the grant.
+    #[must_use]
+    pub(crate) fn with_prefix(self, prefix: Bytes) -> Self {
+        Self { prefix: Some(prefix), ..self }
+    }
+
+    /// Only values that have these bytes as they are stored.
+    #[must_use]
+    pub fn with_bytes(self, bytes: &[u8]) -> Self {
+        Self { query: self.query.containing(bytes), exact: Some(Finder::new(bytes).into_owned()), ..self }
+    }
+
+    /// Only events whose own time lies in a range of nanoseconds since 1970.
+    #[must_use]
+    pub fn with_time_field(self, field: TimeField, times: Range<i128>) -> Self {
+        Self { time_field: Some((field, times)), ..self }
+    }
+
+    /// Gives each hit its own nanosecond. Without this, [`Hit::time_ns`] is only exact to the millisecond.
+    #[must_use]
+    pub fn with_exact_times(self) -> Self {
+        Self { exact_times: true, ..self }
+    }
+}
+
+/// A record that matches.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Hit {
+    /// The record.
+    pub record: Record,
+    /// Its time of arrival: see [`Filter::with_exact_times`].
+    pub time_ns: i64,
+    /// Who sent the event, if the query asks about that.
+    pub sender: Bytes,
+}
+
+impl Hit {
+    /// The event, as a query sees it.
+    #[must_use]
+    pub fn event(&self) -> Event<'_> {
+        let Record { seq, key, value, .. } = &self.record;
+        let stream = stream_name(&key[..key.len().saturating_sub(SEQ_DIGITS)]);
+        Event { stream, seq: seq.0, sender: &self.sender, line: value }
+    }
+
+    fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.record.key.len() + self.record.value.len() + self.sender.len()
+    }
+}
+
+/// Keeps the first hits of a search.
+struct Collector {
+    filter: Filter,
+    matcher: Matcher,
+    order: Order,
+    limit: usize,
+    /// The hits of closed windows in order, then those of the current window.
+    hits: Vec<Hit>,
+    closed: usize,
+    bytes: usize,
+    /// The current window's events that match, but lack the time field.
+    window_without_time: Vec<Seq>,
+    without_time: u64,
+}
+
+impl Collector {
+    fn is_full(&self) -> bool {
+        self.hits.len() >= self.limit || self.bytes >= HITS_BYTES_MAX
+    }
+
+    fn sort(&mut self) {
+        match self.order {
+            Order::Ascending => self.hits[self.closed..].sort_by_key(|hit| hit.record.seq),
+            Order::Descending => {
+                self.hits[self.closed..].sort_by_key(|hit| std::cmp::Reverse(hit.record.seq))
+            }
+        }
+    }
+
+    /// Forgets all hits and the current window.
+    fn clear(&mut self) -> Vec<Hit> {
+        (self.closed, self.bytes) = (0, 0);
+        self.window_without_time.clear();
+        take(&mut self.hits)
+    }
+}
+
+impl Sink for Collector {
+    fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
+        let Candidate { ref event, timestamp_ms, time_ns, record } = *candidate;
+        let Filter { prefix, exact, time_field, .. } = &mut self.filter;
+        if exact.as_ref().is_some_and(|exact| exact.find(event.line).is_none())
+            || !self.matcher.matches(event)
+        {
+            return Ok(());
+        }
+        let seq = Seq(event.seq);
+        let key = match record {
+            Some(record) => record.key.clone(),
+            None => [event.stream.as_bytes(), b"/", &seq_digits(seq)].concat().into(),
+        };
+        if prefix.as_ref().is_some_and(|prefix| !key.starts_with(prefix)) {
+            return Ok(());
+        }
+        if let Some((field, times)) = time_field {
+            let time = field.time_ns(event.line);
+            self.window_without_time.extend(time.is_none().then_some(seq));
+            if !time.is_some_and(|time| times.contains(&time)) {
+                return Ok(());
+            }
+        }
+        let (op, value) = match record {
+            Some(record) => (record.op, record.value.clone()),
+            None => (Op::Put, Bytes::copy_from_slice(event.line)),
+        };
+        let record = Record { seq, op, timestamp_ms, key, value };
+        let hit = Hit { record, time_ns, sender: Bytes::copy_from_slice(event.sender) };
+        self.bytes += hit.memory_bytes();
+        self.hits.push(hit);
+        Ok(())
+    }
+
+    fn narrow(&mut self, window: &mut Range<Seq>) {
+        if !self.is_full() || self.hits.len() == self.closed {
+            return;
+        }
+        self.sort();
+        while self.hits.len() > self.closed + 1
+            && let Some(bytes) = self.hits.last().map(Hit::memory_bytes)
+            && (self.hits.len() > self.limit || self.bytes - bytes >= HITS_BYTES_MAX)
+        {
+            self.hits.pop();
+            self.bytes -= bytes;
+        }
+        if let Some(last) = self.hits.last() {
+            *window = self.order.ending_at(window, last.record.seq);
+        }
+    }
+
+    fn close(&mut self, window: &Range<Seq>) -> ControlFlow<()> {
+        self.sort();
+        self.closed = self.hits.len();
+        self.without_time +=
+            self.window_without_time.drain(..).filter(|seq| window.contains(seq)).count() as u64;
+        if self.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+}
+
+/// A search that is under way.
+pub struct Hits {
+    searcher: Searcher,
+    scan: Shared<Collector>,
+    /// The positions whose hits the caller has not got yet.
+    left: Range<Seq>,
+    without_time: u64,
+    /// Whether the scan is where `left` says. It is not after a call that failed or was dropped.
+    is_in_step: bool,
+}
+
+impl std::fmt::Debug for Hits {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hits").field("left", &self.left).finish_non_exhaustive()
+    }
+}
+
+impl Searcher {
+    /// Begins a search of some positions. Nothing is read yet.
+    #[must_use]
+    pub fn hits(&self, filter: Filter, positions: Range<Seq>, order: Order) -> Hits {
+        let query = &filter.query;
+        let wants = Wants {
+            source: filter
+                .prefix
+                .clone()
+                .map_or_else(|| Source::of(query.selector(), &self.scope), Source::Prefix),
+            order,
+            pieces: Plan::new(&query.needs()),
+            counts_only: false,
+            senders: query.uses_sender(),
+            exact_times: filter.exact_times,
+        };
+        let (prefilter, matcher) = (query.prefilter(), query.matcher());
+        let collector = Collector {
+            filter,
+            matcher,
+            order,
+            limit: 0,
+            hits: Vec::new(),
+            closed: 0,
+            bytes: 0,
+            window_without_time: Vec::new(),
+            without_time: 0,
+        };
+        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, prefilter, collector)));
+        let end = positions.end.min(self.end);
+        Hits {
+            searcher: self.clone(),
+            scan,
+            left: positions.start.min(end)..end,
+            without_time: 0,
+            is_in_step: false,
+        }
+    }
+}
+
+impl Hits {
+    /// The next hits, at most `limit`; none while other records are passed. Their memory is reserved until the last of them
+    /// is dropped. After an error, or a call that was dropped, the search is where it was.
+    ///
+    /// # Errors
+    /// [`Unavailable`](crate::error::Code::Unavailable) while the archive or a repair is needed and fails;
+    /// [`Corrupt`](crate::error::Code::Corrupt) for lost records; [`Overloaded`](crate::error::Code::Overloaded).
+    pub async fn next(&mut self, limit: usize) -> Result<Vec<Hit>> {
+        if self.is_done() || limit == 0 {
+            return Ok(Vec::new());
+        }
+        let Self { searcher, scan, .. } = self;
+        let _working = searcher.budget.reserve(Share::Searches, HITS_BYTES_MAX).await?;
+        {
+            let mut scan = scan.lock();
+            if !std::mem::replace(&mut self.is_in_step, false) {
+                scan.start(self.left.clone());
+                scan.sink.clear();
+            }
+            (scan.sink.limit, scan.sink.without_time) = (limit, 0);
+        }
+        let (began, mut fetched) = (Instant::now(), Fetched::default());
+        loop {
+            let stepped = searcher.step(scan).await;
+            let (is_between_windows, has_hits) = {
+                let sink = &scan.lock().sink;
+                (sink.hits.len() == sink.closed, sink.closed > 0)
+            };
+            let is_over = is_between_windows && began.elapsed() >= TURN;
+            match stepped {
+                Ok(true) => break,
+                // Blocks that were fetched ahead are read before the turn ends.
+                Ok(false) if is_over && fetched.is_empty() => break,
+                Ok(false) => {}
+                Err(_) if is_over && (has_hits || !fetched.is_empty()) && scan.lock().left() != self.left => {
+                    break;
+                }
+                Err(error) => searcher.recover(scan, &mut fetched, error).await?,
+            }
+        }
+        drop(fetched);
+        let (mut hits, left, without_time) = {
+            let mut scan = scan.lock();
+            (scan.sink.closed, scan.sink.bytes) = (0, 0);
+            (take(&mut scan.sink.hits), scan.left(), scan.sink.without_time)
+        };
+        // A large value has a reservation of its own, or is shared with a memtable.
+        let large = |hit: &Hit| Some(hit.record.value.len()).filter(|bytes| *bytes >= LARGE_VALUE_BYTES);
+        let bytes = hits.iter().map(|hit| hit.memory_bytes() - large(hit).unwrap_or(0)).sum();
+        let held = searcher.budget.reserve(Share::Records, bytes).await?;
+        if let Some(Hit { record, .. }) = hits.last_mut() {
+            let held = Arc::new(held);
+            record.key = attach(take(&mut record.key), Arc::clone(&held));
+            record.value = attach(take(&mut record.value), held);
+        }
+        (self.left, self.is_in_step) = (left, true);
+        self.without_time += without_time;
+        Ok(hits)
+    }
+
+    /// Whether the caller has got all hits.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.left.is_empty()
+    }
+
+    /// The positions whose hits are still to come.
+    #[must_use]
+    pub fn left(&self) -> Range<Seq> {
+        self.left.clone()
+    }
+
+    /// How much was read so far.
+    #[must_use]
+    pub fn stats(&self) -> Stats {
+        self.scan.lock().stats
+    }
+
+    /// How many events were left out so far only because they lack the time field.
+    #[must_use]
+    pub const fn without_time(&self) -> u64 {
+        self.without_time
+    }
+}

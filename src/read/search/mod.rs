@@ -1,0 +1,178 @@
+//! Searches: finds and counts the events that a [query](crate::query) matches, wherever they are now.
+//!
+//! ```text
+//!  plan: streams, skip filters ─► windows ─► scan: blocks, literal, query ─► hits    in order, a page at a time
+//!                                               ▲ │                      └► count   by time and labels
+//!  driver: low-priority threads, memory ────────┘ └─ cold or damaged ─► download, repair
+//! ```
+//!
+//! A search is a series of short steps, so searches take turns, and one whose caller has left stops. This module does not
+//! own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
+
+mod count;
+mod driver;
+mod hits;
+mod plan;
+mod pool;
+mod scan;
+mod segment_plan;
+mod times;
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+
+pub use self::{
+    count::Estimate,
+    hits::{Filter, Hit, Hits},
+    pool::on_pool,
+};
+use super::Reader;
+use crate::{
+    access::{Act, Scope},
+    events::StreamName,
+    query::Selector,
+    runtime::memory::Budget,
+    transfer::repair::Repairs,
+    types::Seq,
+};
+
+/// The order of a search's results, by position.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Order {
+    /// Oldest first.
+    #[default]
+    Ascending,
+    /// Newest first.
+    Descending,
+}
+
+impl Order {
+    /// The position of a range that comes first. The range is not empty.
+    const fn first(self, range: &Range<Seq>) -> Seq {
+        match self {
+            Self::Ascending => range.start,
+            Self::Descending => Seq(range.end.0 - 1),
+        }
+    }
+
+    /// At most `count` positions of a range that come first.
+    fn head(self, range: &Range<Seq>, count: u64) -> Range<Seq> {
+        match self {
+            Self::Ascending => range.start..range.end.min(range.start.plus(count)),
+            Self::Descending => range.start.max(Seq(range.end.0.saturating_sub(count)))..range.end,
+        }
+    }
+
+    /// The positions of `range` that come after all of `passed`.
+    fn after(self, range: &Range<Seq>, passed: &Range<Seq>) -> Range<Seq> {
+        match self {
+            Self::Ascending => passed.end.clamp(range.start, range.end)..range.end,
+            Self::Descending => range.start..passed.start.clamp(range.start, range.end),
+        }
+    }
+
+    /// The positions of `range` from `seq` on.
+    fn starting_at(self, range: &Range<Seq>, seq: Seq) -> Range<Seq> {
+        self.after(range, &(seq.plus(1)..seq))
+    }
+
+    /// The positions of `range` up to and including `seq`.
+    fn ending_at(self, range: &Range<Seq>, seq: Seq) -> Range<Seq> {
+        match self {
+            Self::Ascending => range.start..seq.plus(1),
+            Self::Descending => seq..range.end,
+        }
+    }
+}
+
+/// The positions that two ranges share; possibly none.
+fn overlap(a: &Range<Seq>, b: &Range<Seq>) -> Range<Seq> {
+    let start = a.start.max(b.start);
+    start..a.end.min(b.end).max(start)
+}
+
+/// How much a search has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stats {
+    /// Bytes of the events that were looked at.
+    pub bytes: u64,
+    /// The number of those events.
+    pub lines: u64,
+}
+
+/// Which records a search looks at.
+#[derive(Clone, Debug)]
+enum Source {
+    /// The events of one stream.
+    Stream(StreamName),
+    /// The events of the streams that the selector matches and the caller may read.
+    Streams(Selector, Scope),
+    /// All records whose keys begin with this.
+    Prefix(Bytes),
+    /// No record.
+    Nothing,
+}
+
+impl Source {
+    fn of(selector: &Selector, scope: &Scope) -> Self {
+        let streams = Self::Streams(selector.clone(), scope.clone());
+        match selector.only_stream().map(str::parse::<StreamName>) {
+            None => streams,
+            Some(Ok(stream)) if streams.has_stream(stream.prefix()) => Self::Stream(stream),
+            Some(_) => Self::Nothing,
+        }
+    }
+
+    /// Whether the stream with this name and slash can have wanted events.
+    fn has_stream(&self, prefix: &[u8]) -> bool {
+        match self {
+            Self::Stream(stream) => stream.prefix() == prefix,
+            Self::Streams(selector, scope) => {
+                scope.allows(Act::Read, prefix) && selector.matches(stream_name(prefix))
+            }
+            Self::Prefix(wanted) => prefix.starts_with(wanted) || wanted.starts_with(prefix),
+            Self::Nothing => false,
+        }
+    }
+}
+
+/// A stream's name without its slash.
+fn stream_name(prefix: &[u8]) -> &str {
+    str::from_utf8(prefix.strip_suffix(b"/").unwrap_or_default()).unwrap_or_default()
+}
+
+/// One caller's searches over the ledger as it was at one position. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Searcher {
+    reader: Reader,
+    scope: Scope,
+    repairs: Repairs,
+    budget: Arc<Budget>,
+    end: Seq,
+}
+
+impl Searcher {
+    /// Searches what is applied now. Streams that `scope` may not read are left out.
+    #[must_use]
+    pub fn new(reader: Reader, scope: Scope, repairs: Repairs, budget: Arc<Budget>) -> Self {
+        Self { end: reader.next_seq(), reader, scope, repairs, budget }
+    }
+
+    /// One past the last position that is searched.
+    #[must_use]
+    pub const fn end(&self) -> Seq {
+        self.end
+    }
+
+    /// Later searches include what has been applied since, and have these grants.
+    pub fn advance(&mut self, scope: Scope) {
+        (self.end, self.scope) = (self.reader.next_seq(), scope);
+    }
+
+    /// Waits until there is a record at `position`.
+    pub async fn written_beyond(&self, position: Seq) {
+        self.reader.written_beyond(position).await;
+    }
+}

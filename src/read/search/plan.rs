@@ -1,0 +1,238 @@
+//! Cuts the positions of a search into windows, and leaves out the segments that cannot match.
+//!
+//! A window is what is read before its results are put in order: a stripe of a version 2 segment, else a few thousand
+//! positions.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use bytes::Bytes;
+
+use super::{Order, Source, overlap, segment_plan::SegmentPlan};
+use crate::{
+    error::Result,
+    events::StreamName,
+    piece_filter::{Candidates, Plan},
+    sealed::{ListedSegment, Lookup, Sealed, may_have_keyed_events},
+    segment::BlockRuns,
+    types::{ColdBlock, SegmentId, Seq, is_hidden_key},
+};
+
+/// The positions of a window that is read by position: at first, and at most.
+const WALK_POSITIONS: (u64, u64) = (256, 4_096);
+
+/// Segments whose filters are fetched from the archive at once.
+const REMOTE_FILTERS_MAX: usize = 16;
+
+/// The names and slashes of a segment's wanted streams, by their numbers.
+pub(super) type StreamPrefixes = Arc<BTreeMap<u32, Bytes>>;
+
+/// A piece of work that succeeds or fails as a whole.
+#[derive(Debug)]
+pub(super) enum Unit {
+    /// A block of keyless events.
+    Block(BlockRuns, StreamPrefixes),
+    /// Records that are read by position.
+    Walk(Range<Seq>),
+    /// Events that are counted without being read. `bytes` is an estimate.
+    Count { prefix: Bytes, events: u64, bytes: u64 },
+}
+
+/// Positions whose results are put in order together.
+#[derive(Debug)]
+pub(super) struct Window {
+    pub positions: Range<Seq>,
+    /// The next unit is the last one.
+    pub units: Vec<Unit>,
+    /// Whether the blocks are in the archive.
+    pub is_cold: bool,
+    /// The block of senders, if the search needs it.
+    pub senders: Option<ColdBlock>,
+}
+
+impl Window {
+    pub(super) fn new(positions: Range<Seq>, units: Vec<Unit>) -> Self {
+        Self { positions, units, is_cold: false, senders: None }
+    }
+}
+
+/// What a search wants of the records that it passes.
+#[derive(Clone, Debug)]
+pub(super) struct Wants {
+    pub source: Source,
+    pub order: Order,
+    /// What the filters are asked; none if they cannot skip.
+    pub pieces: Option<Plan>,
+    /// Whether the number of events in each stream suffices.
+    pub counts_only: bool,
+    pub senders: bool,
+    pub exact_times: bool,
+}
+
+/// What planning has come to.
+pub(super) enum Planned {
+    Window(Window),
+    /// Positions were left out.
+    Skipped,
+    /// The filters of these segments are in the archive: see [`Planner::fetched`].
+    NeedsFilters(Vec<Arc<ListedSegment>>),
+}
+
+/// Makes the windows of a search, one after another.
+#[derive(Debug)]
+pub(super) struct Planner {
+    /// The positions that are in no window yet.
+    pub left: Range<Seq>,
+    /// What remote filters have said; none means that the segment is scanned.
+    pub fetched: BTreeMap<SegmentId, Option<Candidates>>,
+    segment: Option<SegmentPlan>,
+    walk_positions: u64,
+}
+
+impl Planner {
+    pub(super) const fn new(left: Range<Seq>) -> Self {
+        Self { left, fetched: BTreeMap::new(), segment: None, walk_positions: WALK_POSITIONS.0 }
+    }
+
+    /// Says that only `kept` positions of a window were of use. Newest first, a walk reads all of its window to find that out.
+    pub(super) fn shrink(&mut self, kept: u64) {
+        self.walk_positions = kept.clamp(1, WALK_POSITIONS.1);
+    }
+
+    /// Plans the first of the positions that are left, which are not none. After an error nothing has changed.
+    pub(super) fn next(&mut self, sealed: &Sealed, wants: &Wants) -> Result<Planned> {
+        let first = wants.order.first(&self.left);
+        if matches!(wants.source, Source::Nothing) {
+            return Ok(self.skip(wants, &self.left.clone()));
+        }
+        let window = if let Some(plan) = self.segment.as_ref().filter(|plan| plan.positions.contains(&first))
+        {
+            plan.window(sealed, wants, overlap(&self.left, &plan.positions), self.walk_positions)?
+        } else {
+            let segments = sealed.segments();
+            let at = segments.partition_point(|segment| segment.summary().end_seq <= first);
+            if at < segments.len() {
+                return self.enter(sealed, wants, &segments, at);
+            }
+            let unsealed = segments.last().map_or(Seq(0), |last| last.summary().end_seq)..self.left.end;
+            let positions = wants.order.head(&overlap(&self.left, &unsealed), self.walk_positions);
+            Window::new(positions.clone(), vec![Unit::Walk(positions)])
+        };
+        self.walk_positions = (2 * self.walk_positions).min(WALK_POSITIONS.1);
+        self.left = wants.order.after(&self.left, &window.positions);
+        Ok(Planned::Window(window))
+    }
+
+    fn skip(&mut self, wants: &Wants, positions: &Range<Seq>) -> Planned {
+        self.left = wants.order.after(&self.left, positions);
+        Planned::Skipped
+    }
+
+    /// Skips the segment at `at`, perhaps with others, or opens it.
+    fn enter(
+        &mut self,
+        sealed: &Sealed,
+        wants: &Wants,
+        segments: &[Arc<ListedSegment>],
+        at: usize,
+    ) -> Result<Planned> {
+        let (listed, flags) = (&segments[at], segments[at].flags());
+        let positions = overlap(&self.left, &positions_of(listed));
+        let has_events = flags.has_streams || flags.is_salvaged || may_have_keyed_events(segments, at);
+        // Filters and blocks of events know nothing of other records.
+        let events_only = match &wants.source {
+            Source::Prefix(prefix) => {
+                flags.has_streams && !flags.has_client_keys && !flags.is_salvaged && !is_hidden_key(prefix)
+            }
+            _ if !has_events => return Ok(self.skip(wants, &positions)),
+            _ => true,
+        };
+        if let Source::Stream(stream) = &wants.source
+            && let Some(without) = self.without_stream(sealed, stream, wants.order, &segments[..=at])?
+        {
+            return Ok(self.skip(wants, &without));
+        }
+        let candidates = match wants.pieces.as_ref().filter(|_| events_only && !flags.is_salvaged) {
+            None => None,
+            Some(pieces) => match self.fetched.get(&listed.summary().id()) {
+                Some(fetched) => fetched.clone(),
+                None => match sealed.candidates(listed, pieces) {
+                    Lookup::Scan => None,
+                    Lookup::Only(candidates) => Some(candidates),
+                    Lookup::Remote => {
+                        return self.remote(sealed, wants, pieces, segments, at).map(Planned::NeedsFilters);
+                    }
+                },
+            },
+        };
+        if candidates.as_ref().is_some_and(|found| found.keyless.is_empty() && found.keyed.is_empty()) {
+            return Ok(self.skip(wants, &positions));
+        }
+        self.segment = Some(SegmentPlan::new(&*listed.open()?, wants, positions, events_only, candidates)?);
+        Ok(Planned::Skipped)
+    }
+
+    /// Positions from the last of `segments` on, in `order`, that have no event of the stream. None if that segment may have
+    /// one.
+    fn without_stream(
+        &self,
+        sealed: &Sealed,
+        stream: &StreamName,
+        order: Order,
+        segments: &[Arc<ListedSegment>],
+    ) -> Result<Option<Range<Seq>>> {
+        let start_of = |at: usize| segments[at].summary().head.first_seq.max(self.left.start);
+        let last = segments.len() - 1;
+        let end = segments[last].summary().end_seq.min(self.left.end);
+        let next = sealed.skip_to_stream(stream, start_of(last))?;
+        if next < end {
+            return Ok(None);
+        }
+        if order == Order::Ascending {
+            return Ok(Some(start_of(last)..next));
+        }
+        // The index is read forwards only, so the stream's last segment before `end` is found by bisection.
+        let (mut low, mut high) = (0, last);
+        while low < high {
+            let middle = low.midpoint(high);
+            if sealed.skip_to_stream(stream, start_of(middle))? < end {
+                low = middle + 1
+            } else {
+                high = middle
+            }
+        }
+        Ok(Some(start_of(high)..end))
+    }
+
+    /// The segment at `at`, and the next ones whose filters the search will need from the archive.
+    fn remote(
+        &self,
+        sealed: &Sealed,
+        wants: &Wants,
+        pieces: &Plan,
+        segments: &[Arc<ListedSegment>],
+        at: usize,
+    ) -> Result<Vec<Arc<ListedSegment>>> {
+        let mut remote = vec![Arc::clone(&segments[at])];
+        for distance in 1..REMOTE_FILTERS_MAX {
+            let next = match wants.order {
+                Order::Ascending => Some(at + distance),
+                Order::Descending => at.checked_sub(distance),
+            };
+            let Some(listed) = next.and_then(|next| segments.get(next)) else { break };
+            let positions = overlap(&self.left, &positions_of(listed));
+            let is_wanted = match &wants.source {
+                _ if positions.is_empty() => break,
+                Source::Stream(stream) => sealed.skip_to_stream(stream, positions.start)? < positions.end,
+                _ => true,
+            };
+            if is_wanted && matches!(sealed.candidates(listed, pieces), Lookup::Remote) {
+                remote.push(Arc::clone(listed));
+            }
+        }
+        Ok(remote)
+    }
+}
+
+fn positions_of(segment: &ListedSegment) -> Range<Seq> {
+    segment.summary().head.first_seq..segment.summary().end_seq
+}

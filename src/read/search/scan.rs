@@ -1,0 +1,370 @@
+//! Reads the windows of a search and shows their records to a [`Sink`]. Blocks, and waits for nothing.
+//!
+//! A unit loads all that it needs before it shows a record, and is dropped once it has. So a step that fails for a cold or
+//! damaged block can run again, and no record is shown twice.
+
+use std::{
+    collections::VecDeque,
+    ops::{ControlFlow, Range},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+
+use super::{
+    Source, Stats, overlap,
+    plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
+    segment_plan::open_at,
+    stream_name,
+    times::{Milliseconds, time_ns},
+};
+use crate::{
+    error::{Code, Error, Result},
+    events::{is_stream_prefix, own_prefix},
+    query::{Event, Prefilter},
+    read::{Reader, Wanted, detached},
+    sealed::ListedSegment,
+    segment::{BlockRuns, Caching, KeptBlocks, LentRecord, StripeSenders},
+    types::{ColdBlock, Op, Record, Seq, TimestampMs},
+};
+
+/// A step ends with the first window after this many bytes: a few milliseconds.
+const STEP_BYTES: u64 = 2 << 20;
+/// A step ends within a window after this many.
+const STEP_BYTES_MAX: u64 = 16 << 20;
+/// What planning a window or running a unit counts as.
+const OVERHEAD_BYTES: u64 = 8 << 10;
+
+/// The most cold blocks of later windows that are fetched with those of the current one.
+const AHEAD_BLOCKS_MAX: usize = 32;
+/// The most windows and segments that are planned to find those blocks.
+const AHEAD_PLANS_MAX: usize = 256;
+
+/// A record that may match.
+pub(super) struct Candidate<'a> {
+    /// The stream is empty for a record that is no event.
+    pub event: Event<'a>,
+    pub timestamp_ms: TimestampMs,
+    /// Exact only if the search wants that.
+    pub time_ns: i64,
+    /// None for a keyless event.
+    pub record: Option<&'a Record>,
+}
+
+/// What becomes of the records of a search. Those of one window come in any order.
+pub(super) trait Sink: Send + 'static {
+    fn take(&mut self, candidate: &Candidate<'_>) -> Result<()>;
+
+    /// Takes events of a search that wants counts only.
+    fn count(&mut self, _stream: &str, _events: u64, _bytes: u64) -> Result<()> {
+        Ok(())
+    }
+
+    /// May cut off the later positions of the current window, after any unit.
+    fn narrow(&mut self, _window: &mut Range<Seq>) {}
+
+    /// Ends the current window. Breaks if the sink is full.
+    fn close(&mut self, _window: &Range<Seq>) -> ControlFlow<()> {
+        ControlFlow::Continue(())
+    }
+}
+
+/// Why a step has ended.
+pub(super) enum Progress {
+    /// There is more to read.
+    Paused,
+    /// All is read, or the sink is full.
+    Done,
+    /// The filters of these segments have to be fetched.
+    NeedsFilters(Vec<Arc<ListedSegment>>),
+}
+
+/// A search between two steps.
+pub(super) struct Scan<S> {
+    pub sink: S,
+    pub stats: Stats,
+    pub wants: Wants,
+    pub planner: Planner,
+    /// Grows with every block, walk and plan that succeeds.
+    pub work_bytes: u64,
+    reader: Reader,
+    prefilter: Option<Prefilter>,
+    range: Range<Seq>,
+    /// The current window, with the positions that it was planned for.
+    current: Option<(Window, Range<Seq>)>,
+    /// Windows that were planned to fetch their cold blocks ahead.
+    ahead: VecDeque<Window>,
+    ahead_blocks: usize,
+    senders: Option<StripeSenders>,
+    milliseconds: Milliseconds,
+    kept: KeptBlocks,
+}
+
+impl<S: Sink> Scan<S> {
+    pub(super) fn new(reader: Reader, wants: Wants, prefilter: Option<Prefilter>, sink: S) -> Self {
+        Self {
+            sink,
+            stats: Stats::default(),
+            wants,
+            planner: Planner::new(Range::default()),
+            work_bytes: 0,
+            reader,
+            prefilter,
+            range: Range::default(),
+            current: None,
+            ahead: VecDeque::new(),
+            ahead_blocks: 0,
+            senders: None,
+            milliseconds: Milliseconds::default(),
+            kept: KeptBlocks::default(),
+        }
+    }
+
+    /// Begins to search these positions, and forgets what was planned.
+    pub(super) fn start(&mut self, range: Range<Seq>) {
+        self.range = range.start..range.end.max(range.start);
+        self.planner = Planner::new(self.range.clone());
+        self.current = None;
+        self.ahead.clear();
+    }
+
+    /// The positions whose windows are not closed yet.
+    pub(super) fn left(&self) -> Range<Seq> {
+        match self.current.as_ref().map(|(window, _)| window).or(self.ahead.front()) {
+            Some(window) => {
+                self.wants.order.starting_at(&self.range, self.wants.order.first(&window.positions))
+            }
+            None => self.planner.left.clone(),
+        }
+    }
+
+    /// Reads for a few milliseconds.
+    pub(super) fn step(&mut self) -> Result<Progress> {
+        let began = self.work_bytes;
+        loop {
+            let worked = self.work_bytes - began;
+            if let Some((mut window, planned)) = self.current.take() {
+                if window.units.is_empty() {
+                    if self.close(&window, &planned).is_break() {
+                        return Ok(Progress::Done);
+                    }
+                    continue;
+                }
+                let ran = self.run_unit(&mut window).map_err(|error| self.with_blocks_ahead(&window, error));
+                self.current = Some((window, planned));
+                ran?;
+                if worked >= STEP_BYTES_MAX {
+                    return Ok(Progress::Paused);
+                }
+            } else if self.ahead.is_empty() && self.planner.left.is_empty() {
+                return Ok(Progress::Done);
+            } else if worked >= STEP_BYTES {
+                return Ok(Progress::Paused);
+            } else if let Some(window) = self.ahead.pop_front() {
+                let planned = window.positions.clone();
+                (self.current, self.senders) = (Some((window, planned)), None);
+            } else if let Some(segments) = self.plan()? {
+                return Ok(Progress::NeedsFilters(segments));
+            }
+        }
+    }
+
+    /// Plans a little further; gives the segments whose filters it needs for that.
+    fn plan(&mut self) -> Result<Option<Vec<Arc<ListedSegment>>>> {
+        match self.planner.next(self.reader.state.sealed(), &self.wants)? {
+            Planned::Window(window) => self.ahead.push_back(window),
+            Planned::Skipped => {}
+            Planned::NeedsFilters(segments) => return Ok(Some(segments)),
+        }
+        self.work_bytes += OVERHEAD_BYTES;
+        Ok(None)
+    }
+
+    fn close(&mut self, window: &Window, planned: &Range<Seq>) -> ControlFlow<()> {
+        let Window { positions, .. } = window;
+        if positions != planned {
+            self.ahead.clear();
+            self.planner.left = self.wants.order.after(&self.range, positions);
+            self.planner.shrink(positions.end.0 - positions.start.0);
+        }
+        let flow = self.sink.close(positions);
+        if flow.is_break() {
+            self.ahead_blocks = 0;
+        }
+        flow
+    }
+
+    fn run_unit(&mut self, window: &mut Window) -> Result<()> {
+        let within = window.positions.clone();
+        let is_done = match window.units.last_mut() {
+            Some(Unit::Block(block, prefixes)) => self.scan_block(block, prefixes, &within).map(|()| true)?,
+            Some(Unit::Walk(left)) => self.walk(left, &within)?,
+            Some(Unit::Count { prefix, events, bytes }) => {
+                self.sink.count(stream_name(prefix), *events, *bytes).map(|()| true)?
+            }
+            None => true,
+        };
+        if is_done {
+            window.units.pop();
+        }
+        self.sink.narrow(&mut window.positions);
+        Ok(())
+    }
+
+    fn scan_block(
+        &mut self,
+        wanted: &BlockRuns,
+        prefixes: &StreamPrefixes,
+        within: &Range<Seq>,
+    ) -> Result<()> {
+        let runs = || wanted.runs.iter().map(|run| run.within(within)).filter(|run| !run.slots.is_empty());
+        let Some(any) = runs().next().map(|run| run.first) else { return Ok(()) };
+        let segment = open_at(self.reader.state.sealed(), any)?;
+        let block = segment.load_events(wanted)?;
+        if self.wants.senders && self.senders.is_none() {
+            self.senders = Some(segment.stripe_senders(any)?);
+        }
+        // A block's ranks count from the segment's first position, whose millisecond may have begun earlier.
+        let (first_seq, first_ms) = (segment.summary().head.first_seq, segment.summary().first_timestamp_ms);
+        let earlier = match self.wants.exact_times && block.has_time(first_ms) {
+            true => self.milliseconds.rank(&self.reader, first_seq, first_ms)?,
+            false => 0,
+        };
+        self.work_bytes += block.memory_bytes() as u64 + OVERHEAD_BYTES;
+        for run in runs() {
+            let (stream, mut left) = (stream_name(&prefixes[&run.stream]), run.slots.clone());
+            self.stats.bytes += block.values(left.clone()).len() as u64;
+            self.stats.lines += left.len() as u64;
+            while !left.is_empty() {
+                if let Some(prefilter) = &self.prefilter {
+                    let offset = prefilter.find(block.values(left.clone()));
+                    let Some(slot) = offset.and_then(|offset| block.slot_at(left.clone(), offset)) else {
+                        break;
+                    };
+                    left.start = slot;
+                }
+                let seq = run.first.plus((left.start - run.slots.start).into());
+                let (timestamp_ms, rank) = block.time(left.start);
+                let rank = u64::from(rank) + if timestamp_ms == first_ms { earlier } else { 0 };
+                let sender = self.senders.as_ref().map_or(&[][..], |senders| senders.of(seq));
+                let event =
+                    Event { stream, seq: seq.0, sender, line: block.values(left.start..left.start + 1) };
+                let time_ns = time_ns(timestamp_ms, rank);
+                self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
+                left.start += 1;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads the first records of `left` by position. Says whether that was all.
+    fn walk(&mut self, left: &mut Range<Seq>, within: &Range<Seq>) -> Result<bool> {
+        *left = overlap(left, within);
+        if left.is_empty() {
+            return Ok(true);
+        }
+        let Self { reader, wants, prefilter, kept, .. } = self;
+        let wanted = match &wants.source {
+            Source::Stream(stream) => Wanted::Stream(stream),
+            Source::Prefix(prefix) => Wanted::Prefix(prefix),
+            Source::Streams(..) | Source::Nothing => Wanted::Prefix(b""),
+        };
+        let (mut records, mut stats, mut streams) = (Vec::new(), self.stats, LastStream::default());
+        let next = reader.walk(wanted, left.clone(), Caching::Bypass, kept, |record| {
+            if !matches!(wants.source, Source::Streams(..)) || streams.is_wanted(&wants.source, record) {
+                (stats.bytes, stats.lines) = (stats.bytes + record.value.len() as u64, stats.lines + 1);
+                if prefilter.as_ref().is_none_or(|prefilter| prefilter.find(record.value).is_some()) {
+                    records.push(detached(record));
+                }
+            }
+            ControlFlow::Continue(())
+        })?;
+        if next <= left.start {
+            let why = format!("the record at position {} is not on this node: retry", left.start);
+            return Err(Error::new(Code::Unavailable, why));
+        }
+        let details = records.iter().map(|record| self.details(record)).collect::<Result<Vec<_>>>()?;
+
+        self.work_bytes += stats.bytes - self.stats.bytes + 16 * OVERHEAD_BYTES;
+        (self.stats, left.start) = (stats, next);
+        for (record, (rank, sender)) in records.iter().zip(details) {
+            let Record { seq, op, timestamp_ms, ref key, ref value } = *record;
+            let stream = event_prefix(op, key, seq).map_or("", stream_name);
+            if self.wants.counts_only {
+                self.sink.count(stream, 1, value.len() as u64)?;
+            } else {
+                let event = Event { stream, seq: seq.0, sender: &sender, line: value };
+                let time_ns = time_ns(timestamp_ms, rank);
+                self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: Some(record) })?;
+            }
+        }
+        Ok(left.is_empty())
+    }
+
+    /// The rank and the sender of a record that was read by position, as far as the search wants them.
+    fn details(&mut self, record: &Record) -> Result<(u64, Bytes)> {
+        let rank = match self.wants.exact_times {
+            true => self.milliseconds.rank(&self.reader, record.seq, record.timestamp_ms)?,
+            false => 0,
+        };
+        Ok((rank, if self.wants.senders { self.reader.sender(record.seq)? } else { Bytes::new() }))
+    }
+
+    /// Adds the blocks that come next to the error of a cold block: those of its window, and more with each download.
+    fn with_blocks_ahead(&mut self, window: &Window, error: Error) -> Error {
+        if error.cold_blocks().is_empty() || !window.is_cold {
+            return error;
+        }
+        let mut blocks: Vec<_> = error.cold_blocks().iter().copied().chain(cold_blocks(window)).collect();
+        let wanted = blocks.len() + self.ahead_blocks;
+        self.ahead_blocks = (2 * self.ahead_blocks + 4).min(AHEAD_BLOCKS_MAX);
+        let mut next = 0;
+        for _ in 0..AHEAD_PLANS_MAX {
+            if blocks.len() >= wanted {
+                break;
+            } else if let Some(later) = self.ahead.get(next) {
+                blocks.extend(cold_blocks(later));
+                next += 1;
+            } else if self.planner.left.is_empty() || !matches!(self.plan(), Ok(None)) {
+                // What keeps the plan from going on is met again in its turn.
+                break;
+            }
+        }
+        Error::cold(blocks)
+    }
+}
+
+/// The blocks that a window needs from the archive, in the order of their use.
+fn cold_blocks(window: &Window) -> impl Iterator<Item = ColdBlock> {
+    let blocks = window.units.iter().rev().filter_map(|unit| match unit {
+        Unit::Block(wanted, _) => wanted
+            .runs
+            .iter()
+            .any(|run| !run.within(&window.positions).slots.is_empty())
+            .then_some(wanted.block),
+        _ => None,
+    });
+    window.senders.into_iter().chain(blocks).filter(|_| window.is_cold)
+}
+
+/// The name and slash of the stream that a record is an event of.
+fn event_prefix(op: Op, key: &[u8], seq: Seq) -> Option<&[u8]> {
+    own_prefix(key, seq).filter(|prefix| op == Op::Put && is_stream_prefix(prefix))
+}
+
+/// Asks the selector once for a run of events of one stream.
+#[derive(Default)]
+struct LastStream {
+    prefix: Vec<u8>,
+    is_wanted: bool,
+}
+
+impl LastStream {
+    fn is_wanted(&mut self, source: &Source, record: &LentRecord<'_>) -> bool {
+        let Some(prefix) = event_prefix(record.op, record.key, record.seq) else { return false };
+        if self.prefix != prefix {
+            (self.prefix, self.is_wanted) = (prefix.to_vec(), source.has_stream(prefix));
+        }
+        self.is_wanted
+    }
+}
