@@ -11,8 +11,8 @@ use super::{Order, Source, overlap, segment_plan::SegmentPlan};
 use crate::{
     error::Result,
     events::StreamName,
-    piece_filter::{Candidates, Plan},
-    sealed::{ListedSegment, Lookup, Sealed, may_have_keyed_events},
+    piece_filter::{Candidates, Lookup, Plan},
+    sealed::{ListedSegment, Sealed, may_have_keyed_events},
     segment::BlockRuns,
     types::{ColdBlock, SegmentId, Seq, is_hidden_key},
 };

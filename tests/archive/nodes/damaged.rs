@@ -105,6 +105,12 @@ fn check_records(node: &Node, lost: &[RangeInclusive<u64>], end: u64) {
         let detail = answer.json()["detail"].to_string();
         assert!(answer.status >= 500 && detail.contains(&lost.start().to_string()), "{detail}");
     }
+    // A search never passes over lost events in silence.
+    let search = "/api/v1/records?query=%7Bstream%3D~%22.%2B%22%7D&limit=10000";
+    for order in ["asc", "desc"] {
+        let has_lost_events = lost.iter().any(|lost| lost.start() % SEGMENT_RECORDS < 300);
+        assert_eq!(node.get(&format!("{search}&order={order}")).status >= 500, has_lost_events, "{lost:?}");
+    }
     assert_eq!(node.get(&format!("/api/v1/records/{}", end - 1)).is(200).json()["value"], value(end - 1));
     node.get(&format!("/api/v1/proofs/inclusion/{}", end - 1)).is(200);
 }
