@@ -142,6 +142,12 @@ impl Counter {
         self.matcher.as_ref().is_some_and(Matcher::reads_sender)
     }
 
+    /// About how much memory the counts take so far.
+    #[must_use]
+    pub const fn memory_bytes(&self) -> usize {
+        self.budget.spent()
+    }
+
     /// Counts an event, if it matches and a sample covers its time.
     ///
     /// # Errors

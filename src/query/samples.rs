@@ -34,18 +34,23 @@ pub struct Series {
 /// The memory that a query has left.
 #[derive(Debug)]
 pub(super) struct Budget {
-    left: usize,
+    spent: usize,
+    bytes_max: usize,
 }
 
 impl Budget {
     pub const fn new(bytes: usize) -> Self {
-        Self { left: bytes }
+        Self { spent: 0, bytes_max: bytes }
+    }
+
+    pub const fn spent(&self) -> usize {
+        self.spent
     }
 
     #[inline]
     pub fn spend(&mut self, bytes: usize) -> Result<()> {
-        self.left = self.left.checked_sub(bytes).ok_or_else(|| too_much("needs too much memory"))?;
-        Ok(())
+        self.spent = self.spent.saturating_add(bytes);
+        if self.spent > self.bytes_max { Err(too_much("needs too much memory")) } else { Ok(()) }
     }
 }
 

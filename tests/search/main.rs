@@ -1,3 +1,4 @@
 //! Searches, with the real programs.
 
 mod filters;
+mod records;

@@ -25,9 +25,12 @@ fn escaped(text: &str) -> String {
 fn event(n: u64) -> String {
     // Every 97th event is too large for a block of events.
     let padding = "p".repeat(if n.is_multiple_of(97) { 17_000 } else { 600 });
-    let (user, path) = (["ann", r"\u0061nn", "bob"][n as usize % 3], [r"\/etc\/shadow", "/tmp"][n as usize % 2]);
+    let (user, path) =
+        (["ann", r"\u0061nn", "bob"][n as usize % 3], [r"\/etc\/shadow", "/tmp"][n as usize % 2]);
     let own_time = if n.is_multiple_of(10) { "null".into() } else { (1_700_000_000 + n).to_string() };
-    format!(r#"{{"id":"request-{n:012}x","user":"{user}","path":"{path}","at":{own_time},"padding":"{padding}"}}"#)
+    format!(
+        r#"{{"id":"request-{n:012}x","user":"{user}","path":"{path}","at":{own_time},"padding":"{padding}"}}"#
+    )
 }
 
 /// Streams that take turns among plain puts: a segment of two stripes, one without `rare`, one of keys, and a memtable.
@@ -38,7 +41,8 @@ fn fill(node: &Node) -> Vec<Written> {
             let streams = [("audit", 70), ("apps", 35), ("rare", u64::from(has_rare && turn % 4 == 0))];
             for (stream, count) in streams.into_iter().filter(|(_, count)| *count > 0) {
                 let values: Vec<_> = (written.len() as u64..).take(count as usize).map(event).collect();
-                let answer = node.call("POST", &format!("/api/v1/events/{stream}"), &[], values.join("\n").as_bytes());
+                let answer =
+                    node.call("POST", &format!("/api/v1/events/{stream}"), &[], values.join("\n").as_bytes());
                 let first = answer.is(200).json()["first_seq"].as_u64().unwrap();
                 written.extend((first..).zip(values).map(|(seq, value)| Written { seq, stream, value }));
             }
@@ -63,7 +67,8 @@ fn seq_and_value(record: &Value) -> (u64, String) {
 fn pages(node: &Node, search: &str, order: &str, limit: usize) -> (Vec<(u64, String)>, u64) {
     let (mut found, mut without_time, mut range) = (Vec::new(), 0, String::new());
     loop {
-        let page = node.get(&format!("/api/v1/records?{search}&order={order}&limit={limit}{range}")).is(200).json();
+        let page =
+            node.get(&format!("/api/v1/records?{search}&order={order}&limit={limit}{range}")).is(200).json();
         let records = page["records"].as_array().unwrap();
         assert!(records.len() <= limit);
         found.extend(records.iter().map(seq_and_value));
@@ -72,14 +77,19 @@ fn pages(node: &Node, search: &str, order: &str, limit: usize) -> (Vec<(u64, Str
         if next == end {
             return (found, without_time);
         }
-        range = if order == "asc" { format!("&from={next}&to={end}") } else { format!("&from={end}&to={next}") };
+        range =
+            if order == "asc" { format!("&from={next}&to={end}") } else { format!("&from={end}&to={next}") };
     }
 }
 
 #[track_caller]
 fn lines(node: &Node, search: &str) -> Vec<(u64, String)> {
     let body = node.get(&format!("/api/v1/records?format=ndjson&{search}")).is(200).body;
-    str::from_utf8(&body).unwrap().lines().map(|line| seq_and_value(&serde_json::from_str(line).unwrap())).collect()
+    str::from_utf8(&body)
+        .unwrap()
+        .lines()
+        .map(|line| seq_and_value(&serde_json::from_str(line).unwrap()))
+        .collect()
 }
 
 fn check_searches(node: &Node, written: &[Written]) {
@@ -92,9 +102,11 @@ fn check_searches(node: &Node, written: &[Written]) {
         (query(r#"{stream=~"a.+"} |= "/etc/shadow" | json | user="ann""#), 701, &|w| {
             w.stream.starts_with('a') && w.value.contains("shadow") && !w.value.contains("bob")
         }),
-        (query(&format!(r#"{{stream!=""}} |= "{}" or "{}" or "{}""#, id(97), id(5_000), id(7_400))), 1, &|w| {
-            [97, 5_000, 7_400].iter().any(|n| w.value.contains(&id(*n)))
-        }),
+        (
+            query(&format!(r#"{{stream!=""}} |= "{}" or "{}" or "{}""#, id(97), id(5_000), id(7_400))),
+            1,
+            &|w| [97, 5_000, 7_400].iter().any(|n| w.value.contains(&id(*n))),
+        ),
         (format!("stream=apps&contains={}", escaped("/etc/shadow")), 500, &|w| {
             w.stream == "apps" && w.value.contains("shadow")
         }),
@@ -103,7 +115,8 @@ fn check_searches(node: &Node, written: &[Written]) {
         ("prefix=audit/s".into(), 2, &|w| w.stream.is_empty()),
     ];
     for (search, limit, matches) in cases {
-        let mut expected: Vec<_> = written.iter().filter(|w| matches(w)).map(|w| (w.seq, w.value.clone())).collect();
+        let mut expected: Vec<_> =
+            written.iter().filter(|w| matches(w)).map(|w| (w.seq, w.value.clone())).collect();
         assert!(pages(node, &search, "asc", limit).0 == expected, "{search}");
         expected.reverse();
         assert!(pages(node, &search, "desc", limit).0 == expected, "{search}, newest first");
@@ -115,7 +128,8 @@ fn check_searches(node: &Node, written: &[Written]) {
     let (without, with): (Vec<_>, Vec<_>) =
         written.iter().filter(|w| w.stream == "audit").partition(|w| w.value.contains("null"));
     let within = with.iter().filter(|w| {
-        (1_700_001_000..1_700_007_000).contains(&serde_json::from_str::<Value>(&w.value).unwrap()["at"].as_u64().unwrap())
+        (1_700_001_000..1_700_007_000)
+            .contains(&serde_json::from_str::<Value>(&w.value).unwrap()["at"].as_u64().unwrap())
     });
     let expected: Vec<_> = within.map(|w| (w.seq, w.value.clone())).collect();
     assert!(pages(node, by_own_time, "asc", 999) == (expected, without.len() as u64));
@@ -148,7 +162,8 @@ fn answers_are_the_same_in_memory_in_files_and_in_the_archive() {
 
     fs::rename(&archive, home.path().join("away")).unwrap();
     for format in ["json", "ndjson"] {
-        let search = format!("/api/v1/records?format={format}&order=desc&query={}", escaped(r#"{stream="rare"}"#));
+        let search =
+            format!("/api/v1/records?format={format}&order=desc&query={}", escaped(r#"{stream="rare"}"#));
         node.get(&search).is_problem(503, "unavailable");
     }
 }

@@ -59,7 +59,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         Some(_) => return Err(Problem::new(Code::Malformed, "format is json, or ndjson without keys_only")),
     };
     let source = if has_any(&search::PARAMETERS) {
-        Source::Search(Search::open(app, scope, &query).await?)
+        Source::Search(Box::new(Search::open(app, scope, &query).await?))
     } else {
         let selection = Selection {
             from: query.number("from")?.map(Seq),

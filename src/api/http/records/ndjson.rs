@@ -50,7 +50,7 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Where the records of an answer come from.
 pub enum Source {
     Cursor(Cursor),
-    Search(Search),
+    Search(Box<Search>),
 }
 
 impl Source {
