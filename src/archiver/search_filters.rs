@@ -91,7 +91,18 @@ impl FilterCopies {
         }
         let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(()) };
         let listing = self.refresh(listing, &wanted).await?;
-        for segment in to_archive {
+        let uploaded = self.upload_all(&manifest, to_archive, listing).await;
+        self.download_all(wanted, listing).await.and(uploaded)
+    }
+
+    async fn upload_all(
+        &self,
+        manifest: &Manifest,
+        segments: Vec<Arc<ListedSegment>>,
+        listing: &mut Listing,
+    ) -> Result<()> {
+        let sealed = self.ledger.state.sealed();
+        for segment in segments {
             let id = segment.summary().id();
             if !listing.there.contains(&id) {
                 let work = upload(sealed.clone(), manifest.clone(), self.room.clone(), segment);
@@ -99,6 +110,11 @@ impl FilterCopies {
                 listing.there.extend(is_there.then_some(id));
             }
         }
+        Ok(())
+    }
+
+    async fn download_all(&self, wanted: Vec<Arc<ListedSegment>>, listing: &mut Listing) -> Result<()> {
+        let sealed = self.ledger.state.sealed();
         for segment in wanted {
             let id = segment.summary().id();
             if listing.there.contains(&id) {

@@ -37,6 +37,9 @@ use crate::{
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// After a search filter has failed to leave.
+const FILTERS_RETRY: Duration = Duration::from_secs(5);
+
 /// What the stage stands on.
 #[derive(Debug)]
 pub(super) struct TierDeps {
@@ -80,6 +83,7 @@ pub struct Tier {
     last_logged: Option<String>,
     is_marked: bool,
     has_reserve: bool,
+    filters_failed_at: Option<Instant>,
 }
 
 /// A segment, as far as it matters here.
@@ -137,7 +141,15 @@ enum Due {
 impl Tier {
     /// Lets files go that are above the bound.
     pub(super) const fn new(deps: TierDeps, options: TierOptions) -> Self {
-        Self { deps, options, left: BTreeSet::new(), last_logged: None, is_marked: false, has_reserve: false }
+        Self {
+            deps,
+            options,
+            left: BTreeSet::new(),
+            last_logged: None,
+            is_marked: false,
+            has_reserve: false,
+            filters_failed_at: None,
+        }
     }
 
     /// Goes on until its task is ended.
@@ -194,18 +206,28 @@ impl Tier {
         }
         match due {
             Due::Segment(id) if self.is_marked => self.evict(manifest, id).await.map(|()| true),
-            Due::FilterPages if self.is_marked => {
-                let TierDeps { ledger, executor, room, .. } = &self.deps;
-                let sealed = ledger.state.sealed().clone();
-                let Some(segment) = search_filters::oldest_cold_filter(&sealed) else { return Ok(false) };
-                // A failure must not make the next segment wait for a longer backoff.
-                let evicted =
-                    executor.run(search_filters::evict_pages(sealed, manifest, room.clone(), segment)).await;
-                Ok(evicted.inspect_err(|error| tracing::debug!(%error, "a search filter stays here"))
-                    == Ok(true))
-            }
+            Due::FilterPages if self.is_marked => Ok(self.evict_filter_pages(manifest).await),
             _ => Ok(false),
         }
+    }
+
+    /// Cuts the oldest filter of a cold segment to its head. True if it did. Failures have a pause of their own, so that they
+    /// delay no segment.
+    async fn evict_filter_pages(&mut self, manifest: Manifest) -> bool {
+        if self.filters_failed_at.is_some_and(|at| at.elapsed() < FILTERS_RETRY) {
+            return false;
+        }
+        let TierDeps { ledger, store, executor, room, .. } = &self.deps;
+        let sealed = ledger.state.sealed().clone();
+        let Some(segment) = search_filters::oldest_cold_filter(&sealed) else { return false };
+        let evicted =
+            executor.run(search_filters::evict_pages(sealed, manifest, room.clone(), segment)).await;
+        if let (Err(error), None) = (&evicted, self.filters_failed_at) {
+            let archive = store.place();
+            tracing::warn!(%error, archive, "search filters stay here although they are above storage.tiering.local_bytes_max");
+        }
+        self.filters_failed_at = evicted.is_err().then(Instant::now);
+        evicted == Ok(true)
     }
 
     /// Where the disk is full and no file can leave, the reserve is not `wanted`: the log may need it to record a purge.
