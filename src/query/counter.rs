@@ -6,7 +6,7 @@
 use hashbrown::HashMap;
 
 use super::{
-    matcher::{Event, Matcher},
+    matcher::{Event, Matcher, Output},
     metric::{Function, MetricQuery, Operation, Source},
     refusal,
     samples::{self, Budget, Cell, SERIES_MAX, Series, Table, Window},
@@ -56,8 +56,8 @@ pub struct Counter {
     source: Source,
     /// None for a constant.
     matcher: Option<Matcher>,
-    /// The labels of an innermost `sum`, which is applied while counting: its input series never exist.
-    by: Option<Vec<String>>,
+    /// An innermost `sum` is applied while counting, so its input series never exist.
+    output: Output,
     operations: Vec<Operation>,
     windows: Vec<Window>,
     edges: Vec<i64>,
@@ -80,6 +80,11 @@ impl Counter {
             (Source::Events { .. }, [Operation::Sum { by }, outer @ ..]) => (Some(by.clone()), outer),
             (_, all) => (None, all),
         };
+        let grouped = match operations.first() {
+            Some(Operation::Count { by: names }) if by.is_none() => names.clone(),
+            _ => Vec::new(),
+        };
+        let output = by.map_or(Output::AllAnd(grouped), Output::Only);
         let times = steps.times()?;
         // A sample counts `(time - range, time]`. A constant has no edges, and so empty windows.
         let bounds = |time: i64| match query.source {
@@ -102,8 +107,8 @@ impl Counter {
         }
         Ok(Self {
             source: query.source.clone(),
-            matcher: query.log().map(|log| Matcher::new(log, by.as_deref())),
-            by,
+            matcher: query.log().map(|log| Matcher::new(log, &output)),
+            output,
             operations: operations.to_vec(),
             windows,
             edges,
@@ -190,11 +195,13 @@ impl Counter {
             return Ok(());
         };
         self.key.clear();
-        match &self.by {
-            Some(by) => by
+        match &self.output {
+            Output::Only(by) => by
                 .iter()
                 .for_each(|name| samples::push_label(&mut self.key, name.as_bytes(), fields.get(name))),
-            None => fields.listed().for_each(|(name, value)| samples::push_label(&mut self.key, name, value)),
+            Output::AllAnd(also) => {
+                fields.listed(also).for_each(|(name, value)| samples::push_label(&mut self.key, name, value))
+            }
         }
         let series = match self.series.get(&self.key) {
             Some(series) => *series,

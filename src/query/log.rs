@@ -17,6 +17,10 @@ pub(super) fn is_reserved(name: &[u8]) -> bool {
     [STREAM, SEQ, SENDER, ERROR].iter().any(|reserved| reserved.as_bytes() == name)
 }
 
+pub(super) fn has(names: &[String], name: &[u8]) -> bool {
+    names.iter().any(|known| known.as_bytes() == name)
+}
+
 /// Chooses streams: `{stream=~"audit-.*"}`.
 #[derive(Clone, Debug)]
 pub struct Selector(pub(super) Vec<(String, TextTest)>);

@@ -7,7 +7,7 @@ use memchr::memchr;
 use super::{
     escapes::unescape_line,
     fields::{self, Fields, Wanted},
-    log::{ERROR, Format, LabelFilter, LogQuery, Needle, Number, SENDER, SEQ, STREAM, Stage},
+    log::{ERROR, Format, LabelFilter, LogQuery, Needle, Number, SENDER, SEQ, STREAM, Stage, has},
 };
 
 /// An event as a query sees it.
@@ -35,6 +35,14 @@ pub struct Matcher {
     selected: (String, bool),
 }
 
+/// The labels that are read after the last stage.
+#[derive(Debug)]
+pub(super) enum Output {
+    Only(Vec<String>),
+    /// All labels, but `seq` and `sender` only if they are named here.
+    AllAnd(Vec<String>),
+}
+
 /// Which labels each stage has to produce, found by walking back from those that are read at the end.
 #[derive(Clone, Debug)]
 struct Plan {
@@ -46,10 +54,10 @@ struct Plan {
 }
 
 impl Plan {
-    /// Without `output`, every label is read at the end, except for `seq` and `sender`.
-    fn new(stages: &[Stage], output: Option<&[String]>) -> Self {
-        let mut reads_all = output.is_none();
-        let mut read: BTreeSet<&str> = output.unwrap_or_default().iter().map(String::as_str).collect();
+    fn new(stages: &[Stage], output: &Output) -> Self {
+        let (Output::Only(names) | Output::AllAnd(names)) = output;
+        let mut reads_all = matches!(output, Output::AllAnd(_));
+        let mut read: BTreeSet<&str> = names.iter().map(String::as_str).collect();
         let mut wanted = vec![None; stages.len()];
         for (stage, wanted) in stages.iter().zip(&mut wanted).rev() {
             match stage {
@@ -108,10 +116,6 @@ impl Plan {
     }
 }
 
-pub(super) fn has(names: &[String], name: &[u8]) -> bool {
-    names.iter().any(|known| known.as_bytes() == name)
-}
-
 fn passes(filter: &LabelFilter, fields: &Fields) -> bool {
     match filter {
         LabelFilter::Text(name, test) => test.passes(fields.get(name)),
@@ -127,15 +131,14 @@ impl LogQuery {
     /// A matcher for one thread.
     #[must_use]
     pub fn matcher(&self) -> Matcher {
-        Matcher::new(self, None)
+        Matcher::new(self, &Output::AllAnd(Vec::new()))
     }
 }
 
 impl Matcher {
-    /// A matcher whose labels are those of `output`, or all.
-    pub(super) fn new(query: &LogQuery, output: Option<&[String]>) -> Self {
+    pub(super) fn new(query: &LogQuery, output: &Output) -> Self {
         Self {
-            for_matches: Plan::new(&query.stages, Some(&[])),
+            for_matches: Plan::new(&query.stages, &Output::Only(Vec::new())),
             for_labels: Plan::new(&query.stages, output),
             fields: Fields::default(),
             decoded: Vec::new(),
@@ -153,7 +156,7 @@ impl Matcher {
     pub fn labels(&mut self, event: &Event<'_>) -> Vec<(String, String)> {
         self.for_labels.run(&self.query.stages, event, &mut self.fields);
         let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-        self.fields.listed().map(|(name, value)| (text(name), text(value))).collect()
+        self.fields.listed(&[]).map(|(name, value)| (text(name), text(value))).collect()
     }
 
     /// The labels, if the event matches.

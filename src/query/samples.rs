@@ -3,8 +3,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use super::{
-    log::Comparison,
-    matcher::has,
+    log::{Comparison, has},
     metric::{Function, Operation, Source},
     refusal,
 };

@@ -11,7 +11,7 @@ use std::ops::Range;
 pub(super) use self::path::{PATHS_MAX, Path};
 use super::{
     escapes::push_unescaped,
-    log::{ERROR, Format, SENDER, SEQ, is_reserved},
+    log::{ERROR, Format, SENDER, SEQ, has, is_reserved},
 };
 
 /// A field with a longer name is no label. Nested names repeat their prefix, so a line could otherwise expand quadratically.
@@ -70,17 +70,14 @@ impl Wanted {
     }
 
     fn has(&self, name: &[u8]) -> bool {
-        self.first_from(name).is_none_or(|first| first == Some(name))
+        let Self::Only { names, .. } = self else { return true };
+        names.binary_search_by(|own| own.as_slice().cmp(name)).is_ok()
     }
 
     fn has_prefix(&self, prefix: &[u8]) -> bool {
-        self.first_from(prefix).is_none_or(|first| first.is_some_and(|name| name.starts_with(prefix)))
-    }
-
-    /// The first name that is not below `start`; the outer none means that all names are wanted.
-    fn first_from(&self, start: &[u8]) -> Option<Option<&[u8]>> {
-        let Self::Only { names, .. } = self else { return None };
-        Some(names.get(names.partition_point(|name| name.as_slice() < start)).map(Vec::as_slice))
+        let Self::Only { names, .. } = self else { return true };
+        let first = names.partition_point(|name| name.as_slice() < prefix);
+        names.get(first).is_some_and(|name| name.starts_with(prefix))
     }
 }
 
@@ -150,15 +147,15 @@ impl Fields {
         self.entries.retain(|(name, _)| keeps(&self.text[name.clone()]));
     }
 
-    /// The labels that identify a series, sorted: all but `seq`, `sender` and the empty ones.
-    pub fn listed(&mut self) -> impl Iterator<Item = (&[u8], &[u8])> {
+    /// The labels that identify a series, sorted: those with a value, and of `seq` and `sender` those in `also`.
+    pub fn listed(&mut self, also: &[String]) -> impl Iterator<Item = (&[u8], &[u8])> {
         let text = &self.text;
         self.entries.sort_unstable_by_key(|(name, _)| (&text[name.clone()], std::cmp::Reverse(name.start)));
         self.entries.dedup_by_key(|(name, _)| &text[name.clone()]);
         let labels = self.entries.iter().map(|(name, value)| (&text[name.clone()], &text[value.clone()]));
-        labels.filter(|(name, value)| {
-            !value.is_empty() && *name != SEQ.as_bytes() && *name != SENDER.as_bytes()
-        })
+        let is_hidden =
+            move |name: &[u8]| (name == SEQ.as_bytes() || name == SENDER.as_bytes()) && !has(also, name);
+        labels.filter(move |(name, value)| !value.is_empty() && !is_hidden(name))
     }
 
     fn set_raw(&mut self, name: &str, value: Raw<'_>) {

@@ -199,6 +199,9 @@ impl Parser<'_> {
         if is_number && self.eat("=") {
             return Ok(LabelFilter::Number(name, Comparison::Equal, self.number()?));
         }
+        if self.is("==") && matches!(self.ahead(1).kind, Kind::Text(_)) {
+            return Err(self.error("== compares numbers: write = for text"));
+        }
         if (is_number || !self.is("!="))
             && let Some(comparison) = self.comparison()
         {
