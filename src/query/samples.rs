@@ -30,7 +30,7 @@ pub struct Series {
     pub samples: Vec<(i64, f64)>,
 }
 
-/// The memory that a query has left.
+/// The memory that a query may take.
 #[derive(Debug)]
 pub(super) struct Budget {
     spent: usize,

@@ -177,16 +177,29 @@ impl Parser<'_> {
                 && (TEXT_OPERATORS.contains(&operator) || NUMBER_OPERATORS.contains(&operator))
     }
 
-    /// As in Loki, `and` binds tighter than `or`.
+    /// As in Loki, `and` binds tighter than `or`, and a comma or a space is an `and` with all that follows:
+    /// `a, b or c` is `a and (b or c)`.
     fn label_filter(&mut self) -> Result<LabelFilter> {
-        let alternatives = self.separated("or", |parser| {
-            let mut conditions = vec![parser.condition()?];
-            while parser.eat("and") || parser.eat(",") || !parser.is("or") && parser.is_label_filter() {
-                conditions.push(parser.condition()?);
+        let (mut leading, mut alternatives, mut conditions) = (Vec::new(), Vec::new(), Vec::new());
+        loop {
+            conditions.push(self.condition()?);
+            if self.eat("or") {
+                alternatives.push(joined(std::mem::take(&mut conditions), LabelFilter::And));
+            } else if !self.eat("and") {
+                if !self.eat(",") && !self.is_label_filter() {
+                    break;
+                }
+                if !alternatives.is_empty() {
+                    conditions.push(self.nested(Self::label_filter)?);
+                    break;
+                }
+                // A plain list stays flat, however long it is.
+                leading.append(&mut conditions);
             }
-            Ok(joined(conditions, LabelFilter::And))
-        })?;
-        Ok(joined(alternatives, LabelFilter::Or))
+        }
+        alternatives.push(joined(conditions, LabelFilter::And));
+        leading.push(joined(alternatives, LabelFilter::Or));
+        Ok(joined(leading, LabelFilter::And))
     }
 
     fn condition(&mut self) -> Result<LabelFilter> {

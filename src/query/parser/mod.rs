@@ -145,14 +145,19 @@ impl<'a> Parser<'a> {
 
     /// Parses `( rule )`.
     fn parenthesized<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+        self.expect("(")?;
+        let parsed = self.nested(rule)?;
+        self.expect(")").map(|()| parsed)
+    }
+
+    fn nested<T>(&mut self, rule: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         if self.depth == NESTING_MAX {
             return Err(self.too_deep());
         }
-        self.expect("(")?;
         self.depth += 1;
-        let parsed = rule(self)?;
+        let parsed = rule(self);
         self.depth -= 1;
-        self.expect(")").map(|()| parsed)
+        parsed
     }
 
     fn too_deep(&self) -> Error {

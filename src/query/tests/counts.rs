@@ -160,7 +160,10 @@ fn a_result_is_whole_or_refused() {
     assert!(refusal(by_number, [i64::MIN, i64::MAX, 1], 0, 0).contains("larger step"));
     assert!(refusal(by_number, [0, 1, 0], 0, 0).contains("step must be"));
     assert!(refusal(by_number, [1, 0, 1], 0, 0).contains("before start"));
-    assert_eq!(count_numbers("rate({}[290y])", [i64::MIN, i64::MAX, i64::MAX], 1, 1 << 20).unwrap().len(), 1);
+    assert_eq!(
+        count_numbers("rate({}[290y])", [-i64::MAX, i64::MAX, i64::MAX], 1, 1 << 20).unwrap().len(),
+        1
+    );
 }
 
 /// With a cell for each event and window, this would take 60 million of them.

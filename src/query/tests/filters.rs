@@ -63,6 +63,20 @@ fn numbers_compare_as_numbers() {
     }
 }
 
+/// Loki's engine gave these answers.
+#[test]
+fn a_comma_takes_all_that_follows() {
+    for (filter, expected) in [
+        ("a=0 and a=0 or a=1", true),
+        ("a=0, a=0 or a=1", false),
+        ("a=0 a=0 or a=1", false),
+        ("a=1 or a=0, a=0", true),
+    ] {
+        assert_eq!(matches(&format!("| logfmt | {filter}"), "a=1"), expected, "{filter}");
+    }
+    assert!(matches(&format!("| logfmt | {}", "a=1 ".repeat(4_000)), "a=1"));
+}
+
 #[test]
 fn an_event_cannot_fake_the_ledgers_labels() {
     let line = r#"{"stream":"x","seq":1,"sender":"bob","__error__":"e"}"#;

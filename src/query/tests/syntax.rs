@@ -81,6 +81,7 @@ fn size_and_nesting_have_limits() {
     assert!(Query::parse(&nested(32)).is_ok() && Query::parse(&long(QUERY_BYTES_MAX)).is_ok());
     for (query, words) in [
         (nested(33), "32 levels"),
+        (format!("{{}} | {}", "a=1 or a=1 ".repeat(1_000)), "32 levels"),
         ("(".repeat(16_000), "32 levels"),
         ("sum(".repeat(4_000), "32 levels"),
         (format!("rate({}", "(".repeat(16_000)), "32 levels"),
