@@ -9,11 +9,15 @@ use tokio::time::sleep;
 
 use super::{
     Failure,
-    access::{span_secs, time_of},
-    moment::Moment,
+    access::time_of,
+    moment::{Moment, started_ms},
     print::{Format, Printer, text_of},
 };
-use crate::{audit::AuditEvent, client::Client, env::real::real_env, types::TimestampMs};
+use crate::{
+    audit::AuditEvent,
+    client::Client,
+    types::{Seq, TimestampMs},
+};
 
 /// Nodes write their events once a second.
 const POLL_EVERY: Duration = Duration::from_secs(1);
@@ -35,13 +39,14 @@ pub(super) struct AuditArgs {
 }
 
 fn since(text: &str) -> Result<TimestampMs, String> {
-    match (span_secs(text), text.parse()) {
-        (Ok(secs), _) => Ok(real_env().clock.now_ms().saturating_sub(secs.saturating_mul(1_000))),
-        (_, Ok(Moment::Time(time_ms))) => Ok(time_ms),
-        _ => {
-            Err("expected a span such as 1h or 7d, or a time with its zone, such as 2026-03-01T12:00Z"
-                .to_owned())
+    match text.parse() {
+        Ok(Moment::Time(time_ms)) => Ok(time_ms),
+        // A span of zero needs no unit.
+        Ok(Moment::Seq(Seq(0))) => Ok(started_ms()),
+        Ok(Moment::Seq(_)) => {
+            Err("expected a time, such as 1h, 2026-03-01 or 2026-03-01T12:00Z, not a position".to_owned())
         }
+        Err(why) => Err(why),
     }
 }
 

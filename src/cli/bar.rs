@@ -15,7 +15,7 @@ use std::{
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use tokio::time::Instant;
 
-use super::print::printable;
+use super::{print::printable, terminal};
 use crate::verify::Progress;
 
 /// Between two looks.
@@ -79,7 +79,10 @@ fn shown<T>(total: Option<u64>, what: &str, done: impl Fn() -> u64 + Sync, work:
 /// Says something while the line may be there.
 pub(super) fn say(text: &str) {
     let start = if io::stderr().is_terminal() { LINE_START } else { "" };
-    write(&format!("{start}scribe: {}\n", printable(text.as_bytes(), usize::MAX)));
+    write(&format!(
+        "{start}scribe: {}\n",
+        terminal::escape(printable(text.as_bytes(), usize::MAX).as_bytes())
+    ));
 }
 
 /// Shows how much is done until `is_ended` is hung up.

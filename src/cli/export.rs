@@ -12,6 +12,7 @@ mod evidence;
 mod format;
 mod job;
 mod lines;
+mod matches;
 mod output;
 mod parse;
 mod part;
@@ -20,7 +21,7 @@ mod source;
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     os::unix::ffi::OsStringExt,
     path::{Path, PathBuf},
     sync::atomic::{AtomicU64, Ordering},
@@ -35,15 +36,18 @@ use self::{
     source::each_batch,
 };
 use super::{
-    Asking, Failure, bar, ledger_time, lost,
-    moment::Moment,
+    Asking, Failure, bar, lost,
+    moment::{Moment, Typed},
     print::{Format, Printer},
     runtime,
+    selection::{Question, Selection},
+    streams, terminal,
 };
 use crate::{
     client::{Client, RecordFilter},
     config::value::parse_size,
     events::StreamName,
+    query::Query,
 };
 
 #[derive(Debug, Args)]
@@ -67,23 +71,29 @@ pub(super) struct ExportArgs {
     end: Option<OsString>,
     /// As of this position, or of this time, inclusive.
     #[arg(long, value_name = "SEQ|TIME")]
-    at: Option<Moment>,
+    at: Option<Typed>,
     /// Write every record in order, with position and time, instead of the newest value of each key. Implied by --stream,
-    /// --since, --until, --contains and --evidence.
+    /// --since, --until, --contains, --query and --evidence.
     #[arg(long, group = "by_position")]
     records: bool,
     /// Only the events of this stream.
     #[arg(long, value_name = "NAME", group = "by_position", conflicts_with = "prefix")]
     stream: Option<StreamName>,
-    /// From this time of arrival or position on, inclusive.
+    /// From this time of arrival (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
     #[arg(long, value_name = "TIME|SEQ", group = "by_position")]
-    since: Option<Moment>,
+    since: Option<Typed>,
     /// Up to this time of arrival or position, exclusive.
     #[arg(long, value_name = "TIME|SEQ", group = "by_position")]
-    until: Option<Moment>,
-    /// Only records whose value contains these bytes.
+    until: Option<Typed>,
+    /// Only records whose value contains this text, as stored or with JSON escapes decoded.
     #[arg(long, value_name = "TEXT", group = "by_position")]
     contains: Option<OsString>,
+    /// Only events that match this LogQL log query, as in `scribe search`.
+    #[arg(long, value_name = "QUERY", group = "by_position", conflicts_with_all = ["prefix", "contains"])]
+    query: Option<String>,
+    /// Apply --since and --until to this JSON field of the events, such as eventTime.
+    #[arg(long, value_name = "PATH", group = "by_position", conflicts_with = "prefix")]
+    time_field: Option<String>,
     /// Write only the values, one on each line.
     #[arg(long)]
     values: bool,
@@ -112,6 +122,11 @@ impl ExportArgs {
             || self.since.is_some()
             || self.until.is_some()
             || self.contains.is_some()
+            || self.is_search()
+    }
+
+    const fn is_search(&self) -> bool {
+        self.query.is_some() || self.time_field.is_some()
     }
 
     fn filter(&self) -> RecordFilter {
@@ -120,19 +135,47 @@ impl ExportArgs {
             stream: self.stream.clone(),
             prefix: bytes(&self.prefix),
             contains: bytes(&self.contains),
+            is_search: self.is_search(),
         }
     }
 
-    fn is_range_of_time(&self) -> bool {
-        [self.since, self.until].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
+    fn since(&self) -> Option<Moment> {
+        self.since.as_ref().map(|typed| typed.moment)
     }
 
-    fn is_range_reversed(&self) -> bool {
-        match (self.since, self.until) {
-            (Some(Moment::Time(since)), Some(Moment::Time(until))) => since > until,
-            (Some(Moment::Seq(since)), Some(Moment::Seq(until))) => since > until,
-            _ => false,
+    fn until(&self) -> Option<Moment> {
+        self.until.as_ref().map(|typed| typed.moment)
+    }
+
+    /// The log query that `--query`, or else `--stream` and `--contains`, stand for.
+    fn question(&self) -> Result<Question, Failure> {
+        let question = match (&self.query, self.contains.as_deref().unwrap_or_default().to_str()) {
+            (Some(typed), _) => Question::read(typed, self.stream.as_ref(), "--contains")?,
+            (None, Some(text)) => Question::of_text(text, self.stream.as_ref())?,
+            (None, None) => {
+                return Err(Failure::Usage("with --time-field, --contains has to be UTF-8".to_owned()));
+            }
+        };
+        match question.query {
+            Query::Log(_) => Ok(question),
+            Query::Metric(_) => {
+                Err(Failure::Usage("--query takes a log query; scribe search prints counts".to_owned()))
+            }
         }
+    }
+
+    fn selection(&self) -> Result<Selection, Failure> {
+        let selector = match &self.stream {
+            _ if self.is_search() => self.question()?.selector(),
+            Some(stream) => Question::of_text("", Some(stream))?.selector(),
+            None => None,
+        };
+        Ok(Selection {
+            selector,
+            since: self.since(),
+            until: self.until(),
+            time_field: self.time_field.clone(),
+        })
     }
 }
 
@@ -141,33 +184,51 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    export(args, asking, printer)?;
+    if args.is_search() && args.evidence.is_some() {
+        let why = "--evidence takes no --query or --time-field, because hashes cannot prove a search complete: export \
+                   the evidence of the whole stream and range";
+        return Err(Failure::Usage(why.to_owned()));
+    }
+    let selection = args.selection()?;
+    selection.check()?;
+    if export(args, &selection, asking, printer)? == 0 {
+        printer.flush()?;
+        let why = match args.is_records() || args.evidence.is_some() {
+            true => runtime()?.block_on(streams::explain_empty(&asking.client()?, &selection)),
+            false => "no keys match".to_owned(),
+        };
+        bar::say(&format!("warning: {why}"));
+    }
     if args.is_records() || args.evidence.is_some() {
         return Ok(());
     }
     runtime()?.block_on(lost::check_keys(&asking.client()?))
 }
 
-fn export<W: Write>(args: &ExportArgs, asking: &Asking, printer: &mut Printer<W>) -> Result<(), Failure> {
-    if args.is_range_reversed() {
-        return Err(Failure::Usage("--since is after --until".to_owned()));
-    }
+/// Returns the number of records.
+fn export<W: Write>(
+    args: &ExportArgs,
+    selection: &Selection,
+    asking: &Asking,
+    printer: &mut Printer<W>,
+) -> Result<u64, Failure> {
     let (client, format) = (asking.client()?, FileFormat::of(args)?);
-    let clock_warning = match args.is_range_of_time() {
-        true => runtime()?.block_on(ledger_time::warn_if_off(&client, &args.filter()))?,
-        false => None,
-    };
+    let clock_warning = runtime()?.block_on(selection.warn(&client, &args.filter()))?;
     if let Some(dir) = &args.evidence {
         return evidence::run(dir, args, &client, clock_warning.as_deref(), printer);
     }
     if args.file == Path::new("-") {
-        return to_pipe(args, &client, format, &mut |bytes| printer.raw(bytes));
+        return to_pipe(args, &client, format, &mut |bytes| printer.data(bytes));
     }
     // Renaming a file into place would replace a pipe or a device.
     if args.file.exists() && !args.file.is_file() {
         let mut file =
             File::options().write(true).open(&args.file).map_err(|error| unwritable(&args.file, &error))?;
-        return to_pipe(args, &client, format, &mut |bytes| file.write_all(bytes));
+        let is_terminal = file.is_terminal();
+        return to_pipe(args, &client, format, &mut |bytes| match is_terminal {
+            true => file.write_all(terminal::escape(bytes).as_bytes()),
+            false => file.write_all(bytes),
+        });
     }
     let target = match args.split {
         Some(bytes_max) => Target::split(&args.file, format, bytes_max)?,
@@ -184,7 +245,7 @@ fn export<W: Write>(args: &ExportArgs, asking: &Asking, printer: &mut Printer<W>
         })
     });
     match exported.and_then(|()| output.finish()) {
-        Ok(()) => Ok(report(&args.file, &output, printer)?),
+        Ok(()) => Ok(report(&args.file, &output, printer).map(|()| output.records())?),
         Err(failure) => Err(output.abandon(failure)),
     }
 }
@@ -195,13 +256,13 @@ fn to_pipe(
     client: &Client,
     format: FileFormat,
     write: &mut dyn FnMut(&[u8]) -> io::Result<()>,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     if args.split.is_some() {
         return Err(Failure::Usage("--split needs a file name, such as parts/events.parquet".to_owned()));
     }
     let mut output = Output::new(Target::Pipe(write), format);
     each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))?;
-    output.finish()
+    output.finish().map(|()| output.records())
 }
 
 fn report<W: Write>(file: &Path, output: &Output<'_>, printer: &mut Printer<W>) -> io::Result<()> {

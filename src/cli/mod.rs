@@ -31,12 +31,17 @@ mod recover;
 mod reindex;
 mod reload;
 mod restore;
+mod search;
+mod selection;
+mod streams;
+mod terminal;
 mod verify;
 mod visitor;
+mod watch;
 mod witness;
 
 use std::{
-    io::{self, Write},
+    io::{self, IsTerminal, Write},
     path::PathBuf,
     time::Duration,
 };
@@ -201,7 +206,11 @@ enum Call {
     /// Show the versions of a key, newest first.
     History(records::HistoryArgs),
     /// Stream changes, one line per record; resumes after a reconnect.
-    Watch(records::WatchArgs),
+    Watch(watch::WatchArgs),
+    /// Search events by text or LogQL, follow the matches, or count them.
+    Search(search::SearchArgs),
+    /// List the event streams, each with its first and last event.
+    Streams,
     /// Show the node's positions, role and stages.
     Status,
     /// Run a health check; exits 1 if the node is unhealthy.
@@ -227,13 +236,15 @@ pub fn run(cli: Cli) -> u8 {
     };
     if let Some(said) = said {
         // Nobody is left to tell when standard error is gone too.
-        let _ = writeln!(io::stderr().lock(), "{said}");
+        let _ = writeln!(io::stderr().lock(), "{}", terminal::escape(said.as_bytes()));
     }
     failure.exit_code()
 }
 
 fn execute(cli: Cli) -> Result<(), Failure> {
-    let mut printer = Printer::new(cli.format, io::stdout().lock()).with_looks(Looks::of_stdout());
+    let mut printer = Printer::new(cli.format, io::stdout().lock())
+        .with_looks(Looks::of_stdout())
+        .on_terminal(io::stdout().is_terminal());
     let asking = Asking {
         server: cli.server,
         protocol: cli.protocol,
@@ -294,7 +305,9 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::Delete(args) => records::delete(client, printer, args).await,
         Call::List(args) => records::list(client, printer, args).await,
         Call::History(args) => records::history(client, printer, args).await,
-        Call::Watch(args) => records::watch(client, printer, args).await,
+        Call::Watch(args) => watch::run(client, printer, args).await,
+        Call::Search(args) => search::run(client, printer, args).await,
+        Call::Streams => streams::run(client, printer).await,
         Call::Status => Ok(printer.status(&client.status().await?)?),
         Call::Health => match client.readiness().await {
             // A 503 is an answer to the question of health, not a failed call.
@@ -365,6 +378,10 @@ mod tests {
             &["reindex"],
             &["watch", "--from", "-1"],
             &["watch", "--limit", "0"],
+            &["watch", "--stream", "a", "--prefix", "a/"],
+            &["search"],
+            &["search", "a", "--follow", "--newest-first"],
+            &["search", "a", "--step", "1h"],
         ] {
             assert_eq!(parse(arguments).unwrap_err().exit_code(), 2, "{arguments:?}");
         }

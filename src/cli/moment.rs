@@ -1,17 +1,20 @@
 //! Times as people write them, and what they mean in a ledger.
 //!
 //! Records have the leader's time, and it never goes back from one to the next: so a time stands for a position, which the
-//! server finds. Times are shown in UTC. One without a zone is refused, because nobody can tell whose it is.
+//! server finds. Times are shown in UTC. A date alone is its midnight in UTC. A time of day without a zone is refused,
+//! because nobody can tell whose it is.
 
-use std::str::FromStr;
+use std::{fmt, str::FromStr, sync::LazyLock, time::Duration};
 
 use chrono::{DateTime, NaiveDateTime};
 
-use super::{Failure, ledger_time::warn_if_off, patience::within_rate_limit};
+use super::{Failure, bar, ledger_time::warn_if_off, patience::within_rate_limit};
 pub(super) use crate::wire::time::Iso;
 use crate::{
     client::{Client, ClientError, RecordFilter, error::BAD_ANSWER},
+    config::value::parse_duration,
     env::real::real_env,
+    query,
     types::{Seq, TimestampMs},
     verify::evidence::Bound,
 };
@@ -36,10 +39,16 @@ impl FromStr for Moment {
                 .map(|seq| Self::Seq(Seq(seq)))
                 .map_err(|_| "no ledger is that long".to_owned());
         }
-        let accepted = "expected a position, such as 4711, or a time, such as 2026-03-01T12:00:00Z";
+        let span = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")).unwrap_or(text);
+        if let Some(span) = if text == "now" { Some(Duration::ZERO) } else { parse_span(span) } {
+            let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+            return Ok(Self::Time(started_ms().saturating_sub(span_ms)));
+        }
+        let accepted = "expected a position, such as 4711, or a time, such as 2026-03-01T12:00Z, 2026-03-01 (UTC), \
+                        now, or 1h30m for so long ago";
         // A space between date and time is what most programs print.
-        let iso = text.replacen(' ', "T", 1);
-        let iso = if iso.contains('T') { iso } else { iso + "T00:00" };
+        let iso = text.to_ascii_uppercase().replacen(' ', "T", 1);
+        let iso = if iso.contains('T') { iso } else { iso + "T00:00Z" };
         let time =
             ["%FT%T%.f%#z", "%FT%R%#z"].iter().find_map(|form| DateTime::parse_from_str(&iso, form).ok());
         if let Some(time) = time {
@@ -55,6 +64,39 @@ impl FromStr for Moment {
     }
 }
 
+/// The time that relative times count back from: the same for all options of a command.
+pub(super) fn started_ms() -> TimestampMs {
+    static STARTED_MS: LazyLock<TimestampMs> = LazyLock::new(|| real_env().clock.now_ms());
+    *STARTED_MS
+}
+
+/// A span as settings or LogQL write it: `1.5h`, `1h30m`, `2w`.
+pub(super) fn parse_span(text: &str) -> Option<Duration> {
+    parse_duration(text).or_else(|| query::parse_duration(text).map(Duration::from_nanos))
+}
+
+/// A moment with the text that it was read from. `Debug` shows the text, so that a command with a relative time is
+/// recognized when it is run again.
+#[derive(Clone)]
+pub(super) struct Typed {
+    pub moment: Moment,
+    text: String,
+}
+
+impl FromStr for Typed {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        Ok(Self { moment: text.parse()?, text: text.to_owned() })
+    }
+}
+
+impl fmt::Debug for Typed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
 impl From<Moment> for Bound {
     fn from(moment: Moment) -> Self {
         match moment {
@@ -65,6 +107,14 @@ impl From<Moment> for Bound {
 }
 
 impl Moment {
+    /// The position, or else the time.
+    pub(super) const fn split(self) -> (Option<Seq>, Option<TimestampMs>) {
+        match self {
+            Self::Seq(seq) => (Some(seq), None),
+            Self::Time(time) => (None, Some(time)),
+        }
+    }
+
     /// Fails with [`Failure::Usage`] for a time that is still to come.
     pub(super) fn refuse_future(self) -> Result<(), Failure> {
         match self {
@@ -113,7 +163,27 @@ impl Moment {
     }
 }
 
-fn under(prefix: &[u8]) -> RecordFilter {
+/// Warns of positions that the ledger has not reached, which are often meant as Unix times. `filter` has to be within the
+/// caller's grants.
+pub(super) async fn warn_if_beyond_end<const N: usize>(
+    client: &Client,
+    filter: &RecordFilter,
+    moments: [Option<Moment>; N],
+) {
+    let Some(seq) = moments.into_iter().filter_map(|moment| moment?.split().0).max() else { return };
+    // The command's own request reports a failure.
+    let Some(end) = client.ledger_end(filter).await.ok().filter(|end| seq > *end) else { return };
+    let time = match seq.0 {
+        1_000_000_000..10_000_000_000 => Iso(seq.0 * 1_000).to_string(),
+        1_000_000_000_000..10_000_000_000_000 => Iso(seq.0).to_string(),
+        _ => "2026-03-01T12:00Z or 1h".to_owned(),
+    };
+    bar::say(&format!(
+        "warning: {seq} is a position, beyond the end of the ledger at {end}; for a time, write {time}"
+    ));
+}
+
+pub(super) fn under(prefix: &[u8]) -> RecordFilter {
     RecordFilter { prefix: prefix.to_vec(), ..RecordFilter::default() }
 }
 
@@ -164,6 +234,13 @@ mod tests {
             ("2026-03-01 12:00:00Z", noon),
             ("2026-03-01T13:00:00+01:00", noon),
             ("2026-03-01T12:00:00.000Z", noon),
+            ("2026-03-01t12:00:00z", noon),
+            ("2026-03-01", Moment::Time(1_772_323_200_000)),
+            ("now", Moment::Time(started_ms())),
+            ("1h30m", Moment::Time(started_ms() - 5_400_000)),
+            ("1.5h ago", Moment::Time(started_ms() - 5_400_000)),
+            ("-1w", Moment::Time(started_ms() - 604_800_000)),
+            ("99999d", Moment::Time(0)),
             ("2026-03-01T12:00:00.250Z", Moment::Time(1_772_366_400_250)),
         ] {
             assert_eq!(text.parse(), Ok(moment), "{text}");
@@ -182,7 +259,7 @@ mod tests {
             ("1960-01-01T00:00:00Z", "after 1970"),
             ("2026-03-01T12:00:00", "Write 2026-03-01T12:00:00Z for UTC"),
             ("2026-03-01 12:00", "Write 2026-03-01T12:00Z for UTC"),
-            ("2026-03-01", "Write 2026-03-01T00:00Z for UTC"),
+            ("2026-02-30", "expected a position"),
         ] {
             let error = text.parse::<Moment>().unwrap_err();
             assert!(error.contains(says), "{text}: {error}");

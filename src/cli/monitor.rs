@@ -31,7 +31,7 @@ use self::{
 };
 use super::{
     Asking, Failure, lag,
-    print::{Hit, Monitored, Printer, printable},
+    print::{Hit, Monitored, Printer},
     runtime, seconds,
     visitor::quorum_of,
 };
@@ -204,11 +204,7 @@ impl Monitor<'_> {
                 Err(failure @ (Failure::Undecided(_) | Failure::Call(_))) => {
                     let what = failure.message();
                     if said != what {
-                        let _ = writeln!(
-                            io::stderr().lock(),
-                            "scribe: {}; going on",
-                            printable(what.as_deref().unwrap_or_default().as_bytes(), usize::MAX)
-                        );
+                        super::bar::say(&format!("{}; going on", what.as_deref().unwrap_or_default()));
                         said = what;
                     }
                 }

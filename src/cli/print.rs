@@ -1,7 +1,7 @@
 //! How answers look: a table for people, JSON for scripts.
 //!
 //! JSON is one document a command, on one line; a watch is a line for every record. Bytes that are UTF-8 stand as `key` and `value`, others as
-//! `key_b64` and `value_b64`. Tables escape what a terminal would take as a command.
+//! `key_b64` and `value_b64`. Tables escape control characters, and cut long values only on a terminal.
 
 use std::io::{self, Write};
 
@@ -23,13 +23,17 @@ pub use self::{
     monitored::{Hit, Monitored},
     verdict::Visited,
 };
-use super::moment::Iso;
+use super::{
+    moment::Iso,
+    terminal::{self, Guarded},
+};
 use crate::{
     client::{BatchWritten, Item, Version, Written},
+    events::{is_stream_prefix, own_prefix},
     types::{Op, Record, Seq},
 };
 
-/// Characters of a value that a table shows.
+/// Characters of a value that a table shows on a terminal.
 const VALUE_CHARS_MAX: usize = 80;
 
 /// What answers look like.
@@ -46,20 +50,30 @@ pub enum Format {
 pub struct Printer<W: Write> {
     format: Format,
     looks: Looks,
-    out: io::BufWriter<W>,
+    out: io::BufWriter<Guarded<W>>,
     items: usize,
     keys_only: bool,
 }
 
 impl<W: Write> Printer<W> {
     pub(super) fn new(format: Format, out: W) -> Self {
-        let out = io::BufWriter::with_capacity(1 << 16, out);
+        let out = io::BufWriter::with_capacity(1 << 16, Guarded { out, is_terminal: false });
         Self { format, looks: Looks::default(), out, items: 0, keys_only: false }
     }
 
     pub(super) const fn with_looks(mut self, looks: Looks) -> Self {
         self.looks = looks;
         self
+    }
+
+    /// Unlike [`Looks`], this cannot be forced: a pipe always gets whole values.
+    pub(super) fn on_terminal(mut self, is_terminal: bool) -> Self {
+        self.out.get_mut().is_terminal = is_terminal;
+        self
+    }
+
+    fn value_chars_max(&self) -> usize {
+        if self.out.get_ref().is_terminal { VALUE_CHARS_MAX } else { usize::MAX }
     }
 
     pub(super) const fn looks(&self) -> Looks {
@@ -81,6 +95,14 @@ impl<W: Write> Printer<W> {
 
     pub(super) fn raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.out.write_all(bytes)
+    }
+
+    /// Stored bytes: exact in a pipe, escaped on a terminal.
+    pub(super) fn data(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self.out.get_ref().is_terminal {
+            true => self.raw(terminal::escape(bytes).as_bytes()),
+            false => self.raw(bytes),
+        }
     }
 
     pub(super) fn written(&mut self, key: &[u8], written: Written) -> io::Result<()> {
@@ -128,7 +150,7 @@ impl<W: Write> Printer<W> {
         match self.format {
             Format::Table if self.keys_only => writeln!(self.out, "{}", printable(&item.key, usize::MAX)),
             Format::Table => {
-                let value = printable(item.value.as_deref().unwrap_or_default(), VALUE_CHARS_MAX);
+                let value = printable(item.value.as_deref().unwrap_or_default(), self.value_chars_max());
                 writeln!(self.out, "{:>12}  {:<32}  {value}", item.seq.0, printable(&item.key, usize::MAX))
             }
             Format::Json => {
@@ -155,7 +177,7 @@ impl<W: Write> Printer<W> {
                     Some(ms) if is_for_people => Iso(ms).to_string(),
                     time => time.map_or_else(String::new, |ms| ms.to_string()),
                 };
-                let value = printable(version.value.as_deref().unwrap_or_default(), VALUE_CHARS_MAX);
+                let value = printable(version.value.as_deref().unwrap_or_default(), self.value_chars_max());
                 writeln!(
                     self.out,
                     "{:>12}  {:<6}  {time:>width$}  {value}",
@@ -234,13 +256,28 @@ impl<W: Write> Printer<W> {
         self.flush()
     }
 
-    /// One record of a watch.
-    pub(super) fn record(&mut self, record: &Record) -> io::Result<()> {
-        let Record { seq, op, timestamp_ms, key, value } = record;
-        if self.format == Format::Table {
-            let (key, value) = (printable(key, usize::MAX), printable(value, VALUE_CHARS_MAX));
-            return writeln!(self.out, "{:>12}  {:<6}  {key:<32}  {value}", seq.0, op.name());
+    /// One record of a watch; with `is_whole`, its value is not cut on a terminal either.
+    pub(super) fn record(&mut self, record: &Record, is_whole: bool) -> io::Result<()> {
+        if self.format == Format::Json {
+            return self.record_json(record);
         }
+        let chars_max = if is_whole { usize::MAX } else { self.value_chars_max() };
+        let (key, value) = (printable(&record.key, usize::MAX), printable(&record.value, chars_max));
+        let op = if self.is_for_people() && stream_of(record).is_some() { "event" } else { record.op.name() };
+        writeln!(self.out, "{:>12}  {op:<6}  {key:<32}  {value}", record.seq.0)
+    }
+
+    /// One match of a search: time of arrival, position, stream and the whole event.
+    pub(super) fn event(&mut self, event: &Record) -> io::Result<()> {
+        if self.format == Format::Json {
+            return self.record_json(event);
+        }
+        let (time, stream) = (Iso(event.timestamp_ms), stream_of(event).unwrap_or("-"));
+        writeln!(self.out, "{time}  {:>9}  {stream}  {}", event.seq.0, printable(&event.value, usize::MAX))
+    }
+
+    fn record_json(&mut self, record: &Record) -> io::Result<()> {
+        let Record { seq, op, timestamp_ms, key, value } = record;
         let mut object = Map::new();
         object.insert("seq".to_owned(), seq.0.into());
         object.insert("op".to_owned(), op.name().into());
@@ -249,6 +286,7 @@ impl<W: Write> Printer<W> {
         if *op == Op::Put {
             insert_bytes(&mut object, "value", value);
         }
+        object.extend(stream_of(record).map(|stream| ("stream".to_owned(), stream.into())));
         self.line(&Json::Object(object))
     }
 
@@ -260,6 +298,13 @@ impl<W: Write> Printer<W> {
     fn line(&mut self, document: &Json) -> io::Result<()> {
         writeln!(self.out, "{document}")
     }
+}
+
+/// The stream of a record that is an event: a put whose key names its own position.
+pub(super) fn stream_of(record: &Record) -> Option<&str> {
+    let prefix = own_prefix(&record.key, record.seq)
+        .filter(|prefix| record.op == Op::Put && is_stream_prefix(prefix))?;
+    str::from_utf8(prefix).ok()?.strip_suffix('/')
 }
 
 /// A field of a server's document in a cell.

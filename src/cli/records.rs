@@ -1,4 +1,4 @@
-//! The commands that write, read and follow records.
+//! The commands that write and read records.
 
 use std::{
     ffi::OsString,
@@ -6,7 +6,6 @@ use std::{
     io::{self, IsTerminal, Read, Write},
     os::unix::{ffi::OsStringExt, fs::OpenOptionsExt},
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,13 +15,14 @@ use futures_util::{StreamExt, stream};
 use super::{
     failure::Failure,
     idempotency_key,
-    moment::Moment,
+    moment::{Moment, under, warn_if_beyond_end},
     positive,
     print::{Format, Printer, printable, printable_lines},
     prove::ProofArgs,
+    terminal,
 };
 use crate::{
-    client::{BatchBody, Client, ClientError, Frames, ReadOptions, ScanQuery, Watch, WriteOptions},
+    client::{BatchBody, Client, Frames, ReadOptions, ScanQuery, WriteOptions},
     read::Consistency,
     state::batch::Condition,
     types::VALUE_BYTES_MAX,
@@ -179,19 +179,6 @@ pub(super) struct HistoryArgs {
     pub proof: ProofArgs,
 }
 
-#[derive(Debug, Args)]
-pub(super) struct WatchArgs {
-    /// From this position, or this time, on; without it, only what is written from now on.
-    #[arg(long, value_name = "SEQ|TIME")]
-    from: Option<Moment>,
-    /// Only keys that begin with this.
-    #[arg(long)]
-    prefix: Option<OsString>,
-    /// Stop after this many records.
-    #[arg(long, value_parser = positive)]
-    limit: Option<usize>,
-}
-
 pub(super) async fn put<W: Write>(
     client: &Client,
     printer: &mut Printer<W>,
@@ -294,8 +281,11 @@ pub(super) fn show_value<W: Write>(
         None => return Ok(printer.raw(value)?),
     };
     let file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
-    file.and_then(|mut file| file.write_all(value))
-        .map_err(|error| Failure::Undecided(format!("writing {}: {error}", path.display())))
+    file.and_then(|mut file| match file.is_terminal() {
+        true => file.write_all(terminal::escape(value).as_bytes()),
+        false => file.write_all(value),
+    })
+    .map_err(|error| Failure::Undecided(format!("writing {}: {error}", path.display())))
 }
 
 /// Shows the keys that have a value, in the order in which they were asked for, and fails for the others.
@@ -399,6 +389,7 @@ pub(super) async fn history<W: Write>(
     args: HistoryArgs,
 ) -> Result<(), Failure> {
     let client = args.consistency.of(client);
+    warn_if_beyond_end(&client, &under(args.key.as_encoded_bytes()), [args.before]).await;
     let before = match args.before {
         None => None,
         Some(moment) => Some(moment.first_from(&client, args.key.as_encoded_bytes()).await?),
@@ -407,53 +398,6 @@ pub(super) async fn history<W: Write>(
     let mut versions = client.history(&key, Some(args.limit), before).await?;
     versions.truncate(args.limit);
     Ok(printer.history(&key, &versions)?)
-}
-
-/// How long a watch waits before it connects again.
-const RESUME_AFTER: Duration = Duration::from_secs(1);
-
-pub(super) async fn watch<W: Write>(
-    client: &Client,
-    printer: &mut Printer<W>,
-    args: WatchArgs,
-) -> Result<(), Failure> {
-    let prefix = args.prefix.map(OsString::into_vec).unwrap_or_default();
-    let from = match args.from {
-        None => None,
-        Some(moment) => Some(moment.first_from(client, &prefix).await?),
-    };
-    let mut watch = client.watch(from, &prefix).await?;
-    printer.begin_records()?;
-    let mut left = args.limit.unwrap_or(usize::MAX);
-    while left > 0 {
-        match watch.next().await {
-            Ok(record) => {
-                printer.record(&record)?;
-                left -= 1;
-                // The reader must not wait for a buffer to fill.
-                if !watch.has_more() {
-                    printer.flush()?;
-                }
-            }
-            Err(error) if error.is_retryable() => {
-                let _ = writeln!(io::stderr().lock(), "scribe: {error}; going on when it is back");
-                resume(&mut watch).await?;
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(())
-}
-
-/// Connects until it works, or never will.
-async fn resume(watch: &mut Watch) -> Result<(), ClientError> {
-    loop {
-        tokio::time::sleep(RESUME_AFTER).await;
-        match watch.resume().await {
-            Err(error) if error.is_retryable() => {}
-            ended => return ended,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -144,7 +144,7 @@ fn last_segment(text: &str) -> &str {
 }
 
 fn excerpt(body: &[u8]) -> String {
-    const CHARS_MAX: usize = 200;
+    const CHARS_MAX: usize = 400;
     let text = String::from_utf8_lossy(&body[..body.len().min(4 * CHARS_MAX)]);
     let mut short: String = text.trim().chars().filter(|c| !c.is_control()).take(CHARS_MAX).collect();
     if short.len() < text.trim().len() {

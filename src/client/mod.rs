@@ -17,6 +17,7 @@
 //! ```
 
 mod answers;
+mod count;
 mod credentials;
 pub mod error;
 pub(crate) mod etcd;
@@ -27,6 +28,8 @@ mod key_proofs;
 mod matching;
 mod path;
 mod records;
+mod search;
+mod slow;
 mod stream;
 mod watch;
 
@@ -43,10 +46,12 @@ use serde_json::Value as Json;
 
 pub use self::{
     answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},
+    count::Series,
     credentials::{API_KEY_VARIABLE, find_api_key},
     error::ClientError,
     path::{KeyPath, is_reserved, kv_path},
-    stream::EventPage,
+    search::{Search, SearchQuery},
+    stream::{EventPage, StreamInfo},
     watch::Watch,
 };
 use self::{

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     events::StreamName,
+    types::{Seq, TimestampMs},
     verify::evidence::{Bound, LINE_BYTES_MAX},
     wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS, time::LedgerTime},
 };
@@ -23,12 +24,18 @@ const WINDOW_MAX: u64 = 1 << 22;
 /// Timeouts shrink the window down to this.
 const WINDOW_MIN: u64 = 1 << 12;
 
+/// In the year 2200, so after every record.
+const NEVER_MS: TimestampMs = 7_258_118_400_000;
+
 /// Which records of a range are wanted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RecordFilter {
     pub stream: Option<StreamName>,
     pub prefix: Vec<u8>,
+    /// Also matches with JSON escapes decoded.
     pub contains: Vec<u8>,
+    /// The events of all streams that the caller may read, instead of `stream` and `prefix`.
+    pub is_search: bool,
 }
 
 /// A transfer of records, begun by [`Client::record_lines`].
@@ -60,6 +67,17 @@ impl Client {
         let position = |name| response.headers().get(name)?.to_str().ok()?.parse::<u64>().ok();
         let range = position(SCRIBE_START).zip(position(SCRIBE_END)).map(|(start, end)| start..end);
         range.ok_or_else(|| ClientError::local(BAD_ANSWER, "the response lacks Scribe-Start or Scribe-End"))
+    }
+
+    /// One past the last record. `filter` only has to be within the caller's grants.
+    pub(crate) async fn ledger_end(&self, filter: &RecordFilter) -> Result<Seq, ClientError> {
+        // An empty range, so that the server reads no records.
+        match self.record_range(filter, Some(Bound::TimeMs(NEVER_MS)), None).await {
+            Err(error) if filter.is_search && error.lacks_record_ranges() => {
+                Err(ClientError::too_old_to_search(self))
+            }
+            range => Ok(Seq(range?.end)),
+        }
     }
 
     /// The time that a record would get now; `None` from an older server. `filter` only has to be within the caller's grants.
@@ -102,6 +120,10 @@ impl Client {
                 Some(time) => path.add(by_time, time.to_string().as_bytes()),
                 None => {}
             }
+        }
+        if filter.is_search {
+            path.add("query", br#"{stream=~".+"}"#);
+            return path;
         }
         if let Some(stream) = &filter.stream {
             path.add("stream", stream.as_str().as_bytes());

@@ -1,4 +1,4 @@
-//! Appending events to a stream and reading them back page by page. Both calls use HTTP, also in a gRPC client.
+//! Appending events to a stream, reading them back page by page, and listing streams. All calls use HTTP, also in a gRPC client.
 
 use bytes::Bytes;
 use hyper::{
@@ -15,8 +15,8 @@ use super::{
 };
 use crate::{
     events::StreamName,
-    types::{Record, Seq},
-    wire,
+    types::{Record, Seq, TimestampMs},
+    wire::{self, time::parse_time},
 };
 
 /// One page of a stream.
@@ -29,6 +29,49 @@ pub struct EventPage {
     pub next: Seq,
     /// One past the ledger's last record when the page was read.
     pub end: Seq,
+}
+
+/// A stream, with its first and its last event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StreamInfo {
+    /// Its name.
+    pub stream: StreamName,
+    /// The position of its first event.
+    pub first_seq: Seq,
+    /// The position of its last event.
+    pub last_seq: Seq,
+    /// When its first event arrived.
+    pub first_timestamp_ms: TimestampMs,
+    /// When its last event arrived.
+    pub last_timestamp_ms: TimestampMs,
+}
+
+#[derive(Deserialize)]
+struct RawStreams {
+    streams: Vec<RawStream>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct RawStream {
+    stream: String,
+    first_seq: u64,
+    last_seq: u64,
+    first_time: String,
+    last_time: String,
+}
+
+impl RawStream {
+    fn info(&self) -> Option<StreamInfo> {
+        Some(StreamInfo {
+            stream: self.stream.parse().ok()?,
+            first_seq: Seq(self.first_seq),
+            last_seq: Seq(self.last_seq),
+            first_timestamp_ms: parse_time(&self.first_time)?,
+            last_timestamp_ms: parse_time(&self.last_time)?,
+        })
+    }
 }
 
 #[derive(Deserialize)]
@@ -65,7 +108,31 @@ impl Client {
         answers::read_batch(&answer.body, answer.replayed())
     }
 
-    /// Reads up to `limit` (1 to 10,000) events of a stream, starting at position `from`.
+    /// All streams that the caller may read.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn streams(&self) -> Result<Vec<StreamInfo>, ClientError> {
+        let (mut streams, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let mut path = self.read_of("/api/v1/events");
+            if let Some(after) = &after {
+                path.add("after", after.as_bytes());
+            }
+            let page: RawStreams =
+                answers::parse("a list of streams", &self.get_slow(&path.text).await?.body)?;
+            let infos: Option<Vec<_>> = page.streams.iter().map(RawStream::info).collect();
+            let infos = infos.filter(|_| page.next.is_none() || page.next != after);
+            streams.extend(infos.ok_or_else(|| ClientError::local(BAD_ANSWER, "invalid list of streams"))?);
+            after = page.next;
+            if after.is_none() {
+                return Ok(streams);
+            }
+        }
+    }
+
+    /// Reads up to `limit` (1 to 10,000) events of a stream, starting at position `from`. To find events by their
+    /// content, use [`Client::search`].
     ///
     /// # Errors
     /// As [`ClientError`] says.

@@ -367,7 +367,7 @@ pub(super) fn nearest_variable(variable: &str) -> Option<String> {
 const LIKENESS_MIN: f64 = 0.5;
 
 /// The candidate most like a text, if one is like it at all.
-pub(super) fn nearest<'a>(text: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(text: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .map(|candidate| (candidate, strsim::normalized_damerau_levenshtein(text, candidate)))
         .filter(|(_, likeness)| *likeness >= LIKENESS_MIN)

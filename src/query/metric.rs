@@ -19,6 +19,15 @@ impl MetricQuery {
             Source::Constant(_) => None,
         }
     }
+
+    /// The range in brackets; 0 for `vector(1)+vector(1)`.
+    #[must_use]
+    pub const fn range_ns(&self) -> u64 {
+        match &self.source {
+            Source::Events { range_ns, .. } => range_ns.unsigned_abs(),
+            Source::Constant(_) => 0,
+        }
+    }
 }
 
 #[derive(Clone, Debug)]

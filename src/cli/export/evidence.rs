@@ -47,13 +47,14 @@ use crate::{
 
 const TILES_IN_FLIGHT: usize = 8;
 
+/// Returns the number of records.
 pub(super) fn run<W: Write>(
     dir: &Path,
     args: &ExportArgs,
     client: &Client,
     clock_warning: Option<&str>,
     printer: &mut Printer<W>,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     let name = dir.display();
     // A backup, for one, has a checkpoint file of its own.
     if let Some(file) = FILES.iter().find(|file| dir.join(file).exists())
@@ -80,13 +81,14 @@ pub(super) fn run<W: Write>(
         );
     }
     let (records, keys) = (proven.records, proven.signers);
-    Ok(match printer.format() {
+    match printer.format() {
         Format::Json => printer.document(&json!({ "records": records, "evidence": name.to_string(), "signers": keys, "clock_warning": clock_warning })),
         Format::Table => printer.text(&format!(
             "{records} records and their evidence are in {name}; check them with\n  scribe verify {name} --key {}\n",
             keys.join(" --key ")
         )),
-    }?)
+    }?;
+    Ok(records)
 }
 
 async fn write_bundle(
@@ -105,8 +107,8 @@ async fn write_bundle(
     let manifest = Manifest {
         version: VERSION,
         stream: args.stream.as_ref().map(ToString::to_string),
-        since: args.since.map(Bound::from),
-        until: args.until.map(Bound::from),
+        since: args.since().map(Bound::from),
+        until: args.until().map(Bound::from),
         keys: keys.iter().map(ToString::to_string).collect(),
         first_proof: inclusion_proof(client, leaves.start, size).await?,
         last_proof: inclusion_proof(client, leaves.end.saturating_sub(1), size).await?,

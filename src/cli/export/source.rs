@@ -3,8 +3,9 @@
 use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thread};
 
 use bytes::Bytes;
+use serde::de::DeserializeOwned;
 
-use super::{ExportArgs, format::Layout, parse::parse_records};
+use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_records};
 use crate::{
     cli::{Failure, patience::until_answered, runtime},
     client::{Client, ScanQuery},
@@ -28,7 +29,7 @@ pub(super) enum Batch {
 }
 
 /// Takes each batch with the cursor behind it.
-type Sender = mpsc::SyncSender<(Batch, Option<String>)>;
+pub(super) type Sender = mpsc::SyncSender<(Batch, Option<String>)>;
 
 /// Hands `write` every batch from `cursor` on, each with the cursor behind it.
 pub(super) fn each_batch(
@@ -42,6 +43,7 @@ pub(super) fn each_batch(
         let (sender, batches) =
             mpsc::sync_channel(if args.is_records() { BATCHES_AHEAD } else { PAGES_AHEAD });
         let fetching = scope.spawn(move || match args.is_records() {
+            true if args.is_search() => runtime()?.block_on(fetch_matches(args, client, cursor, &sender)),
             true => runtime()?.block_on(fetch_records(args, client, layout, cursor, &sender)),
             false => runtime()?.block_on(fetch_keys(args, client, cursor, &sender)),
         });
@@ -67,8 +69,8 @@ async fn fetch_keys(
         cursor,
         keys_only: false,
     };
-    let mut at = match args.at {
-        Some(moment) if query.cursor.is_none() => Some(moment.last_by(client, &query.prefix).await?),
+    let mut at = match &args.at {
+        Some(typed) if query.cursor.is_none() => Some(typed.moment.last_by(client, &query.prefix).await?),
         _ => None,
     };
     loop {
@@ -99,9 +101,7 @@ async fn fetch_records(
     sender: &Sender,
 ) -> Result<(), Failure> {
     let range = match cursor {
-        Some(cursor) => serde_json::from_str(&cursor).map_err(|_| {
-            Failure::Usage(format!("{}.part.json is damaged: remove it", args.file.display()))
-        })?,
+        Some(cursor) => read_cursor(args, &cursor)?,
         None => positions(args, client).await?,
     };
     let filter = args.filter();
@@ -118,9 +118,15 @@ async fn fetch_records(
     Ok(())
 }
 
+pub(super) fn read_cursor<T: DeserializeOwned>(args: &ExportArgs, cursor: &str) -> Result<T, Failure> {
+    serde_json::from_str(cursor)
+        .map_err(|_| Failure::Usage(format!("{}.part.json is damaged: remove it", args.file.display())))
+}
+
 /// The positions that `--since` and `--until` stand for now.
 pub(super) async fn positions(args: &ExportArgs, client: &Client) -> Result<Range<u64>, Failure> {
-    let (filter, since, until) = (args.filter(), args.since.map(Bound::from), args.until.map(Bound::from));
+    let (filter, since, until) =
+        (args.filter(), args.since().map(Bound::from), args.until().map(Bound::from));
     match until_answered(async || client.record_range(&filter, since, until).await).await {
         Err(error) if error.lacks_record_ranges() => {
             Err(Failure::Usage(format!("{} is too old to export records: upgrade it", client.authority())))

@@ -1,0 +1,52 @@
+//! Fetches the events of `--query` and `--time-field`, page by page.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::{
+    ExportArgs,
+    source::{Batch, Sender, read_cursor},
+};
+use crate::{
+    cli::{Failure, patience::until_answered, selection::warn_without_time},
+    client::Client,
+    types::{Seq, TimestampMs},
+};
+
+/// Where a later run resumes. It has the times, because relative ones would have moved by then.
+#[derive(Serialize, Deserialize)]
+struct Cursor {
+    remaining: Range<u64>,
+    since_ms: Option<TimestampMs>,
+    until_ms: Option<TimestampMs>,
+    without_time: u64,
+}
+
+pub(super) async fn fetch_matches(
+    args: &ExportArgs,
+    client: &Client,
+    cursor: Option<String>,
+    sender: &Sender,
+) -> Result<(), Failure> {
+    let (mut query, mut without_time_before) = (args.selection()?.search(&args.question()?.logql), 0);
+    if let Some(cursor) = cursor {
+        let Cursor { remaining, since_ms, until_ms, without_time } = read_cursor(args, &cursor)?;
+        (query.from, query.to) = (Some(Seq(remaining.start)), Some(Seq(remaining.end)));
+        (query.since_ms, query.until_ms, without_time_before) = (since_ms, until_ms, without_time);
+    }
+    let (since_ms, until_ms) = (query.since_ms, query.until_ms);
+    let mut search = client.search(query);
+    while let Some(events) = until_answered(async || search.next(usize::MAX).await).await? {
+        let without_time = without_time_before + search.without_time();
+        let cursor = search.remaining().and_then(|Range { start, end }| {
+            serde_json::to_string(&Cursor { remaining: start.0..end.0, since_ms, until_ms, without_time })
+                .ok()
+        });
+        if sender.send((Batch::Records(events), cursor)).is_err() {
+            return Ok(());
+        }
+    }
+    warn_without_time(without_time_before + search.without_time(), args.time_field.as_deref());
+    Ok(())
+}

@@ -1,0 +1,146 @@
+//! Prints the matches of a log query, and with `--follow` searches each new range of positions in turn.
+
+use std::{io::Write, time::Duration};
+
+use tokio::time::sleep;
+
+use super::{SearchArgs, any_readable};
+use crate::{
+    cli::{
+        Failure, bar,
+        patience::until_answered,
+        print::Printer,
+        selection::{Selection, warn_without_time},
+        streams,
+    },
+    client::{Client, ClientError, Search, SearchQuery},
+    events::StreamName,
+    query::Selector,
+    types::{Record, Seq},
+};
+
+/// Pages begin this small, so that the first matches show soon and `| head` costs little.
+const FIRST_PAGE_EVENTS: usize = 100;
+
+/// The least time between two searches of a busy stream.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The time between two searches where no watch tells of new events, and between two attempts to reconnect.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+
+struct Run<'a, W: Write> {
+    client: &'a Client,
+    printer: &'a mut Printer<W>,
+    args: &'a SearchArgs,
+    /// How many more events may be printed.
+    left: usize,
+    /// Whether a server has answered. Until then a failure ends the command at once.
+    has_begun: bool,
+}
+
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    printer: &mut Printer<W>,
+    args: &SearchArgs,
+    logql: &str,
+    selection: &Selection,
+) -> Result<(), Failure> {
+    let mut query = selection.search(logql);
+    query.newest_first = args.newest_first;
+    let limit = args.limit.unwrap_or(usize::MAX);
+    let mut run = Run { client, printer, args, left: limit, has_begun: false };
+    selection.warn(client, &any_readable()).await?;
+    if args.follow {
+        return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
+    }
+    let search = run.print_all(query).await?;
+    if run.left == limit {
+        return Err(Failure::Failed(streams::explain_empty(client, selection).await));
+    }
+    if let Some(rest) = search.remaining().filter(|rest| !rest.is_empty()) {
+        bar::say(&match args.newest_first {
+            true => format!(
+                "stopped at --limit {limit}; there may be older matches, before position {}",
+                rest.end
+            ),
+            false => format!(
+                "stopped at --limit {limit}; there may be newer matches, from position {} on (see --newest-first)",
+                rest.start
+            ),
+        });
+    }
+    Ok(())
+}
+
+impl<W: Write> Run<'_, W> {
+    /// Prints matches up to the end of the range or the limit.
+    async fn print_all(&mut self, query: SearchQuery) -> Result<Search, Failure> {
+        let (mut search, mut page_events) = (self.client.search(query), FIRST_PAGE_EVENTS);
+        while self.left > 0
+            && let Some(events) = self.page(&mut search, page_events.min(self.left)).await?
+        {
+            for event in &events {
+                match self.args.values {
+                    true => self.printer.data(&event.value).and_then(|()| self.printer.raw(b"\n"))?,
+                    false => self.printer.event(event)?,
+                }
+            }
+            self.printer.flush()?;
+            self.left -= events.len();
+            page_events = page_events.saturating_mul(10);
+        }
+        warn_without_time(search.without_time(), self.args.time_field.as_deref());
+        Ok(search)
+    }
+
+    async fn page(&mut self, search: &mut Search, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {
+        let mut has_warned = false;
+        loop {
+            match search.next(limit).await {
+                Err(error) if error.is_retryable() && (self.has_begun || error.status() == Some(429)) => {
+                    if self.args.follow && !std::mem::replace(&mut has_warned, true) {
+                        bar::say(&format!("{error}; going on when it is back"));
+                    }
+                    sleep(error.retry_after().unwrap_or(POLL_EVERY)).await;
+                    if !self.args.follow {
+                        return until_answered(async || search.next(limit).await).await;
+                    }
+                }
+                page => {
+                    self.has_begun = true;
+                    return page;
+                }
+            }
+        }
+    }
+
+    async fn follow(&mut self, mut query: SearchQuery, stream: Option<&str>) -> Result<(), Failure> {
+        if self.args.since.is_none() {
+            let end = self.client.ledger_end(&any_readable()).await?;
+            bar::say(&format!("following from position {end} on; --since shows earlier events, too"));
+            (query.from, self.has_begun) = (Some(end), true);
+        }
+        if let Some(name) = stream {
+            streams::warn_if_missing(self.client, name).await;
+        }
+        let mut watched = stream.and_then(|name| name.parse().ok());
+        loop {
+            let search = self.print_all(query.clone()).await?;
+            let Some(rest) = search.remaining().filter(|_| self.left > 0) else { return Ok(()) };
+            query.from = Some(rest.end);
+            self.wait_for_more(&mut watched, rest.end).await;
+        }
+    }
+
+    /// Returns when there may be events from `from` on. A watch only ends the wait, so nothing is lost with it.
+    async fn wait_for_more(&self, watched: &mut Option<StreamName>, from: Seq) {
+        let Some(stream) = watched else { return sleep(POLL_EVERY).await };
+        sleep(PAUSE).await;
+        let woken = async { self.client.watch(Some(from), stream.prefix()).await?.next().await };
+        if let Err(error) = woken.await {
+            // A refused watch would be refused, and audited, every time.
+            watched.take_if(|_| !error.is_retryable());
+            sleep(POLL_EVERY).await;
+        }
+    }
+}

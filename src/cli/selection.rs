@@ -1,0 +1,167 @@
+//! Which events `search` and `export` were asked for: the query that a user's text stands for, and the range.
+
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::{
+    Failure, bar, ledger_time,
+    moment::{Moment, warn_if_beyond_end},
+};
+use crate::{
+    client::{Client, RecordFilter, SearchQuery},
+    events::StreamName,
+    query::{Query, Selector, quote},
+};
+
+/// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.
+static LOGQL: LazyLock<Option<Regex>> = LazyLock::new(|| {
+    Regex::new(r"(?s)^\s*(?:[a-z_(][^{]*\(\s*|\(\s*)?\{\s*(?:stream\b|[A-Za-z_][A-Za-z0-9_.]*\s*(?:=|!=|!~)|\}\s*[|!\[])").ok()
+});
+
+/// A query in LogQL, as it is sent and as it is parsed.
+#[derive(Debug)]
+pub(super) struct Question {
+    pub logql: String,
+    pub query: Query,
+}
+
+impl Question {
+    /// Reads what a user has typed: LogQL, the stages of a log query without their selector, or else plain text.
+    /// `text_option` is the option that makes anything plain text.
+    pub(super) fn read(typed: &str, stream: Option<&StreamName>, text_option: &str) -> Result<Self, Failure> {
+        let advice = format!("to search for this as plain text, use {text_option}");
+        if LOGQL.as_ref().is_some_and(|logql| logql.is_match(typed)) {
+            return match stream {
+                Some(_) => Err(Failure::Usage(format!(
+                    "the query selects its streams itself: leave out --stream; {advice}"
+                ))),
+                None => Self::parse(typed.to_owned()).map_err(|failure| failure.and(&advice)),
+            };
+        }
+        if typed.trim_start().starts_with('|') {
+            let logql = format!("{} {typed}", selector(stream));
+            return Self::parse(logql.clone())
+                .map_err(|failure| failure.and(&format!("the query is {logql}; {advice}")));
+        }
+        Self::of_text(typed, stream)
+    }
+
+    /// The events that contain `text`.
+    pub(super) fn of_text(text: &str, stream: Option<&StreamName>) -> Result<Self, Failure> {
+        Self::parse(match text {
+            "" => selector(stream),
+            text => format!("{} |= {}", selector(stream), quote(text)),
+        })
+    }
+
+    fn parse(logql: String) -> Result<Self, Failure> {
+        let query = Query::parse(&logql).map_err(|error| Failure::Usage(error.message().to_owned()))?;
+        Ok(Self { logql, query })
+    }
+
+    pub(super) fn selector(&self) -> Option<Selector> {
+        match &self.query {
+            Query::Log(log) => Some(log.selector().clone()),
+            Query::Metric(metric) => metric.log().map(|log| log.selector().clone()),
+        }
+    }
+}
+
+fn selector(stream: Option<&StreamName>) -> String {
+    stream.map_or_else(|| r#"{stream=~".+"}"#.to_owned(), |stream| format!(r#"{{stream="{stream}"}}"#))
+}
+
+/// The streams and the range of a command.
+#[derive(Debug)]
+pub(super) struct Selection {
+    /// None where records that are not events count, too.
+    pub selector: Option<Selector>,
+    pub since: Option<Moment>,
+    pub until: Option<Moment>,
+    pub time_field: Option<String>,
+}
+
+impl Selection {
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let is_reversed = match (self.since, self.until) {
+            (Some(Moment::Time(since)), Some(Moment::Time(until))) => since > until,
+            (Some(Moment::Seq(since)), Some(Moment::Seq(until))) => since > until,
+            _ => false,
+        };
+        if is_reversed {
+            return Err(Failure::Usage("--since is after --until".to_owned()));
+        }
+        if self.time_field.is_some() && !self.has_time() {
+            let why = "--time-field needs a time in --since or --until; it does not change the order";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn has_time(&self) -> bool {
+        [self.since, self.until].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
+    }
+
+    pub(super) fn is_by_arrival(&self) -> bool {
+        self.has_time() && self.time_field.is_none()
+    }
+
+    /// Warns of a wrong clock, which it returns, and of a position beyond the end. `filter` has to be within the
+    /// caller's grants.
+    pub(super) async fn warn(
+        &self,
+        client: &Client,
+        filter: &RecordFilter,
+    ) -> Result<Option<String>, Failure> {
+        warn_if_beyond_end(client, filter, [self.since, self.until]).await;
+        if self.is_by_arrival() { ledger_time::warn_if_off(client, filter).await } else { Ok(None) }
+    }
+
+    pub(super) fn search(&self, logql: &str) -> SearchQuery {
+        let mut query = SearchQuery::new(logql);
+        (query.from, query.since_ms) = self.since.map_or((None, None), Moment::split);
+        (query.to, query.until_ms) = self.until.map_or((None, None), Moment::split);
+        query.time_field.clone_from(&self.time_field);
+        query
+    }
+}
+
+/// Warns of the matches that `--time-field` has left out.
+pub(super) fn warn_without_time(events: u64, time_field: Option<&str>) {
+    if let (1.., Some(field)) = (events, time_field) {
+        bar::say(&format!(
+            "warning: matching events that were left out for lack of a time in {field}: {events}"
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(typed: &str) -> Result<String, String> {
+        let question = Question::read(typed, None, "--text");
+        question.map(|question| question.logql).map_err(|failure| failure.message().unwrap())
+    }
+
+    #[test]
+    fn text_that_resembles_logql_is_text() {
+        for text in
+            [r#"{"user""#, r#"{"a":"b=c"}"#, "{}", "{", "404", "1+1", "rate(5)", "sum", "a | b", "f({})"]
+        {
+            assert_eq!(read(text), Ok(format!(r#"{{stream=~".+"}} |= {}"#, quote(text))));
+        }
+    }
+
+    #[test]
+    fn logql_is_never_searched_for_as_text() {
+        for logql in [r#" {stream="a"} |= "b""#, r#"topk(3, sum by (a) (rate({stream!="a"} [1m])))"#] {
+            assert_eq!(read(logql).as_deref(), Ok(logql));
+        }
+        assert_eq!(read("| json").as_deref(), Ok(r#"{stream=~".+"} | json"#));
+        for broken in ["{stream=a}", r#"{stream:"a"}"#, r#"{job="a""#, r#"rate({stream="a"})"#, "| jsno"] {
+            assert!(read(broken).unwrap_err().ends_with("use --text"), "{broken}");
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! `scribe streams`, and what the list of streams says about an empty result.
+
+use std::{io::Write, time::Duration};
+
+use serde_json::json;
+
+use super::{
+    Failure, bar,
+    moment::{Iso, Moment},
+    print::{Format, Paint, Printer},
+    selection::Selection,
+};
+use crate::{
+    client::{Client, StreamInfo},
+    config::layers::nearest,
+};
+
+/// An explanation is not worth a longer wait.
+const EXPLAIN_WITHIN: Duration = Duration::from_secs(5);
+
+const ARRIVAL: &str =
+    "--since and --until select by time of arrival; for a time within the events, use --time-field";
+
+pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> Result<(), Failure> {
+    let streams = client.streams().await?;
+    if printer.format() == Format::Json {
+        let rows = streams.iter().map(|info| {
+            json!({
+                "stream": info.stream.as_str(),
+                "first_seq": info.first_seq.0,
+                "last_seq": info.last_seq.0,
+                "first_time": Iso(info.first_timestamp_ms).to_string(),
+                "last_time": Iso(info.last_timestamp_ms).to_string(),
+            })
+        });
+        return Ok(printer.document(&json!({ "streams": rows.collect::<Vec<_>>() }))?);
+    }
+    if streams.is_empty() {
+        bar::say("there is no stream that you may read");
+        return Ok(());
+    }
+    let width = streams.iter().map(|info| info.stream.as_str().len()).fold("STREAM".len(), usize::max);
+    let heading = format!(
+        "{:<width$}  {:>12}  {:>12}  {:<24}  LAST_ARRIVAL",
+        "STREAM", "FIRST_SEQ", "LAST_SEQ", "FIRST_ARRIVAL"
+    );
+    printer.text(&(printer.looks().paint(Paint::Heading, &heading) + "\n"))?;
+    for info in &streams {
+        let (first, last) = (Iso(info.first_timestamp_ms), Iso(info.last_timestamp_ms));
+        let (name, first_seq, last_seq) = (&info.stream, info.first_seq.0, info.last_seq.0);
+        printer.text(&format!("{name:<width$}  {first_seq:>12}  {last_seq:>12}  {first}  {last}\n"))?;
+    }
+    Ok(())
+}
+
+/// The readable streams, if the server lists them soon.
+pub(super) async fn known(client: &Client) -> Option<Vec<StreamInfo>> {
+    tokio::time::timeout(EXPLAIN_WITHIN, client.streams()).await.ok()?.ok()
+}
+
+/// The stream whose name is most like `name`, if any is like it.
+pub(super) fn nearest_name<'a>(name: &str, streams: &'a [StreamInfo]) -> Option<&'a str> {
+    let names = || streams.iter().map(|info| info.stream.as_str());
+    let same = names().find(|other| *other == name);
+    same.or_else(|| names().find(|other| other.eq_ignore_ascii_case(name))).or_else(|| nearest(name, names()))
+}
+
+/// Says so if `name` is not among `streams`.
+pub(super) fn missing(name: &str, streams: &[StreamInfo]) -> Option<String> {
+    let advice = match nearest_name(name, streams) {
+        Some(nearest) if nearest == name => return None,
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None => "scribe streams lists them".to_owned(),
+    };
+    Some(format!("there is no stream {name} that you may read; {advice}"))
+}
+
+/// Warns that a stream which is followed has no events yet, in case its name is mistyped.
+pub(super) async fn warn_if_missing(client: &Client, name: &str) {
+    if let Some(missing) = known(client).await.and_then(|streams| missing(name, &streams)) {
+        bar::say(&format!("warning: so far {missing}"));
+    }
+}
+
+/// "no events match", with the cause where it is known.
+pub(super) async fn explain_empty(client: &Client, selection: &Selection) -> String {
+    let cause = cause_of_empty(client, selection).await;
+    let what = if selection.selector.is_some() { "events" } else { "records" };
+    let mut text = format!("no {what} match");
+    text.extend(cause.map(|cause| format!(": {cause}")));
+    if selection.is_by_arrival() {
+        text += if text.ends_with('?') { " " } else { ". " };
+        text += ARRIVAL;
+    }
+    text
+}
+
+/// Why nothing can match, if the list of streams tells.
+pub(super) async fn cause_of_empty(client: &Client, selection: &Selection) -> Option<String> {
+    selection.selector.as_ref()?;
+    cause(selection, &known(client).await?)
+}
+
+fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
+    let selector = selection.selector.as_ref()?;
+    if let Some(missing) = selector.only_stream().and_then(|name| missing(name, streams)) {
+        return Some(missing);
+    }
+    let selected = || streams.iter().filter(|info| selector.matches(info.stream.as_str()));
+    let (Some(first), Some(last)) =
+        (selected().min_by_key(|info| info.first_seq), selected().max_by_key(|info| info.last_seq))
+    else {
+        let why = "no stream that you may read is selected; scribe streams lists them. The only label of a selector is \
+                   stream: filter by other fields with | json";
+        return Some(why.to_owned());
+    };
+    let is_reached = |moment, seq, time| match moment {
+        Moment::Seq(bound) => Some(seq >= bound),
+        Moment::Time(bound) => selection.time_field.is_none().then_some(time >= bound),
+    };
+    let whose =
+        selector.only_stream().map_or("the selected streams".to_owned(), |name| format!("stream {name}"));
+    let (seq, time) = (first.first_seq, first.first_timestamp_ms);
+    if selection.until.and_then(|until| is_reached(until, seq, time)) == Some(true) {
+        return Some(format!(
+            "the range ends before the first event of {whose}, which arrived at {} (position {seq})",
+            Iso(time)
+        ));
+    }
+    let (seq, time) = (last.last_seq, last.last_timestamp_ms);
+    (selection.since.and_then(|since| is_reached(since, seq, time)) == Some(false)).then(|| {
+        format!(
+            "the range begins after the last event of {whose}, which arrived at {} (position {seq})",
+            Iso(time)
+        )
+    })
+}

@@ -1,0 +1,116 @@
+//! `scribe watch`: prints records as they are written, and resumes after a reconnect.
+
+use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, time::Duration};
+
+use clap::Args;
+
+use super::{
+    Failure, bar,
+    moment::Moment,
+    positive,
+    print::{Printer, stream_of},
+    streams,
+};
+use crate::{
+    client::{Client, ClientError, Watch},
+    events::StreamName,
+    types::{Op, Record},
+};
+
+/// How long a watch waits before it connects again.
+const RESUME_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+pub(super) struct WatchArgs {
+    /// From this position, or this time, on; without it, only what is written from now on.
+    #[arg(long, value_name = "SEQ|TIME")]
+    from: Option<Moment>,
+    /// Only keys that begin with this.
+    #[arg(long)]
+    prefix: Option<OsString>,
+    /// Only the events of this stream, without other writes to its keys.
+    #[arg(long, value_name = "NAME", conflicts_with = "prefix")]
+    stream: Option<StreamName>,
+    /// Stop after this many records.
+    #[arg(long, value_parser = positive)]
+    limit: Option<usize>,
+}
+
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    printer: &mut Printer<W>,
+    args: WatchArgs,
+) -> Result<(), Failure> {
+    let prefix = match &args.stream {
+        Some(stream) => stream.prefix().to_vec(),
+        None => args.prefix.map(OsString::into_vec).unwrap_or_default(),
+    };
+    let from = match args.from {
+        None => None,
+        Some(moment) => Some(moment.first_from(client, &prefix).await?),
+    };
+    let mut watch = client.watch(from, &prefix).await?;
+    printer.begin_records()?;
+    match &args.stream {
+        Some(stream) => streams::warn_if_missing(client, stream.as_str()).await,
+        None => warn_if_near_a_stream(client, &prefix).await,
+    }
+    let (mut left, mut has_warned) = (args.limit.unwrap_or(usize::MAX), false);
+    while left > 0 {
+        match watch.next().await {
+            Ok(record) => {
+                if args.stream.is_none() || stream_of(&record).is_some() {
+                    has_warned = has_warned || warn_if_like_an_event(&record);
+                    printer.record(&record, args.stream.is_some())?;
+                    left -= 1;
+                }
+                // The reader must not wait for a buffer to fill.
+                if !watch.has_more() {
+                    printer.flush()?;
+                }
+            }
+            Err(error) if error.is_retryable() => {
+                printer.flush()?;
+                bar::say(&format!("{error}; going on when it is back"));
+                resume(&mut watch).await?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+/// A prefix need not be a stream's, so only a name that resembles one is worth a warning.
+async fn warn_if_near_a_stream(client: &Client, prefix: &[u8]) {
+    let Some(stream) = StreamName::of_prefix(prefix) else { return };
+    let streams = streams::known(client).await.unwrap_or_default();
+    if let Some(nearest) =
+        streams::nearest_name(stream.as_str(), &streams).filter(|name| *name != stream.as_str())
+    {
+        bar::say(&format!("warning: so far there is no stream {stream}; did you mean --stream {nearest}?"));
+    }
+}
+
+/// Warns of a plain put to a key of the form that events have; whether it did.
+fn warn_if_like_an_event(record: &Record) -> bool {
+    let named =
+        StreamName::of_key(&record.key).filter(|_| record.op == Op::Put && stream_of(record).is_none());
+    if let Some(stream) = &named {
+        bar::say(&format!(
+            "warning: record {} is a plain put, not an event, and others may follow; --stream {stream} shows only events",
+            record.seq
+        ));
+    }
+    named.is_some()
+}
+
+/// Connects until it works, or never will.
+async fn resume(watch: &mut Watch) -> Result<(), ClientError> {
+    loop {
+        tokio::time::sleep(RESUME_AFTER).await;
+        match watch.resume().await {
+            Err(error) if error.is_retryable() => {}
+            ended => return ended,
+        }
+    }
+}

@@ -1,0 +1,190 @@
+//! Searches events with a LogQL log query, page by page from `/api/v1/records`. Uses HTTP, also in a gRPC client.
+
+use std::ops::Range;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{
+    Answer, Client, ClientError, answers,
+    error::{BAD_ANSWER, BAD_CALL, BROKEN},
+};
+use crate::{
+    types::{Record, Seq, TimestampMs},
+    wire::{SCRIBE_END, time::Iso},
+};
+
+/// The server's own maximum.
+const PAGE_EVENTS_MAX: usize = 10_000;
+
+/// What a search looks for. `from` and `since_ms` are inclusive, `to` and `until_ms` exclusive.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct SearchQuery {
+    /// A LogQL log query, such as `{stream="audit"} | json | user="ann"`.
+    pub query: String,
+    /// The first position.
+    pub from: Option<Seq>,
+    /// The position behind the last.
+    pub to: Option<Seq>,
+    /// The start of the range, by time of arrival or by `time_field`.
+    pub since_ms: Option<TimestampMs>,
+    /// The end of the range, by time of arrival or by `time_field`.
+    pub until_ms: Option<TimestampMs>,
+    /// The path of the JSON field that holds an event's own time.
+    pub time_field: Option<String>,
+    /// Whether the last event to arrive comes first.
+    pub newest_first: bool,
+}
+
+impl SearchQuery {
+    /// All matches of `query`, oldest first.
+    #[must_use]
+    pub fn new(query: impl Into<String>) -> Self {
+        Self {
+            query: query.into(),
+            from: None,
+            to: None,
+            since_ms: None,
+            until_ms: None,
+            time_field: None,
+            newest_first: false,
+        }
+    }
+}
+
+/// A search, begun by [`Client::search`]. Its first page fixes where it ends.
+///
+/// ```no_run
+/// # async fn example(client: scribe_ledger::client::Client) -> Result<(), scribe_ledger::client::ClientError> {
+/// use scribe_ledger::client::SearchQuery;
+///
+/// let mut search = client.search(SearchQuery::new(r#"{stream="audit"} |= "/etc/shadow""#));
+/// while let Some(events) = search.next(1_000).await? {
+///     events.iter().for_each(|event| println!("{}", event.seq));
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Debug)]
+pub struct Search {
+    client: Client,
+    query: SearchQuery,
+    remaining: Option<Range<Seq>>,
+    without_time: u64,
+}
+
+#[derive(Deserialize)]
+struct RawPage<'a> {
+    #[serde(borrow)]
+    records: Vec<&'a RawValue>,
+    next: u64,
+    end: u64,
+    #[serde(default)]
+    without_time: u64,
+}
+
+impl Client {
+    /// Begins a search; [`Search::next`] sends the requests.
+    #[must_use]
+    pub fn search(&self, query: SearchQuery) -> Search {
+        Search { client: self.clone(), query, remaining: None, without_time: 0 }
+    }
+}
+
+impl Search {
+    /// Up to `limit` (1 to 10,000) more matches, or `None` at the end. A page before the end may be empty.
+    ///
+    /// A page may take longer than the client's timeout, as long as its server is alive. If the server fails, the next
+    /// one is asked. After an error, or a dropped call, the next call goes on without a gap or a repeat.
+    ///
+    /// # Errors
+    /// 400 for a query that the server does not support; [`BAD_CALL`] at a release without search; otherwise as
+    /// [`ClientError`] says.
+    pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {
+        if self.remaining.as_ref().is_some_and(Range::is_empty) {
+            return Ok(None);
+        }
+        let limit = limit.clamp(1, PAGE_EVENTS_MAX);
+        let answer = self.client.get_slow(&self.path(limit)).await.map_err(|error| {
+            if error.lacks_record_ranges() { ClientError::too_old_to_search(&self.client) } else { error }
+        })?;
+        self.check_end(&answer)?;
+        let page: RawPage<'_> = answers::parse("a search", &answer.body)?;
+        let events = page.records.iter().map(|record| answers::read_record(record.get().as_bytes()));
+        let events = events.collect::<Result<Vec<_>, _>>()?;
+        let (next, end) = (Seq(page.next), Seq(page.end));
+        let remaining = if self.query.newest_first { end..next } else { next..end };
+        if events.len() > limit || !self.is_in_order(&events, &remaining) {
+            return Err(ClientError::local(BAD_ANSWER, "a page of the search is repeated or out of order"));
+        }
+        self.remaining = Some(remaining);
+        self.without_time = self.without_time.saturating_add(page.without_time);
+        Ok(Some(events))
+    }
+
+    /// The positions that have not been searched yet; `None` before the first page.
+    #[must_use]
+    pub fn remaining(&self) -> Option<Range<Seq>> {
+        self.remaining.clone()
+    }
+
+    /// How many matches were left out so far because they have no time in [`SearchQuery::time_field`].
+    #[must_use]
+    pub const fn without_time(&self) -> u64 {
+        self.without_time
+    }
+
+    fn positions(&self) -> (Option<Seq>, Option<Seq>) {
+        match &self.remaining {
+            Some(remaining) => (Some(remaining.start), Some(remaining.end)),
+            None => (self.query.from, self.query.to),
+        }
+    }
+
+    fn path(&self, limit: usize) -> String {
+        let (query, (from, to)) = (&self.query, self.positions());
+        let mut path = self.client.read_of("/api/v1/records");
+        path.add("query", query.query.as_bytes());
+        for (name, value) in [
+            ("limit", Some(limit.to_string())),
+            ("from", from.map(|seq| seq.to_string())),
+            ("to", to.map(|seq| seq.to_string())),
+            ("since", query.since_ms.map(|time| Iso(time).to_string())),
+            ("until", query.until_ms.map(|time| Iso(time).to_string())),
+            ("time_field", query.time_field.clone()),
+            ("order", query.newest_first.then(|| "desc".to_owned())),
+        ] {
+            if let Some(value) = value {
+                path.add(name, value.as_bytes());
+            }
+        }
+        path.text
+    }
+
+    /// A member that lags, which a stale read allows, would shorten the range.
+    fn check_end(&self, answer: &Answer) -> Result<(), ClientError> {
+        let Some(Range { end, .. }) = self.remaining else { return Ok(()) };
+        if answer.header(&SCRIBE_END) == Some(&end.to_string()) {
+            return Ok(());
+        }
+        let why = format!("{} has fewer than {end} records", self.client.authority());
+        if let Some(servers) = &self.client.failover {
+            servers.pass_over(servers.first().0);
+        }
+        Err(ClientError::local(BROKEN, why))
+    }
+
+    /// Whether `events` lie in order between what was searched before and what remains.
+    fn is_in_order(&self, events: &[Record], remaining: &Range<Seq>) -> bool {
+        let (from, to) = self.positions();
+        let asked = from.unwrap_or(Seq(0))..to.unwrap_or(Seq(u64::MAX));
+        events.iter().all(|event| asked.contains(&event.seq) && !remaining.contains(&event.seq))
+            && events.is_sorted_by(|a, b| if self.query.newest_first { a.seq > b.seq } else { a.seq < b.seq })
+    }
+}
+
+impl ClientError {
+    pub(super) fn too_old_to_search(client: &Client) -> Self {
+        Self::local(BAD_CALL, format!("{} is too old to search: upgrade it", client.authority()))
+    }
+}
