@@ -143,7 +143,7 @@ fn imports_point_down() {
 #[test]
 fn imports_within_the_api_point_down() {
     const FOLDERS: &[&[&str]] =
-        &[&["listener"], &["router"], &["http", "events", "etcd"], &["grpc"], &["ops"], &["common"]];
+        &[&["listener"], &["router"], &["http", "events", "etcd", "loki"], &["grpc"], &["ops"], &["common"]];
     let api = src().join("api");
     let level = |name: &str| FOLDERS.iter().position(|names| names.contains(&name));
     for file in

@@ -1,12 +1,12 @@
 //! The HTTP server: requests in, answers out. Imports point down this list of folders.
 //!
 //! ```text
-//! listener             sockets, TLS, HTTP/1.1 and HTTP/2, slow clients
-//! router               the guard, then the handler of a route or gRPC method
-//! http, events, etcd   the protocols: decode, call one operation, encode
-//! grpc                 scribe.v1, and the framing and statuses that etcd and OTLP share
-//! ops                  one function for each operation
-//! common               the app, the guard, limits, bodies, problem documents
+//! listener                   sockets, TLS, HTTP/1.1 and HTTP/2, slow clients
+//! router                     the guard, then the handler of a route or gRPC method
+//! http, events, etcd, loki   the protocols: decode, call one operation, encode
+//! grpc                       scribe.v1, and the framing and statuses that etcd and OTLP share
+//! ops                        one function for each operation
+//! common                     the app, the guard, limits, bodies, problem documents
 //! ```
 //!
 //! Takes an [`App`] and a listener. It owns HTTP and the shapes of API answers; it does not own admission (ingest
@@ -18,6 +18,7 @@ mod events;
 mod grpc;
 mod http;
 mod listener;
+mod loki;
 mod ops;
 mod router;
 

@@ -199,8 +199,14 @@ impl Reservation {
         self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
+    /// The size of the whole share.
+    #[must_use]
+    pub fn share_bytes(&self) -> usize {
+        self.budget.sizes[self.share as usize]
+    }
+
     fn capped(&self, bytes: usize) -> usize {
-        bytes.min(self.budget.sizes[self.share as usize])
+        bytes.min(self.share_bytes())
     }
 
     /// Grows to `bytes` in all, if that takes no waiting.
@@ -259,7 +265,9 @@ impl Reservation {
         Self { permit, ..self.budget.reservation(self.share) }
     }
 
-    fn refuse(&self) -> Error {
+    /// Counts a refusal, and returns its error.
+    #[must_use]
+    pub fn refuse(&self) -> Error {
         self.budget.refusals[self.share as usize].fetch_add(1, Relaxed);
         overloaded(SHARES[self.share as usize].0)
     }

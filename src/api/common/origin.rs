@@ -35,11 +35,15 @@ pub(crate) fn check(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(
 /// 403.
 pub(crate) fn check_strictly(method: &Method, uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
     let is_write = !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let is_foreign = || match headers.get(SEC_FETCH_SITE) {
+    if is_write && is_foreign(uri, headers) { Err(Problem::cross_site()) } else { Ok(()) }
+}
+
+/// Whether a page of another origin has made the request.
+pub(crate) fn is_foreign(uri: &Uri, headers: &HeaderMap) -> bool {
+    match headers.get(SEC_FETCH_SITE) {
         Some(site) => site != "same-origin" && site != "none",
         None => is_from_elsewhere(uri, headers, |ours, origin| ours == origin),
-    };
-    if is_write && is_foreign() { Err(Problem::cross_site()) } else { Ok(()) }
+    }
 }
 
 /// Refuses a page that reaches an open node on loopback under a DNS name. Any site can point its name at 127.0.0.1 (DNS

@@ -223,7 +223,8 @@ pub fn parse_digits(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text).ok()?.parse().ok()
 }
 
-fn form_decode(text: &str) -> Result<Cow<'_, [u8]>> {
+/// As [`percent_decode`], with `+` for a space.
+pub(crate) fn form_decode(text: &str) -> Result<Cow<'_, [u8]>> {
     if !text.contains('+') {
         return percent_decode(text.as_bytes());
     }

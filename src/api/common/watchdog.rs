@@ -17,6 +17,8 @@ use std::{
     time::Duration,
 };
 
+use axum::body::Body;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::pace::least;
@@ -48,6 +50,10 @@ pub(crate) struct Signs {
     pub write_blocked: AtomicBool,
     /// Bytes that the socket has taken.
     pub written_bytes: AtomicU64,
+    /// The last request of HTTP/1.1 is a search, which stops when its client leaves.
+    pub is_search: AtomicBool,
+    /// The messages of a WebSocket, from its 101 until hyper lets go of the connection.
+    pub upgrade: Mutex<Option<Body>>,
     /// A request began since the last tick.
     active: AtomicBool,
 }
@@ -75,6 +81,11 @@ impl Signs {
     pub fn is_idle(&self) -> bool {
         let busy = self.answering.load(Relaxed) + self.sending.load(Relaxed);
         busy == 0 && !self.head_begun.load(Relaxed) && !self.write_blocked.load(Relaxed)
+    }
+
+    /// Whether a search is being answered.
+    pub fn is_searching(&self) -> bool {
+        self.is_search.load(Relaxed) && self.answering.load(Relaxed) + self.sending.load(Relaxed) > 0
     }
 
     /// Waits for [`Signs::stop`].

@@ -20,7 +20,7 @@ use std::{
 use axum::response::IntoResponse;
 use bytes::Bytes;
 use hyper::{
-    HeaderMap, Request, Version,
+    HeaderMap, Request, StatusCode, Version,
     header::{CONNECTION, HeaderValue},
     service::service_fn,
 };
@@ -33,11 +33,13 @@ use tokio::{
 
 use super::{
     channel::Channel,
+    departure::Departure,
     handover::Handover,
     http2,
     listeners::Accepted,
     opening::{Opened, open},
     response_body::ResponseBody,
+    websocket,
 };
 use crate::{
     api::{
@@ -49,7 +51,7 @@ use crate::{
         },
         etcd,
         grpc::{Dialect, status::Failure},
-        router::call,
+        router::{call, route},
     },
     error::Code,
     tls::Stream,
@@ -165,7 +167,9 @@ pub(super) async fn answer(
     if response.extensions().get::<HangUp>().is_some() {
         return Err(io::ErrorKind::ConnectionAborted.into());
     }
-    if (shared.server.app.backend.is_stand_in() || signs.is_stopping()) && !is_http2 {
+    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+        *signs.upgrade.lock() = Some(std::mem::take(response.body_mut()));
+    } else if (shared.server.app.backend.is_stand_in() || signs.is_stopping()) && !is_http2 {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     let endless = response.extensions().get::<Endless>().is_some();
@@ -187,6 +191,7 @@ async fn run_http1(
         let context = Arc::clone(&context);
         async move {
             let (shared, signs, channel) = &*context;
+            signs.is_search.store(route::is_search(request.uri().path()), Relaxed);
             answer(shared, signs, peer, port, channel, request).await
         }
     });
@@ -210,7 +215,12 @@ async fn run_http1(
             biased;
             // Errors here are the client's: it went away or sent no HTTP, which hyper has answered.
             ended = &mut conn => {
-                if draining && ended.is_ok() {
+                let upgrade = signs.upgrade.lock().take();
+                if let (Some(messages), Ok(())) = (upgrade, &ended) {
+                    let parts = conn.into_parts();
+                    let stream = parts.io.into_inner().after(&parts.read_buf);
+                    Box::pin(websocket::run(&shared, stream, &signs, messages, stop)).await;
+                } else if draining && ended.is_ok() {
                     conn.into_parts().io.into_inner().stream.close(SEES_THE_END_WITHIN).await;
                 }
                 return;
@@ -230,11 +240,11 @@ async fn run_http1(
                 }
                 if signs.is_idle() {
                     let parts = conn.into_parts();
-                    let stream = parts.io.into_inner().stream;
-                    if parts.read_buf.is_empty() && !stream.has_unread() {
+                    let Watched { stream, unread, .. } = parts.io.into_inner().after(&parts.read_buf);
+                    if unread.is_empty() && !stream.has_unread() {
                         return stream.close(SEES_THE_END_WITHIN).await;
                     }
-                    conn = builder.serve_connection(watched(stream, parts.read_buf), service.clone());
+                    conn = builder.serve_connection(watched(stream, unread), service.clone());
                 }
             }
             _ = ticks.tick() => match watchdog.tick(&signs) {
@@ -284,6 +294,7 @@ pub(super) struct Watched {
     /// After reading this many bytes the connection lets other tasks run.
     turn_bytes: usize,
     read_bytes: usize,
+    departure: Departure,
 }
 
 impl AsyncRead for Watched {
@@ -316,7 +327,24 @@ impl AsyncRead for Watched {
 
 impl Watched {
     pub fn new(stream: Stream, unread: Bytes, signs: &Arc<Signs>, turn_bytes: usize) -> Self {
-        Self { stream, unread, signs: Arc::clone(signs), turn_bytes, read_bytes: 0 }
+        Self {
+            stream,
+            unread,
+            signs: Arc::clone(signs),
+            turn_bytes,
+            read_bytes: 0,
+            departure: Departure::default(),
+        }
+    }
+
+    /// Puts back what hyper has read and not used.
+    fn after(mut self, unused: &[u8]) -> Self {
+        self.unread = [unused, &self.unread].concat().into();
+        self
+    }
+
+    pub fn into_stream(self) -> Stream {
+        self.stream
     }
 
     fn note(&self, poll: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
@@ -352,6 +380,11 @@ impl AsyncWrite for Watched {
         // TLS accepts bytes before the socket does.
         if matches!(self.stream, Stream::Tls(_)) {
             self.signs.write_blocked.store(poll.is_pending(), Relaxed);
+        }
+        // hyper flushes whenever it is polled and has nothing to write, also while a handler works.
+        if poll.is_ready() && self.signs.is_searching() {
+            let Self { departure, stream, unread, signs, .. } = &mut *self;
+            departure.check(cx, stream, unread, signs.written_bytes.load(Relaxed))?;
         }
         poll
     }

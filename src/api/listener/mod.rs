@@ -2,9 +2,11 @@
 
 mod channel;
 mod conn;
+mod departure;
 pub(crate) mod handover;
 mod http2;
 pub mod listeners;
 mod opening;
 mod response_body;
 pub mod serve;
+mod websocket;

@@ -27,6 +27,7 @@ use crate::{
         events::refusal::{RefusalLog, Sender},
         grpc,
         http::{keys, ui},
+        loki,
     },
     error::Code,
     runtime::{
@@ -71,6 +72,7 @@ impl Server {
         let asked = Asked { route, method: method_name(request.method()), key_bytes };
         let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         let sender = Sender::of(&request);
+        let is_loki = request.uri().path().starts_with(loki::PATH_PREFIX);
         let mut caller = self.app.guard.identify(from, &request);
         let tracer = self.app.metrics.tracer().filter(|_| !is_probe);
         let traced = tracer.and_then(|tracer| tracer.sample(request.headers()));
@@ -118,6 +120,7 @@ impl Server {
                 let totals = &self.app.metrics.events;
                 Box::pin(sender.translate(response, caller.address, &self.refused_events, totals)).await
             }
+            None if is_loki => Box::pin(loki::translate(response)).await,
             None => response,
         }
     }

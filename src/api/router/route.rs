@@ -10,6 +10,7 @@ use axum::{
     Router,
     body::Body,
     extract::{Request as AxumRequest, State},
+    handler::Handler,
     response::{IntoResponse, Response},
 };
 use hyper::{
@@ -34,6 +35,7 @@ use crate::{
             access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
             records, reload, scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
         },
+        loki,
     },
     error::Code,
 };
@@ -41,6 +43,11 @@ use crate::{
 /// A path that takes events.
 fn sender_row(path: &'static str) -> Row {
     row(path).post(Need::Write, events::post).put(Need::Write, events::post)
+}
+
+/// A path of Loki's API: parameters come in the URL or in a form.
+fn loki_row<H: Handler<T, Arc<App>>, T: 'static>(path: &'static str, handler: H) -> Row {
+    row(path).get(Need::Read, handler.clone()).post(Need::Read, handler)
 }
 
 /// Every path of the server's own.
@@ -62,6 +69,13 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/records").get(Read, records::get),
         row("/api/v1/records/{seq}").get(Read, kv::record),
         row("/api/v1/watch").get(Read, watch::get),
+        loki_row("/api/loki/api/v1/query_range", loki::query::range),
+        loki_row("/api/loki/api/v1/query", loki::query::instant),
+        loki_row("/api/loki/api/v1/index/stats", loki::query::stats),
+        loki_row("/api/loki/api/v1/labels", loki::lists::labels),
+        loki_row("/api/loki/api/v1/label/{name}/values", loki::lists::values),
+        loki_row("/api/loki/api/v1/series", loki::lists::series),
+        row("/api/loki/api/v1/tail").get(Read, loki::tail::get),
         row("/api/v1/seal").post(Everything, seal::post),
         row("/api/v1/backups").post(Everything, backups::post),
         row("/api/v1/segments").get(Proofs, segments::get),
@@ -224,6 +238,8 @@ fn no_such_path(method: &Method, path: &str) -> Problem {
         && NOT_BUILT.iter().any(|known| path == *known || (known.ends_with('/') && path.starts_with(known)))
     {
         Problem::new(Code::NoSuchRoute, format!("{path} is not built in this version"))
+    } else if !writes_a_key && path.starts_with(loki::PATH_PREFIX) {
+        loki::no_such_route(path)
     } else if path.starts_with("/api/v1/") {
         Problem::new(
             Code::NoSuchRoute,
@@ -242,6 +258,11 @@ pub(crate) fn is_probe(method: &Method, path: &str) -> bool {
     (*method == Method::GET
         && matches!(path, "/livez" | "/readyz" | "/health" | "/api/v1/health" | etcd::paths::HEALTH_PATH))
         || (*method == Method::POST && path == grpc::HEALTH_CHECK)
+}
+
+/// Whether a request may scan for long, and has no effect that must outlive its client.
+pub(crate) fn is_search(path: &str) -> bool {
+    path == "/api/v1/records" || path.starts_with(loki::PATH_PREFIX)
 }
 
 /// Turns hyper's body into axum's for the router.

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use axum::{body::Body, response::Response};
 use hyper::{
-    HeaderMap, Method, Request, StatusCode,
+    HeaderMap, Method, Request, StatusCode, Uri,
     header::{CACHE_CONTROL, HeaderValue},
 };
 
@@ -25,6 +25,7 @@ use crate::{
         slow::Asked,
     },
     audit::{AuditEvent, Event},
+    error::Code,
     pipeline::waiting_room::Patience,
 };
 
@@ -111,6 +112,20 @@ impl Guard {
         if let Some(allowance) = &caller.allowance {
             allowance.take(&caller.scope)?;
             caller.meter = allowance.meter();
+        }
+        Ok(())
+    }
+
+    /// Browsers apply no CORS to WebSockets, and add the credentials that they have. So a page of another origin may open one
+    /// only if it is listed and the node asks for no credentials.
+    ///
+    /// # Errors
+    /// 403.
+    pub(in crate::api) fn admit_websocket(&self, uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
+        let policy = self.0.policy.load();
+        if origin::is_foreign(uri, headers) && (policy.asks || !policy.cors.judge(headers).is_allowed()) {
+            let detail = "cross-origin WebSocket rejected (a reverse proxy must forward the Host header)";
+            return Err(Problem::new(Code::Forbidden, detail));
         }
         Ok(())
     }

@@ -1,0 +1,142 @@
+//! Events as Loki's entries, `["ns","line"]`, in streams of equal labels.
+
+use std::collections::BTreeMap;
+
+use super::answer::{Part, Room, encode, write_comma, write_labels};
+use crate::{
+    api::common::json::write_number,
+    error::Result,
+    query::{LogQuery, Matcher},
+    read::search::Hit,
+    wire::json::write_string,
+};
+
+/// The member of an answer that tells the client to expect a third item in each entry.
+pub const CATEGORIZED: &str = r#""encodingFlags":["categorize-labels"],"#;
+
+/// Encodes one event at a time.
+pub struct Encoder {
+    matcher: Matcher,
+    is_categorized: bool,
+}
+
+impl Encoder {
+    pub fn new(query: &LogQuery, is_categorized: bool) -> Self {
+        Self { matcher: query.matcher(), is_categorized }
+    }
+
+    /// Replaces `labels` by those of the event's stream, and `entry` by its entry.
+    fn encode(&mut self, hit: &Hit, labels: &mut Vec<u8>, entry: &mut Vec<u8>) {
+        let event = hit.event();
+        let all = self.matcher.labels(&event);
+        let is_of_stream = |(name, _): &&(String, String)| !self.is_categorized || name == "stream";
+        labels.clear();
+        write_labels(labels, all.iter().filter(is_of_stream));
+        entry.clear();
+        entry.extend_from_slice(b"[\"");
+        write_number(entry, hit.time_ns.unsigned_abs());
+        entry.extend_from_slice(b"\",");
+        write_string(entry, &String::from_utf8_lossy(event.line));
+        if self.is_categorized {
+            entry.extend_from_slice(br#",{"structuredMetadata":{"seq":""#);
+            write_number(entry, event.seq);
+            entry.push(b'"');
+            if !event.sender.is_empty() {
+                entry.extend_from_slice(br#","sender":"#);
+                write_string(entry, &String::from_utf8_lossy(event.sender));
+            }
+            entry.push(b'}');
+            let mut parsed = all.iter().filter(|label| !is_of_stream(label)).peekable();
+            if parsed.peek().is_some() {
+                entry.extend_from_slice(br#","parsed":"#);
+                write_labels(entry, parsed);
+            }
+            entry.push(b'}');
+        }
+        entry.push(b']');
+    }
+
+    /// A message of a tail with the first of `hits`, up to about `bytes_max`, and how many those are. Only neighbours share
+    /// a stream: clients print in the order of the message, and resume at the last line that they have printed.
+    pub fn message(&mut self, hits: &[Hit], bytes_max: usize) -> (Vec<u8>, usize) {
+        let flags = if self.is_categorized { CATEGORIZED } else { "" };
+        let mut out = format!(r#"{{{flags}"streams":["#).into_bytes();
+        let (mut labels, mut last_labels, mut entry) = (Vec::new(), Vec::new(), Vec::new());
+        let mut count = 0;
+        for hit in hits {
+            self.encode(hit, &mut labels, &mut entry);
+            if labels == last_labels {
+                out.push(b',');
+            } else {
+                out.extend_from_slice(if count == 0 { b"" } else { b"]}," });
+                write_stream_head(&mut out, &labels);
+                std::mem::swap(&mut labels, &mut last_labels);
+            }
+            out.extend_from_slice(&entry);
+            count += 1;
+            if out.len() >= bytes_max {
+                break;
+            }
+        }
+        out.extend_from_slice(if count == 0 { b"]}" } else { b"]}]}" });
+        (out, count)
+    }
+}
+
+fn write_stream_head(out: &mut Vec<u8>, labels: &[u8]) {
+    out.extend_from_slice(br#"{"stream":"#);
+    out.extend_from_slice(labels);
+    out.extend_from_slice(br#","values":["#);
+}
+
+pub fn line_bytes(hits: &[Hit]) -> usize {
+    hits.iter().map(|hit| hit.record.value.len()).sum()
+}
+
+/// The result of a log query while it grows.
+pub struct Streams {
+    encoder: Encoder,
+    /// The entries of each set of labels, with their commas.
+    entries: BTreeMap<Part, Vec<Part>>,
+    room: Room,
+}
+
+impl Streams {
+    pub const fn new(encoder: Encoder, room: Room) -> Self {
+        Self { encoder, entries: BTreeMap::new(), room }
+    }
+
+    /// # Errors
+    /// As [`Room::take`].
+    pub async fn add(mut self, hits: Vec<Hit>) -> Result<Self> {
+        encode(line_bytes(&hits), move || {
+            let (mut labels, mut entry) = (Vec::new(), Vec::new());
+            for hit in &hits {
+                self.encoder.encode(hit, &mut labels, &mut entry);
+                if let Some(entries) = self.entries.get_mut(&labels[..]) {
+                    self.room.take(1 + entry.len())?;
+                    entries.push([b",", &entry[..]].concat().into());
+                } else {
+                    self.room.take(labels.len() + entry.len())?;
+                    self.entries.insert(labels[..].into(), vec![entry[..].into()]);
+                }
+            }
+            Ok(self)
+        })
+        .await
+    }
+
+    /// The items of `result`.
+    pub fn finish(self) -> (Vec<Part>, Room) {
+        let mut parts = Vec::new();
+        for (index, (labels, entries)) in self.entries.into_iter().enumerate() {
+            let mut head = Vec::with_capacity(labels.len() + 32);
+            write_comma(&mut head, index);
+            write_stream_head(&mut head, &labels);
+            parts.push(head.into());
+            parts.extend(entries);
+            parts.push(b"]}"[..].into());
+        }
+        (parts, self.room)
+    }
+}

@@ -1,0 +1,91 @@
+//! `labels`, `label/{name}/values` and `series`: the streams that the caller may read, of any age.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State, rejection::PathRejection};
+
+use super::{
+    answer::{Room, write_comma},
+    params::{Params, malformed},
+    query::selector_of,
+};
+use crate::{
+    access::Scope,
+    api::{
+        common::app::{App, Reply},
+        ops::streams::list,
+    },
+    error::Result,
+    query::Selector,
+    read::Consistency,
+    wire::json::write_string,
+};
+
+const ADVICE: &str = "narrow the selector, or page through /api/v1/events";
+const SELECTORS_MAX: usize = 32;
+
+/// `GET` and `POST /api/loki/api/v1/labels`
+pub async fn labels(State(app): State<Arc<App>>, _: Params) -> Reply {
+    Ok(Room::new(&app, ADVICE).reply(r#"["stream""#, Vec::new(), "]"))
+}
+
+/// `GET` and `POST /api/loki/api/v1/label/{name}/values`
+///
+/// # Errors
+/// 400 for a wrong selector or too many streams, and the barrier's refusals.
+pub async fn values(
+    State(app): State<Arc<App>>,
+    scope: Scope,
+    name: Result<Path<String>, PathRejection>,
+    params: Params,
+) -> Reply {
+    let selectors = params.all("query").take(1).map(selector_of).collect::<Result<Vec<_>>>()?;
+    if !name.is_ok_and(|name| *name == "stream") {
+        return Ok(Room::new(&app, ADVICE).reply("[", Vec::new(), "]"));
+    }
+    streams(&app, scope, &selectors, ["", ""]).await
+}
+
+/// `GET` and `POST /api/loki/api/v1/series`
+///
+/// # Errors
+/// As [`values`].
+pub async fn series(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+    let texts: Vec<_> = params.all("match[]").chain(params.all("match")).collect();
+    if texts.len() > SELECTORS_MAX {
+        return Err(
+            malformed(format!("give at most {SELECTORS_MAX} selectors; =~ matches many streams")).into()
+        );
+    }
+    let selectors = texts.into_iter().map(Selector::parse).collect::<Result<Vec<_>>>()?;
+    streams(&app, scope, &selectors, [r#"{"stream":"#, "}"]).await
+}
+
+/// The sorted names that any of the selectors matches, or all without one, each between `before` and `after`.
+async fn streams(app: &Arc<App>, scope: Scope, selectors: &[Selector], [before, after]: [&str; 2]) -> Reply {
+    let (mut room, mut names) = (Room::new(app, ADVICE), Vec::new());
+    let (mut last, mut consistency) = (None, Consistency::Linearizable);
+    loop {
+        let (page, next) = list(app, scope.clone(), last, usize::MAX, consistency).await?;
+        for name in page.iter().map(|summary| summary.stream.as_str()) {
+            if selectors.is_empty() || selectors.iter().any(|selector| selector.matches(name)) {
+                room.take(before.len() + name.len() + after.len())?;
+                names.push(name.to_owned());
+            }
+        }
+        let Some(next) = next else { break };
+        // The first page's barrier holds for the others.
+        (last, consistency) = (Some(next.parse()?), Consistency::Stale);
+    }
+    // Pages are in the order of keys, where "a.b/" is before "a/".
+    names.sort();
+    let parts = names.into_iter().enumerate().map(|(index, name)| {
+        let mut out = Vec::new();
+        write_comma(&mut out, index);
+        out.extend_from_slice(before.as_bytes());
+        write_string(&mut out, &name);
+        out.extend_from_slice(after.as_bytes());
+        out.into()
+    });
+    Ok(room.reply("[", parts.collect(), "]"))
+}

@@ -1,0 +1,138 @@
+//! `query_range`, `query` and `index/stats`.
+
+use std::sync::Arc;
+
+use axum::{extract::State, response::Response};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{
+    answer::{Part, Room},
+    entries::{CATEGORIZED, Encoder, Streams},
+    params::{Params, malformed, now_ns},
+    samples::{Shape, encode_series},
+    time::default_step,
+};
+use crate::{
+    access::Scope,
+    api::{
+        common::{
+            app::{App, Reply},
+            json,
+        },
+        ops::search::open,
+    },
+    metrics::Operation,
+    query::{LogQuery, MetricQuery, Query, Selector, Steps},
+    read::{
+        Consistency,
+        search::{Filter, Stats},
+    },
+};
+
+/// `GET` and `POST /api/loki/api/v1/query_range`
+///
+/// # Errors
+/// 400 for a query that is not supported or whose answer is too large, and the barrier's refusals.
+pub async fn range(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+    app.timed(Operation::Scan, async {
+        match Query::parse(params.query()?)? {
+            Query::Log(query) => find(&app, scope, query, &params).await,
+            Query::Metric(query) => {
+                let range = params.range(now_ns(&app)?)?;
+                let step_ns = params
+                    .span("step")?
+                    .unwrap_or_else(|| default_step(range.end.saturating_sub(range.start)));
+                let steps = Steps { start_ns: range.start, end_ns: range.end, step_ns };
+                count(&app, scope, &query, steps, Shape::Matrix).await
+            }
+        }
+    })
+    .await
+}
+
+/// `GET` and `POST /api/loki/api/v1/query`
+///
+/// # Errors
+/// As [`range`], and 400 for a log query.
+pub async fn instant(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+    app.timed(Operation::Scan, async {
+        let Query::Metric(query) = Query::parse(params.query()?)? else {
+            return Err(
+                malformed("an instant query is a metric query; send log queries to query_range").into()
+            );
+        };
+        let time_ns = params.time("time")?.map_or_else(|| now_ns(&app), Ok)?;
+        count(&app, scope, &query, Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 }, Shape::Vector)
+            .await
+    })
+    .await
+}
+
+/// `GET` and `POST /api/loki/api/v1/index/stats`
+///
+/// # Errors
+/// As [`range`].
+pub async fn stats(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+    app.timed(Operation::Scan, async {
+        let selector = selector_of(params.query()?)?;
+        let range = params.event_range(now_ns(&app)?)?;
+        let searcher = open(&app, scope, Consistency::Linearizable).await?;
+        let found = searcher.estimate(&selector, searcher.positions(range).await?).await?;
+        json::ok(&json!({
+            "streams": found.streams,
+            "chunks": found.chunks,
+            "entries": found.entries,
+            "bytes": found.bytes,
+        }))
+    })
+    .await
+}
+
+/// The selector of any query, or `{}`.
+pub(super) fn selector_of(text: &str) -> crate::error::Result<Selector> {
+    Selector::parse(text).or_else(|error| match Query::parse(text)? {
+        Query::Log(query) => Ok(query.selector().clone()),
+        Query::Metric(query) => query.log().map(|query| query.selector().clone()).ok_or(error),
+    })
+}
+
+async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) -> Reply {
+    let began = Instant::now();
+    let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
+    let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
+    let mut streams = Streams::new(Encoder::new(&query, params.is_categorized), room);
+    let searcher = open(app, scope, Consistency::Linearizable).await?;
+    let mut hits =
+        searcher.hits(Filter::query(query).with_exact_times(), searcher.positions(range).await?, order);
+    while left > 0 && !hits.is_done() {
+        let found = hits.next(left).await?;
+        left = left.saturating_sub(found.len());
+        streams = streams.add(found).await?;
+    }
+    let flags = if params.is_categorized { CATEGORIZED } else { "" };
+    Ok(reply("streams", flags, streams.finish(), hits.stats(), began))
+}
+
+async fn count(app: &Arc<App>, scope: Scope, query: &MetricQuery, steps: Steps, shape: Shape) -> Reply {
+    let began = Instant::now();
+    let (series, stats) = open(app, scope, Consistency::Linearizable).await?.count(query, steps).await?;
+    let room = Room::new(app, "use a longer step, a shorter range, or fewer labels in sum by (…)");
+    Ok(reply(shape.name(), "", encode_series(series, shape, room).await?, stats, began))
+}
+
+fn reply(
+    result_type: &str,
+    flags: &str,
+    (result, room): (Vec<Part>, Room),
+    stats: Stats,
+    began: Instant,
+) -> Response {
+    let summary = json!({
+        "totalBytesProcessed": stats.bytes,
+        "totalLinesProcessed": stats.lines,
+        "execTime": began.elapsed().as_secs_f64(),
+    });
+    let head = format!(r#"{{"resultType":"{result_type}",{flags}"result":["#);
+    room.reply(&head, result, &format!(r#"],"stats":{{"summary":{summary}}}}}"#))
+}
