@@ -199,14 +199,8 @@ impl Reservation {
         self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
-    /// The size of the whole share.
-    #[must_use]
-    pub fn share_bytes(&self) -> usize {
-        self.budget.sizes[self.share as usize]
-    }
-
     fn capped(&self, bytes: usize) -> usize {
-        bytes.min(self.share_bytes())
+        bytes.min(self.budget.sizes[self.share as usize])
     }
 
     /// Grows to `bytes` in all, if that takes no waiting.

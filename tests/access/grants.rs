@@ -115,6 +115,7 @@ fn calls() -> Vec<Call> {
             .replace("{seq}", "0")
             .replace("{hash}", &"0".repeat(64))
             .replace("{stream}", "in")
+            .replace("{name}", "stream")
             .replace("{suffix}", "services/collector/raw")
             .replace("{id}", "0");
         for (which, content_type, body) in bodies {

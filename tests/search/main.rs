@@ -2,5 +2,7 @@
 
 mod command_line;
 mod filters;
+mod loki;
 mod manual;
 mod records;
+mod tail;

@@ -5,6 +5,7 @@ import os
 import secrets
 import ssl
 import subprocess
+from collections.abc import Container
 from contextlib import ExitStack, closing, suppress
 from http.client import HTTPException, HTTPSConnection
 from pathlib import Path
@@ -103,6 +104,15 @@ class SecureCluster:
         assert self._nodes[address].wait(PATIENCE_SECONDS) == 0, f"{address} did not stop cleanly"
         self._nodes[address] = self._start_node(self._base, list(self._nodes).index(address) + 1)
         wait_for(lambda: self._get(address, "/readyz") is not None)
+
+    def kill(self, address: str) -> None:
+        self._nodes[address].kill()
+        self._nodes[address].wait()
+
+    def start(self, address: str, without: Container[str] = ()) -> None:
+        """Starts a node that was killed. From now on, no node starts with the settings in `without`."""
+        self._settings = {name: value for name, value in self._settings.items() if name not in without}
+        self._nodes[address] = self._start_node(self._base, int(address.rpartition(":")[2]) - self._base)
 
     def _get(self, address: str, path: str) -> Optional[bytes]:
         status, body = self.request(address, path, self._admin_key)

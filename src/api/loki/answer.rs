@@ -34,7 +34,7 @@ pub struct Room {
 impl Room {
     pub fn new(app: &App, advice: &'static str) -> Self {
         let reservation = app.memory().reservation(Share::Exports);
-        Self { bytes: 0, bytes_max: reservation.share_bytes() / 2, reservation, advice }
+        Self { bytes: 0, bytes_max: app.memory().size(Share::Exports) / 2, reservation, advice }
     }
 
     /// Reserves memory for one more part.
