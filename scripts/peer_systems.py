@@ -169,6 +169,15 @@ def account() -> Optional[pwd.struct_passwd]:
 @contextmanager
 def running(system: System, program: str, nodes: int, parent: Path, *, reads: bool = False) -> Iterator[list[str]]:
     """Starts a system with nothing in it, gives its URLs, and leaves nothing behind."""
+    with started(system, program, nodes, parent, reads=reads) as members:
+        yield [url for url, _, _ in members]
+
+
+@contextmanager
+def started(
+    system: System, program: str, nodes: int, parent: Path, *, reads: bool = False
+) -> Iterator[list[tuple[str, int, Path]]]:
+    """As `running`, with each member's URL, process id and directory."""
     owner = account() if system.unprivileged else None
     identity: dict[str, Any] = {"user": owner.pw_uid, "group": owner.pw_gid, "extra_groups": []} if owner else {}
     with ExitStack() as stack:
@@ -179,7 +188,7 @@ def running(system: System, program: str, nodes: int, parent: Path, *, reads: bo
             if owner:
                 os.chown(place, owner.pw_uid, owner.pw_gid)
             places.append(place)
-        started = []
+        processes = []
         # What this shell is set up for must not change what is measured.
         env = {name: value for name, value in os.environ.items() if not name.startswith(("SCRIBE_", "ETCD_", "PG"))}
         starts = (system.for_reads if reads else None) or system.members
@@ -193,10 +202,10 @@ def running(system: System, program: str, nodes: int, parent: Path, *, reads: bo
                     raise RuntimeError(f"{member.before[0]} failed:\n{last_lines(log)}")
                 process = subprocess.Popen(member.command, **options)
             stack.callback(stop, process)
-            started.append((process, log))
-        for process, log in started:
+            processes.append((process, log))
+        for process, log in processes:
             wait_until_ready(system, process, log)
-        yield [member.url for member in members]
+        yield [(member.url, process.pid, place) for member, (process, _), place in zip(members, processes, places)]
 
 
 def last_lines(log: Path) -> str:

@@ -25,6 +25,12 @@ pub enum What {
     AgedDescriptors,
     AgedRead,
     AgedHistory,
+    SearchIdMs,
+    SearchUserMs,
+    SearchNewestMs,
+    SearchFragmentMs,
+    SearchCountMs,
+    SearchIngestRate,
 }
 
 /// Which values keep a bound.
@@ -39,6 +45,16 @@ impl What {
     /// How many times a cost grows with ten times the records.
     pub const OF_AGE: [Self; 5] =
         [Self::AgedStart, Self::AgedMemory, Self::AgedDescriptors, Self::AgedRead, Self::AgedHistory];
+
+    /// What searches cost.
+    pub const OF_SEARCH: [Self; 6] = [
+        Self::SearchIdMs,
+        Self::SearchUserMs,
+        Self::SearchNewestMs,
+        Self::SearchFragmentMs,
+        Self::SearchCountMs,
+        Self::SearchIngestRate,
+    ];
 
     /// What the bound is called in a file of targets.
     pub const fn key(self) -> &'static str {
@@ -61,6 +77,12 @@ impl What {
             Self::AgedDescriptors => "aged_descriptors_max",
             Self::AgedRead => "aged_read_max",
             Self::AgedHistory => "aged_history_max",
+            Self::SearchIdMs => "search_id_ms_max",
+            Self::SearchUserMs => "search_user_ms_max",
+            Self::SearchNewestMs => "search_newest_ms_max",
+            Self::SearchFragmentMs => "search_fragment_ms_max",
+            Self::SearchCountMs => "search_count_ms_max",
+            Self::SearchIngestRate => "search_ingest_rate_min",
         }
     }
 
@@ -75,7 +97,8 @@ impl What {
             | Self::LastTenthRate
             | Self::BesideRate
             | Self::AfterRate
-            | Self::LoadRate => Side::AtLeast,
+            | Self::LoadRate
+            | Self::SearchIngestRate => Side::AtLeast,
             Self::P99Ms | Self::BesideP99Ms | Self::AfterP99Ms => Side::Below,
             Self::PeakRssMib
             | Self::ArchiveBehindSecs
@@ -86,7 +109,12 @@ impl What {
             | Self::AgedMemory
             | Self::AgedDescriptors
             | Self::AgedRead
-            | Self::AgedHistory => Side::AtMost,
+            | Self::AgedHistory
+            | Self::SearchIdMs
+            | Self::SearchUserMs
+            | Self::SearchNewestMs
+            | Self::SearchFragmentMs
+            | Self::SearchCountMs => Side::AtMost,
         }
     }
 
@@ -110,8 +138,19 @@ impl What {
     fn amount(self, value: f64) -> String {
         match self {
             Self::RecordsPerSec => units::rate(value),
-            Self::P99Ms | Self::BesideP99Ms | Self::AfterP99Ms => units::seconds(value / 1e3),
-            Self::LastTenthRate | Self::BesideRate | Self::AfterRate | Self::LoadRate => {
+            Self::P99Ms
+            | Self::BesideP99Ms
+            | Self::AfterP99Ms
+            | Self::SearchIdMs
+            | Self::SearchUserMs
+            | Self::SearchNewestMs
+            | Self::SearchFragmentMs
+            | Self::SearchCountMs => units::seconds(value / 1e3),
+            Self::LastTenthRate
+            | Self::BesideRate
+            | Self::AfterRate
+            | Self::LoadRate
+            | Self::SearchIngestRate => {
                 format!("{:.0}%", value * 100.0)
             }
             Self::AgedStart
@@ -151,6 +190,12 @@ impl What {
             Self::AgedDescriptors => format!("descriptors {amount}"),
             Self::AgedRead => format!("worst read {amount}"),
             Self::AgedHistory => format!("history {amount}"),
+            Self::SearchIdMs => format!("one id {amount}"),
+            Self::SearchUserMs => format!("one user {amount}"),
+            Self::SearchNewestMs => format!("newest 100 {amount}"),
+            Self::SearchFragmentMs => format!("fragment {amount}"),
+            Self::SearchCountMs => format!("count {amount}"),
+            Self::SearchIngestRate => format!("ingestion {amount}"),
         }
     }
 

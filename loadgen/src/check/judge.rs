@@ -64,6 +64,11 @@ pub fn age(target: &Target, aged: &Aged) -> Outcome {
     findings(target, |what| aged.ratio(what))
 }
 
+/// Judges what searches have cost.
+pub fn search(target: &Target, values: &[(What, f64)]) -> Outcome {
+    findings(target, |what| values.iter().find(|(own, _)| *own == what).map(|(_, value)| *value))
+}
+
 fn findings(target: &Target, value: impl Fn(What) -> Option<f64>) -> Outcome {
     let finding = |(what, bound, then)| {
         value(what)
@@ -124,9 +129,17 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
         What::AfterRate => share(rate(&beside?.after), rate(measured)),
         What::AfterP99Ms => p99_ms(&beside?.after),
         What::LoadRate => share(rate(&beside?.load), rate(&beside?.load_alone)),
-        What::AgedStart | What::AgedMemory | What::AgedDescriptors | What::AgedRead | What::AgedHistory => {
-            None
-        }
+        What::AgedStart
+        | What::AgedMemory
+        | What::AgedDescriptors
+        | What::AgedRead
+        | What::AgedHistory
+        | What::SearchIdMs
+        | What::SearchUserMs
+        | What::SearchNewestMs
+        | What::SearchFragmentMs
+        | What::SearchCountMs
+        | What::SearchIngestRate => None,
     }
 }
 
@@ -138,7 +151,7 @@ fn p99_ms(run: &Measured) -> Option<f64> {
 }
 
 /// Whether there were answers, and none was wrong.
-fn answers(measured: &Measured) -> Result<(), String> {
+pub fn answers(measured: &Measured) -> Result<(), String> {
     let failed = measured.failed();
     if failed > 0 {
         let most = measured.most_frequent_failure().unwrap_or_default();

@@ -2,7 +2,7 @@
 //!
 //! Takes a file of targets, starts real nodes, runs each workload, and says which targets are reached.
 //! Workloads are run by the same engine as from the command line (`engine`), some of them `beside` a load, and some
-//! watched for what their `growth` costs; `age` has a workload of its own. This
+//! watched for what their `growth` costs; `age` and `search` have workloads of their own. This
 //! owns their order, the nodes (`nodes`) and the verdicts (`judge`).
 
 mod age;
@@ -11,6 +11,7 @@ mod bounds;
 mod engine;
 mod growth;
 mod judge;
+mod search;
 mod show;
 mod targets;
 mod tenths;
@@ -20,6 +21,7 @@ use std::{path::PathBuf, process::ExitCode};
 use self::{
     age::Aged,
     beside::Beside,
+    bounds::What,
     growth::Growth,
     judge::Outcome,
     show::Summary,
@@ -168,6 +170,14 @@ impl Checks<'_> {
             };
             return Checked { target, outcome, measured: None, beside: None, aged };
         }
+        if target.kind == Kind::Search {
+            let outcome = match self.search(&target) {
+                Ok(_) if self.args.quick => Outcome::Right,
+                Ok(values) => judge::search(&target, &values),
+                Err(why) => Outcome::Broken(why),
+            };
+            return Checked { target, outcome, measured: None, beside: None, aged: None };
+        }
         let (mut outcome, measured, beside) = match self.measure(&target) {
             Ok((measured, beside)) => {
                 let judge = if self.args.quick { judge::correctness } else { judge::speed };
@@ -192,9 +202,18 @@ impl Checks<'_> {
     fn age(&self, target: &Target) -> Result<Aged, String> {
         let mut node = self.nodes.start_with(age::CONFIG)?;
         let aged = Aged::run(&self.nodes, &mut node, target.count.unwrap_or_default(), self.args.quick);
-        match (aged, self.nodes.stop(&node)) {
+        self.stop_after(aged, &node)
+    }
+
+    fn search(&self, target: &Target) -> Result<Vec<(What, f64)>, String> {
+        let node = self.nodes.start()?;
+        self.stop_after(search::run(&node.url, target.count.unwrap_or_default(), self.args.quick), &node)
+    }
+
+    fn stop_after<T>(&self, result: Result<T, String>, node: &Node) -> Result<T, String> {
+        match (result, self.nodes.stop(node)) {
             (Err(why), Err(ended)) => Err(format!("{why}; {ended}")),
-            (aged, ended) => ended.and(aged),
+            (result, ended) => ended.and(result),
         }
     }
 

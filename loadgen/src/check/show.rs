@@ -9,6 +9,7 @@ use super::{
     age::Aged,
     beside::BEFORE,
     judge::{Finding, Outcome},
+    targets::Kind,
 };
 use crate::{
     machine::Machine,
@@ -35,6 +36,9 @@ pub fn lines(checked: &Checked) -> String {
     match &checked.outcome {
         Outcome::NotYet(why) => plain("not yet", why),
         Outcome::Broken(why) => plain("BROKEN", why),
+        Outcome::Right if checked.target.kind == Kind::Search => {
+            plain("right", "every search answered as a plain scan does")
+        }
         Outcome::Right => {
             let records = checked.measured.as_ref().map_or(0, |measured| measured.records());
             let (records, kept) = match &checked.aged {

@@ -54,6 +54,12 @@ pub struct Target {
     aged_descriptors_max: Option<f64>,
     aged_read_max: Option<f64>,
     aged_history_max: Option<f64>,
+    search_id_ms_max: Option<f64>,
+    search_user_ms_max: Option<f64>,
+    search_newest_ms_max: Option<f64>,
+    search_fragment_ms_max: Option<f64>,
+    search_count_ms_max: Option<f64>,
+    search_ingest_rate_min: Option<f64>,
     /// Goals by the names of their floors: reported, and never a failure.
     #[serde(default)]
     goal: BTreeMap<String, f64>,
@@ -96,6 +102,8 @@ pub enum Kind {
     Cas,
     /// No command: ages a ledger and compares its costs at two sizes.
     Age,
+    /// No command: times searches, and ingestion beside them.
+    Search,
 }
 
 /// The goals that `and_then` takes.
@@ -170,6 +178,12 @@ impl Target {
             (What::AgedDescriptors, self.aged_descriptors_max, None),
             (What::AgedRead, self.aged_read_max, None),
             (What::AgedHistory, self.aged_history_max, None),
+            (What::SearchIdMs, self.search_id_ms_max, None),
+            (What::SearchUserMs, self.search_user_ms_max, None),
+            (What::SearchNewestMs, self.search_newest_ms_max, None),
+            (What::SearchFragmentMs, self.search_fragment_ms_max, None),
+            (What::SearchCountMs, self.search_count_ms_max, None),
+            (What::SearchIngestRate, self.search_ingest_rate_min, None),
         ];
         let goal = |what: What| self.goal.get(what.key()).copied();
         bounds
@@ -206,7 +220,8 @@ impl Target {
         {
             return Err(format!("goal.{name}: expected the name of one of this target's floors"));
         }
-        self.check_age()?;
+        self.check_own_workload(Kind::Age, "age", "aged_*", &What::OF_AGE)?;
+        self.check_own_workload(Kind::Search, "search", "search_*", &What::OF_SEARCH)?;
         self.check_growth()?;
         self.check_beside()?;
         if let Some(needs) = self.needs.as_deref().filter(|needs| !NEEDS.contains(needs)) {
@@ -231,20 +246,19 @@ impl Target {
         }
     }
 
-    fn check_age(&self) -> Result<(), String> {
-        let is_age = self.kind == Kind::Age;
-        if let Some((what, ..)) =
-            self.bounds().iter().find(|(what, ..)| What::OF_AGE.contains(what) != is_age)
-        {
+    /// Checks a kind that is no command, and has bounds of its own.
+    fn check_own_workload(&self, kind: Kind, name: &str, keys: &str, own: &[What]) -> Result<(), String> {
+        let is_kind = self.kind == kind;
+        if let Some((what, ..)) = self.bounds().iter().find(|(what, ..)| own.contains(what) != is_kind) {
             return Err(format!(
-                "{}: kind = \"age\" has the bounds aged_*, and no other kind has",
+                "{}: kind = \"{name}\" has the bounds {keys}, and no other kind has",
                 what.key()
             ));
         }
         // The command line of a workload with nothing but a count: its kind, `--url URL`, `--count N`.
         let is_plain = self.count.is_some() && self.arguments("", false).len() == 5 && self.batch.is_none();
-        if is_age && !(is_plain && self.nodes == 1 && self.fresh && self.beside.is_none()) {
-            return Err("kind = \"age\" takes a count and nothing else, on a fresh node".to_owned());
+        if is_kind && !(is_plain && self.nodes == 1 && self.fresh && self.beside.is_none()) {
+            return Err(format!("kind = \"{name}\" takes a count and nothing else, on a fresh node"));
         }
         Ok(())
     }
@@ -289,7 +303,9 @@ impl Target {
         match self.kind {
             Kind::Get => false,
             Kind::Embedded => self.read_ratio != Some(1.0),
-            Kind::Put | Kind::Bulk | Kind::Events | Kind::Mixed | Kind::Cas | Kind::Age => true,
+            Kind::Put | Kind::Bulk | Kind::Events | Kind::Mixed | Kind::Cas | Kind::Age | Kind::Search => {
+                true
+            }
         }
     }
 
@@ -304,6 +320,7 @@ impl Target {
             Kind::Embedded => "embedded",
             Kind::Cas => "cas",
             Kind::Age => "age",
+            Kind::Search => "search",
         };
         let bulk = matches!(self.kind, Kind::Bulk | Kind::Events | Kind::Embedded);
         let mut arguments: Vec<String> = vec![kind.to_owned()];
@@ -357,7 +374,7 @@ impl Target {
 
     /// Every command line that is run for this target.
     pub fn all_arguments(&self, url: &str, quick: bool) -> Vec<Vec<String>> {
-        if self.kind == Kind::Age {
+        if matches!(self.kind, Kind::Age | Kind::Search) {
             return Vec::new();
         }
         let load = self.beside.iter().map(|load| self.load(load, url, quick, 1));
@@ -436,6 +453,7 @@ mod tests {
             "put-64-beside",
             "mixed-beside",
             "growth",
+            "search",
         ] {
             assert!(runnable.contains(&name), "{name}");
         }
@@ -448,6 +466,16 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn search_has_bounds_of_its_own() {
+        let search =
+            |more: &str| parse(&format!("[[target]]\nname = \"a\"\nwhat = \"x\"\nkind = \"search\"\n{more}"));
+        assert!(search("count = 9\nsearch_id_ms_max = 2").is_ok());
+        assert!(search("count = 9\np99_ms_max = 2").unwrap_err().contains("search_*"));
+        assert!(search("search_id_ms_max = 2").unwrap_err().contains("takes a count"));
+        assert!(parse(&format!("{GOOD}search_id_ms_max = 2")).unwrap_err().contains("no other kind"));
     }
 
     #[test]
