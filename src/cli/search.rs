@@ -88,11 +88,6 @@ pub(super) async fn run<W: Write>(
         time_field: args.time_field.clone(),
     };
     selection.check()?;
-    if selection.is_by_arrival() {
-        // The check of the clocks would wait a minute for a server that is away.
-        let filter = any_readable();
-        within_rate_limit(|| client.ledger_end(&filter)).await?;
-    }
     match &question.query {
         Query::Log(_) if args.step.is_some() => Err(Failure::Usage(
             "--step needs a metric query, such as count_over_time({stream=\"audit\"} [1h])".to_owned(),
@@ -102,6 +97,16 @@ pub(super) async fn run<W: Write>(
             counts::run(client, printer, &args, (&question.logql, metric), &selection).await
         }
     }
+}
+
+/// Warns of a wrong clock, and of a position beyond the end.
+async fn check_range(client: &Client, selection: &Selection) -> Result<(), Failure> {
+    let filter = any_readable();
+    if selection.is_by_arrival() {
+        // This fails at once for a server that is away, where the check of the clocks would wait a minute.
+        within_rate_limit(|| client.ledger_end(&filter)).await?;
+    }
+    selection.warn(client, &filter).await.map(drop)
 }
 
 /// A filter that is within the grants of anyone who may search.

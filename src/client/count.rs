@@ -90,8 +90,10 @@ impl Client {
     ) -> Result<Vec<Series>, ClientError> {
         path.add("query", query.as_bytes());
         let answer = self.get_slow(&path.text).await;
-        let answer = answer.map_err(|error| {
-            if error.is_not_found() { ClientError::too_old_to_search(self) } else { error }
+        let answer = answer.map_err(|error| match error.slug() {
+            // A release without these routes takes their paths for keys.
+            "invalid-key" => ClientError::too_old_to_search(self),
+            _ => error,
         })?;
         let sample = |(seconds, value): (f64, String)| match value.parse() {
             Ok(value) => Ok((time_of((seconds * 1e3).round()), value)),

@@ -409,7 +409,7 @@ fn a_server_without_search_is_named_as_too_old() {
         true => {
             (400, r#"{"type":"malformed","detail":"unknown query parameter \"query\"; accepted here: from"}"#)
         }
-        false => (404, r#"{"type":"not-found","detail":"no such route"}"#),
+        false => (400, r#"{"type":"invalid-key","detail":"the first segment of this path is reserved"}"#),
     });
     for arguments in [
         &["search", "a"][..],

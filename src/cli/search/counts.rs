@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io, io::Write, time::Duration};
 
 use serde_json::{Value as Json, json};
 
-use super::{SearchArgs, any_readable};
+use super::{SearchArgs, check_range};
 use crate::{
     cli::{
         Failure, bar,
@@ -31,7 +31,7 @@ pub(super) async fn run<W: Write>(
 ) -> Result<(), Failure> {
     refuse_options_of_events(args)?;
     let (since, until) = (time_of(args.since)?, time_of(args.until)?);
-    selection.warn(client, &any_readable()).await?;
+    check_range(client, selection).await?;
     let window = Duration::from_nanos(metric.range_ns());
     let (series, counted_since) = match since {
         None => {

@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use tokio::time::sleep;
 
-use super::{SearchArgs, any_readable};
+use super::{SearchArgs, any_readable, check_range};
 use crate::{
     cli::{
         Failure, bar,
@@ -49,7 +49,7 @@ pub(super) async fn run<W: Write>(
     query.newest_first = args.newest_first;
     let limit = args.limit.unwrap_or(usize::MAX);
     let mut run = Run { client, printer, args, left: limit, has_begun: false };
-    selection.warn(client, &any_readable()).await?;
+    check_range(client, selection).await?;
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
     }
