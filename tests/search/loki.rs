@@ -254,10 +254,14 @@ fn a_refusal_says_what_to_change() {
 #[test]
 fn a_search_stops_when_its_caller_leaves() {
     let (node, _home) = start(&[]);
-    // Each of 500 expressions has to read each line to its end: gigabytes in all.
-    send(&node, "app", format!("{}\n", "ab".repeat(500)).repeat(20_000));
-    let filters: String =
-        (0..500).map(|number| format!(" !~ `\\w\\W\\w|\\W{{{}}}`", number % 9 + 1)).collect();
+    // On text without a pattern, these expressions have too many states for a DFA: the search takes many seconds.
+    let bits = |number: u64| format!("{:064b}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+    send(
+        &node,
+        "app",
+        (0..40_000).map(|number| bits(number) + if number % 16 == 0 { "\n" } else { "" }).collect::<String>(),
+    );
+    let filters: String = (20..50).map(|count| format!(" !~ `[0-9]*1[0-9]{{{count}}}\\W`")).collect();
     let slow = format!("{{stream=\"app\"}}{filters} |~ `\\W`");
     let request = |path: &str| {
         let mut client = Client::connect(node.spec.http);
@@ -268,6 +272,7 @@ fn a_search_stops_when_its_caller_leaves() {
         client.stream.get_ref().shutdown(Shutdown::Write).unwrap();
         client
     };
+    request("/api/v1/records?limit=1").answer(false).unwrap().is(200);
     let records = format!("/api/v1/records?{}", form(&[("query", &slow), ("format", "ndjson")]));
     for mut client in [path("query_range", &[("query", &slow)]), records].map(|path| request(&path)) {
         let mut sent = Vec::new();
@@ -277,5 +282,4 @@ fn a_search_stops_when_its_caller_leaves() {
     wait_until("only the request for metrics is left", || {
         metric(&node, "scribe_requests_in_flight") == Some(1.0)
     });
-    request("/api/v1/records?limit=1").answer(false).unwrap().is(200);
 }
