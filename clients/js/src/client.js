@@ -5,12 +5,14 @@
  */
 
 import { checkEvents, checkGaps } from './completeness.js';
+import { readCounts, readSeries } from './counts.js';
 import { NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
 import { inBrowser } from './memory.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
 import { asBytes, Events, frames, isUnsigned, keyPath, namesKey, readJson, readRecord, withQuery } from './records.js';
+import { Search } from './search.js';
 import { listStreams, readEvents } from './stream-reads.js';
 import { appendPath, containing, eventKey, eventValues, Selection } from './streams.js';
 import { exchange, open, sleep, wasNotSent } from './transport.js';
@@ -18,13 +20,17 @@ import { Verifier } from './verifying.js';
 
 export { NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
+export { quote } from './logql.js';
 export { Record } from './records.js';
 
+/** @import { Count, Series } from './counts.js' */
 /** @import { Storage } from './memory.js' */
 /** @import { Checkpoint } from './proof/note.js' */
 /** @import { Bytes, Record, Written } from './records.js' */
+/** @import { SearchOptions } from './search.js' */
 /** @import { StreamInfo } from './stream-reads.js' */
 /** @import { Bounds } from './streams.js' */
+/** @import { Time } from './times.js' */
 /** @import { Answer, Request, Stream } from './transport.js' */
 
 /**
@@ -298,7 +304,8 @@ export class Client {
    * A stream's events, oldest first. With `verify`, also proves that none is omitted.
    *
    * @param {string} stream
-   * @param {Bounds & { contains?: Bytes, page?: number }} [options] `contains` keeps the events that have these bytes.
+   * @param {Bounds & { contains?: Bytes, page?: number }} [options] `contains` keeps the events that have these bytes,
+   *   stored exactly so: {@link Client.search} also finds text that the sender has escaped.
    * @returns {AsyncGenerator<Record, void, undefined>}
    */
   async *events(stream, { since, until, start, end, contains = '', page = 1_000, ...unknown } = {}) {
@@ -322,6 +329,46 @@ export class Client {
       if (this.#verifier && end !== undefined) await checkEvents(this.#verifier, wanted, expected ?? records[0]?.seq ?? end, end, events);
       return events.filter(matches);
     });
+  }
+
+  /**
+   * The events that match a LogQL log query, such as `{stream="audit"} | json | user="ann"`, for `for await`. Pages are
+   * fetched as the loop needs them, from any member.
+   *
+   * With `verify`, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
+   *
+   * @param {string} query
+   * @param {SearchOptions} [options]
+   * @returns {Search}
+   */
+  search(query, { since, until, start, end, order, limit, timeField, page, ...unknown } = {}) {
+    refuse(unknown);
+    const options = { since, until, start, end, order, limit, timeField, page };
+    return new Search((path) => this.#call({ method: 'GET', path }), this.#verifier, query, options);
+  }
+
+  /**
+   * The value of each group of a LogQL metric query, now or at `time`. Counts are not verified.
+   *
+   * @param {string} query Such as `sum by (verb) (count_over_time({stream="audit"} | json [24h]))`.
+   * @param {{ time?: Time }} [options]
+   * @returns {Promise<Count[]>}
+   */
+  async count(query, { time, ...unknown } = {}) {
+    refuse(unknown);
+    return readCounts((path) => this.#call({ method: 'GET', path }), query, time);
+  }
+
+  /**
+   * As {@link Client.count}, at `since` (an hour ago) and then every `step` (1/250 of the range) up to `until` (now).
+   *
+   * @param {string} query
+   * @param {{ since?: Time, until?: Time, step?: string }} [options] `step` is a duration such as `5m`.
+   * @returns {Promise<Series[]>}
+   */
+  async countRange(query, { since = '1h', until, step, ...unknown } = {}) {
+    refuse(unknown);
+    return readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step });
   }
 
   /**
@@ -609,7 +656,8 @@ function refusal({ status, headers, body }) {
   } catch {
     problem = {};
   }
-  const text = new TextDecoder().decode(body.subarray(0, 200));
+  // Loki's routes explain a bad query in plain text.
+  const text = new TextDecoder().decode(body.subarray(0, headers.get('content-type')?.startsWith('text/plain') ? 2_000 : 200)).trim();
   const name = String(problem.type ?? `http-${status}`).split('/').at(-1) ?? '';
   const seconds = Number(headers.get('retry-after') ?? Number.NaN);
   const waitMs = problem.retry_after_ms ?? (Number.isNaN(seconds) ? undefined : seconds * 1000);

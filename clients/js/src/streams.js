@@ -6,18 +6,18 @@
 
 import { isSame, quote, toUtf8 } from './proof/hash.js';
 import { asBytes, withQuery } from './records.js';
+import { toMs } from './times.js';
 
 /** @import { Bytes, Record } from './records.js' */
+/** @import { Time } from './times.js' */
 
 /**
  * @typedef {object} Bounds
- * @property {Date | string} [since] Arrival time, inclusive; text is RFC 3339.
- * @property {Date | string} [until] Arrival time, exclusive.
+ * @property {Time} [since] Arrival time, inclusive.
+ * @property {Time} [until] Arrival time, exclusive.
  * @property {number} [start] Position, inclusive.
  * @property {number} [end] Position, exclusive.
  */
-
-const RFC_3339 = /^(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)$/;
 
 /** The events of a stream within bounds of position and time. */
 export class Selection {
@@ -117,22 +117,4 @@ export function containing(wanted) {
     for (let at = 0; value && at < value.length && matched < wanted.length; at += 1) matched = advance(matched, value[at]);
     return matched === wanted.length;
   };
-}
-
-/** @param {Date | string} time */
-function toMs(time) {
-  const ms = time instanceof Date ? time.getTime() : parseTime(String(time));
-  if (Number.isNaN(ms)) throw new TypeError(`a time is a Date, or text like 2026-03-01T12:00:00Z, not ${quote(String(time))}`);
-  return Math.max(ms, 0);
-}
-
-/**
- * `Date.parse` alone would guess a time zone, and take February 30. Rounding up keeps `since` inclusive and `until` exclusive.
- *
- * @param {string} text
- */
-function parseTime(text) {
-  const [, day, clock, fraction = '', zone] = RFC_3339.exec(text.toUpperCase()) ?? [];
-  if (!day || !new Date(day).toJSON()?.startsWith(day)) return Number.NaN;
-  return Date.parse(`${day}T${clock}${zone}`) + Math.ceil(Number(`0.${fraction}e3`));
 }

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 
 import { Client } from '../src/node.js';
 import { all, freePorts, startCluster, startNode, temporary } from './nodes.js';
+import { startProxy } from './proxy.js';
 
 const WRITES = 120;
 
@@ -26,6 +27,24 @@ test('each write happens once though the leader dies', async (t) => {
   const expected = ['before', ...Array.from({ length: WRITES }, (_, n) => String(n))];
   assert.deepEqual((await watched).map(({ text }) => text), expected);
   assert.deepEqual((await all(ledger.scan('counter/'))).map(({ text }) => text), expected);
+});
+
+test('a search goes on at another server', async (t) => {
+  const node = await startNode(t);
+  let isDown = false;
+  const first = await startProxy(t, () => node.url, { pages: () => assert.ok(!isDown) });
+  const values = Array.from({ length: 50 }, (_, n) => String(n));
+  for (const order of ['asc', 'desc']) {
+    isDown = false;
+    const ledger = new Client([first, node.url]);
+    await ledger.append(order, values);
+    const found = [];
+    for await (const { text } of ledger.search(`{stream="${order}"}`, { order, page: 7 })) {
+      isDown = found.push(text) >= 10;
+      if (found.length === 20) await ledger.append(order, ['after the search began']);
+    }
+    assert.deepEqual(found, order === 'asc' ? values : values.toReversed());
+  }
 });
 
 test('a member that came later is believed once another one has signed, too', async (t) => {

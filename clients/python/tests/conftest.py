@@ -9,9 +9,30 @@ from typing import Any, Callable, Iterator, List, Union
 import pytest
 from nodes import Node
 
-from scribe_ledger import AsyncClient, Client
+from scribe_ledger import AsyncClient, AsyncSearch, Client
 
 Connect = Callable[..., Client]
+
+
+class LoopedSearch:
+    """An :class:`AsyncSearch` that is iterated like a ``Search``."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, search: AsyncSearch) -> None:
+        self._loop = loop
+        self._search = search
+
+    @property
+    def without_time(self) -> int:
+        return self._search.without_time
+
+    def __iter__(self) -> Iterator[Any]:
+        return self
+
+    def __next__(self) -> Any:
+        try:
+            return self._loop.run_until_complete(self._search.__aiter__().__anext__())
+        except StopAsyncIteration:
+            raise StopIteration from None
 
 
 class Looped:
@@ -24,6 +45,8 @@ class Looped:
     def __getattr__(self, name: str) -> Callable[..., Any]:
         def call(*arguments: Any, **options: Any) -> Any:
             result = getattr(self._client, name)(*arguments, **options)
+            if isinstance(result, AsyncSearch):
+                return LoopedSearch(self._loop, result)
             return self._each(result) if inspect.isasyncgen(result) else self._loop.run_until_complete(result)
 
         return call

@@ -53,6 +53,25 @@ def test_each_write_happens_once_though_the_leader_dies(
         leader.ready()
 
 
+def test_a_search_goes_on_at_another_member(connect: Connect, nodes: List[Node], tmp_path: Path) -> None:
+    leader = leader_of(nodes)
+    follower = next(node for node in nodes if node is not leader)
+    ledger = connect([follower.url, leader.url])
+    values = [str(n) for n in range(50)]
+    ledger.append(tmp_path.name, values)
+    query = f'{{stream="{tmp_path.name}"}}'
+    oldest, newest = ledger.search(query, page=7), ledger.search(query, order="desc", page=7)
+    found = [[next(search).text] for search in (oldest, newest)]
+    follower.kill()
+    try:
+        ledger.append(tmp_path.name, ["after the searches began"])
+        assert found[0] + [event.text for event in oldest] == values
+        assert found[1] + [event.text for event in newest] == values[::-1]
+    finally:
+        follower.start()
+        follower.ready()
+
+
 def test_a_retry_that_runs_out_of_time_keeps_the_reason_of_the_refusal_before_it(connect: Connect) -> None:
     body = b'{"type":"unavailable","detail":"the disk is full"}'
 

@@ -9,25 +9,32 @@ hello
 
 from .asynchronous import AsyncClient
 from .client import Client
+from .counts import Count, Series
 from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
 from .proof import Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey
 from .records import Record, Written
+from .search import AsyncSearch, Search, quote
 from .streams import StreamInfo
 
 __all__ = [
     "AsyncClient",
+    "AsyncSearch",
     "Checkpoint",
     "Client",
+    "Count",
     "NoAnswer",
     "PreconditionFailed",
     "Quorum",
     "Receipt",
     "Record",
     "ScribeError",
+    "Search",
+    "Series",
     "ServerError",
     "StreamInfo",
     "VerificationError",
     "VerifierKey",
     "WitnessKey",
     "Written",
+    "quote",
 ]

@@ -26,6 +26,7 @@ from typing import (
 )
 
 from .completeness import check_events, check_gaps
+from .counts import Count, Series, read_counts, read_series
 from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
 from .key_proofs import ProvenKeys
 from .proof import Checkpoint, Quorum, VerifierKey, WitnessKey
@@ -44,9 +45,11 @@ from .records import (
     read_record,
     with_query,
 )
+from .search import AsyncSearch, Order, Question
 from .stream_reads import list_streams, read_events
 from .streaming import AsyncTransport
-from .streams import Selection, StreamInfo, Time, check_name, event_frames, event_key, event_values, to_ms
+from .streams import Selection, StreamInfo, check_name, event_frames, event_key, event_values
+from .times import Duration, Time, to_ms
 from .transport import Answer, Request, Server, Stream, Transport, tls_context
 from .verifying import Verifier
 
@@ -307,6 +310,7 @@ class AsyncClient:
         """A stream's events, oldest first. With ``verify``, also proves that none is omitted.
 
         Selects arrival times ``[since, until)``, positions ``[start, end)`` and values with the bytes of ``contains``.
+        Those bytes must be stored exactly so: :meth:`search` also finds text that the sender has escaped.
         """
         wanted = Selection(stream, start, end, to_ms(since), to_ms(until))
         return read_events(self._call, self._verifier, wanted, as_bytes(contains), page)
@@ -326,6 +330,43 @@ class AsyncClient:
             return [event for event in events if text in (event.value or b"")]
 
         return self._watch_records(f"{stream}/".encode(), start, accept)
+
+    def search(
+        self,
+        query: str,
+        *,
+        since: Optional[Time] = None,
+        until: Optional[Time] = None,
+        start: int = 0,
+        end: Optional[int] = None,
+        order: Order = "asc",
+        limit: Optional[int] = None,
+        time_field: Optional[str] = None,
+        page: int = 1_000,
+    ) -> AsyncSearch:
+        """The events that match a LogQL log query, such as ``{stream="audit"} | json | user="ann"``.
+
+        Selects arrival times ``[since, until)`` and positions ``[start, end)``, oldest first or with ``order="desc"``
+        newest first. With ``time_field``, the times apply to that JSON field, and the result's ``without_time`` counts
+        the events that lack it. Pages are fetched as the loop needs them, from any member.
+
+        With ``verify``, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
+        """
+        question = Question(query, since, until, start, end, order, limit, time_field, page)
+        return AsyncSearch(self._call, self._verifier, question)
+
+    async def count(self, query: str, *, time: Optional[Time] = None) -> List[Count]:
+        """The value of each group of a LogQL metric query, now or at ``time``. Counts are not verified.
+
+        For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``.
+        """
+        return await read_counts(self._call, query, time)
+
+    async def count_range(
+        self, query: str, *, since: Time = "1h", until: Optional[Time] = None, step: Optional[Duration] = None
+    ) -> List[Series]:
+        """As :meth:`count`, at ``since`` and then every ``step`` (1/250 of the range) up to ``until`` (now)."""
+        return await read_series(self._call, query, since, until, step)
 
     async def _watch_records(
         self, prefix: bytes, start: Optional[int], accept: _Accept
@@ -535,7 +576,9 @@ def _refusal(answer: Answer) -> ServerError:
     except ScribeError:
         problem = {}
     name = str(problem.get("type") or f"http-{answer.status}").rsplit("/", 1)[-1]
-    detail = str(problem.get("detail") or problem.get("title") or answer.body[:200].decode(errors="replace"))
+    # Loki's routes explain a bad query in plain text.
+    text = answer.body[: 2_000 if answer.headers.get("content-type", "").startswith("text/plain") else 200]
+    detail = str(problem.get("detail") or problem.get("title") or text.decode(errors="replace").strip())
     wait = problem.get("retry_after_ms")
     header = answer.headers.get("retry-after", "")
     seconds = wait / 1000 if isinstance(wait, (int, float)) else float(header) if header.isdigit() else None

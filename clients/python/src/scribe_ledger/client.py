@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import ssl
 from os import PathLike
-from typing import AsyncGenerator, Generator, Iterable, Optional, Sequence, Tuple, TypeVar, Union
+from typing import AsyncGenerator, Generator, Iterable, List, Optional, Sequence, Tuple, TypeVar, Union
 
 from .asynchronous import AsyncClient, Expected
 from .blocking import BlockingTransport, run
+from .counts import Count, Series
 from .proof import Checkpoint
 from .records import Bytes, Record, Written
-from .streams import StreamInfo, Time
+from .search import Order, Search
+from .streams import StreamInfo
+from .times import Duration, Time
 
 T = TypeVar("T")
 
@@ -117,6 +120,44 @@ class Client:
     ) -> Generator[Record, None, None]:
         """A stream's events as they arrive; see :meth:`AsyncClient.follow`."""
         return _each(self._ledger.follow(stream, start=start, contains=contains))
+
+    def search(
+        self,
+        query: str,
+        *,
+        since: Optional[Time] = None,
+        until: Optional[Time] = None,
+        start: int = 0,
+        end: Optional[int] = None,
+        order: Order = "asc",
+        limit: Optional[int] = None,
+        time_field: Optional[str] = None,
+        page: int = 1_000,
+    ) -> Search:
+        """The events that match a LogQL query; see :meth:`AsyncClient.search`."""
+        return Search(
+            self._ledger.search(
+                query,
+                since=since,
+                until=until,
+                start=start,
+                end=end,
+                order=order,
+                limit=limit,
+                time_field=time_field,
+                page=page,
+            )
+        )
+
+    def count(self, query: str, *, time: Optional[Time] = None) -> List[Count]:
+        """A LogQL metric query at one time; see :meth:`AsyncClient.count`."""
+        return run(self._ledger.count(query, time=time))
+
+    def count_range(
+        self, query: str, *, since: Time = "1h", until: Optional[Time] = None, step: Optional[Duration] = None
+    ) -> List[Series]:
+        """A LogQL metric query over time; see :meth:`AsyncClient.count_range`."""
+        return run(self._ledger.count_range(query, since=since, until=until, step=step))
 
     def checkpoint(self) -> Checkpoint:
         """The ledger's newest checkpoint; see :meth:`AsyncClient.checkpoint`."""

@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import datetime
 from typing import Any, Iterable, List, Mapping, Optional, Sequence, Union
 
 from .errors import ScribeError
 from .records import _FRAME, _PUT, _VALUE_BYTES_MAX, Bytes, Record, as_bytes, read_number, with_query
-
-#: A ``datetime`` with a time zone, or RFC 3339 text.
-Time = Union[datetime, str]
-
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-_MILLISECOND = timedelta(milliseconds=1)
-_RFC_3339 = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d)(?:\.(\d+))?(Z|[+-]\d\d:\d\d)")
+from .times import format_ms, parse_time
 
 
 @dataclass(frozen=True)
@@ -32,7 +26,7 @@ class StreamInfo:
 def read_stream_info(item: Any) -> StreamInfo:
     """Parses one item of ``GET /api/v1/events``."""
     try:
-        first, last = _parse_time(item["first_time"]), _parse_time(item["last_time"])
+        first, last = parse_time(item["first_time"]), parse_time(item["last_time"])
         return StreamInfo(
             check_name(item["stream"]), read_number(item, "first_seq"), read_number(item, "last_seq"), first, last
         )
@@ -58,7 +52,7 @@ class Selection:
 
     def path(self, **query: Union[str, int, None]) -> str:
         """The request for the first page."""
-        since, until = _format_time(self.since_ms), _format_time(self.until_ms)
+        since, until = format_ms(self.since_ms), format_ms(self.until_ms)
         query = {"from": self.start or None, "to": self.end, "since": since, "until": until, **query}
         return with_query("/api/v1/records", stream=self.stream, **query)
 
@@ -104,24 +98,3 @@ def event_values(events: Iterable[Bytes]) -> List[bytes]:
 def event_frames(values: Sequence[bytes]) -> bytes:
     """The body of an append: batch frames with empty keys."""
     return b"".join(_FRAME.pack(_PUT, 0, 0, len(value)) + value for value in values)
-
-
-def to_ms(time: Optional[Time]) -> Optional[int]:
-    """Milliseconds since 1970. Rounding up keeps ``since`` inclusive and ``until`` exclusive."""
-    return None if time is None else max(-((_EPOCH - _parse_time(time)) // _MILLISECOND), 0)
-
-
-def _parse_time(time: Time) -> datetime:
-    if isinstance(time, str) and (match := _RFC_3339.fullmatch(time.upper())):
-        seconds, fraction, zone = match.groups("")
-        # Before Python 3.11, fromisoformat takes neither "Z" nor fractions of any length.
-        return datetime.fromisoformat(f"{seconds}.{fraction[:6].ljust(6, '0')}{zone.replace('Z', '+00:00')}")
-    if isinstance(time, datetime) and time.utcoffset() is not None:
-        return time
-    raise ValueError(f"a time is a datetime with a time zone, or text like 2026-03-01T12:00:00Z, not {time!r}")
-
-
-def _format_time(ms: Optional[int]) -> Optional[str]:
-    if ms is None:
-        return None
-    return (_EPOCH + ms * _MILLISECOND).isoformat(timespec="milliseconds").replace("+00:00", "Z")

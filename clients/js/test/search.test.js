@@ -1,0 +1,119 @@
+// Searches, counts and the times that they take, against a real node.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+
+import { Client, quote, ServerError, VerificationError } from '../src/node.js';
+import { formatTime, toMs } from '../src/times.js';
+import { all, startNode, temporary } from './nodes.js';
+import { startProxy } from './proxy.js';
+
+const node = await startNode({ after });
+
+/** A new stream, and a client whose next page of a search is changed by each of `lies`. */
+async function connect(t, verify = true) {
+  const lies = [];
+  const change = (path, text) => {
+    if (!path.includes('query=') || lies.length === 0) return text;
+    const page = JSON.parse(text);
+    lies.pop()(page);
+    return JSON.stringify(page);
+  };
+  const url = await startProxy(t, () => node.url, { change });
+  const stream = randomUUID();
+  const ledger = new Client(url, verify ? { verify, state: join(await temporary(t), 'state.json') } : {});
+  return { ledger, lies, stream, selector: `{stream="${stream}"}` };
+}
+
+for (const verify of [false, true]) {
+  test(`a search pages in both directions, verify: ${verify}`, async (t) => {
+    const { ledger, stream, selector } = await connect(t, verify);
+    const { seq: first } = await ledger.append(stream, Array.from({ length: 60 }, (_, n) => JSON.stringify({ n, user: n % 3 ? 'José' : 'ann' })));
+    await ledger.append(`${stream}.other`, ['{"user":"José"}']);
+    const expected = (await all(ledger.events(stream))).filter(({ seq }) => (seq - first) % 3);
+    const found = (options) => all(ledger.search(`${selector} | json | user="José"`, options));
+
+    assert.deepEqual(await found({ page: 7 }), expected);
+    assert.deepEqual(await found({ order: 'desc', since: '1h', page: 7 }), expected.toReversed());
+    assert.deepEqual(await found({ order: 'desc', limit: 10, page: 7 }), expected.slice(-10).reverse());
+    assert.deepEqual(await found({ start: first + 2, end: first + 5, order: 'desc', page: 1 }), [expected[2], expected[1]]);
+    for (const options of [{ until: '1h' }, { since: '2200-01-01', order: 'desc' }, { limit: 0 }]) assert.deepEqual(await found(options), []);
+  });
+}
+
+test('quoted text finds itself however it is escaped', async (t) => {
+  const { ledger, stream, selector } = await connect(t, false);
+  const texts = ['" or "', 'back\\slash`', 'line\nfeed\0\x7f\b', '\u202e😀\u{e0041} &+%'];
+  await ledger.append(stream, texts.map((text) => JSON.stringify({ text })));
+  for (const text of texts) {
+    for (const stage of ['|= ', '| json | text=']) {
+      const found = await all(ledger.search(`${selector} ${stage}${quote(text)}`));
+      assert.deepEqual(found.map((event) => JSON.parse(event.text)), [{ text }]);
+    }
+  }
+});
+
+for (const order of ['asc', 'desc']) {
+  test(`events without the time field are counted, ${order}`, async (t) => {
+    const { ledger, stream, selector } = await connect(t);
+    const days = Array.from({ length: 9 }, (_, n) => `{"at":"2020-01-0${n + 1}T00:00:00.000500Z"}`);
+    await ledger.append(stream, days.flatMap((day) => [day, '{}']));
+    const search = ledger.search(selector, { timeField: 'at', since: '2020-01-03T00:00:00.0004Z', until: '2020-01-07', order, page: 1 });
+    assert.deepEqual((await all(search)).map(({ text }) => text).sort(), days.slice(2, 6));
+    assert.equal(search.withoutTime, days.length);
+  });
+
+  test(`a changed page is refused and can be fetched again, ${order}`, async (t) => {
+    const { ledger, lies, stream, selector } = await connect(t);
+    await ledger.append(stream, [...'abcdef']);
+    const search = ledger.search(selector, { order, page: 2 });
+    const found = await all(search, 2);
+    for (const lie of [({ records }) => (records[0].value = 'forged'), ({ records }) => records.reverse(), ({ records }) => records.fill(records[0])]) {
+      lies.push(lie);
+      await assert.rejects(all(search), VerificationError);
+    }
+    lies.push((page) => Object.assign(page, { records: [], next: found[1].seq + (order === 'asc' ? 1 : 0) }));
+    await assert.rejects(all(search), /cannot go on/);
+    assert.equal([...found, ...(await all(search))].map(({ text }) => text).join(''), order === 'asc' ? 'abcdef' : 'fedcba');
+  });
+}
+
+test('counts by group and over time', async (t) => {
+  const { ledger, stream, selector } = await connect(t, false);
+  await ledger.append(stream, ['get', 'get', 'list', 'get'].map((verb) => JSON.stringify({ verb })));
+  const query = `sum by (verb) (count_over_time(${selector} | json [1m]))`;
+  const [{ timestampMs }] = await all(ledger.events(stream));
+  const later = (seconds) => new Date(timestampMs + seconds * 1_000);
+
+  const counts = (await ledger.count(query, { time: later(30) })).sort((one, other) => one.value - other.value);
+  assert.deepEqual(counts, [{ labels: { verb: 'list' }, value: 1 }, { labels: { verb: 'get' }, value: 3 }]);
+  assert.deepEqual(await ledger.count(query, { time: '1h' }), []);
+  const series = await ledger.countRange(`${query} > 1`, { since: later(-30), until: later(150), step: '1m' });
+  assert.deepEqual(series, [{ labels: { verb: 'get' }, samples: [[later(30), 3]] }]);
+  await assert.rejects(ledger.countRange(selector), /search\(\)/);
+});
+
+test('a bad query throws the message of the server, and a bad argument a TypeError', async () => {
+  const ledger = new Client(node.url);
+  const query = '{stream="a"} | line_format "x"';
+  const isExplained = (error) => error instanceof ServerError && error.status === 400 && error.detail.includes('line_format');
+  await assert.rejects(all(ledger.search(query)), isExplained);
+  await assert.rejects(ledger.count(`count_over_time(${query} [1m])`), isExplained);
+  for (const options of [{ order: 'up' }, { limit: -1 }, { page: 0 }, { start: '1h' }, { since: 5 }, { time_field: 'at' }]) {
+    assert.throws(() => ledger.search('{stream="a"}', options), TypeError);
+  }
+  await assert.rejects(ledger.countRange('vector(1)', { step: 60 }), TypeError);
+});
+
+test('times may be short or relative', (t) => {
+  const midnight = Date.UTC(2026, 0, 1);
+  t.mock.method(Date, 'now', () => midnight + 90 * 60_000);
+  for (const time of ['2026-01-01', '2026-01-01T00:00Z', '2026-01-01 02:00+02:00', '2026-01-01t00:00:00.0000z', '1h30m']) {
+    assert.equal(toMs(time), midnight, time);
+  }
+  assert.deepEqual([toMs('now'), toMs('999999999y'), toMs('2026-01-01T00:00:00.0070001Z')], [Date.now(), 0, midnight + 8]);
+  assert.equal(formatTime('2026-01-01T02:00:00.123456789+02:00'), '2026-01-01T00:00:00.123456789Z');
+  for (const wrong of ['2026-01-01T14:00', '2026-02-30', '1700000000', '-1h', '1 hour', '']) assert.throws(() => toMs(wrong), TypeError);
+});

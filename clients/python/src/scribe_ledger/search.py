@@ -1,0 +1,161 @@
+"""Finds events by a LogQL query, one page at a time.
+
+Each request names the positions that are left, so any member can answer the next one.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import deque
+from dataclasses import dataclass
+from typing import Deque, Dict, Literal, Optional, Sequence, Union
+
+from .blocking import run
+from .errors import ScribeError
+from .records import Record, read_json, read_number, read_record, with_query
+from .stream_reads import Call
+from .times import Time, format_ms, format_time, parse_time, to_ms
+from .transport import Request
+from .verifying import Verifier
+
+#: Oldest first, or newest first.
+Order = Literal["asc", "desc"]
+
+
+def quote(text: str) -> str:
+    """A LogQL string literal of this text, quotes included. Use it for every value that goes into a query."""
+    if not isinstance(text, str):
+        raise ValueError(f"only text can be quoted, not {type(text).__name__}")
+    return json.dumps(text, ensure_ascii=False)
+
+
+@dataclass(frozen=True)
+class Question:
+    """The arguments of :meth:`AsyncClient.search`."""
+
+    query: str
+    since: Optional[Time]
+    until: Optional[Time]
+    start: int
+    end: Optional[int]
+    order: Order
+    limit: Optional[int]
+    time_field: Optional[str]
+    page: int
+
+    def __post_init__(self) -> None:
+        if not isinstance(self.query, str):
+            raise ValueError(f'a query is LogQL text such as {{stream="audit"}} |= "ann", not {self.query!r}')
+        if not (_is_unsigned(self.start) and (self.end is None or _is_unsigned(self.end))):
+            raise ValueError("start and end are positions: for times, use since and until")
+        if self.order not in ("asc", "desc"):
+            raise ValueError(f'order is "asc" or "desc", not {self.order!r}')
+        if not (self.limit is None or _is_unsigned(self.limit)):
+            raise ValueError(f"limit is a number of events, or None for all, not {self.limit!r}")
+        if not (_is_unsigned(self.page) and self.page > 0):
+            raise ValueError(f"page is at least 1, not {self.page!r}")
+
+
+class AsyncSearch:
+    """The events that a search finds, for ``async for``. After an error, iterating again continues where it failed."""
+
+    def __init__(self, call: Call, verifier: Optional[Verifier], question: Question) -> None:
+        #: Matching events that were left out so far because they have no time in ``time_field``.
+        self.without_time = 0
+        self._call = call
+        self._verifier = verifier
+        self._question = question
+        # Relative times are fixed here, so that all pages have the same range.
+        self._since = None if question.since is None else parse_time(question.since)
+        self._until = None if question.until is None else parse_time(question.until)
+        self._start, self._end = question.start, question.end
+        self._wanted = question.limit
+        self._is_first_page = True
+        self._is_done = False
+        self._events: Deque[Record] = deque()
+
+    def __aiter__(self) -> AsyncSearch:
+        return self
+
+    async def __anext__(self) -> Record:
+        while not self._events:
+            if self._is_done or self._wanted == 0:
+                raise StopAsyncIteration
+            await self._read_page()
+        return self._events.popleft()
+
+    async def _read_page(self) -> None:
+        limit = min(self._question.page, self._wanted or self._question.page)
+        document = read_json((await self._call(Request("GET", self._path(limit)))).body)
+        if not isinstance(document.get("records"), list) or len(document["records"]) > limit:
+            raise ScribeError(f"the response is not a page of at most {limit} events")
+        events = [read_record(item, value_is_text=True) for item in document["records"]]
+        following, last = read_number(document, "next"), read_number(document, "end")
+        without_time = read_number(document, "without_time") if self._question.time_field else 0
+        start, end = (following, last) if self._question.order == "asc" else (last, following)
+        if start != end and not self._has_shrunk_to(start, end):
+            raise ScribeError(f"a search of positions {self._start} to {self._end} cannot go on at {start} to {end}")
+        if self._verifier:
+            await self._verifier.check_records(events, self._are_asked_for(events, following))
+        self._events.extend(events)
+        self.without_time += without_time
+        self._wanted = None if self._wanted is None else self._wanted - len(events)
+        self._start, self._end = start, end
+        self._is_first_page, self._is_done = False, start == end
+
+    def _path(self, limit: int) -> str:
+        question = self._question
+        query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": self._start, "to": self._end}
+        if question.time_field:
+            query.update(time_field=question.time_field, since=format_time(self._since), until=format_time(self._until))
+        elif self._is_first_page:
+            # The first page turns arrival times into positions.
+            query.update(since=format_ms(to_ms(self._since)), until=format_ms(to_ms(self._until)))
+        return with_query("/api/v1/records", order=question.order, limit=limit, consistency="linearizable", **query)
+
+    def _has_shrunk_to(self, start: int, end: int) -> bool:
+        is_within = self._start <= start < end and (self._end is None or end <= self._end)
+        return is_within and (self._is_first_page or (start, end) != (self._start, self._end))
+
+    def _are_asked_for(self, events: Sequence[Record], following: int) -> bool:
+        """Whether these are events of this page's range, in order. Whether they match the query is not checked."""
+        seqs = [event.seq for event in events]
+        if self._question.order == "asc":
+            positions = [self._start - 1, *seqs, following]
+        else:
+            positions = [max(self._start, following) - 1, *reversed(seqs)]
+        is_in_order = not seqs or all(one < other for one, other in zip(positions, positions[1:]))
+        since, until = (None, None) if self._question.time_field else (to_ms(self._since), to_ms(self._until))
+        return is_in_order and all(
+            event.value is not None
+            and event.key.endswith(b"/%016x" % event.seq)
+            and (self._end is None or event.seq < self._end)
+            and (since is None or event.timestamp_ms >= since)
+            and (until is None or event.timestamp_ms < until)
+            for event in events
+        )
+
+
+class Search:
+    """The events that a search finds, for ``for``; see :class:`AsyncSearch`."""
+
+    def __init__(self, search: AsyncSearch) -> None:
+        self._search = search
+
+    @property
+    def without_time(self) -> int:
+        """Matching events that were left out so far because they have no time in ``time_field``."""
+        return self._search.without_time
+
+    def __iter__(self) -> Search:
+        return self
+
+    def __next__(self) -> Record:
+        try:
+            return run(self._search.__anext__())
+        except StopAsyncIteration:
+            raise StopIteration from None
+
+
+def _is_unsigned(number: object) -> bool:
+    return type(number) is int and number >= 0
