@@ -29,10 +29,11 @@ export function element(name, attributes = {}, ...parts) {
  * A moment by the clock of whoever looks; pointed at, in UTC, as logs have it.
  *
  * @param {number} ms
+ * @param {(ms: number) => string} [format]
  */
-export function time(ms) {
+export function time(ms, format = moment) {
   const at = new Date(ms);
-  return element('time', { title: Number.isNaN(at.getTime()) ? undefined : at.toISOString() }, moment(ms));
+  return element('time', { title: Number.isNaN(at.getTime()) ? undefined : at.toISOString() }, format(ms));
 }
 
 /**

@@ -1,143 +1,268 @@
 /**
- * One stream's events, newest first: a live tail or a time range, with a text filter.
+ * The search view: the events that the address selects with their histogram, the events around one, or a table of counts.
  *
  * @module
  */
 
-import { ScribeError } from '../src/errors.js';
-import { withQuery } from '../src/records.js';
-import { element, fill, part, say, time } from './elements.js';
+import { readCounts } from '../src/counts.js';
+import { ScribeError, ServerError } from '../src/errors.js';
+import { toMs } from '../src/times.js';
+import { countInto, cut } from './buckets.js';
+import { element, fill, part, say } from './elements.js';
+import { whyEmpty } from './empty.js';
+import { EventRows } from './event-rows.js';
+import { Histogram } from './histogram.js';
 import { pauseAfter, sleepVisibly } from './live.js';
-import { here, linkTo, numberOf } from './place.js';
-import { readableKey } from './readable.js';
-import { joined, newestEvents } from './tail.js';
-import { bytes, count, counted, moment } from './units.js';
+import { linkTo } from './place.js';
+import { containing, kindOf, selectorOf, toLogQl } from './query.js';
+import { readableText } from './readable.js';
+import { beginForm, fillForm, goTo, searchOfAddress, suggestStreams } from './search-form.js';
+import { findEvents, joined, ROWS_MAX } from './tail.js';
+import { count, counted, moment } from './units.js';
 
+/** @import { Search } from './search-form.js' */
 /** @import { Server } from './server.js' */
-/** @import { Preview, ReadPage, Tail } from './tail.js' */
+/** @import { Get, Tail } from './tail.js' */
 
-/** @typedef {{ stream: string, since?: string, until?: string, contains?: string, to?: number }} Search */
+/**
+ * @typedef {object} Run One search, from its start until it is stopped or the user navigates away.
+ * @property {Search} search
+ * @property {string} query
+ * @property {{ sinceMs?: number, untilMs?: number }} times
+ * @property {Get} get Has no timeout: the user stops what takes too long.
+ * @property {AbortSignal} signal
+ * @property {EventRows} rows
+ */
 
-const PAUSE_MS = 1_000;
+const POLL_PAUSE_MS = 1_000;
+const RECOUNT_PAUSE_MS = 5_000;
+/** A live tail waits so many times as long as a count took before it counts again. */
+const RECOUNT_PAUSE_FACTOR = 20;
+const AROUND = 20;
+const GROUPS_MAX = 1_000;
 
-/** Moves the form's values into the address. The fields have local time and the address has UTC, so that links can be shared. */
+const histogram = new Histogram((startMs, endMs) => goTo({ ...searchOfAddress(), since: utc(startMs), until: utc(endMs), to: undefined }));
+let stopper = new AbortController();
+/** The search without its page. */
+let shownSearch = '';
+/** Whether the histogram is that of `shownSearch`, so that turning a page does not count again. */
+let isCounted = false;
+
+/** Listens to the form and to Stop. */
 export function beginEvents() {
-  part('events-form').addEventListener('submit', (event) => {
-    event.preventDefault();
-    const [since, until] = ['since', 'until'].map((name) => new Date(field(name).value).toJSON() ?? undefined);
-    location.hash = linkTo('streams', { stream: searchOfAddress().stream, since, until, contains: field('contains').value });
-  });
+  beginForm();
+  part('events-stop').addEventListener('click', () => stopper.abort());
 }
 
 /**
- * Shows the events that the address selects, and follows the stream unless the range has an end.
+ * Runs the search of the address, and follows it unless its range has an end.
  *
  * @param {Server} server
  * @param {AbortSignal} left Aborted when the user navigates away.
  */
 export async function showEvents(server, left) {
   const search = searchOfAddress();
-  reset(search);
-  /** @type {ReadPage} */
-  const readPage = (range) => {
-    left.throwIfAborted();
-    return server.json(recordsPath({ stream: search.stream, contains: search.contains, ...range }));
-  };
-  /** @type {Tail | undefined} */
-  let tail;
-  /** @type {number | undefined} */
-  let floor;
-  while (search.stream && !left.aborted) {
+  stopper = new AbortController();
+  const signal = AbortSignal.any([left, stopper.signal]);
+  const query = search.around === undefined ? toLogQl(search.q, search.stream) : containing('', search.stream);
+  const isMetric = kindOf(query) === 'metric';
+  reset(search, !isMetric && search.around === undefined);
+  const rows = new EventRows(search, query);
+  server.json('/api/v1/events?limit=1000&consistency=stale').then(
+    ({ streams }) => suggestStreams(streams.map((/** @type {{ stream: string }} */ { stream }) => stream)),
+    () => suggestStreams([]),
+  );
+  try {
+    fillForm(search, {});
+    const [sinceMs, untilMs] = [search.since, search.until].map(readTime);
+    fillForm(search, { sinceMs, untilMs });
+    /** @type {Run} */
+    const run = { search, query, times: { sinceMs, untilMs }, get: (path) => server.get(path, {}, signal), signal, rows };
+    if (search.around !== undefined) await showAround(run, search.around);
+    else if (isMetric) await showCounts(run);
+    else await showMatches(run, server);
+  } catch (error) {
+    if (left.aborted) return;
+    if (signal.aborted) {
+      say(part('events-said'), part('events-said').textContent.replace(/^(?:Searching|Live tail)(?:…$|(?=:))/, 'Stopped'));
+      if (!isCounted) histogram.clear('Stopped before the events were counted.');
+    } else {
+      showError(error);
+      say(part('events-said'), '');
+      part('histogram').hidden = true;
+    }
+  }
+  if (!left.aborted) part('events-running').hidden = true;
+}
+
+/**
+ * @param {Run} run
+ * @param {Server} server
+ */
+async function showMatches(run, server) {
+  const { search, query, times, get, rows } = run;
+  const since = utc(times.sinceMs);
+  const first = await findEvents(get, { query, order: 'desc', since, until: utc(times.untilMs), to: search.to }, ROWS_MAX, (found) => {
+    const searched = found.end - found.start;
+    part('events-progress').setAttribute('value', `${searched / (searched + found.left || 1)}`);
+    draw(run, found, found.start - found.left, 'Searching: ');
+  });
+  const floor = first.start - first.left;
+  const isLive = search.until === undefined && search.to === undefined;
+  draw(run, first, floor, isLive ? 'Live tail: ' : '');
+  part('events-progress').removeAttribute('value');
+  if (first.events.length === 0) say(part('events-hint'), search.to === undefined ? await whyEmpty(get, query, times) : 'No earlier event matches.');
+  let recountAt = isCounted && !isLive ? 0 : await showHistogram(run, first.nowMs);
+  part('events-running').hidden = true;
+  /** @type {Tail} */
+  let tail = first;
+  let hasNews = false;
+  while (isLive) {
+    await sleepVisibly(POLL_PAUSE_MS);
+    run.signal.throwIfAborted();
+    // New rows would push away the event that is being read.
+    if (rows.hasOpenEvent) {
+      draw(run, tail, floor, 'Live tail waits while an event is open: ');
+      continue;
+    }
     try {
-      const [start, end] = await positionsOf(server, search, tail?.end);
-      floor ??= start;
-      // No event lies between the old end and `start`.
-      tail = joined(await newestEvents(readPage, start, end), tail && { ...tail, end: start });
-      left.throwIfAborted();
-      draw(search, tail, floor);
-      if (!isLive(search)) return;
-      await sleepVisibly(PAUSE_MS);
+      const poll = (/** @type {string} */ path) => server.get(path, {}, AbortSignal.any([run.signal, server.timeout()]));
+      const newer = await findEvents(poll, { query, order: 'desc', since, from: tail.end }, ROWS_MAX);
+      // A range that begins in the future moves its start, and nothing lies between.
+      tail = joined(newer.left === 0 ? { ...newer, start: tail.end } : newer, tail);
+      part('events-error').hidden = true;
+      draw(run, tail, floor, 'Live tail: ');
+      hasNews ||= newer.events.length > 0;
+      if (hasNews && performance.now() >= recountAt && !histogram.isInUse) [recountAt, hasNews] = [await showHistogram(run, newer.nowMs), false];
     } catch (error) {
-      if (left.aborted) return;
-      if (!(error instanceof ScribeError)) throw error;
-      say(part('events-said'), error.message);
+      if (run.signal.aborted || !(error instanceof ScribeError)) throw error;
+      showError(error);
       await sleepVisibly(pauseAfter(error));
     }
   }
 }
 
 /**
- * The positions from the stream's first event in the range to the end of the range.
+ * A count that fails leaves the events in place.
  *
- * @param {Server} server
- * @param {Search} search
- * @param {number} [from] Where a live tail stands, so that polling does not read old segments.
- * @returns {Promise<[start: number, end: number]>}
+ * @param {Run} run
+ * @param {number} nowMs
+ * @returns {Promise<number>} When a live tail may count again, as `performance.now()`.
  */
-async function positionsOf(server, { stream, since, until, to }, from) {
-  const { records, next, end } = await server.json(recordsPath({ stream, since, until, from, to, limit: 1, keys_only: 'true' }));
-  return [records[0]?.seq ?? next, end];
+async function showHistogram({ query, times, get, signal }, nowMs) {
+  const began = performance.now();
+  try {
+    const startMs = times.sinceMs ?? (await findEvents(get, { query: selectorOf(query), order: 'asc' }, 1)).events.at(0)?.timestampMs;
+    const { buckets, stepMs } = cut(startMs ?? Infinity, times.untilMs ?? nowMs + 1, histogram.bucketsMax);
+    await countInto(get, query, buckets);
+    histogram.show(buckets, stepMs);
+    isCounted = true;
+  } catch (error) {
+    if (signal.aborted || !(error instanceof ScribeError)) throw error;
+    histogram.clear(`The events cannot be counted: ${error.message}`);
+  }
+  return performance.now() + Math.max(RECOUNT_PAUSE_MS, RECOUNT_PAUSE_FACTOR * (performance.now() - began));
 }
 
-/** @returns {Search} */
-function searchOfAddress() {
-  const { query } = here();
-  const [stream = '', since, until, contains] = ['stream', 'since', 'until', 'contains'].map((name) => query.get(name) || undefined);
-  return { stream, since, until, contains, to: numberOf(query, 'to') };
+/**
+ * @param {Run} run
+ * @param {number} seq
+ */
+async function showAround({ search, query, get, rows }, seq) {
+  const before = await findEvents(get, { query, order: 'desc', to: seq }, AROUND);
+  const after = await findEvents(get, { query, order: 'asc', from: seq }, AROUND + 1);
+  const events = [...after.events, ...before.events];
+  rows.show(events);
+  say(part('events-said'), `${counted(events.length, 'event')} around record ${count(seq)}`);
+  link('live', { q: '', stream: search.stream });
+  link('newer', after.left > 0 && { ...search, around: after.events[0].seq });
+  link('older', before.left > 0 && { ...search, around: before.events[before.events.length - 1].seq });
+  part('events-rows').querySelector('[aria-current]')?.scrollIntoView({ block: 'center' });
 }
 
-/** @param {Search} search */
-function reset({ stream, since, until, contains = '' }) {
-  part('events').hidden = !stream;
-  say(part('events-title'), stream);
-  field('contains').value = contains;
-  for (const [name, text] of Object.entries({ since, until })) field(name).value = text ? moment(Date.parse(text)) : '';
-  for (const name of ['pause', 'live', 'older']) link(name, false);
-  fill(part('events-rows'));
-  say(part('events-said'), 'Loading…');
+/** @param {Run} run */
+async function showCounts({ query, times, get }) {
+  const counts = await readCounts(get, query, utc(times.untilMs));
+  const shown = counts.sort((one, other) => other.value - one.value).slice(0, GROUPS_MAX);
+  const names = [...new Set(shown.flatMap(({ labels }) => Object.keys(labels)))].sort();
+  fill(part('events-counts'),
+    element('thead', {}, element('tr', {}, ...names.map((name) => element('th', {}, name)), element('th', { class: 'number' }, 'Value'))),
+    element('tbody', {}, ...shown.map(({ labels, value }) => element('tr', {},
+      ...names.map((name) => element('td', {}, readableText(Object.hasOwn(labels, name) ? labels[name] : ''))),
+      element('td', { class: 'number' }, Number.isInteger(value) ? count(value) : `${value}`),
+    ))),
+  );
+  part('events-counts').hidden = counts.length === 0;
+  const groups = `${shown.length < counts.length ? `The largest ${count(shown.length)} of ` : ''}${counted(counts.length, 'group')}`;
+  say(part('events-said'), `${groups}, over the query’s [range] up to ${moment(times.untilMs ?? Date.now())}`);
 }
 
 /**
  * @param {Search} search
+ * @param {boolean} hasHistogram
+ */
+function reset(search, hasHistogram) {
+  const whole = linkTo('search', { ...search, to: undefined });
+  if (whole !== shownSearch) {
+    [shownSearch, isCounted] = [whole, false];
+    EventRows.forgetOpened();
+  }
+  // The first page counts anew: its range may have moved since.
+  isCounted &&= search.to !== undefined;
+  if (!isCounted) histogram.clear('Counting…');
+  part('histogram').hidden = !hasHistogram;
+  for (const name of ['pause', 'live', 'newest', 'newer', 'older']) link(name, false);
+  for (const name of ['error', 'counts']) part(`events-${name}`).hidden = true;
+  part('events-running').hidden = false;
+  part('events-progress').removeAttribute('value');
+  say(part('events-hint'), '');
+  say(part('events-said'), 'Searching…');
+}
+
+/**
+ * @param {Run} run
  * @param {Tail} tail
  * @param {number} floor Where the selected range starts.
+ * @param {string} state
  */
-function draw(search, { events, start, end }, floor) {
-  // Existing rows stay in place, which keeps the user's text selection and focus.
-  const rows = part('events-rows');
-  const newest = Number(rows.firstElementChild?.getAttribute('data-seq') ?? -1);
-  rows.prepend(...events.filter(({ seq }) => seq > newest).map(row));
-  while (rows.children.length > events.length) rows.lastElementChild?.remove();
-  const extent = start > floor ? `, back to record ${count(start)}` : '';
-  say(part('events-said'), `${isLive(search) ? 'Live tail: ' : ''}${counted(events.length, 'event')}${extent}`);
-  link('pause', isLive(search) && { ...search, to: end });
-  link('live', !isLive(search) && { ...search, until: undefined, to: undefined });
+function draw({ search, rows }, { events, start, end }, floor, state) {
+  rows.show(events);
+  if (events.length > 0) say(part('events-hint'), '');
+  say(part('events-said'), `${state}${counted(events.length, 'event')}${start > floor ? `, back to record ${count(start)}` : ''}`);
+  link('pause', search.until === undefined && search.to === undefined && { ...search, to: end });
+  link('live', (search.until ?? search.to) !== undefined && { ...search, until: undefined, to: undefined });
+  link('newest', search.until !== undefined && search.to !== undefined && { ...search, to: undefined });
   link('older', start > floor && { ...search, to: start });
 }
 
-/** @param {Preview} event */
-function row({ seq, timestampMs, head, valueBytes }) {
-  return element('tr', { 'data-seq': `${seq}` },
-    element('td', { class: 'number' }, element('a', { href: linkTo('record', { seq }) }, count(seq))),
-    element('td', {}, readableKey(head), valueBytes > head.length && element('small', {}, ` … ${bytes(valueBytes)}`)),
-    element('td', { class: 'quiet time' }, time(timestampMs)),
-  );
+/** @param {unknown} error */
+function showError(error) {
+  if (!(error instanceof ScribeError)) throw error;
+  fill(part('events-error'), readableText(error instanceof ServerError ? `${error.detail} (HTTP ${error.status})` : error.message));
+  part('events-error').hidden = false;
 }
 
 /**
+ * Shows a link above and below the events.
+ *
  * @param {string} name
  * @param {Search | false} target False hides the link.
  */
 function link(name, target) {
-  part(`events-${name}`).hidden = !target;
-  if (target) part(`events-${name}`).setAttribute('href', linkTo('streams', target));
+  for (const anchor of part('events').querySelectorAll(`[data-link=${name}]`)) {
+    anchor.toggleAttribute('hidden', !target);
+    if (target) anchor.setAttribute('href', linkTo('search', target));
+  }
 }
 
-/** @param {Search} search */
-const isLive = ({ until, to }) => until === undefined && to === undefined;
+/** @param {string | undefined} text */
+function readTime(text) {
+  try {
+    return text === undefined ? undefined : toMs(text);
+  } catch (cause) {
+    throw new ScribeError(`The address has no valid time in "${text}": write 2026-03-01T12:00Z, 2026-03-01 or 1h.`, { cause });
+  }
+}
 
-/** @param {{ [name: string]: string | number | undefined }} query */
-const recordsPath = (query) => withQuery('/api/v1/records', { ...query, consistency: 'stale' });
-
-/** @param {string} name */
-const field = (name) => /** @type {HTMLInputElement} */ (part(`events-${name}`));
+/** @param {number | undefined} ms */
+const utc = (ms) => (ms === undefined ? undefined : new Date(ms).toISOString());

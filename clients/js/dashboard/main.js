@@ -15,6 +15,7 @@ import { drawOverview, showOverview, showRefusal } from './overview.js';
 import { here } from './place.js';
 import { beginRecord, showRecord } from './record.js';
 import { beginRecords, showRecords } from './records.js';
+import { movedAddress } from './search-form.js';
 import { Server } from './server.js';
 import { showStreams } from './streams.js';
 import { count, duration, UNKNOWN } from './units.js';
@@ -22,7 +23,7 @@ import { count, duration, UNKNOWN } from './units.js';
 /** @import { Look } from './status.js' */
 
 /** The parts of the page that take turns, by their names in the address. @type {{ [view: string]: string }} */
-const VIEWS = { overview: 'overview', streams: 'streams', keys: 'keys', records: 'records-view', record: 'record' };
+const VIEWS = { overview: 'overview', search: 'events', streams: 'streams', keys: 'keys', records: 'records-view', record: 'record' };
 /** The one that is shown. */
 const view = () => (Object.hasOwn(VIEWS, here().view) ? here().view : 'overview');
 const HOUR_PAUSE_MS = 10_000;
@@ -36,6 +37,8 @@ let visit = new AbortController();
 
 /** Shows the part of the page that the address names. */
 function turn() {
+  const moved = movedAddress();
+  if (moved) history.replaceState(null, '', moved);
   const now = view();
   for (const [name, id] of Object.entries(VIEWS)) part(id).hidden = name !== now;
   for (const link of document.querySelectorAll('nav a')) {
@@ -45,10 +48,8 @@ function turn() {
   }
   visit.abort();
   visit = new AbortController();
-  if (now === 'streams') {
-    showStreams(server, visit.signal);
-    showEvents(server, visit.signal);
-  }
+  if (now === 'search') showEvents(server, visit.signal);
+  if (now === 'streams') showStreams(server, visit.signal);
   if (now === 'keys') showKeys(server);
   if (now === 'record') showRecord(server);
   if (now === 'records') showRecords(server, newest?.status.records.applied);
@@ -113,6 +114,8 @@ part('key-change').addEventListener('click', async () => {
 });
 addEventListener('hashchange', () => {
   turn();
+  // Whoever refines a search stays in its form or histogram.
+  if (view() === 'search' && document.activeElement?.closest('#events-form, #histogram')) return;
   // Whoever goes by keyboard goes on from the new heading.
   [...part(VIEWS[view()]).querySelectorAll('h1')].find((heading) => !heading.closest('[hidden]'))?.focus();
 });

@@ -36,6 +36,13 @@ export function readableKey(key) {
 }
 
 /**
+ * Text, on one line.
+ *
+ * @param {string} text
+ */
+export const readableText = (text) => seen(text, '');
+
+/**
  * A value, or its beginning.
  *
  * @param {Uint8Array} value

@@ -8,9 +8,11 @@ import { ServerError } from '../src/errors.js';
 import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
 import { fromBase64, toUtf8 } from '../src/proof/hash.js';
 import { element, fill, part, say, time } from './elements.js';
+import { indented } from './indented.js';
+import { parseJson } from './json.js';
 import { here, linkTo, numberOf } from './place.js';
 import { prove } from './proof.js';
-import { readableKey, readableValue } from './readable.js';
+import { readableKey, readableValue, textOf } from './readable.js';
 import { rowElement, rowOf } from './rows.js';
 import { bytes, count } from './units.js';
 
@@ -73,6 +75,8 @@ export async function showRecord(server) {
     fill(part('record-key'), readableKey(row.key));
     const size = row.isDelete ? 'deletes the key' : `puts ${bytes(row.valueBytes ?? 0)}`;
     fill(part('record-about'), `${size}, written `, time(row.timestampMs), ' · ', element('a', { href: linkTo('keys', { at: seq }) }, 'all keys as of this record'));
+    const [, stream, position] = /^([\w.-]+)\/([0-9a-f]{16})$/.exec(textOf(row.key) ?? '') ?? [];
+    if (Number.parseInt(position, 16) === seq) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
     await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);
   } catch (error) {
     if (question === asked) fill(part('record-about'), message(error));
@@ -118,8 +122,9 @@ async function showValue(server, row, question) {
 function writeValue(value, { valueBytes }) {
   read = value;
   const beginning = value.subarray(0, SHOWN_BYTES_MAX);
+  const json = beginning.length === valueBytes ? parseJson(textOf(beginning) ?? '') : undefined;
   fill(part('record-value'),
-    valueBytes === 0 ? element('p', { class: 'quiet' }, 'The value is empty.') : readableValue(beginning),
+    valueBytes === 0 ? element('p', { class: 'quiet' }, 'The value is empty.') : json ? indented(json) : readableValue(beginning),
     beginning.length !== valueBytes && element('p', { class: 'quiet' }, `These are the first ${bytes(beginning.length)} of ${bytes(valueBytes ?? 0)}. Download the value to see all of it.`),
   );
 }

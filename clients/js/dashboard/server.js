@@ -35,6 +35,11 @@ export class Server {
     return this.#key !== undefined;
   }
 
+  /** The usual timeout of a request that begins now. */
+  timeout() {
+    return AbortSignal.timeout(PATIENCE_MS);
+  }
+
   /** Shows no key any more. */
   forget() {
     this.#key = undefined;
@@ -73,12 +78,13 @@ export class Server {
    *
    * @param {string} path
    * @param {{ [name: string]: string }} [headers]
+   * @param {AbortSignal} [signal] Ends the request, instead of the usual timeout.
    * @returns {Promise<{ headers: Headers, body: Uint8Array }>}
    */
-  async get(path, headers = {}) {
+  async get(path, headers = {}, signal = undefined) {
     for (;;) {
       const key = this.#key;
-      const response = await this.#send(path, headers);
+      const response = await this.#send(path, headers, signal ?? this.timeout());
       if (response.ok) return { headers: response.headers, body: response.body };
       const refused = refusal(response);
       if (refused.status !== 401 || this.#isDeclined) throw refused;
@@ -90,13 +96,14 @@ export class Server {
   /**
    * @param {string} path
    * @param {{ [name: string]: string }} headers
+   * @param {AbortSignal} signal
    */
-  async #send(path, headers) {
+  async #send(path, headers, signal) {
     // The first keeps the browser from asking for a password in a window of its own.
     const sent = { 'x-requested-with': 'XMLHttpRequest', ...headers };
     if (this.#key !== undefined) Object.assign(sent, { authorization: `Bearer ${this.#key}` });
     try {
-      const response = await fetch(path, { headers: sent, cache: 'no-store', signal: AbortSignal.timeout(PATIENCE_MS) });
+      const response = await fetch(path, { headers: sent, cache: 'no-store', signal });
       return { ok: response.ok, status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
     } catch (error) {
       throw new NoAnswer('the node does not answer', { cause: error });
@@ -110,8 +117,9 @@ function refusal({ status, headers, body }) {
   try {
     problem = readJson(body);
   } catch {
-    // Something in between has answered.
-    problem = { detail: `HTTP ${status}` };
+    // Loki's routes refuse in plain text; anything else is from something in between.
+    const text = headers.get('content-type')?.startsWith('text/plain') ? new TextDecoder().decode(body.subarray(0, 2_000)).trim() : '';
+    problem = { type: `http-${status}`, detail: text || `HTTP ${status}` };
   }
   const seconds = Number(headers.get('retry-after') ?? Number.NaN);
   return new ServerError(status, String(problem.type ?? '').split('/').at(-1) ?? '', String(problem.detail ?? problem.title), Number.isNaN(seconds) ? undefined : seconds * 1000);

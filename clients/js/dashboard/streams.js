@@ -17,19 +17,18 @@ const PAGE = 100;
 const PAUSE_MS = 5_000;
 
 /**
- * Lists a page of streams and keeps it current, unless the address names one stream.
+ * Lists a page of streams and keeps it current.
  *
  * @param {Server} server
  * @param {AbortSignal} left Aborted when the user navigates away.
  */
 export async function showStreams(server, left) {
   const { query } = here();
-  const [list, rows, more, said] = ['list', 'rows', 'more', 'said'].map((name) => part(`streams-${name}`));
-  list.hidden = Boolean(query.get('stream'));
+  const [rows, more, said] = ['rows', 'more', 'said'].map((name) => part(`streams-${name}`));
   more.hidden = true;
   fill(rows);
   say(said, 'Loading…');
-  while (!list.hidden && !left.aborted) {
+  while (!left.aborted) {
     try {
       const { streams, next } = await server.json(withQuery('/api/v1/events', { after: query.get('after'), limit: PAGE, consistency: 'stale' }));
       if (left.aborted) return;
@@ -51,7 +50,7 @@ export async function showStreams(server, left) {
 /** @param {{ stream: string, last_seq: number, first_time: string, last_time: string }} item */
 function row({ stream, last_seq: last, first_time: firstTime, last_time: lastTime }) {
   return element('tr', {},
-    element('td', {}, element('a', { class: 'key', href: linkTo('streams', { stream }) }, stream)),
+    element('td', {}, element('a', { class: 'key', href: linkTo('search', { stream }) }, stream)),
     element('td', { class: 'number' }, count(last)),
     ...[lastTime, firstTime].map((text) => element('td', { class: 'quiet time' }, time(Date.parse(text)))),
   );

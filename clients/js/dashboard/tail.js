@@ -1,23 +1,22 @@
 /**
- * Finds the newest events of a range with a bounded amount of work, however fast the stream grows.
- *
- * The API reads forward only, so the search steps back in windows of positions: wider while they hold few events, narrower
- * when one does not fit into a page.
+ * Reads a search's events page by page, and joins what a live tail finds to what it has.
  *
  * @module
  */
 
-import { readRecord } from '../src/records.js';
+import { ScribeError } from '../src/errors.js';
+import { readJson, readRecord, withQuery } from '../src/records.js';
 
-/** The most events that a search returns and the page shows. */
+/** The most events that the page shows. */
 export const ROWS_MAX = 100;
-const PREVIEW_BYTES = 400;
-const REQUESTS_MAX = 40;
+/** Of a longer event, only the beginning is kept. */
+const KEPT_BYTES_MAX = 64 << 10;
 const BYTES_MAX = 16 << 20;
 
 /**
- * @typedef {object} Preview The beginning of an event.
+ * @typedef {object} Preview An event, or its beginning.
  * @property {number} seq
+ * @property {string} stream
  * @property {number} timestampMs
  * @property {Uint8Array} head
  * @property {number} valueBytes
@@ -27,53 +26,54 @@ const BYTES_MAX = 16 << 20;
  * @property {number} start
  * @property {number} end
  *
- * @typedef {(range: { from: number, to: number, limit: number }) => Promise<{ records: unknown[], next: number }>} ReadPage
+ * @typedef {object} Progress
+ * @property {number} left Positions of the range that are not searched yet.
+ * @property {number} nowMs Ledger time.
+ *
+ * @typedef {{ query: string, order: 'asc' | 'desc', since?: string, until?: string, from?: number, to?: number }} Range
+ * @typedef {(path: string) => Promise<{ headers: Headers, body: Uint8Array }>} Get
  */
 
 /**
- * Searches back from `end`, at most to `floor`.
+ * Searches from one end of a range until it has `limit` events or 16 MiB, or the range ends.
  *
- * @param {ReadPage} readPage
- * @param {number} floor
- * @param {number} end
- * @returns {Promise<Tail>}
+ * @param {Get} get
+ * @param {Range} range
+ * @param {number} limit
+ * @param {(found: Tail & Progress) => void} [onPage] Is told all that has been found so far.
+ * @returns {Promise<Tail & Progress>}
  */
-export async function newestEvents(readPage, floor, end) {
+export async function findEvents(get, range, limit, onPage = () => {}) {
   /** @type {Preview[]} */
   const events = [];
-  let [start, width, bytes, hasNarrowed] = [end, ROWS_MAX, 0, false];
-  for (let requests = 0; start > floor && events.length < ROWS_MAX && requests < REQUESTS_MAX; requests += 1) {
-    const from = Math.max(start - width, floor);
-    const page = await readPage({ from, to: start, limit: 4 * ROWS_MAX });
-    const found = page.records.map(preview);
-    bytes += found.reduce((sum, event) => sum + event.valueBytes, 0);
-    if (page.next < start) {
-      [width, hasNarrowed] = [Math.ceil((start - from) / 4), true];
-      continue;
-    }
-    events.push(...found.reverse());
-    [start, width, hasNarrowed] = [from, hasNarrowed ? width : 4 * width, false];
-    if (bytes > BYTES_MAX) break;
+  const isAscending = range.order === 'asc';
+  /** @type {number | undefined} */
+  let origin;
+  for (let rest = range; ; ) {
+    const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, limit: limit - events.length, consistency: 'stale' }));
+    const { records, next, end } = readJson(body);
+    origin ??= Number(headers.get(isAscending ? 'scribe-start' : 'scribe-end') ?? Number.NaN);
+    if (!Array.isArray(records) || ![origin, next, end].every(Number.isSafeInteger)) throw new ScribeError('the response is not a page of events');
+    events.push(...records.map(preview));
+    const searched = isAscending ? { events: events.toReversed(), start: origin, end: next } : { events: [...events], start: next, end: origin };
+    const found = { ...searched, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
+    onPage(found);
+    if (next === end || events.length >= limit || events.reduce((sum, event) => sum + event.valueBytes, 0) > BYTES_MAX) return found;
+    rest = { query: range.query, order: range.order, from: Math.min(next, end), to: Math.max(next, end) };
   }
-  return trimmed({ events, start, end });
 }
 
 /**
  * Puts newer events on top. The older ones stay only if no position lies between, so that the rows never hide a gap.
  *
  * @param {Tail} newer
- * @param {Tail | undefined} older
+ * @param {Tail} older
  * @returns {Tail}
  */
 export function joined(newer, older) {
-  if (older?.end !== newer.start) return newer;
-  return trimmed({ events: [...newer.events, ...older.events], start: older.start, end: newer.end });
-}
-
-/** @param {Tail} tail */
-function trimmed(tail) {
-  const { events, end } = tail;
-  return events.length > ROWS_MAX ? { events: events.slice(0, ROWS_MAX), start: events[ROWS_MAX].seq + 1, end } : tail;
+  if (older.end !== newer.start) return newer;
+  const events = [...newer.events, ...older.events];
+  return { events: events.slice(0, ROWS_MAX), start: events.length > ROWS_MAX ? events[ROWS_MAX].seq + 1 : older.start, end: newer.end };
 }
 
 /**
@@ -81,6 +81,6 @@ function trimmed(tail) {
  * @returns {Preview}
  */
 function preview(item) {
-  const { seq, timestampMs, value } = readRecord(item, { valueIsText: true });
-  return { seq, timestampMs, head: value?.slice(0, PREVIEW_BYTES) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
+  const { seq, keyText, timestampMs, value } = readRecord(item, { valueIsText: true });
+  return { seq, stream: keyText.split('/')[0], timestampMs, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
 }

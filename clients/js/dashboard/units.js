@@ -65,3 +65,10 @@ export function moment(ms) {
   const day = `${at.getFullYear()}-${pad(at.getMonth() + 1)}-${pad(at.getDate())}`;
   return `${day} ${pad(at.getHours())}:${pad(at.getMinutes())}:${pad(at.getSeconds())}`;
 }
+
+/**
+ * As {@link moment}, with milliseconds.
+ *
+ * @param {number} ms
+ */
+export const preciseMoment = (ms) => `${moment(ms)}.${`${new Date(ms).getMilliseconds()}`.padStart(3, '0')}`;

@@ -1,51 +1,12 @@
 // The dashboard in a browser, as people use it: real nodes, real clicks, and answers that are changed on their way.
 
 import assert from 'node:assert/strict';
-import { accessSync, constants } from 'node:fs';
-import { delimiter, join } from 'node:path';
-import { after, before, test } from 'node:test';
-
-import { chromium } from 'playwright-core';
+import { test } from 'node:test';
 
 import { Client } from '../src/node.js';
 import { startCluster, startNode } from './nodes.js';
+import { HOSTILE, open, says, skip } from './pages.js';
 import { startProxy } from './proxy.js';
-
-const executablePath = process.env.PATH.split(delimiter).map((folder) => join(folder, 'chromium')).find((path) => {
-  try {
-    accessSync(path, constants.X_OK);
-    return true;
-  } catch {
-    return false;
-  }
-});
-const skip = executablePath ? false : 'chromium is not installed';
-
-let browser;
-before(async () => {
-  if (executablePath) browser = await chromium.launch({ executablePath });
-});
-after(() => browser?.close());
-
-/** Opens a page of its own, which may neither fail nor ask anybody but its server. */
-async function open(t, url, options = {}) {
-  const context = await browser.newContext(options);
-  t.after(() => context.close());
-  const page = await context.newPage();
-  page.setDefaultTimeout(15_000);
-  const wrong = [];
-  page.on('pageerror', (error) => wrong.push(error.stack));
-  page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && wrong.push(message.text()));
-  page.on('request', (request) => new URL(request.url()).origin === url || request.url().startsWith('blob:') || wrong.push(request.url()));
-  t.after(() => assert.deepEqual(wrong, []));
-  await page.goto(`${url}/ui`);
-  return page;
-}
-
-/** Waits until an element has this text. */
-const says = (page, selector, text) => page.locator(selector).filter({ hasText: text }).first().waitFor();
-
-const HOSTILE = '<img src=x onerror=alert(1)>\u202e\u0007';
 
 test('keys are found, read and verified, and stay text', { skip }, async (t) => {
   const { url } = await startNode(t);
@@ -212,39 +173,4 @@ test('any node shows all members, and which of them is dead', { skip }, async (t
   assert.equal(await page.locator('#members-rows [data-state=well]').count(), 2);
   await says(page, '#state', '1 warning');
   await says(page, '#quorum[data-state=bad]', 'no more may fail');
-});
-
-test('a tenant lists, tails and searches its streams, whose events stay text', { skip }, async (t) => {
-  const [admin, tenant] = ['k'.repeat(40), 'n'.repeat(40)];
-  const env = { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${admin},app:read-only@audit/:${tenant}` };
-  const { url } = await startNode(t, { env });
-  const ledger = new Client(url, { apiKey: admin });
-  await ledger.append('audit', [HOSTILE, 'a+b & c?']);
-  await ledger.append('payroll', ['secret']);
-  const page = await open(t, url, { timezoneId: 'Asia/Tokyo' });
-  const click = (name) => page.getByRole('link', { name }).click();
-  const search = async (label, text) => {
-    await page.getByLabel(label).fill(text);
-    await page.getByRole('button', { name: 'Search' }).click();
-  };
-  await page.getByLabel('API key', { exact: true }).fill(tenant);
-  await page.keyboard.press('Enter');
-  await click('Streams');
-  await says(page, '#streams-said', '1 stream');
-  await click('audit');
-  await says(page, '#events-rows', '<img src=x onerror=alert(1)>U+202EU+0007');
-
-  await ledger.append('audit', Array.from({ length: 5_000 }, (_, n) => `event ${n}`));
-  await says(page, '#events-rows tr:first-child', 'event 4999');
-  assert.equal(await page.locator('#events-rows tr').count(), 100);
-  await click('Older');
-  await says(page, '#events-rows tr:first-child', 'event 4899');
-  await search('Contains', '+b & c?');
-  await says(page, '#events-said', /^Live tail: 1 event$/);
-  await search('Until', '2020-01-01T09:00');
-  await says(page, '#events-said', /^0 events$/);
-  assert.match(decodeURIComponent(page.url()), /until=2020-01-01T00:00:00.000Z/);
-  assert.equal(await page.getByLabel('Until').inputValue(), '2020-01-01T09:00');
-  await page.goto(`${url}/ui#/streams?stream=payroll`);
-  await says(page, '#events-said', '403');
 });

@@ -1,0 +1,74 @@
+/**
+ * Counts a search's matches in the buckets of a histogram. The buckets add up to exactly the events of the range.
+ *
+ * @module
+ */
+
+import { readJson, withQuery } from '../src/records.js';
+import { followedBy } from './query.js';
+
+/** @import { Get } from './tail.js' */
+
+/** @typedef {{ startMs: number, endMs: number, count: number }} Bucket The events that arrived in `[startMs, endMs)`. */
+
+const [SECOND, MINUTE, HOUR, DAY] = [1_000, 60_000, 3_600_000, 86_400_000];
+const STEPS_MS = [
+  ...[10, 20, 50, 100, 200, 500],
+  ...[SECOND, MINUTE].flatMap((unit) => [1, 2, 5, 10, 15, 30].map((number) => number * unit)),
+  ...[1, 2, 3, 6, 12].map((number) => number * HOUR),
+  ...[1, 2, 7, 14, 30].map((number) => number * DAY),
+];
+
+/**
+ * Cuts a range at round local times. The first and the last bucket may be shorter than `stepMs`.
+ *
+ * @param {number} startMs
+ * @param {number} endMs
+ * @param {number} bucketsMax
+ * @returns {{ buckets: Bucket[], stepMs: number }}
+ */
+export function cut(startMs, endMs, bucketsMax) {
+  const least = (endMs - startMs) / bucketsMax;
+  const stepMs = STEPS_MS.find((step) => step >= least) ?? Math.ceil(least / DAY) * DAY;
+  const offset = new Date(startMs).getTimezoneOffset() * MINUTE;
+  const buckets = [];
+  for (let at = startMs; at < endMs; at = buckets[buckets.length - 1].endMs) {
+    buckets.push({ startMs: at, endMs: Math.min((Math.floor((at - offset) / stepMs) + 1) * stepMs + offset, endMs), count: 0 });
+  }
+  return { buckets, stepMs };
+}
+
+/**
+ * Fills in the counts, with one request for each run of equally long buckets: three at most.
+ *
+ * @param {Get} get
+ * @param {string} query A log query.
+ * @param {Bucket[]} buckets
+ */
+export async function countInto(get, query, buckets) {
+  for (let first = 0, end = 0; first < buckets.length; first = end) {
+    const stepMs = widthOf(buckets[first]);
+    while (end < buckets.length && widthOf(buckets[end]) === stepMs) end += 1;
+    const { body } = await get(withQuery('/api/loki/api/v1/query_range', {
+      query: `sum(count_over_time(${followedBy(query, `[${stepMs}ms]`)}))`,
+      start: lastNanosecond(buckets[first]),
+      end: lastNanosecond(buckets[end - 1]),
+      step: `${stepMs}ms`,
+    }));
+    for (const [seconds, count] of readJson(body).data.result[0]?.values ?? []) {
+      // A sample's time may be rounded to the millisecond, which is a whole step for a short first or last bucket.
+      const at = first + Math.round((seconds * 1_000 - buckets[first].endMs) / stepMs);
+      buckets[Math.min(Math.max(at, first), end - 1)].count += Number(count);
+    }
+  }
+}
+
+/** @param {Bucket} bucket */
+const widthOf = ({ startMs, endMs }) => endMs - startMs;
+
+/**
+ * A sample at `t` counts `(t − step, t]`, so the sample of a bucket is at its last nanosecond.
+ *
+ * @param {Bucket} bucket
+ */
+const lastNanosecond = ({ endMs }) => new Date(endMs - 1).toISOString().replace('Z', '999999Z');

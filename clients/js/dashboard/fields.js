@@ -1,0 +1,152 @@
+/**
+ * How a query names each value of an event: by the label that `| json` gives it, or by a path if it has no label, as in an
+ * array, or loses its label to a later value. The rules are those of `src/query/fields`.
+ *
+ * @module
+ */
+
+import { isContainer, memberOf, nameOf } from './json.js';
+
+/** @import { Json } from './json.js' */
+
+/**
+ * @typedef {object} Field
+ * @property {string} label
+ * @property {string} [path] What `label` has to be extracted from.
+ * @property {string} value
+ *
+ * @typedef {Generator<[name: string, scalar: Json]>} Named Values in the order in which `| json` sets them.
+ * @typedef {(string | number)[]} Steps
+ */
+
+/** A whole query has 16 KiB at most. */
+const FIELD_CHARACTERS_MAX = 1_000;
+const LABEL_CHARACTERS_MAX = 256;
+const STEPS_MAX = 32;
+const OTLP_DEPTH_MAX = 24;
+const OTLP_FIELDS = ['severity_text', 'trace_id', 'span_id'];
+const OTLP_SCALARS = ['string_value', 'int_value', 'bool_value', 'double_value', 'bytes_value'];
+const RESERVED = ['stream', 'seq', 'sender', '__error__'];
+
+/**
+ * The values that a filter can select. Nulls, long values and overridden duplicates are not among them.
+ *
+ * @param {Json} root
+ * @returns {Map<Json, Field>}
+ */
+export function fieldsOf(root) {
+  const named = [...(root.token === '{' ? flattened(root, '') : [])].filter(([, node]) => !isContainer(node) && node.token !== 'null');
+  const owners = new Map(named.map(([name, node]) => [labelOf(name), node]));
+  const labels = new Map([...owners].map(([label, node]) => [node, label]));
+  /** @type {Map<Json, Field>} */
+  const fields = new Map();
+  for (const [steps, node] of reachable(root, [])) {
+    const value = textOf(node);
+    if (node.token === 'null' || !fits(value)) continue;
+    const label = labels.get(node);
+    if (label && label.length <= LABEL_CHARACTERS_MAX) {
+      fields.set(node, { label, value });
+    } else if (steps.length <= STEPS_MAX && steps.every((step) => fits(`${step}`) && !`${step}`.includes('"]')) && fits(pathOf(steps))) {
+      // A path that an event lacks would leave the value that `| json` gave to a label of the same name.
+      const alias = labelOf(steps.slice(-3).join('_')) || 'field';
+      fields.set(node, { label: owners.has(alias) ? `${alias}_by_path` : alias, path: pathOf(steps), value });
+    }
+  }
+  return fields;
+}
+
+/**
+ * The scalars that a path leads to: of duplicate keys only the last.
+ *
+ * @param {Json} node
+ * @param {Steps} steps
+ * @returns {Generator<[Steps, Json]>}
+ */
+function* reachable(node, steps) {
+  if (!isContainer(node)) yield [steps, node];
+  const children = new Map(node.children.map((child, at) => [node.token === '{' ? nameOf(child) : at, child]));
+  for (const [step, child] of children) yield* reachable(child, [...steps, step]);
+}
+
+/**
+ * @param {Json} object
+ * @param {string} prefix
+ * @returns {Named}
+ */
+function* flattened(object, prefix) {
+  if (prefix.length > LABEL_CHARACTERS_MAX) return;
+  for (const child of object.children) {
+    if (prefix === '' && child.key === '"resourceLogs"' && child.token === '[') yield* otlpEvent(child);
+    else if (child.token === '{') yield* flattened(child, `${prefix}${nameOf(child)}_`);
+    else yield [prefix + nameOf(child), child];
+  }
+}
+
+/**
+ * @param {Json} resourceLogs
+ * @returns {Named}
+ */
+function* otlpEvent(resourceLogs) {
+  for (const member of resourceLogs.children.flatMap(membersOf)) {
+    if (is(member, 'resource')) yield* otlpPairs(listed(member, 'attributes'), '', 0);
+    const records = is(member, 'scope_logs') ? member.children.flatMap((scope) => listed(scope, 'log_records')) : [];
+    for (const field of records.flatMap(membersOf)) {
+      if (is(field, 'attributes')) yield* otlpPairs(field.children, '', 0);
+      if (is(field, 'body')) yield* otlpValue(field, 'body', 0);
+      for (const name of OTLP_FIELDS) if (is(field, name)) yield [name, field];
+    }
+  }
+}
+
+/**
+ * @param {Json[]} pairs
+ * @param {string} prefix
+ * @param {number} depth
+ * @returns {Named}
+ */
+function* otlpPairs(pairs, prefix, depth) {
+  for (const pair of pairs) {
+    const [key, value] = [memberOf(pair, 'key'), memberOf(pair, 'value')];
+    if (key && value) yield* otlpValue(value, prefix + textOf(key), depth);
+  }
+}
+
+/**
+ * @param {Json} value
+ * @param {string} name
+ * @param {number} depth
+ * @returns {Named}
+ */
+function* otlpValue(value, name, depth) {
+  for (const member of membersOf(value)) {
+    if (OTLP_SCALARS.some((type) => is(member, type))) yield [name, member];
+    if (is(member, 'kvlist_value') && depth < OTLP_DEPTH_MAX) yield* otlpPairs(listed(member, 'values'), `${name}_`, depth + 1);
+  }
+}
+
+/** @param {Json} node */
+const membersOf = ({ token, children }) => (token === '{' ? children : []);
+
+/** OTLP's keys come in camel case or snake case. @type {(member: Json, name: string) => boolean} */
+const is = (member, name) => nameOf(member).replaceAll('_', '').toLowerCase() === name.replaceAll('_', '');
+
+/** The elements of an OTLP object's list. @type {(object: Json, name: string) => Json[]} */
+const listed = (object, name) => membersOf(object).flatMap((member) => (is(member, name) ? member.children : []));
+
+/** @type {(scalar: Json) => string} */
+const textOf = ({ token }) => (token.startsWith('"') ? JSON.parse(token) : token);
+
+/** Half a character cannot be written in a query. @param {string} text */
+const fits = (text) => text.length <= FIELD_CHARACTERS_MAX && !/\p{Surrogate}/u.test(text);
+
+/** @param {string} name */
+function labelOf(name) {
+  const label = name.replace(/\W/gu, '_').replace(/^\d/, '_$&');
+  return RESERVED.includes(label) ? `${label}_extracted` : label;
+}
+
+/** Keys in brackets have no escapes. @param {Steps} steps */
+function pathOf(steps) {
+  const parts = steps.map((step) => (typeof step === 'number' ? `[${step}]` : /^\w+$/.test(step) ? `.${step}` : `["${step}"]`));
+  return parts.join('').replace(/^\./, '');
+}

@@ -1,0 +1,104 @@
+// The queries that the dashboard writes, answered by a real node.
+
+import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
+import { after, test } from 'node:test';
+
+import { countInto, cut } from '../dashboard/buckets.js';
+import { fieldsOf } from '../dashboard/fields.js';
+import { parseJson } from '../dashboard/json.js';
+import { kindOf, selectorOf, termsOf, toLogQl, withFilter } from '../dashboard/query.js';
+import { Client } from '../src/node.js';
+import { all, startNode } from './nodes.js';
+
+const node = await startNode({ after });
+const ledger = new Client(node.url);
+
+const attribute = (key, value) => ({ key, value });
+const OTLP = JSON.stringify({
+  resourceLogs: [{
+    resource: { attributes: [attribute('service.name', { stringValue: 'shop' }), attribute('both', { stringValue: 'resource' })] },
+    scopeLogs: [{
+      scope: { name: 'app' },
+      logRecords: [{
+        severityText: 'WARN',
+        traceId: '5b8efff798038103d269b633813fc60c',
+        body: { stringValue: 'paid' },
+        attributes: [
+          attribute('both', { stringValue: 'record' }),
+          attribute('http.status', { intValue: '402' }),
+          attribute('ok', { boolValue: false }),
+          attribute('seq', { doubleValue: 1.5 }),
+          attribute('cart', { kvlistValue: { values: [attribute('id', { stringValue: 'c7' })] } }),
+        ],
+      }],
+    }],
+  }],
+});
+
+/** Events, and how many of their values a filter can select. */
+const EVENTS = [
+  [String.raw`{"user":{"name":"a\"b\\c","groups":["x","y"]},"big":12345678901234567890123,"float":1.50e+3,"ok":true,"none":null}`, 6],
+  [String.raw`{"path":"\/etc\/shadow","\u0061":"Jos\u00e9","tick":"${'`'}|#}","hidden":"\u202e\n\u0000\ud83d\ude00","half":"\ud800"}`, 4],
+  ['{"a":1,"a":2,"o":{"x":1},"o":{"y":2},"a_b":"flat","a":{"b":"nested"},"a-b":"dash"}', 4],
+  ['{"stream":"s","seq":1,"sender":"x","stream_extracted":"t","__error__":"e","json":1,"drop":2,"or":3,"line_format":4}', 9],
+  [String.raw`{"1st":"a","":{"":"b","c":"d"},"größe😀":"e","k8s.io/name":"f","q\"\\]":["g"]," pad ":"h","tab\t":"i","_":"j"}`, 9],
+  ['[{"a":[[1,2],{"b":"c"}]},"d"]', 4],
+  [OTLP, 19],
+];
+
+test('a filter by any value finds its event, and no event without that value', async () => {
+  for (const [event, selectable] of EVENTS) {
+    const stream = randomUUID();
+    const { seq } = await ledger.append(stream, [event, '{"other":"event","a_b":"other"}']);
+    const fields = [...fieldsOf(parseJson(event)).values()];
+    assert.equal(fields.length, selectable, event);
+    for (const [at, field] of fields.entries()) {
+      const narrowed = fields.slice(Math.max(at - 4, 0), at + 1).reduce(withFilter, toLogQl('', stream));
+      for (const query of [withFilter(toLogQl('', stream), field), narrowed]) {
+        assert.deepEqual((await all(ledger.search(query))).map((found) => found.seq), [seq], query);
+      }
+    }
+  }
+});
+
+test('a filter names a field as people would', () => {
+  const filters = (event) => [...fieldsOf(parseJson(event)).values()].map((field) => withFilter('{} | json', field).slice(10));
+  assert.deepEqual(filters('{"user":{"name":"ann","groups":["ops"]},"x-id":7}'), [
+    '| user_name="ann"',
+    '| json user_groups_0="user.groups[0]" | user_groups_0="ops"',
+    '| x_id="7"',
+  ]);
+  for (const filter of ['| service_name="shop"', '| body="paid"', '| cart_id="c7"', '| http_status="402"']) assert.ok(filters(OTLP).includes(filter), filter);
+  const field = { label: 'a', value: 'b' };
+  assert.equal(withFilter('{} |= "| json"', field), '{} |= "| json" | json | a="b"');
+  assert.equal(withFilter('{} | json | keep c # why', field), '{} | json | keep c # why\n| json | a="b"');
+});
+
+test('pasted JSON is text, and LogQL is not', () => {
+  for (const text of ['', 'ann', '{"user":"ann"}', '{ann}', 'rate(limit)', 'GET /a?b={c=1}']) assert.equal(kindOf(text), 'text', text);
+  for (const text of ['{}', ' { stream =~ "a" }', '{stream=']) assert.equal(kindOf(text), 'log', text);
+  for (const text of ['rate({stream="a"}[1m])', 'sum by (a) (rate({stream="a"}[1m]))']) assert.equal(kindOf(text), 'metric', text);
+  const query = '{stream=~"a{2}"} |= "one" != "no" |~ "re" | json | b=`two` | c!="no"';
+  assert.deepEqual([selectorOf(query), termsOf(query)], ['{stream=~"a{2}"}', ['one', 'two']]);
+});
+
+test('JSON that is too deep, cut short or a scalar is not indented', () => {
+  for (const text of ['['.repeat(65) + ']'.repeat(65), '{"a":', '"a"', 'null', '']) assert.equal(parseJson(text), undefined);
+});
+
+test('each bucket has exactly the events that arrived in it', async () => {
+  const stream = randomUUID();
+  for (let n = 0; n < 40; n += 1) await ledger.append(stream, ['hit', 'miss', 'hit']);
+  const query = toLogQl('hit', stream);
+  const times = (await all(ledger.search(query))).map(({ timestampMs }) => timestampMs);
+  const get = async (path) => ({ body: await (await fetch(node.url + path)).text() });
+  const [first, last] = [times[0], times.at(-1)];
+  for (const [startMs, endMs] of [[first, last + 1], [first + 1, last], [times[40], times[40] + 1], [0, last + 1], [first - 3_600_123, times[40]]]) {
+    const { buckets } = cut(startMs, endMs, 100);
+    await countInto(get, query, buckets);
+    assert.ok(buckets.length <= 101 && buckets[0].startMs === startMs && buckets.at(-1).endMs === endMs);
+    const expected = buckets.map((bucket) => times.filter((ms) => ms >= bucket.startMs && ms < bucket.endMs).length);
+    assert.deepEqual(buckets.map(({ count }) => count), expected);
+  }
+});

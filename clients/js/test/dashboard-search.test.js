@@ -1,0 +1,160 @@
+// The dashboard's search in a browser, against real nodes.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { Client } from '../src/node.js';
+import { all, startNode } from './nodes.js';
+import { HOSTILE, open, says, skip } from './pages.js';
+import { startProxy } from './proxy.js';
+
+const click = (page, name) => page.getByRole('link', { name, exact: true }).first().click();
+const box = (page) => page.getByLabel('Text or LogQL');
+const address = (page) => Object.fromEntries(new URLSearchParams(new URL(page.url()).hash.split('?')[1]));
+
+async function search(page, text) {
+  await box(page).fill(text);
+  await box(page).press('Enter');
+}
+
+test('a tenant lists, tails and searches its streams, whose events stay text', { skip }, async (t) => {
+  const [admin, tenant] = ['k'.repeat(40), 'n'.repeat(40)];
+  const env = { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${admin},app:read-only@audit/+proofs:${tenant}` };
+  const { url } = await startNode(t, { env });
+  const ledger = new Client(url, { apiKey: admin });
+  await ledger.append('audit', [HOSTILE, '{a+b= & c?']);
+  await ledger.append('payroll', ['secret']);
+  const page = await open(t, url, { timezoneId: 'Asia/Tokyo' });
+  await page.getByLabel('API key', { exact: true }).fill(tenant);
+  await page.keyboard.press('Enter');
+  await click(page, 'Search');
+  await says(page, '#histogram-reading', /^2 matching events/);
+  await says(page, '#events-said', /^Live tail: 2 events$/);
+  await says(page, '#events-rows', '<img src=x onerror=alert(1)>U+202EU+0007');
+  await page.locator('#events-rows summary').first().click();
+  await click(page, 'Record and proof');
+  await page.getByRole('button', { name: 'Verify' }).click();
+  await says(page, '#record-verdict [data-state=well]', 'Verified');
+
+  await click(page, 'Streams');
+  await says(page, '#streams-said', '1 stream');
+  await click(page, 'audit');
+  await says(page, '#events-said', /^Live tail: 2 events$/);
+  await ledger.append('audit', Array.from({ length: 5_000 }, (_, n) => `event ${n}`));
+  await says(page, '#events-rows li:first-child', 'event 4999');
+  assert.equal(await page.locator('#events-rows li').count(), 100);
+  await click(page, 'Older');
+  await says(page, '#events-rows li:first-child', 'event 4899');
+  await search(page, '+b= & c?');
+  await says(page, '#events-said', /^Live tail: 1 event$/);
+  await page.getByLabel('Arrived').selectOption('Custom range');
+  await page.getByLabel('Until').fill('2020-01-01T09:00');
+  await page.getByRole('button', { name: 'Search' }).click();
+  await says(page, '#events-hint', /^The first event arrived at .* after this range/);
+  assert.deepEqual(address(page), { q: '+b= & c?', stream: 'audit', until: '2020-01-01T00:00:00.000Z' });
+  assert.equal(await page.getByLabel('Until').inputValue(), '2020-01-01T09:00');
+
+  // Links of earlier releases still lead to their events.
+  await page.goto(`${url}/ui#/streams?stream=audit&contains=event+4321`);
+  await says(page, '#events-said', /^Live tail: 1 event$/);
+  await page.goto(`${url}/ui#/search?stream=payroll`);
+  await says(page, '#events-hint', 'No stream matches {stream="payroll"}');
+});
+
+test('an event opens to its JSON as written, and leads to a filter, its neighbours and its record', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const ledger = new Client(url);
+  const others = (from) => Array.from({ length: 50 }, (_, n) => JSON.stringify({ user: { name: 'bob' }, n: from + n }));
+  const event = `{"id":12345678901234567890,"2":1.0,"2":[],"user":{"name":"<b>a\\"\u202e"},"ips":["10.0.0.1"]}`;
+  await ledger.append('audit', [...others(0), event, ...others(51)]);
+  const page = await open(t, url);
+  await click(page, 'Search');
+  await search(page, '10.0.0.1');
+  await says(page, '#events-rows mark', '10.0.0.1');
+  await page.locator('#events-rows summary').click();
+  const json = '{\n  "id": 12345678901234567890,\n  "2": 1.0,\n  "2": [],\n  "user": {\n    "name": "<b>a\\"U+202E"\n  },\n  "ips": [\n    "10.0.0.1"\n  ]\n}\n';
+  assert.equal(await page.locator('#events-rows .json').textContent(), json);
+
+  await page.getByTitle('Filter by user_name').click();
+  await says(page, '#events-rows mark', '10.0.0.1');
+  await page.locator('#events-rows details:not([open]) summary').click();
+  assert.equal(await box(page).inputValue(), String.raw`{stream=~".+"} |= "10.0.0.1" | json | user_name="<b>a\"\u202e"`);
+  await click(page, 'Record and proof');
+  assert.equal(await page.locator('#record-value .json').textContent(), json);
+  await page.goBack();
+  await click(page, 'Surrounding events');
+  await says(page, '#events-said', '41 events around record 50');
+  await says(page, '#events-rows li:nth-child(21)[aria-current]', '10.0.0.1');
+  await click(page, 'Newer');
+  await says(page, '#events-rows li:first-child', '"n":90');
+  for (let steps = 0; steps < 3; steps += 1) await page.goBack();
+  await says(page, '#events-said', /1 event$/);
+  assert.equal(await box(page).inputValue(), '10.0.0.1');
+
+  await search(page, 'sum by (user_name) (count_over_time({stream="audit"} | json [1h]))');
+  await says(page, '#events-counts tbody', '<b>a"U+202E');
+  assert.deepEqual(await page.locator('#events-counts td').allTextContents(), ['bob', '100', '<b>a"U+202E', '1']);
+  await search(page, '{stream="audit"} | line_format "x"');
+  await says(page, '#events-error', 'line_format');
+  await search(page, 'BOB');
+  await says(page, '#events-hint', 'case-sensitive');
+  assert.ok(await page.locator('#events-error').isHidden());
+});
+
+test('the histogram zooms by drag, click and keyboard', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const ledger = new Client(url);
+  await ledger.append('audit', ['one', 'two', 'three']);
+  const [{ timestampMs }] = await all(ledger.events('audit'));
+  const hour = timestampMs - (timestampMs % 3_600_000);
+  const utc = (hours) => new Date(hour + hours * 3_600_000).toISOString();
+  const page = await open(t, url, { timezoneId: 'UTC' });
+  await page.goto(`${url}/ui#/search?stream=audit&since=${utc(-99)}&until=${utc(1)}`);
+  const reads = (text) => says(page, '#histogram-reading', text);
+  await reads('3 matching events, 1 h per bar');
+  const bars = page.locator('#histogram-bars span');
+
+  await bars.nth(98).dragTo(bars.nth(99));
+  await reads('3 matching events, 1 min per bar');
+  assert.deepEqual(address(page), { stream: 'audit', since: utc(-1), until: utc(1) });
+  await page.goBack();
+  await reads('1 h per bar');
+  await bars.nth(10).click();
+  await says(page, '#events-hint', 'after this range');
+  assert.deepEqual(address(page), { stream: 'audit', since: utc(-89), until: utc(-88) });
+  await page.goBack();
+  await reads('1 h per bar');
+
+  await page.mouse.move(0, 0);
+  const histogram = page.locator('#histogram-bars');
+  await histogram.press('End');
+  await reads(/^3 events, /);
+  for (const key of ['Shift+ArrowLeft', 'Shift+ArrowLeft', 'Enter']) await histogram.press(key);
+  await reads('3 matching events, 2 min per bar');
+  assert.deepEqual(address(page), { stream: 'audit', since: utc(-2), until: utc(1) });
+  assert.equal(await page.evaluate('document.activeElement.id'), 'histogram-bars');
+});
+
+test('a slow search shows its progress, stops, and continues from there', { skip }, async (t) => {
+  const node = await startNode(t);
+  await new Client(node.url).append('audit', Array.from({ length: 40 }, (_, n) => `event ${n}`));
+  let isSlow = true;
+  // The first page ends early, and the second never comes.
+  const change = (path, text) => {
+    if (!isSlow || !path.includes('order=desc')) return text;
+    return JSON.stringify({ records: JSON.parse(text).records.slice(0, 10), next: 30, end: 0 });
+  };
+  const pages = (path) => (isSlow && path.includes('to=30') ? new Promise(() => {}) : undefined);
+  const page = await open(t, await startProxy(t, () => node.url, { change, pages }));
+  await click(page, 'Search');
+  await says(page, '#events-said', 'Searching: 10 events, back to record 30');
+  assert.equal(await page.getByRole('progressbar').getAttribute('value'), '0.25');
+  const aborted = page.waitForEvent('requestfailed');
+  await page.getByRole('button', { name: 'Stop' }).click();
+  assert.match((await aborted).url(), /to=30/);
+  await says(page, '#events-said', 'Stopped: 10 events, back to record 30');
+  isSlow = false;
+  await click(page, 'Older');
+  await says(page, '#events-said', /^30 events$/);
+  await says(page, '#histogram-reading', '40 matching events');
+});
