@@ -6,6 +6,7 @@ use std::{
 };
 
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use scribe_ledger::{Ledger, config::Config};
 use serde_json::{Value, json};
 use support::{
     damage,
@@ -231,4 +232,19 @@ fn segments_of_version_1_get_filters() {
         );
     }
     assert!(lookups(&node, "local") > 0);
+}
+
+#[test]
+fn an_embedded_ledger_builds_filters() {
+    let home = tempfile::tempdir().unwrap();
+    let mut config = Config::default();
+    config.node.data_dir = home.path().to_path_buf();
+    config.storage.segment_size = 64 << 10;
+    let ledger = Ledger::open_with(&config).unwrap();
+    for first in [0, 200, 400] {
+        ledger.append_events("audit", (first..first + 200).map(event)).unwrap();
+    }
+    wait_until("filters are built", || files(&home.path().join("search")).len() >= 2);
+    let found = ledger.search(&format!(r#"{{stream="audit"}} |= "{}""#, id(7)), ..).unwrap();
+    assert_eq!(found.map(|record| record.unwrap().value).collect::<Vec<_>>(), [event(7)]);
 }
