@@ -18,6 +18,8 @@ struct Written {
     value: String,
 }
 
+type Matches<'a> = &'a dyn Fn(&Written) -> bool;
+
 fn escaped(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
@@ -95,7 +97,7 @@ fn lines(node: &Node, search: &str) -> Vec<(u64, String)> {
 fn check_searches(node: &Node, written: &[Written]) {
     let query = |text: &str| format!("query={}", escaped(text));
     let id = |n: u64| format!("request-{n:012}x");
-    let cases: [(String, usize, &dyn Fn(&Written) -> bool); 9] = [
+    let cases: [(String, usize, Matches<'_>); 9] = [
         (query(r#"{stream="audit"}"#), 1_111, &|w| w.stream == "audit"),
         (query(r#"{stream="rare"}"#), 4, &|w| w.stream == "rare"),
         (query(r#"{stream="none"}"#), 4, &|_| false),
