@@ -7,9 +7,11 @@ use std::{
     collections::VecDeque,
     ops::{ControlFlow, Range},
     sync::Arc,
+    time::Duration,
 };
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::{
     Source, Stats, overlap,
@@ -32,6 +34,10 @@ use crate::{
 const STEP_BYTES: u64 = 2 << 20;
 /// A step ends within a window after this many.
 const STEP_BYTES_MAX: u64 = 16 << 20;
+/// A step ends within a block after this long, as with slow regular expressions.
+const STEP_TIME_MAX: Duration = Duration::from_millis(50);
+/// The clock is read each time the sink has taken this many bytes.
+const CLOCK_BYTES: usize = 16 << 10;
 /// What planning a window or running a unit counts as.
 const OVERHEAD_BYTES: u64 = 8 << 10;
 
@@ -79,6 +85,26 @@ pub(super) enum Progress {
     NeedsFilters(Vec<Arc<ListedSegment>>),
 }
 
+/// When a step has to end.
+struct Deadline {
+    at: Instant,
+    bytes: usize,
+    has_passed: bool,
+}
+
+impl Deadline {
+    fn new() -> Self {
+        Self { at: Instant::now() + STEP_TIME_MAX, bytes: 0, has_passed: false }
+    }
+
+    fn count(&mut self, line: &[u8]) {
+        self.bytes += line.len() + 1;
+        if self.bytes >= CLOCK_BYTES {
+            (self.bytes, self.has_passed) = (0, Instant::now() >= self.at);
+        }
+    }
+}
+
 /// A search between two steps.
 pub(super) struct Scan<S> {
     pub sink: S,
@@ -98,6 +124,7 @@ pub(super) struct Scan<S> {
     senders: Option<StripeSenders>,
     milliseconds: Milliseconds,
     kept: KeptBlocks,
+    deadline: Deadline,
 }
 
 impl<S: Sink> Scan<S> {
@@ -117,6 +144,7 @@ impl<S: Sink> Scan<S> {
             senders: None,
             milliseconds: Milliseconds::default(),
             kept: KeptBlocks::default(),
+            deadline: Deadline::new(),
         }
     }
 
@@ -141,6 +169,7 @@ impl<S: Sink> Scan<S> {
     /// Reads for a few milliseconds.
     pub(super) fn step(&mut self) -> Result<Progress> {
         let began = self.work_bytes;
+        self.deadline = Deadline::new();
         loop {
             let worked = self.work_bytes - began;
             if let Some((mut window, planned)) = self.current.take() {
@@ -153,7 +182,7 @@ impl<S: Sink> Scan<S> {
                 let ran = self.run_unit(&mut window).map_err(|error| self.with_blocks_ahead(&window, error));
                 self.current = Some((window, planned));
                 ran?;
-                if worked >= STEP_BYTES_MAX {
+                if worked >= STEP_BYTES_MAX || self.deadline.has_passed {
                     return Ok(Progress::Paused);
                 }
             } else if self.ahead.is_empty() && self.planner.left.is_empty() {
@@ -197,7 +226,7 @@ impl<S: Sink> Scan<S> {
     fn run_unit(&mut self, window: &mut Window) -> Result<()> {
         let within = window.positions.clone();
         let is_done = match window.units.last_mut() {
-            Some(Unit::Block(block, prefixes)) => self.scan_block(block, prefixes, &within).map(|()| true)?,
+            Some(Unit::Block(block, prefixes)) => self.scan_block(block, prefixes, &within)?,
             Some(Unit::Walk(left)) => self.walk(left, &within)?,
             Some(Unit::Count { prefix, events, bytes }) => {
                 self.sink.count(stream_name(prefix), *events, *bytes).map(|()| true)?
@@ -211,14 +240,18 @@ impl<S: Sink> Scan<S> {
         Ok(())
     }
 
+    /// Scans the wanted runs of a block, until the deadline. Says whether that was all.
     fn scan_block(
         &mut self,
-        wanted: &BlockRuns,
+        wanted: &mut BlockRuns,
         prefixes: &StreamPrefixes,
         within: &Range<Seq>,
-    ) -> Result<()> {
-        let runs = || wanted.runs.iter().map(|run| run.within(within)).filter(|run| !run.slots.is_empty());
-        let Some(any) = runs().next().map(|run| run.first) else { return Ok(()) };
+    ) -> Result<bool> {
+        wanted.runs.retain_mut(|run| {
+            *run = run.within(within);
+            !run.slots.is_empty()
+        });
+        let Some(any) = wanted.runs.first().map(|run| run.first) else { return Ok(true) };
         let segment = open_at(self.reader.state.sealed(), any)?;
         let block = segment.load_events(wanted)?;
         if self.wants.senders && self.senders.is_none() {
@@ -231,17 +264,16 @@ impl<S: Sink> Scan<S> {
             false => 0,
         };
         self.work_bytes += block.memory_bytes() as u64 + OVERHEAD_BYTES;
-        for run in runs() {
+        for (done, run) in wanted.runs.iter_mut().enumerate() {
             let (stream, mut left) = (stream_name(&prefixes[&run.stream]), run.slots.clone());
-            self.stats.bytes += block.values(left.clone()).len() as u64;
-            self.stats.lines += left.len() as u64;
-            while !left.is_empty() {
+            while !left.is_empty() && !self.deadline.has_passed {
                 if let Some(prefilter) = &self.prefilter {
                     let offset = prefilter.find(block.values(left.clone()));
-                    let Some(slot) = offset.and_then(|offset| block.slot_at(left.clone(), offset)) else {
+                    left.start =
+                        offset.and_then(|offset| block.slot_at(left.clone(), offset)).unwrap_or(left.end);
+                    if left.is_empty() {
                         break;
-                    };
-                    left.start = slot;
+                    }
                 }
                 let seq = run.first.plus((left.start - run.slots.start).into());
                 let (timestamp_ms, rank) = block.time(left.start);
@@ -250,11 +282,20 @@ impl<S: Sink> Scan<S> {
                 let event =
                     Event { stream, seq: seq.0, sender, line: block.values(left.start..left.start + 1) };
                 let time_ns = time_ns(timestamp_ms, rank);
+                self.deadline.count(event.line);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
                 left.start += 1;
             }
+            let passed = run.slots.start..left.start;
+            self.stats.bytes += block.values(passed.clone()).len() as u64;
+            self.stats.lines += passed.len() as u64;
+            if !left.is_empty() {
+                (run.first, run.slots) = (run.first.plus(passed.len() as u64), left);
+                wanted.runs.drain(..done);
+                return Ok(false);
+            }
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Reads the first records of `left` by position. Says whether that was all.
@@ -296,6 +337,11 @@ impl<S: Sink> Scan<S> {
                 let event = Event { stream, seq: seq.0, sender: &sender, line: value };
                 let time_ns = time_ns(timestamp_ms, rank);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: Some(record) })?;
+            }
+            self.deadline.count(value);
+            if self.deadline.has_passed {
+                left.start = seq.plus(1);
+                break;
             }
         }
         Ok(left.is_empty())
