@@ -25,14 +25,40 @@ pub const ACCESS_KEY_PREFIX: &[u8] = b"\0scribe\0access/";
 /// What the keys of audit records begin with.
 pub const AUDIT_KEY_PREFIX: &[u8] = b"\0scribe\0audit/";
 
-/// The first key behind all hidden ones. No other key lies between them.
-pub(crate) const HIDDEN_KEYS_END: &[u8] = b"\0scribe\0audit0";
+/// What the keys of streams' digests begin with.
+pub const DIGEST_KEY_PREFIX: &[u8] = b"\0scribe\0digest/";
+
+/// The key of the mark that begins a round of digests.
+pub const ROUND_KEY: &[u8] = b"\0scribe\0round";
+
+/// The key of the mark before a digest that a client has asked for. Its value is the stream's name.
+pub const ASKED_KEY: &[u8] = b"\0scribe\0asked";
+
+/// What the keys of the cosigned checkpoints that are kept for rounds begin with.
+pub const WITNESSED_KEY_PREFIX: &[u8] = b"\0scribe\0witnessed/";
+
+/// The first key behind all hidden ones. Only [`ASKED_KEY`] lies between them.
+const HIDDEN_KEYS_END: &[u8] = b"\0scribe\0audit0";
 
 /// Whether scans, watches and the count of keys leave this key out, unless their prefix is such a key itself.
 #[must_use]
 #[inline]
 pub fn is_hidden_key(key: &[u8]) -> bool {
     key.first() == Some(&0) && (key.starts_with(ACCESS_KEY_PREFIX) || key.starts_with(AUDIT_KEY_PREFIX))
+}
+
+/// For a key that scans and the count of keys leave out, the first key behind all of its kind. Watches leave out only the
+/// [hidden](is_hidden_key) ones: released clients refuse any other gap.
+#[inline]
+pub(crate) fn end_of_unlisted(key: &[u8]) -> Option<&'static [u8]> {
+    match key {
+        [1..=u8::MAX, ..] => None,
+        _ if is_hidden_key(key) || key == ASKED_KEY => Some(HIDDEN_KEYS_END),
+        _ if key.starts_with(DIGEST_KEY_PREFIX) => Some(b"\0scribe\0digest0"),
+        _ if key.starts_with(WITNESSED_KEY_PREFIX) => Some(b"\0scribe\0witnessed0"),
+        ROUND_KEY => Some(b"\0scribe\0round\0"),
+        _ => None,
+    }
 }
 
 /// Whether a key's first path segment, decoded, is a name that the HTTP server itself uses. Such keys are

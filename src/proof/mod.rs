@@ -4,6 +4,7 @@
 //! signed [`note`] of its size and root. That a leaf is in it is shown by [`inclusion`], that it only grew by
 //! [`consistency`], and a [`receipt`] is all of it in one text. That others have seen the same log is shown by a
 //! [`cosignature`] on its checkpoint, and that a key has no other records by the [`key_map`].
+//! That a range of a [`stream`] is complete is shown by its digests.
 //!
 //! ```text
 //! record ─► leaf ─► leaf hash ─► frontier ─► root ─► checkpoint ─► signed note
@@ -37,6 +38,7 @@ pub(crate) mod range;
 pub mod receipt;
 mod sha256;
 pub(crate) mod sha256_pair;
+pub mod stream;
 pub mod submission;
 #[cfg(test)]
 mod tests;

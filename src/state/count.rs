@@ -12,7 +12,7 @@ use super::{
 use crate::{
     error::Result,
     index::{KeyRange, Newest},
-    types::{HIDDEN_KEYS_END, Seq, is_hidden_key},
+    types::{Seq, end_of_unlisted},
 };
 
 impl State {
@@ -38,8 +38,8 @@ impl State {
                 last = None;
                 break;
             };
-            if is_hidden_key(&key) {
-                keys = keys_of(&range.clone().from(HIDDEN_KEYS_END))?;
+            if let Some(end) = end_of_unlisted(&key) {
+                keys = keys_of(&range.clone().from(end))?;
                 continue;
             }
             let event = pinned.keyless_event(&key)?;

@@ -17,7 +17,7 @@ use crate::{
     error::Result,
     index::{KeyRange, Newest},
     sealed::{self, Missing, Pinned, Sealed},
-    types::{HIDDEN_KEYS_END, Op, Seq, is_hidden_key},
+    types::{Op, Seq, end_of_unlisted},
 };
 
 /// Keys that one page looks at, deleted ones included: a page ends after some milliseconds, also where
@@ -44,9 +44,9 @@ impl State {
         let mut last = Bytes::new();
         let (mut missing, mut newer) = (Missing::default(), NewerKeys::default());
         while let Some((key, newest_sealed)) = keys.next()? {
-            if is_hidden_key(&key) && !is_hidden_key(&scan.prefix) {
+            if let Some(end) = end_of_unlisted(&key).filter(|_| end_of_unlisted(&scan.prefix).is_none()) {
                 // One seek, however many audit records there are.
-                keys.skip_to(HIDDEN_KEYS_END);
+                keys.skip_to(end);
                 continue;
             }
             let is_far_ahead =
@@ -99,8 +99,8 @@ impl State {
         for _ in 0..SCAN_KEYS_MAX {
             let Some((key, newest_sealed)) = keys.next()? else { return Ok((live, None)) };
             last = key.clone();
-            if is_hidden_key(&key) {
-                keys.skip_to(HIDDEN_KEYS_END);
+            if let Some(end) = end_of_unlisted(&key) {
+                keys.skip_to(end);
                 continue;
             }
             let is_live = view.is_live(sealed, &key, newest_sealed, position, &mut newer)?;

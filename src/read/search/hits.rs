@@ -42,13 +42,14 @@ pub struct Filter {
     exact: Option<Finder<'static>>,
     time_field: Option<(TimeField, Range<i128>)>,
     exact_times: bool,
+    senders: bool,
 }
 
 impl Filter {
     /// The events that a query matches.
     #[must_use]
     pub const fn query(query: LogQuery) -> Self {
-        Self { query, prefix: None, exact: None, time_field: None, exact_times: false }
+        Self { query, prefix: None, exact: None, time_field: None, exact_times: false, senders: false }
     }
 
     /// Looks at all records whose keys have this prefix, in place of the query's streams. The caller checks the grant.
@@ -73,6 +74,12 @@ impl Filter {
     #[must_use]
     pub fn with_exact_times(self) -> Self {
         Self { exact_times: true, ..self }
+    }
+
+    /// Gives each hit its sender.
+    #[must_use]
+    pub fn with_senders(self) -> Self {
+        Self { senders: true, ..self }
     }
 }
 
@@ -230,7 +237,7 @@ impl Searcher {
             order,
             pieces: Plan::new(&query.needs()),
             counts_only: false,
-            senders: query.uses_sender(),
+            senders: filter.senders || query.uses_sender(),
             exact_times: filter.exact_times,
         };
         let (prefilter, matcher) = (query.prefilter(), query.matcher());

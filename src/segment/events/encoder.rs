@@ -10,13 +10,14 @@ use bytes::Bytes;
 use super::{
     STREAMS_PER_BLOCK, StreamPart,
     block::BlockBuilder,
-    pieces::Piece,
+    pieces,
     runs::{self, Run},
     senders::SendersBuilder,
     streams,
 };
 use crate::{
     events::{is_stream_prefix, own_prefix},
+    proof::{Hash, stream::Pages},
     segment::{INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, SUBTREE_LEAVES, contents::Kind},
     types::{Op, Seq, TimestampMs},
 };
@@ -45,7 +46,7 @@ struct Event {
 pub struct EventEncoder {
     first_seq: Seq,
     streams: Vec<StreamPart>,
-    pieces: Vec<Piece>,
+    pieces: Vec<Pages>,
     /// The place in `streams` of the last event's.
     last_stream: usize,
     records: u32,
@@ -70,7 +71,7 @@ impl EventEncoder {
         let streams: Vec<_> = prefixes.map(|prefix| StreamPart { prefix, ..StreamPart::default() }).collect();
         Self {
             first_seq,
-            pieces: streams.iter().map(|_| Piece::default()).collect(),
+            pieces: streams.iter().map(|_| Pages::default()).collect(),
             streams,
             last_stream: 0,
             records: 0,
@@ -115,7 +116,8 @@ impl EventEncoder {
             }
             (part.last, part.last_timestamp_ms) = (seq, timestamp_ms);
             part.events += 1;
-            self.pieces[place].push(self.senders.push(self.records - self.stripe_first, sender), leaf_hash);
+            self.pieces[place]
+                .push(self.senders.push(self.records - self.stripe_first, sender), &Hash(*leaf_hash));
             if value_bytes <= INLINE_VALUE_BYTES_MAX {
                 part.keyless += 1;
                 stream = place as u32 + 1;
@@ -205,7 +207,7 @@ impl EventEncoder {
         for (first, parts) in blocks() {
             let mut block = Vec::new();
             for (part, piece) in parts.iter().zip(&mut pieces) {
-                piece.finish(part.last_timestamp_ms, &mut block);
+                pieces::put_row(piece, part.last_timestamp_ms, &mut block);
             }
             self.ready.push((Kind::Pieces, first, block));
         }

@@ -28,7 +28,6 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::search::{BlockRuns, StripeSenders};
 pub(super) use self::{
     block::{EVENT_BLOCK_BYTES, EventBlock},
     check::EventCheck,
@@ -42,6 +41,10 @@ pub use self::{
     lines::EventLines,
     read::KeptBlocks,
     streams::StreamPart,
+};
+pub(crate) use self::{
+    pieces::PieceHashes,
+    search::{BlockRuns, StripeSenders},
 };
 
 /// Appends a number in LEB128.

@@ -5,12 +5,15 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 use bytes::Bytes;
 use hashbrown::HashMap;
 
-use super::{EventBlock, Run, STREAMS_PER_BLOCK, Senders, StreamBlock, StreamPart, Stripe};
+use super::{
+    EventBlock, PieceHashes, Run, STREAMS_PER_BLOCK, Senders, StreamBlock, StreamPart, Stripe, pieces,
+};
 use crate::{
     error::{Error, Result},
     segment::{
         Caching, Segment,
         cache::{BlockKey, Part, WalkPermit},
+        contents::Kind,
         directory::ByRecord,
     },
     types::{ColdBlock, Seq},
@@ -203,6 +206,26 @@ impl Segment {
         }
         let (senders, numbers) = self.senders(number)?;
         Ok(senders.at(number - numbers.start).to_vec())
+    }
+
+    /// The pieces of the streams that share a block with `part`, from `part` on.
+    pub(crate) fn pieces_from(&self, part: &StreamPart) -> Result<Vec<(StreamPart, PieceHashes)>> {
+        let nth = (part.number - 1) / STREAMS_PER_BLOCK as u32;
+        let streams = self.stream_block(nth)?.ok_or_else(|| self.no_block())?;
+        // The blocks of pieces follow those of streams, one for one.
+        let number = self.directory.streams.end + nth;
+        if number >= self.directory.blocks || self.entry(number)?.kind != Kind::Pieces {
+            return Err(self.no_block());
+        }
+        let block = self.block(number)?;
+        let (mut rest, mut pieces) = (&block[..], Vec::new());
+        for row in (0..).map_while(|row| streams.part(row)) {
+            let hashes = pieces::take_row(&mut rest, row.events);
+            let hashes =
+                hashes.ok_or_else(|| self.corrupt_block(number, "a block lacks the piece of a stream"))?;
+            pieces.extend((row.number >= part.number).then_some((row, hashes)));
+        }
+        Ok(pieces)
     }
 
     /// The `nth` block of streams, as these bytes.

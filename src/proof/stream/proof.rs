@@ -1,0 +1,157 @@
+//! The answer of `GET /api/v1/proofs/streams/{stream}`, which an evidence bundle keeps as `proof.json`. Bytes are base64.
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
+
+use super::StreamLink;
+use crate::{
+    proof::{
+        Hash, ProofError,
+        encoding::{from_base64, to_base64},
+        hash::HASH_BYTES,
+        leaf::Leaf,
+    },
+    types::TimestampMs,
+};
+
+/// What joins the events of a range to the digests of their stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StreamProof {
+    /// The last link that lies wholly before the range.
+    pub base: Option<StreamLink>,
+    /// The pieces from `base` to the last digest.
+    pub pieces: Vec<Piece>,
+    /// The event before the range, and those before it in its page; none if that event is the last of `base`.
+    pub before: Vec<Neighbour>,
+    /// The event after the range, and those after it in its page; none if the last digest ends with the range.
+    pub after: Vec<Neighbour>,
+    /// How many events of the stream precede the first one that is given, as a neighbour or in the range.
+    pub first: u64,
+    /// Oldest first. The last one is the first to close the range, or else the newest.
+    pub digests: Vec<ProvenDigest>,
+}
+
+/// A link without its `previous`. It has `pages` if one of its events is given, and else `root`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Piece {
+    /// The stream's events so far.
+    pub count: u64,
+    /// The position of the last one.
+    pub last_seq: u64,
+    /// Its time.
+    pub last_ms: TimestampMs,
+    /// The hashes of the piece's pages.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "joined")]
+    pub pages: Option<Vec<Hash>>,
+    /// The piece's root.
+    #[serde(default, skip_serializing_if = "Option::is_none", with = "single")]
+    pub root: Option<Hash>,
+}
+
+impl Piece {
+    /// The piece of a link, none of whose events is given.
+    #[must_use]
+    pub const fn with_root(link: &StreamLink) -> Self {
+        let StreamLink { count, last_seq, last_ms, root, .. } = *link;
+        Self { count, last_seq, last_ms, pages: None, root: Some(root) }
+    }
+
+    /// The piece of a link, with its pages.
+    #[must_use]
+    pub fn with_pages(link: &StreamLink, pages: Vec<Hash>) -> Self {
+        Self { pages: Some(pages), root: None, ..Self::with_root(link) }
+    }
+}
+
+/// An event beside the range, without its value. In JSON `[leaf, sender]`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Neighbour {
+    /// Its leaf.
+    pub leaf: Leaf,
+    /// Who sent it; empty without authentication.
+    pub sender: String,
+}
+
+impl Neighbour {
+    /// A neighbour of these fields.
+    #[must_use]
+    pub const fn new(leaf: Leaf, sender: String) -> Self {
+        Self { leaf, sender }
+    }
+}
+
+/// A digest, and the proof that it is a record of the ledger.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProvenDigest {
+    /// The record's value, byte for byte: see [`Digest::decode`](super::Digest::decode).
+    pub value: String,
+    /// The record's [receipt](crate::proof::receipt).
+    pub receipt: String,
+}
+
+impl ProvenDigest {
+    /// A digest of these fields.
+    #[must_use]
+    pub const fn new(value: String, receipt: String) -> Self {
+        Self { value, receipt }
+    }
+}
+
+fn decoded<T, E: Error>(text: &str, decode: impl FnOnce(&[u8]) -> Result<T, ProofError>) -> Result<T, E> {
+    from_base64(text).and_then(|bytes| decode(&bytes)).map_err(E::custom)
+}
+
+impl Serialize for StreamLink {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        to_base64(&self.encode()).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for StreamLink {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        decoded(&String::deserialize(deserializer)?, Self::decode)
+    }
+}
+
+impl Serialize for Neighbour {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        (to_base64(&self.leaf.encode()), &self.sender).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for Neighbour {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (leaf, sender) = <(String, String)>::deserialize(deserializer)?;
+        Ok(Self { leaf: decoded(&leaf, Leaf::decode)?, sender })
+    }
+}
+
+/// Hashes as one string, of their bytes back to back.
+mod joined {
+    use super::{Deserialize, Deserializer, HASH_BYTES, Hash, Serialize, Serializer, decoded, to_base64};
+
+    pub fn serialize<S: Serializer>(hashes: &Option<Vec<Hash>>, serializer: S) -> Result<S::Ok, S::Error> {
+        to_base64(&hashes.iter().flatten().flat_map(|hash| hash.0).collect::<Vec<_>>()).serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Vec<Hash>>, D::Error> {
+        let split = |bytes: &[u8]| bytes.chunks(HASH_BYTES).map(Hash::from_slice).collect();
+        decoded(&String::deserialize(deserializer)?, split).map(Some)
+    }
+}
+
+/// A hash in base64.
+mod single {
+    use super::{Deserialize, Deserializer, Hash, Serialize, Serializer, decoded};
+
+    pub fn serialize<S: Serializer>(hash: &Option<Hash>, serializer: S) -> Result<S::Ok, S::Error> {
+        hash.as_ref().map(Hash::to_base64).serialize(serializer)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Hash>, D::Error> {
+        decoded(&String::deserialize(deserializer)?, Hash::from_slice).map(Some)
+    }
+}
