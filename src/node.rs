@@ -6,6 +6,7 @@
 mod backup;
 mod claim;
 mod consistency;
+mod digests;
 mod expiry;
 mod info;
 mod key_map;
@@ -28,6 +29,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use self::{
     backup::{BackedUp, Backup, FromObject, RemainsOf, backup, backup_remains, records_known},
     claim::{ExistingLedger, abandon, claim, claim_to_join, inspect},
+    digests::ask_for_digest,
     info::{ArchiveLag, NodeInfo, Unarchived},
     key_store::{KeySpec, KeyStore, NewKey},
     next_epoch::Restored,

@@ -267,6 +267,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeKeyMapStuck", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: rounds of digests that fail
+    interval: 1m
+    input_series:
+      - {series: 'scribe_digests_failing{job="scribe-ledger", instance="a"}', values: '1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeDigestsFail", alertstate="firing"}', eval_time: 10m}
+      - expr: 'ALERTS{alertname="ScribeDigestsFail", alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeDigestsFail", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
   - name: a head that differs from the key map
     interval: 1m
     input_series:

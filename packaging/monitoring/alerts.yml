@@ -298,6 +298,15 @@ groups:
           summary: "{{ $labels.instance }} reads without its index, which is slow"
           runbook: "`index` in /api/v1/status says why. Make room on its disk; the index catches up by itself within five minutes."
 
+      - alert: ScribeDigestsFail
+        expr: scribe_digests_failing{job="scribe-ledger"} == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the digests that evidence stands on"
+          runbook: "Its log says why, at `a round of digests waits`. Mostly the archive is away, or the disk is full."
+
       - alert: ScribeKeyMapStuck
         expr: scribe_key_map_lag_records{job="scribe-ledger"} >= 256 and changes(scribe_key_map_mapped{job="scribe-ledger"}[5m]) == 0 or increase(scribe_key_map_errors_total{job="scribe-ledger"}[5m]) > 3
         for: 5m

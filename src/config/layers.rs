@@ -228,7 +228,7 @@ impl Layer {
 /// Reads a value, or says what is accepted and why this one is not.
 fn read(key: &Key, scale: u64, raw: &Raw) -> Result<Value, String> {
     let kind = in_units_of(key.kind, scale);
-    let value = kind.read(raw).map(|value| match value {
+    let value = kind.read(raw).or_else(|| key.read_unset(raw)).map(|value| match value {
         Value::Int(number) => Value::Int(number * scale),
         value => value,
     });

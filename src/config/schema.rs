@@ -11,7 +11,7 @@ mod table;
 pub use self::table::{KEYS, SECTIONS};
 use super::{
     Config,
-    kind::{Kind, Value},
+    kind::{Kind, Raw, Value},
 };
 
 /// One setting.
@@ -108,6 +108,14 @@ impl Key {
     #[must_use]
     pub fn is_path(&self) -> bool {
         matches!(self.kind, Kind::Path) || self.name == "storage.archive_dir"
+    }
+
+    /// The default of a number that need not be set, if `raw` is the empty text that stands for it.
+    pub(super) fn read_unset(&self, raw: &Raw) -> Option<Value> {
+        let is_empty = matches!(raw, Raw::Text(text) | Raw::Untyped(text) if text.is_empty());
+        let default =
+            (is_empty && matches!(self.kind, Kind::Int { .. })).then(|| self.value_in(&Config::default()));
+        default.filter(|default| matches!(default, Value::Text(_)))
     }
 
     /// The value that a configuration has here; today's one where the feature is not built, and the default of a
@@ -207,7 +215,12 @@ mod tests {
                 toml::Value::Array(_) => Raw::List(Vec::new()),
                 other => panic!("{}: {other}", key.name),
             };
-            assert_eq!(key.kind.read(&raw), Some(value), "{} = {written}", key.name);
+            assert_eq!(
+                key.kind.read(&raw).or_else(|| key.read_unset(&raw)),
+                Some(value),
+                "{} = {written}",
+                key.name
+            );
         }
     }
 

@@ -83,6 +83,7 @@ pub struct NodeInfo {
     pub(super) started: Instant,
     pub(super) authentication: Arc<AtomicBool>,
     pub(super) lacks_keys: Arc<AtomicBool>,
+    pub(super) digests_fail: Arc<AtomicBool>,
     pub(super) grpc_port: Option<u16>,
 }
 

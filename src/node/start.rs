@@ -25,6 +25,7 @@ use super::{
     Bootstrap, Identity, Node, NodeInfo, StartNote,
     claim::lock_and_identify,
     consistency::{self, CheckedFiles, check_files},
+    digests::Rounds,
     expiry::expire_leases,
     info::vitals,
     last_backup::LastBackup,
@@ -502,6 +503,7 @@ impl Start<'_> {
         let proofs =
             Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
         let info = NodeInfo {
+            digests_fail: Arc::default(),
             identity: self.identity.clone(),
             profile: config.profile.clone(),
             consensus: joined.consensus.clone(),
@@ -597,7 +599,7 @@ impl Start<'_> {
     }
 
     fn start_tasks(&self, node: &mut Node, archiver: Archiver, signer: Option<Signer>) {
-        let Node { info, tasks, watch, background, proofs, leases, .. } = node;
+        let Node { info, tasks, watch, background, proofs, leases, reader, .. } = node;
         let consensus = || info.consensus.clone();
         let state = || info.state.clone();
         let network = || info.network.clone();
@@ -624,6 +626,9 @@ impl Start<'_> {
                 );
                 tasks.push(watch.spawn("witnesses", ask));
             }
+            let rounds =
+                Rounds::new(info.clone(), reader.clone(), proofs.clone(), self.options.extra.digest_secs);
+            tasks.push(watch.spawn("digests", rounds.run()));
             let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());
             tasks.push(watch.spawn("cosign", collect));
         }

@@ -50,6 +50,7 @@ pub(super) struct Caches {
     lineages: LazyLock<Cache<Seq, Lineage>>,
     counts: LazyLock<Cache<RangeAt, u64>>,
     pub streams: parking_lot::Mutex<super::streams::KnownStreams>,
+    pub first_segment: super::digests::FirstSegment,
 }
 
 impl Default for Caches {
@@ -57,6 +58,7 @@ impl Default for Caches {
         Self {
             lineages: LazyLock::new(|| Cache::new(LINEAGES_CACHED)),
             counts: LazyLock::new(|| Cache::new(COUNTS_CACHED)),
+            first_segment: Default::default(),
             streams: Default::default(),
         }
     }

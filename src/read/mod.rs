@@ -6,6 +6,8 @@
 //! for freshness └──────── retry ◄── transfer::repair, sealed::cold ◄───────┘
 //! ```
 
+#[doc(hidden)]
+pub mod digests;
 mod events;
 mod follow;
 mod key_proofs;

@@ -72,6 +72,12 @@ impl KnownStreams {
     }
 }
 
+/// Whether a segment's key table has an event.
+pub(super) fn has_keyed_events(segment: &Segment) -> Result<bool> {
+    let mut found = KnownStreams::default();
+    found.add_segment(segment).map(|()| !found.streams.is_empty())
+}
+
 /// Key tables are only walked forwards, so the last event is found by bisection.
 fn last_event(segment: &Segment, stream: &StreamName, first: Seq) -> Result<Seq> {
     let (mut last, mut end) = (first, segment.summary().end_seq);

@@ -3,9 +3,9 @@
 //! Where a segment ends is decided here, by the log and the cluster's settings alone, so that every member cuts the
 //! same ones.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use super::{memtable::Memtable, records::Span, settings::Settings};
+use super::{State, memtable::Memtable, records::Span, settings::Settings};
 use crate::{
     events::{StreamName, own_prefix},
     segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS},
@@ -130,5 +130,33 @@ impl ClosedSegment {
     #[must_use]
     pub fn span(&self, from: Seq, count_max: usize) -> Span {
         self.table.span(from, count_max)
+    }
+}
+
+impl State {
+    /// The positions of the segment that holds an applied record, sealed or not. The open segment has no end.
+    #[must_use]
+    pub fn segment_around(&self, seq: Seq) -> Range<Seq> {
+        let mut end = Seq(u64::MAX);
+        for first in self.view.load().memtables().map(Memtable::first_seq) {
+            if first <= seq {
+                return first..end;
+            }
+            end = first;
+        }
+        self.sealed
+            .segment_of(seq)
+            .map_or(seq..end, |segment| segment.summary().head.first_seq..segment.summary().end_seq)
+    }
+
+    /// Whether records in memory are of a segment that began before [`LEVEL_STREAMS`].
+    #[must_use]
+    pub fn has_unsealed_version_1(&self) -> bool {
+        let (writer, view) = (self.writer.lock(), self.view.load());
+        let is_old = |level: u32, table: &Memtable| {
+            level < LEVEL_STREAMS && table.first_seq().0 < table.records().next_seq()
+        };
+        is_old(writer.filling.first_level, &view.open)
+            || view.closed.iter().any(|closed| is_old(closed.first_level, &closed.table))
     }
 }

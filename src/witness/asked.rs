@@ -280,6 +280,12 @@ impl Witnesses {
         Ok(Self { all, cosigned: Cosigned::default() })
     }
 
+    /// How many there are.
+    #[must_use]
+    pub const fn len(&self) -> usize {
+        self.all.len()
+    }
+
     /// Whether there are none.
     #[must_use]
     pub const fn is_empty(&self) -> bool {

@@ -7,6 +7,7 @@ use std::{future::ready, sync::Arc};
 
 use futures_util::future::BoxFuture;
 
+use super::limit::digests::AskedDigests;
 use crate::{
     access::{Act, ReadKind, Scope},
     cluster::leases::LeaseKeeper,
@@ -136,6 +137,8 @@ pub struct Live {
     pub repairs: Repairs,
     /// The deadlines of leases.
     pub leases: Arc<LeaseKeeper>,
+    /// Who has just asked for a digest.
+    pub(crate) asked_digests: Arc<AskedDigests>,
 }
 
 impl Live {
@@ -150,6 +153,7 @@ impl Live {
             admin,
             repairs: node.repairs(),
             leases: node.leases(),
+            asked_digests: Arc::default(),
         }
     }
 

@@ -11,6 +11,7 @@
 //! times as much.
 
 mod connections;
+pub mod digests;
 mod meter;
 
 use std::{

@@ -21,6 +21,7 @@ pub mod segment_file;
 pub mod segments;
 mod server_metrics;
 pub mod status;
+pub mod stream_proofs;
 pub mod tiles;
 pub mod ui;
 pub mod verify;

@@ -17,6 +17,7 @@ pub mod scan;
 pub mod search;
 pub mod segments;
 pub mod status;
+pub mod stream_proofs;
 pub mod streams;
 pub mod watch;
 pub mod write;

@@ -33,7 +33,8 @@ use crate::{
         etcd, events, grpc,
         http::{
             access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
-            records, reload, scan, seal, segment_file, segments, status, tiles, ui, verify, watch,
+            records, reload, scan, seal, segment_file, segments, status, stream_proofs, tiles, ui, verify,
+            watch,
         },
         loki,
     },
@@ -85,6 +86,9 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/proofs/consistency").get(Proofs, proofs::consistency),
         row("/api/v1/proofs/key/{hash}").get(Proofs, key_proofs::key),
         row("/api/v1/proofs/heads").get(Proofs, key_proofs::heads),
+        row("/api/v1/proofs/streams/{stream}")
+            .get(Proofs, stream_proofs::get)
+            .post(Proofs, stream_proofs::post),
         row("/api/v1/keys").get(Proofs, proofs::keys),
         row("/api/v1/access/me").get(Identity, access::me),
         row("/api/v1/access/keys").get(Administer, access::list).post(Administer, access::create),

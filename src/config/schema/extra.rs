@@ -49,6 +49,13 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     ),
     key!(
         Restart,
+        "ledger.digest_secs",
+        digest_secs,
+        Kind::Int { min: 0, max: 366 * 86_400 },
+        "Seconds between two rounds of stream digests, which take positions; the same on all members. 0 = no rounds; empty = every 3600 once a client has asked for a digest."
+    ),
+    key!(
+        Restart,
         "storage.compression",
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },

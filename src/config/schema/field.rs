@@ -27,6 +27,17 @@ macro_rules! integer_fields {
 }
 integer_fields!(u8, u16, u32, u64, usize);
 
+/// A number that is not set is an empty text.
+impl Field for Option<u64> {
+    fn put(&mut self, value: &Value) {
+        *self = if let Value::Int(number) = value { Some(*number) } else { None };
+    }
+
+    fn get(&self) -> Value {
+        self.map_or(Value::Text(String::new()), Value::Int)
+    }
+}
+
 impl Field for bool {
     fn put(&mut self, value: &Value) {
         if let Value::Bool(flag) = value {

@@ -41,7 +41,7 @@ impl Fetched {
 
 impl Searcher {
     /// Runs a short read that can be repeated.
-    pub(super) async fn read<T: Send + 'static>(
+    pub(in crate::read) async fn read<T: Send + 'static>(
         &self,
         read: impl Fn() -> Result<T> + Clone + Send + Sync + 'static,
     ) -> Result<T> {

@@ -160,6 +160,10 @@ impl Searcher {
         Self { end: reader.next_seq(), reader, scope, repairs, budget }
     }
 
+    pub(crate) const fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
     /// One past the last position that is searched.
     #[must_use]
     pub const fn end(&self) -> Seq {

@@ -7,7 +7,10 @@ use std::{
 };
 
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
-use tokio::sync::oneshot;
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    sync::oneshot,
+};
 
 use crate::{
     error::{Code, Error, Result},
@@ -38,6 +41,10 @@ fn pool() -> Result<&'static ThreadPool> {
 /// # Errors
 /// [`Code::Internal`] when the work panicked; [`Code::Overloaded`] when the system has no threads.
 pub async fn on_pool<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    // A simulation has one thread.
+    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() != RuntimeFlavor::MultiThread) {
+        return Ok(work());
+    }
     let (tell, told) = oneshot::channel();
     pool()?.spawn(move || {
         if !tell.is_closed()

@@ -27,6 +27,14 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
         raft(node),
         archive::stats(node),
         super::search_filters::stats(node),
+        plain(
+            "digests",
+            [(
+                "failing",
+                "1 while this node leads and cannot write a round of stream digests.",
+                f64::from(node.digests_fail()),
+            )],
+        ),
         clock(node),
         witnesses(node),
         network(node),

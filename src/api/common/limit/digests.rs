@@ -1,0 +1,32 @@
+//! The limit on digests that clients ask for: each takes two positions for ever.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::{
+    access::Scope,
+    error::{Code, Error, Result},
+};
+
+/// The least time between two digests that one identity asks for.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// When each identity last asked this member for a digest.
+#[derive(Debug, Default)]
+pub struct AskedDigests(Mutex<BTreeMap<String, Instant>>);
+
+impl AskedDigests {
+    /// Counts a request, or refuses it with 429.
+    pub(crate) fn admit(&self, scope: &Scope) -> Result<()> {
+        let (mut asked, name) = (self.0.lock(), scope.name().unwrap_or_default());
+        asked.retain(|_, at| at.elapsed() < ASK_EVERY);
+        if asked.contains_key(name) {
+            let why = "a client may ask for one digest a second: retry, or use the newest one";
+            return Err(Error::new(Code::RateLimited, why).retry_after(ASK_EVERY));
+        }
+        asked.insert(name.to_owned(), Instant::now());
+        Ok(())
+    }
+}

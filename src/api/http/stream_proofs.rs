@@ -1,0 +1,72 @@
+//! `/api/v1/proofs/streams/{stream}`: a stream's digests, and the proofs that stand on them.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use hyper::{StatusCode, http::request::Parts};
+
+use crate::{
+    access::Scope,
+    api::{
+        common::{
+            app::{App, Reply},
+            json,
+            problem::Problem,
+            query::{Query, no_query, percent_decode},
+        },
+        ops::stream_proofs::{Asked, ask, prove},
+    },
+    error::{Code, Result},
+    events::StreamName,
+    metrics::Operation,
+    types::Seq,
+};
+
+const EVERY_SECS_DEFAULT: u64 = 86_400;
+
+fn stream(parts: &Parts) -> Result<StreamName> {
+    let name = parts.uri.path().strip_prefix("/api/v1/proofs/streams/").unwrap_or_default();
+    String::from_utf8_lossy(&percent_decode(name.as_bytes())?).parse()
+}
+
+/// `POST /api/v1/proofs/streams/{stream}`
+///
+/// # Errors
+/// 403 for a stream that the caller may not read; 429 for a second digest within a second; the refusals of a write.
+pub async fn post(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+    let write = async {
+        no_query(&parts)?;
+        let (seq, digest) = ask(&app, scope, &stream(&parts)?).await?;
+        json::ok(&serde_json::json!({ "seq": seq.0, "digest": digest }))
+    };
+    app.timed(Operation::Proof, write).await
+}
+
+/// `GET /api/v1/proofs/streams/{stream}`
+///
+/// # Errors
+/// 403 for a stream that the caller may not read; 404 without a digest; 409 for a range that begins before digests do.
+pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+    let read = async {
+        let query = Query::parse(
+            parts.uri.query(),
+            &["since", "until", "from", "to", "every", "under", "consistency"],
+        )?;
+        let asked = Asked {
+            since: query.time("since")?,
+            until: query.time("until")?,
+            from: query.number("from")?.map(Seq),
+            to: query.number("to")?.map(Seq),
+            every_secs: query.number("every")?.unwrap_or(EVERY_SECS_DEFAULT),
+            under: query.number("under")?.map(Seq),
+        };
+        if asked.every_secs == 0 {
+            return Err(Problem::new(Code::Malformed, "every is a number of seconds, at least 1"));
+        }
+        Ok(json::reply(
+            StatusCode::OK,
+            prove(&app, scope, stream(&parts)?, asked, query.consistency()?).await?,
+        ))
+    };
+    app.timed(Operation::Proof, read).await
+}

@@ -1,0 +1,323 @@
+//! Writes [stream digests](crate::proof::stream): one when a client asks, and on the leader a round of them now and then.
+//!
+//! ```text
+//! mark ─► a digest for each stream with new events; with witnesses, for all ─► the first cosigned checkpoint above them
+//! ```
+//!
+//! A round is a function of its mark, so a new leader runs the newest round again and writes what is missing. The next mark
+//! is written only after that. No write waits for a round, and none of its errors stops the node.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+
+use super::NodeInfo;
+use crate::{
+    access::Scope,
+    error::{Code, Error, Result},
+    events::StreamName,
+    pipeline::ingest::Ingest,
+    proof::stream::{Digest, StreamLink},
+    query::{LogQuery, Selector},
+    read::{
+        Consistency, Proofs, Reader, Values,
+        digests::{Digests, witnessed_key},
+        search::{Filter, Order, Searcher},
+    },
+    state::batch::{Condition, Draft},
+    types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
+};
+
+/// The time between two rounds where `ledger.digest_secs` is not set.
+const DIGEST_SECS_DEFAULT: u64 = 3_600;
+
+/// Between two looks at whether a round is due.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+/// The longest wait after errors.
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// How long a round waits for all witnesses, before it keeps the cosignatures that it has.
+const WITNESSES_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Digests that are written as one batch.
+const BATCH_DIGESTS: usize = 1_024;
+
+async fn put(ingest: &Ingest, key: &[u8], value: &[u8], condition: Option<Condition>) -> Result<Seq> {
+    let mut draft = Draft::new();
+    draft.put_reserved(key, value)?;
+    condition.into_iter().for_each(|condition| draft.set_condition(condition));
+    Ok(ingest.permit(draft.bytes())?.submit(draft).await?.first_seq)
+}
+
+/// Writes a mark, and gives its record once this member has applied it.
+async fn put_mark(
+    ingest: &Ingest,
+    searcher: &mut Searcher,
+    (key, value): (&[u8], &[u8]),
+    condition: Option<Condition>,
+) -> Result<Record> {
+    let seq = put(ingest, key, value, condition).await?;
+    searcher.written_beyond(seq).await;
+    searcher.advance(Scope::Open);
+    record(searcher, seq).await
+}
+
+async fn record(searcher: &Searcher, seq: Seq) -> Result<Record> {
+    let record = Digests::new(searcher.clone()).read(move |reader| reader.record(seq)).await?;
+    record.ok_or_else(|| Error::new(Code::Unavailable, format!("record {seq} is not on this node: retry")))
+}
+
+/// Seals the segment in which an upgrade ended. Its file will have no pieces, so links begin behind it.
+async fn seal_old_segment(ingest: &Ingest, reader: &Reader) -> Result<()> {
+    reader.check_has_pieces()?;
+    if reader.has_unsealed_version_1() {
+        ingest.end_segment().await?;
+    }
+    for _ in 0..100 {
+        if !reader.has_unsealed_version_1() {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY / 10).await;
+    }
+    Err(Error::new(Code::Unavailable, "the last segment from before the upgrade is not sealed yet: retry"))
+}
+
+/// Writes a digest of one stream as of now, and gives it with its position. The caller has checked the grants.
+///
+/// # Errors
+/// Those of a write and of a search.
+pub async fn ask_for_digest(
+    ingest: &Ingest,
+    mut searcher: Searcher,
+    stream: &StreamName,
+) -> Result<(Seq, Digest)> {
+    seal_old_segment(ingest, searcher.reader()).await?;
+    let mark = put_mark(ingest, &mut searcher, (ASKED_KEY, stream.as_str().as_bytes()), None).await?;
+    let digests = Digests::new(searcher);
+    let digest = digests.of_stream(stream, digests.template(&mark).await?).await?;
+    Ok((put(ingest, &digest.key(), digest.encode().as_bytes(), None).await?, digest))
+}
+
+/// The value of a round's mark.
+#[derive(Serialize, Deserialize)]
+struct Mark {
+    /// The round covers the streams with events from this position on.
+    from: u64,
+    /// Where links began when the mark was written.
+    start: u64,
+}
+
+/// The newest round, once all of its digests are written.
+#[derive(Clone, Copy)]
+struct Finished {
+    size: Seq,
+    time_ms: TimestampMs,
+    /// None if links have begun anew since, behind a salvaged segment.
+    covered: Option<Seq>,
+    digests: u64,
+    /// One past its last digest, while its cosigned checkpoint is not kept yet.
+    unwitnessed: Option<Seq>,
+}
+
+/// When the next round is due. A round of many streams is followed by a longer pause, which bounds their bytes in a year.
+fn due_ms(last_ms: TimestampMs, every_secs: u64, digests: u64) -> TimestampMs {
+    last_ms.saturating_add(every_secs.max(digests).saturating_mul(1_000))
+}
+
+/// The task that writes rounds while this member leads.
+pub(super) struct Rounds {
+    node: NodeInfo,
+    proofs: Proofs,
+    searcher: Searcher,
+    every_secs: Option<u64>,
+    finished: Option<Finished>,
+    /// No event that needs a round lies before this position.
+    idle_end: Seq,
+}
+
+impl Rounds {
+    pub(super) fn new(node: NodeInfo, reader: Reader, proofs: Proofs, every_secs: Option<u64>) -> Self {
+        let searcher = Searcher::new(reader, Scope::Open, node.repairs.clone(), Arc::default());
+        Self { node, proofs, searcher, every_secs, finished: None, idle_end: Seq(0) }
+    }
+
+    pub(super) async fn run(mut self) {
+        let mut wait = LOOK_EVERY;
+        while self.every_secs != Some(0) {
+            sleep(wait).await;
+            let error = self.step().await.err().filter(|_| self.node.consensus.can_commit());
+            let was_failing = self.node.digests_fail.swap(error.is_some(), Relaxed);
+            wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
+            match error {
+                Some(error) if !was_failing => {
+                    tracing::warn!(%error, "a round of digests waits; writes go on")
+                }
+                None if was_failing => tracing::info!("rounds of digests go on"),
+                _ => {}
+            }
+        }
+    }
+
+    fn newest(&self, key: &[u8]) -> Result<Option<Seq>> {
+        let newest = self.node.state.as_of_with(key, self.node.state.applied(), Values::Skip)?;
+        Ok(newest.map(|record| record.seq))
+    }
+
+    async fn step(&mut self) -> Result<()> {
+        let reader = self.searcher.reader().clone();
+        if !self.node.consensus.can_commit() || reader.check_has_pieces().is_err() {
+            return Ok(());
+        }
+        let mark = self.newest(ROUND_KEY)?;
+        if mark.is_none() && self.every_secs.is_none() && self.newest(ASKED_KEY)?.is_none() {
+            return Ok(());
+        }
+        seal_old_segment(&self.node.ingest, &reader).await?;
+        self.searcher.advance(Scope::Open);
+        if let Some(mark) = mark.filter(|mark| self.finished.is_none_or(|finished| finished.size != *mark)) {
+            // All that an earlier leader has written of this round is applied then.
+            reader.barrier(Consistency::Linearizable).await?;
+            self.searcher.advance(Scope::Open);
+            return self.finish(record(&self.searcher, mark).await?).await;
+        }
+        self.keep_cosignatures(Duration::ZERO).await?;
+        if let Some(value) = self.next_mark().await? {
+            let value =
+                serde_json::to_vec(&value).map_err(|error| Error::new(Code::Internal, error.to_string()))?;
+            let condition = Some(mark.map_or(Condition::Absent, |mark| Condition::At(mark.0)));
+            let mark =
+                put_mark(&self.node.ingest, &mut self.searcher, (ROUND_KEY, &value), condition).await?;
+            self.finish(mark).await?;
+        }
+        Ok(())
+    }
+
+    /// The mark of the next round, if one is due and has a stream to cover.
+    async fn next_mark(&mut self) -> Result<Option<Mark>> {
+        let (every_secs, now_ms) =
+            (self.every_secs.unwrap_or(DIGEST_SECS_DEFAULT), self.node.ledger_time().now_ms);
+        let is_due = |last_ms, digests| due_ms(last_ms, every_secs, digests) <= now_ms;
+        if self.idle_end == self.searcher.end()
+            || self.finished.is_some_and(|last| !is_due(last.time_ms, last.digests))
+        {
+            return Ok(None);
+        }
+        let start = Digests::new(self.searcher.clone()).start().await?;
+        if self.finished.is_none() && !is_due(start.time_ms, 0) {
+            return Ok(None);
+        }
+        let from = self.finished.and_then(|last| last.covered).unwrap_or(start.seq);
+        // With witnesses a round covers all streams, so that an idle one is known to have been idle in its time.
+        let covers_all = !self.node.witnesses.is_empty();
+        if !(covers_all && self.finished.is_some_and(|last| last.digests > 0)) {
+            let unchecked = self.idle_end.max(if covers_all { start.seq } else { from })..self.searcher.end();
+            let mut events = self.searcher.hits(
+                Filter::query(LogQuery::new(Selector::all())),
+                unchecked,
+                Order::Descending,
+            );
+            while events.next(1).await?.is_empty() {
+                if events.is_done() {
+                    self.idle_end = self.searcher.end();
+                    return Ok(None);
+                }
+            }
+        }
+        Ok(Some(Mark { from: from.0, start: start.seq.0 }))
+    }
+
+    /// Writes the digests that a round still lacks.
+    async fn finish(&mut self, mark: Record) -> Result<()> {
+        let damaged =
+            |error| Error::new(Code::Corrupt, format!("record {} is not a round's mark: {error}", mark.seq));
+        let Mark { from, start } = serde_json::from_slice(&mark.value).map_err(damaged)?;
+        let digests = Digests::new(self.searcher.clone());
+        let (template, size) = (digests.template(&mark).await?, mark.seq);
+        let mut round =
+            Finished { size, time_ms: mark.timestamp_ms, covered: None, digests: 0, unwitnessed: None };
+        if start == template.start {
+            let (streams, mut after) = ((Seq(from), !self.node.witnesses.is_empty()), None);
+            loop {
+                let links = digests.of_round(&template, streams, after).await?;
+                let Some((last, _)) = links.last_key_value() else { break };
+                after = Some(last.clone());
+                round.digests += links.len() as u64;
+                self.put_digests(&digests, &template, &links).await?;
+            }
+            round.covered = Some(size);
+            if streams.1 && self.newest(&witnessed_key(size))?.is_none() {
+                round.unwitnessed = Some(self.node.state.applied());
+            }
+        }
+        self.finished = Some(round);
+        self.keep_cosignatures(WITNESSES_TIMEOUT).await
+    }
+
+    async fn put_digests(
+        &self,
+        digests: &Digests,
+        template: &Digest,
+        links: &BTreeMap<StreamName, Option<StreamLink>>,
+    ) -> Result<()> {
+        let streams: Vec<_> = links.keys().cloned().collect();
+        for some in streams.chunks(BATCH_DIGESTS) {
+            let mut draft = Draft::new();
+            for stream in digests.without_digest(some.to_vec(), Seq(template.size)).await? {
+                let digest = Digest { stream: stream.to_string(), link: links[&stream], ..template.clone() };
+                draft.put_reserved(&digest.key(), digest.encode().as_bytes())?;
+            }
+            if !self.node.consensus.can_commit() {
+                return Err(Error::new(Code::NoQuorum, "this member leads no longer"));
+            }
+            if !draft.is_empty() {
+                self.node.ingest.permit(draft.bytes())?.submit(draft).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the first cosigned checkpoint above the newest round, if there is one by now. Waits this long for all witnesses.
+    async fn keep_cosignatures(&mut self, timeout: Duration) -> Result<()> {
+        let Some(Finished { size, unwitnessed: Some(end), .. }) = self.finished else { return Ok(()) };
+        let (cosigned, key) = (self.proofs.cosigned(), witnessed_key(size));
+        let checkpoint = match cosigned.covering(end, self.node.witnesses.len(), timeout).await {
+            None => cosigned
+                .all()
+                .into_iter()
+                .filter(|kept| end <= kept.signed.size)
+                .max_by_key(|kept| kept.by.len()),
+            all => all,
+        };
+        let Some(checkpoint) = checkpoint else { return Ok(()) };
+        if self.newest(&key)?.is_none() {
+            put(&self.node.ingest, &key, checkpoint.signed.note.as_bytes(), Some(Condition::Absent)).await?;
+        }
+        self.finished.iter_mut().for_each(|round| round.unwitnessed = None);
+        Ok(())
+    }
+}
+
+impl NodeInfo {
+    /// Whether this member leads, and cannot write the round of digests that is due.
+    #[must_use]
+    pub fn digests_fail(&self) -> bool {
+        self.digests_fail.load(Relaxed)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_round_of_many_streams_is_followed_by_a_second_for_each() {
+        assert_eq!(due_ms(5_000, 3_600, 20), 3_605_000);
+        assert_eq!(due_ms(5_000, 3_600, 100_000), 100_005_000);
+    }
+}

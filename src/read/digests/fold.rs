@@ -1,0 +1,206 @@
+//! From a stream's last digest and the pieces since to its next link: for one stream, or for all in one pass over the segments.
+
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
+
+use futures_util::{StreamExt, stream};
+
+use super::{
+    Digests,
+    pieces::{PASS_STREAMS_MAX, StreamPiece, Streams},
+};
+use crate::{
+    error::Result,
+    events::StreamName,
+    proof::stream::{Digest, StreamLink, link_hash},
+    read::Reader,
+    types::Seq,
+};
+
+/// Segments whose pieces are read at once. In the archive each is a download.
+const SEGMENTS_AT_ONCE: usize = 16;
+
+/// Streams that one read looks up.
+const STREAMS_AT_ONCE: usize = 256;
+
+impl Reader {
+    /// The link of a stream's newest digest below `size`, and the first position that it does not cover. Digests of another
+    /// `start` belong to another chain. `likely` is a size to try first.
+    pub(super) fn last_link(
+        &self,
+        stream: &StreamName,
+        Range { start, end: size }: Range<Seq>,
+        likely: Seq,
+    ) -> Result<(Option<StreamLink>, Seq)> {
+        let likely = Some(likely).filter(|likely| start < *likely && *likely < size);
+        let found = match likely.map(|size| self.digest_of_size(stream, size)).transpose()?.flatten() {
+            None => self.last_digest(stream, start..size)?,
+            found => found,
+        };
+        let digest =
+            found.map(|at| self.digest(at)).transpose()?.filter(|(digest, _)| digest.start == start.0);
+        Ok(digest.map_or((None, start), |(digest, _)| (digest.link, Seq(digest.size))))
+    }
+
+    /// The link behind a piece. Where `link` is of a digest that cut the piece's segment, the piece replaces that part.
+    fn extend(
+        &self,
+        stream: &StreamName,
+        link: Option<StreamLink>,
+        piece: &StreamPiece,
+    ) -> Result<StreamLink> {
+        let (before, previous) = match link {
+            Some(link) if piece.last_seq.0 <= link.last_seq => return Ok(link),
+            Some(link) if piece.positions.start.0 <= link.last_seq => {
+                let replaced = self.events_before(stream, piece, Seq(link.last_seq + 1))?;
+                (link.count.saturating_sub(replaced), link.previous)
+            }
+            _ => (link.map_or(0, |link| link.count), link_hash(link.as_ref())),
+        };
+        Ok(StreamLink::new(
+            before + piece.events,
+            piece.last_seq.0,
+            piece.last_ms,
+            piece.hashes.root,
+            previous,
+        ))
+    }
+
+    /// The first segments within `positions` that may have events, or events of one stream.
+    fn segments_with(
+        &self,
+        stream: Option<&StreamName>,
+        mut positions: Range<Seq>,
+    ) -> Result<Vec<Range<Seq>>> {
+        let mut segments = Vec::new();
+        while segments.len() < SEGMENTS_AT_ONCE {
+            if let Some(stream) = stream {
+                positions.start = self.state.sealed().skip_to_stream(stream, positions.start)?;
+            }
+            if positions.is_empty() {
+                break;
+            }
+            positions.start = segments.push_mut(self.state.segment_around(positions.start)).end;
+        }
+        Ok(segments)
+    }
+}
+
+impl Digests {
+    /// Goes on from `link` through the segments of `positions`, and shows `visit` each piece with its link.
+    pub(super) async fn fold_stream(
+        &self,
+        stream: &StreamName,
+        mut link: Option<StreamLink>,
+        mut positions: Range<Seq>,
+        mut visit: impl FnMut(StreamLink, StreamPiece) -> Result<()>,
+    ) -> Result<Option<StreamLink>> {
+        let size = positions.end;
+        loop {
+            let (name, left) = (stream.clone(), positions.clone());
+            let segments = self.read(move |reader| reader.segments_with(Some(&name), left.clone())).await?;
+            let Some(last) = segments.last() else { return Ok(link) };
+            positions.start = last.end;
+            let read = |segment| self.pieces(segment, size, Streams::One(stream.clone()));
+            let pieces: Vec<_> = stream::iter(segments).map(read).buffered(SEGMENTS_AT_ONCE).collect().await;
+            for pieces in pieces {
+                let Some((name, piece)) = pieces?.pop() else { continue };
+                let shared = Arc::new((name, piece));
+                let of_read = Arc::clone(&shared);
+                let next = self.read(move |reader| reader.extend(&of_read.0, link, &of_read.1)).await?;
+                if link.replace(next) != Some(next) {
+                    visit(next, Arc::unwrap_or_clone(shared).1)?;
+                }
+            }
+        }
+    }
+
+    /// One stream's digest for the mark of a `template`.
+    ///
+    /// # Errors
+    /// Those of a search.
+    pub async fn of_stream(&self, stream: &StreamName, template: Digest) -> Result<Digest> {
+        let (name, start, size) = (stream.clone(), Seq(template.start), Seq(template.size));
+        let (link, from) = self.read(move |reader| reader.last_link(&name, start..size, start)).await?;
+        let link = self.fold_stream(stream, link, from..size, |_, _| Ok(())).await?;
+        Ok(Digest { stream: stream.to_string(), link, ..template })
+    }
+
+    /// The links of a round, for the next streams behind `after`; none when there are no more. The round covers the streams
+    /// with events from position `from` on, or `all`. Every earlier event is under a digest already.
+    ///
+    /// # Errors
+    /// Those of a search.
+    pub async fn of_round(
+        &self,
+        template: &Digest,
+        (from, all): (Seq, bool),
+        after: Option<StreamName>,
+    ) -> Result<BTreeMap<StreamName, Option<StreamLink>>> {
+        let (start, size) = (Seq(template.start), Seq(template.size));
+        let (mut links, mut next) = (BTreeMap::<StreamName, Option<StreamLink>>::new(), from);
+        while next < size {
+            let segment = self.searcher.reader().state.segment_around(next);
+            next = segment.end;
+            let mut pieces = self.pieces(segment, size, Streams::After(after.clone())).await?;
+            pieces.retain(|(_, piece)| from <= piece.last_seq);
+            let mut pieces = pieces.into_iter().peekable();
+            while pieces.peek().is_some_and(|(stream, _)| has_room(&links, stream)) {
+                let known = |(stream, piece)| (links.get(&stream).copied(), stream, piece);
+                let some: Arc<[_]> = pieces.by_ref().take(STREAMS_AT_ONCE).map(known).collect();
+                let extend = move |reader: &Reader, (known, stream, piece): &(Option<_>, StreamName, _)| {
+                    let link = known
+                        .map_or_else(|| reader.last_link(stream, start..size, from).map(|last| last.0), Ok)?;
+                    Ok((stream.clone(), Some(reader.extend(stream, link, piece)?)))
+                };
+                let read = move |reader: &Reader| some.iter().map(|one| extend(reader, one)).collect();
+                add(&mut links, self.read(read).await?);
+            }
+        }
+        let mut listed = after;
+        while all && listed.as_ref().is_none_or(|stream| has_room(&links, stream)) {
+            let page =
+                self.read(move |reader| reader.streams(listed.as_ref(), STREAMS_AT_ONCE, |_| true)).await?;
+            let Some(last) = page.last() else { break };
+            listed = Some(last.stream.clone());
+            let idle =
+                page.into_iter().filter(|row| row.first_seq < size && !links.contains_key(&row.stream));
+            let idle: Arc<[_]> =
+                idle.map(|row| row.stream).filter(|stream| has_room(&links, stream)).collect();
+            let read = move |reader: &Reader| {
+                let link = |stream: &StreamName| {
+                    Ok((stream.clone(), reader.last_link(stream, start..size, from)?.0))
+                };
+                idle.iter().map(link).collect()
+            };
+            add(&mut links, self.read(read).await?);
+        }
+        Ok(links)
+    }
+
+    /// Those of some streams that have no digest of this size yet.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub async fn without_digest(&self, streams: Vec<StreamName>, size: Seq) -> Result<Vec<StreamName>> {
+        self.read(move |reader| {
+            let mut without = Vec::new();
+            for stream in &streams {
+                without.extend(reader.digest_of_size(stream, size)?.is_none().then(|| stream.clone()));
+            }
+            Ok(without)
+        })
+        .await
+    }
+}
+
+/// Whether a stream is among the first of a pass. One that was dropped never comes back: the last name only gets smaller.
+fn has_room<V>(links: &BTreeMap<StreamName, V>, stream: &StreamName) -> bool {
+    links.len() < PASS_STREAMS_MAX || links.last_key_value().is_some_and(|(last, _)| stream <= last)
+}
+
+fn add<V>(links: &mut BTreeMap<StreamName, V>, more: Vec<(StreamName, V)>) {
+    links.extend(more);
+    while links.len() > PASS_STREAMS_MAX {
+        links.pop_last();
+    }
+}

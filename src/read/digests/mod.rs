@@ -1,0 +1,143 @@
+//! Computes [stream digests](crate::proof::stream), and proves ranges of a stream with them.
+//!
+//! ```text
+//!  a stream's last digest ─► + its pieces since ─► the next link ─► a new digest (`node::digests` writes it)
+//!      lookup                    pieces              fold         └► a proof, once it equals the digest that closes the range
+//! ```
+//!
+//! All state is in the digest records themselves, so every member computes the same, also after a restore. This module does
+//! not own when digests are written.
+
+mod fold;
+mod lookup;
+mod pieces;
+mod proof;
+
+use std::sync::OnceLock;
+
+pub use self::proof::{ProofRequest, prove_stream, witnessed_key};
+use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};
+use crate::{
+    error::{Code, Error, Result},
+    proof::{link::Link, stream::Digest},
+    sealed::may_have_keyed_events,
+    segment::format::LEVEL_STREAMS,
+    types::{Record, Seq, TimestampMs},
+};
+
+/// Where links begin.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Start {
+    /// See [`Digest::start`].
+    pub seq: Seq,
+    /// See [`Digest::start_ms`].
+    pub time_ms: TimestampMs,
+}
+
+/// Whether the first segment has events without pieces. Only its key table says so.
+#[derive(Debug, Default)]
+pub(super) struct FirstSegment(OnceLock<bool>);
+
+impl Reader {
+    /// Checks that every member stores senders and pieces.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`] during a rolling upgrade.
+    pub fn check_has_pieces(&self) -> Result<()> {
+        if self.state.has_level(LEVEL_STREAMS) {
+            return Ok(());
+        }
+        let why =
+            format!("digests need feature level {LEVEL_STREAMS}: finish the rolling upgrade of all members");
+        Err(Error::new(Code::Unavailable, why))
+    }
+
+    /// Whether records in memory will be sealed in a segment of version 1.
+    #[must_use]
+    pub fn has_unsealed_version_1(&self) -> bool {
+        self.state.has_unsealed_version_1()
+    }
+
+    /// Links begin behind the last segment that lacks pieces: one from before them, or a salvaged one. All of those are sealed.
+    fn digests_start(&self) -> Result<Start> {
+        let segments = self.state.sealed().segments();
+        for (at, segment) in segments.iter().enumerate().rev() {
+            let (summary, is_salvaged) = (segment.summary(), segment.flags().is_salvaged);
+            if summary.records() == 0 || !(is_salvaged || may_have_keyed_events(&segments, at)) {
+                continue;
+            }
+            // The first segment of a new ledger looks like an old one if it has no events.
+            if at == 0 && !is_salvaged {
+                let known = &self.caches.first_segment.0;
+                let has_events =
+                    known.get().copied().map_or_else(|| has_keyed_events(&*segment.open()?), Ok)?;
+                if !*known.get_or_init(|| has_events) {
+                    break;
+                }
+            }
+            return Ok(Start { seq: summary.end_seq, time_ms: summary.last_timestamp_ms + 1 });
+        }
+        let time_ms = match self.state.sealed().segment_of(Seq(0)) {
+            Some(first) => first.summary().first_timestamp_ms,
+            None => self.record(Seq(0))?.map_or(0, |record| record.timestamp_ms),
+        };
+        Ok(Start { seq: Seq(0), time_ms })
+    }
+
+    /// When the ledger was last restored before a position.
+    fn restored_ms(&self, before: Seq) -> Result<Option<TimestampMs>> {
+        let (prefix, position) = (Link::key_prefix().into(), Some(before));
+        let scan = Scan { prefix, position, limit: usize::MAX, bytes_max: usize::MAX, ..Scan::default() };
+        let newest = self.state.scan_with(&scan, Values::Skip)?.records.iter().map(|link| link.seq).max();
+        Ok(newest.map(|seq| self.record(seq)).transpose()?.flatten().map(|link| link.timestamp_ms))
+    }
+}
+
+/// Digests of the ledger as a searcher sees it. Its scope decides which streams there are.
+#[derive(Clone, Debug)]
+pub struct Digests {
+    searcher: Searcher,
+}
+
+impl Digests {
+    /// Reads with the searcher's threads and memory.
+    #[must_use]
+    pub const fn new(searcher: Searcher) -> Self {
+        Self { searcher }
+    }
+
+    /// Runs a short read that can be repeated.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        read: impl Fn(&Reader) -> Result<T> + Clone + Send + Sync + 'static,
+    ) -> Result<T> {
+        let reader = self.searcher.reader().clone();
+        self.searcher.read(move || read(&reader)).await
+    }
+
+    /// Where links begin.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub async fn start(&self) -> Result<Start> {
+        self.read(Reader::digests_start).await
+    }
+
+    /// What all digests of a mark have in common: they lack only stream and link.
+    ///
+    /// # Errors
+    /// Those of a read.
+    pub async fn template(&self, mark: &Record) -> Result<Digest> {
+        let (start, size) = (self.start().await?, mark.seq);
+        let restored_ms = self.read(move |reader| reader.restored_ms(size)).await?;
+        let (size, time_ms) = (size.0, mark.timestamp_ms);
+        Ok(Digest {
+            size,
+            time_ms,
+            start: start.seq.0,
+            start_ms: start.time_ms,
+            restored_ms,
+            ..Digest::default()
+        })
+    }
+}

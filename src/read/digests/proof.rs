@@ -1,0 +1,330 @@
+//! Proves that a range of a stream is complete: the links from before the range to a digest, the events beside the range, and
+//! the digests' receipts.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::{
+    Digests,
+    lookup::DigestAt,
+    pieces::{StreamPiece, Streams, leaf_of},
+};
+use crate::{
+    error::{Code, Error, Result},
+    events::StreamName,
+    proof::{
+        Hash,
+        checkpoint::Checkpoint,
+        note::Note,
+        stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof},
+    },
+    read::{
+        Proofs, Reader, Scan, Values,
+        search::{Order, on_pool},
+    },
+    tree::Signed,
+    types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
+};
+
+/// The most digests of one proof: 27 years of one a day.
+const DIGESTS_MAX: usize = 10_000;
+
+/// About what a piece, a page's hash and a digest with its receipt take in an answer, and in memory before that.
+const PIECE_BYTES: usize = 400;
+const PAGE_BYTES: usize = 80;
+const DIGEST_BYTES: usize = 4 << 10;
+
+/// Pieces that are hashed, and receipts that are made, at once.
+const READS_AT_ONCE: usize = 4;
+
+/// How long a proof waits for a checkpoint that covers a new digest.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a caller wants proven.
+#[derive(Clone, Debug)]
+pub struct ProofRequest {
+    /// The stream.
+    pub stream: StreamName,
+    /// The range, as positions.
+    pub positions: Range<Seq>,
+    /// The time from which `every` counts; else that of the range's first digest.
+    pub since_ms: Option<TimestampMs>,
+    /// With witnesses, the proof has the newest digest of each period of this length.
+    pub every_ms: u64,
+    /// The proof also has the newest digest in the ledger of this size.
+    pub under: Option<Seq>,
+    /// A proof that would be larger is refused.
+    pub bytes_max: usize,
+}
+
+fn too_large() -> Error {
+    Error::new(
+        Code::Malformed,
+        "the proof would be too large: ask for a shorter range, or a larger \"every\"",
+    )
+}
+
+impl Reader {
+    /// The digests that a proof has before its `last`, whose sizes are within `sizes`.
+    fn older_digests(&self, request: &ProofRequest, sizes: Range<Seq>) -> Result<Vec<DigestAt>> {
+        let ProofRequest { stream, since_ms, every_ms, under, .. } = request;
+        let mut chosen = Vec::new();
+        let mut left = sizes.start..under.unwrap_or_default().min(sizes.end);
+        while let Some(newest) = self.last_digest(stream, left.clone())? {
+            if Some(newest.seq) < *under {
+                chosen.push(newest);
+                break;
+            }
+            left.end = newest.size;
+        }
+        let (mut left, mut origin_ms) = (sizes, *since_ms);
+        let is_witnessed = self.kept_checkpoint_from(left.start)?.is_some();
+        while is_witnessed && let Some(next) = self.first_digest(stream, left.clone())? {
+            let time_ms = self.digest(next)?.0.time_ms;
+            let passed = time_ms.saturating_sub(*origin_ms.get_or_insert(time_ms)) % every_ms;
+            let period_end = self.position_near(
+                (time_ms - passed).saturating_add(*every_ms),
+                *every_ms / 8,
+                next.size..left.end,
+            )?;
+            left.start = period_end.max(next.size.plus(1));
+            chosen.extend(self.last_digest(stream, next.size..left.start)?);
+            if chosen.len() > DIGESTS_MAX {
+                return Err(too_large());
+            }
+        }
+        chosen.sort_unstable();
+        chosen.dedup();
+        Ok(chosen)
+    }
+
+    /// The first position of a time, or one at most `slack_ms` earlier if that spares reading other streams' events.
+    fn position_near(&self, time_ms: TimestampMs, slack_ms: u64, range: Range<Seq>) -> Result<Seq> {
+        let segments = self.state.sealed().segments();
+        let at = segments.partition_point(|segment| segment.summary().last_timestamp_ms < time_ms);
+        let near = segments.get(at).map(|segment| segment.summary()).filter(|summary| {
+            time_ms.saturating_sub(summary.first_timestamp_ms) <= slack_ms
+                && range.start < summary.head.first_seq
+        });
+        near.map_or_else(
+            || self.first_since(time_ms, range.clone()),
+            |summary| Ok(summary.head.first_seq.min(range.end)),
+        )
+    }
+
+    /// The first kept checkpoint of a round from `size` on: the round's size, and the record's position.
+    fn kept_checkpoint_from(&self, size: Seq) -> Result<Option<(Seq, Seq)>> {
+        let start = Some(witnessed_key(size).into());
+        let scan = Scan {
+            prefix: WITNESSED_KEY_PREFIX.into(),
+            start,
+            limit: 1,
+            bytes_max: 1 << 10,
+            ..Scan::default()
+        };
+        let kept = self.state.scan_with(&scan, Values::Skip)?.records.pop();
+        Ok(kept.and_then(|record| Some((Seq(Digest::size_in_key(&record.key)?), record.seq))))
+    }
+
+    /// The oldest kept checkpoint that covers a digest.
+    fn kept_checkpoint(&self, digest: DigestAt) -> Result<Option<Signed>> {
+        let mut size = digest.size;
+        while let Some((round, seq)) = self.kept_checkpoint_from(size)? {
+            size = round.plus(1);
+            let Some(record) = self.record(seq)? else { continue };
+            let note = Note::parse(&record.value)?;
+            let checkpoint: Checkpoint = note.text().parse()?;
+            if digest.seq.0 < checkpoint.size() {
+                let (size, root) = (Seq(checkpoint.size()), *checkpoint.root());
+                return Ok(Some(Signed {
+                    size,
+                    root,
+                    note: note.to_string(),
+                    cosigners: Default::default(),
+                }));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The key under which the cosigned checkpoint of a round is kept.
+#[must_use]
+pub fn witnessed_key(size: Seq) -> Vec<u8> {
+    [WITNESSED_KEY_PREFIX, format!("{:020}", size.0).as_bytes()].concat()
+}
+
+/// Proves a range of a stream.
+///
+/// # Errors
+/// [`Code::NotFound`] without a digest; [`Code::Conflict`] for a range that begins before links do; [`Code::Malformed`]
+/// for a proof that is too large; [`Code::Corrupt`] if the events do not lead to the digest; those of a search.
+pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequest) -> Result<StreamProof> {
+    let (stream, Range { start, end }) = (request.stream.clone(), request.positions.clone());
+    let find = move |reader: &Reader| {
+        let closing = reader.first_digest(&stream, end..Seq(u64::MAX))?;
+        let at = if closing.is_some() { closing } else { reader.last_digest(&stream, Seq(0)..end)? };
+        let advice = "ask for one with POST, or set ledger.digest_secs";
+        let at = at.ok_or_else(|| {
+            Error::new(Code::NotFound, format!("stream {stream} has no digest yet: {advice}"))
+        })?;
+        Ok((at, reader.digest(at)?.0))
+    };
+    let (last_at, last) = digests.read(find).await?;
+    if start.0 < last.start {
+        let why = format!(
+            "digests cover this ledger from position {} on, and the range begins at {start}: begin later, or export \
+             evidence without --digests",
+            last.start
+        );
+        return Err(Error::new(Code::Conflict, why));
+    }
+    let range = start.min(last_at.size)..end.min(last_at.size);
+    let (of_read, sizes) = (request.clone(), range.clone());
+    let mut chosen = digests.read(move |reader| reader.older_digests(&of_read, sizes.clone())).await?;
+    chosen.push(last_at);
+    let bytes_max = request.bytes_max.checked_sub(chosen.len() * DIGEST_BYTES).ok_or_else(too_large)?;
+    let mut proof = digests.links(&request.stream, &last, range, bytes_max).await?;
+    let prove = |at| digests.proven_digest(proofs, at);
+    proof.digests = stream::iter(chosen).map(prove).buffered(READS_AT_ONCE).try_collect().await?;
+    Ok(proof)
+}
+
+impl Digests {
+    /// A proof but for its digests. `range` ends at `last`'s size or before.
+    async fn links(
+        &self,
+        stream: &StreamName,
+        last: &Digest,
+        range: Range<Seq>,
+        bytes_max: usize,
+    ) -> Result<StreamProof> {
+        // A digest within the range's first segment would know the link before that segment only by its hash.
+        let (name, start, size) = (stream.clone(), Seq(last.start), Seq(last.size));
+        let boundary = self.searcher.reader().state.segment_around(range.start).start;
+        let (earlier, from) =
+            self.read(move |reader| reader.last_link(&name, start..boundary.plus(1), start)).await?;
+        let (mut base, mut pieces, mut bytes) = (earlier, Vec::<(StreamLink, StreamPiece)>::new(), 0);
+        let keep = |link, mut piece: StreamPiece| {
+            if piece.last_seq < range.start {
+                base = Some(link);
+                return Ok(());
+            }
+            if pieces.last().is_some_and(|(_, before)| range.end <= before.last_seq) {
+                piece.hashes.pages = Vec::new();
+            }
+            bytes += PIECE_BYTES + piece.hashes.pages.len() * PAGE_BYTES;
+            pieces.push((link, piece));
+            if bytes > bytes_max { Err(too_large()) } else { Ok(()) }
+        };
+        if self.fold_stream(stream, earlier, from..size, keep).await? != last.link {
+            let what =
+                format!("the stored events of stream {stream} do not lead to its digest of size {size}");
+            tracing::error!("{what}");
+            return Err(Error::new(
+                Code::Corrupt,
+                format!("{what}: run scribe verify on this node's directory"),
+            ));
+        }
+
+        // Where an edge falls into a piece, the rest of its page is given.
+        let mut proof =
+            StreamProof { base, first: base.map_or(0, |base| base.count), ..StreamProof::default() };
+        if let Some((_, piece)) = pieces.first() {
+            let before = self.events_before(stream, piece, range.start).await?;
+            let given = before.checked_sub(1).map_or(0, |last| last % PAGE_EVENTS + 1);
+            proof.first += before - given;
+            proof.before =
+                self.neighbours(stream, piece.positions.start..range.start, Order::Descending, given).await?;
+            proof.before.reverse();
+        }
+        let last_given = pieces.partition_point(|(_, piece)| piece.last_seq < range.end);
+        if let Some((_, piece)) = pieces.get(last_given) {
+            let before = self.events_before(stream, piece, range.end).await?;
+            let given = (PAGE_EVENTS - before % PAGE_EVENTS).min(piece.events - before);
+            let positions = range.end.max(piece.positions.start)..piece.positions.end;
+            proof.after = self.neighbours(stream, positions, Order::Ascending, given).await?;
+        }
+        let describe = |(at, (link, piece))| self.describe(stream, link, piece, at <= last_given);
+        proof.pieces = stream::iter(pieces.into_iter().enumerate())
+            .map(describe)
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(proof)
+    }
+
+    async fn events_before(&self, stream: &StreamName, piece: &StreamPiece, end: Seq) -> Result<u64> {
+        let shared = Arc::new((stream.clone(), piece.clone()));
+        self.read(move |reader| reader.events_before(&shared.0, &shared.1, end)).await
+    }
+
+    async fn describe(
+        &self,
+        stream: &StreamName,
+        link: StreamLink,
+        piece: StreamPiece,
+        is_given: bool,
+    ) -> Result<Piece> {
+        if !is_given {
+            return Ok(Piece::with_root(&link));
+        }
+        // A segment does not store the hash of a piece's only page.
+        let pages: Vec<Hash> = match piece.hashes.pages {
+            pages if pages.is_empty() => {
+                let hashed = self.hash_pieces(piece.positions, Streams::One(stream.clone())).await?.pop();
+                let hashes = hashed.map(|(_, piece)| piece.hashes).filter(|hashes| hashes.root == link.root);
+                let what = || {
+                    format!("the events of stream {stream} up to {} differ from their piece", link.last_seq)
+                };
+                hashes.ok_or_else(|| Error::new(Code::Corrupt, what()))?.pages
+            }
+            pages => pages,
+        };
+        Ok(Piece::with_pages(&link, pages))
+    }
+
+    /// The first `count` events of some positions, in `order`.
+    async fn neighbours(
+        &self,
+        stream: &StreamName,
+        positions: Range<Seq>,
+        order: Order,
+        count: u64,
+    ) -> Result<Vec<Neighbour>> {
+        let mut search = self.searcher.hits(Streams::One(stream.clone()).filter()?, positions, order);
+        let mut neighbours = Vec::new();
+        while neighbours.len() < count as usize && !search.is_done() {
+            let hits = search.next(count as usize - neighbours.len()).await?;
+            let hash = move || {
+                let neighbour =
+                    |hit: &_| Neighbour::new(leaf_of(hit), String::from_utf8_lossy(&hit.sender).into_owned());
+                hits.iter().map(neighbour).collect::<Vec<_>>()
+            };
+            neighbours.extend(on_pool(hash).await?);
+        }
+        Ok(neighbours)
+    }
+
+    /// A digest under the checkpoint that witnesses cosigned in its time; else under the best one that there is now.
+    async fn proven_digest(&self, proofs: &Proofs, at: DigestAt) -> Result<ProvenDigest> {
+        let cosigned = || {
+            let covering =
+                proofs.cosigned().all().into_iter().filter(|cosigned| at.seq < cosigned.signed.size);
+            covering.max_by_key(|cosigned| cosigned.by.len()).map(|cosigned| cosigned.signed.clone())
+        };
+        let chosen = self.read(move |reader| reader.kept_checkpoint(at)).await?.or_else(cosigned);
+        // Also for a checkpoint that was chosen: this member's own tree has to reach it.
+        let size = chosen.as_ref().map_or(at.seq.plus(1), |checkpoint| checkpoint.size);
+        let Some(newest) = proofs.covering(size, CHECKPOINT_TIMEOUT).await else {
+            let why = format!("no checkpoint covers the digest at position {} yet: retry", at.seq);
+            return Err(Error::new(Code::Unavailable, why));
+        };
+        let (proofs, checkpoint) = (proofs.clone(), chosen.map_or(newest, Arc::new));
+        self.read(move |reader| {
+            Ok(ProvenDigest::new(reader.digest(at)?.1, proofs.receipt(at.seq, &checkpoint)?.to_string()))
+        })
+        .await
+    }
+}
