@@ -124,14 +124,25 @@ impl Codec {
                 if frame.len() < stored.len() && !has_checksum(&stored, hash) {
                     return None;
                 }
-                let mut block = Vec::with_capacity(bytes);
-                DECOMPRESSOR.with_borrow_mut(|context| context.decompress(&mut block, frame)).ok()?;
-                block
+                decompress(frame, bytes)?
             }
             Self::Derived => return None,
         };
         (block.len() == bytes && blake3::hash(&block).as_bytes() == hash).then_some(block)
     }
+
+    /// As [`Codec::decode`], for a block with a checksum, and without its hash, which is a third of the work. The checksum
+    /// finds damage, but not a forgery.
+    pub(super) fn decode_by_checksum(self, stored: &[u8], bytes: usize, hash: &[u8; 32]) -> Option<Vec<u8>> {
+        let frame = stored.get(..find_frame_compressed_size(stored).ok()?)?;
+        let is_checked = self == Self::Zstd && frame.len() < stored.len() && has_checksum(stored, hash);
+        is_checked.then(|| decompress(frame, bytes)).flatten().filter(|block| block.len() == bytes)
+    }
+}
+
+fn decompress(frame: &[u8], bytes: usize) -> Option<Vec<u8>> {
+    let mut block = Vec::with_capacity(bytes);
+    DECOMPRESSOR.with_borrow_mut(|context| context.decompress(&mut block, frame)).ok().map(|_| block)
 }
 
 fn checksum(frame: &[u8], hash: &[u8; 32]) -> [u8; 8] {

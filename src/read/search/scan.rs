@@ -26,7 +26,7 @@ use crate::{
     query::{Event, Prefilter},
     read::{Reader, Wanted, detached},
     sealed::ListedSegment,
-    segment::{BlockRuns, Caching, KeptBlocks, LentRecord, StripeSenders},
+    segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
     types::{ColdBlock, Op, Record, Seq, TimestampMs},
 };
 
@@ -253,7 +253,19 @@ impl<S: Sink> Scan<S> {
         });
         let Some(any) = wanted.runs.first().map(|run| run.first) else { return Ok(true) };
         let segment = open_at(self.reader.state.sealed(), any)?;
-        let block = segment.load_events(wanted)?;
+        let mut skipped = Stats::default();
+        let block = match &self.prefilter {
+            Some(prefilter) => segment.load_events_if(wanted, |block, runs| {
+                skip_to_literal(prefilter, block, runs, &mut skipped)
+            })?,
+            None => Some(segment.load_events(wanted)?),
+        };
+        (self.stats.bytes, self.stats.lines) =
+            (self.stats.bytes + skipped.bytes, self.stats.lines + skipped.lines);
+        let Some(block) = block else {
+            self.work_bytes += skipped.bytes + 8 * OVERHEAD_BYTES;
+            return Ok(true);
+        };
         if self.wants.senders && self.senders.is_none() {
             self.senders = Some(segment.stripe_senders(any)?);
         }
@@ -378,6 +390,27 @@ impl<S: Sink> Scan<S> {
         }
         Error::cold(blocks)
     }
+}
+
+/// Drops the events of a block before the first that the prefilter passes. Says whether there is one.
+fn skip_to_literal(
+    prefilter: &Prefilter,
+    block: &EventBlock,
+    runs: &mut Vec<EventRun>,
+    skipped: &mut Stats,
+) -> bool {
+    let first = runs.iter_mut().position(|run| {
+        let offset = prefilter.find(block.values(run.slots.clone()));
+        let slot =
+            offset.and_then(|offset| block.slot_at(run.slots.clone(), offset)).unwrap_or(run.slots.end);
+        let passed = run.slots.start..slot;
+        skipped.bytes += block.values(passed.clone()).len() as u64;
+        skipped.lines += passed.len() as u64;
+        (run.first, run.slots.start) = (run.first.plus(passed.len() as u64), slot);
+        !run.slots.is_empty()
+    });
+    runs.drain(..first.unwrap_or(runs.len()));
+    first.is_some()
 }
 
 /// The blocks that a window needs from the archive, in the order of their use.

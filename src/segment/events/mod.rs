@@ -29,22 +29,23 @@ mod streams;
 mod tests;
 
 pub(super) use self::{
-    block::{EVENT_BLOCK_BYTES, EventBlock},
+    block::EVENT_BLOCK_BYTES,
     check::EventCheck,
     encoder::{EventEncoder, STRIPE_BYTES},
     runs::{Run, Stripe},
     senders::Senders,
     streams::{STREAMS_PER_BLOCK, StreamBlock},
 };
+pub(crate) use self::{
+    block::EventBlock,
+    pieces::PieceHashes,
+    search::{BlockRuns, EventRun, StripeSenders},
+};
 pub use self::{
     keys::{AllKeys, EventKeys, Keys},
     lines::EventLines,
     read::KeptBlocks,
     streams::StreamPart,
-};
-pub(crate) use self::{
-    pieces::PieceHashes,
-    search::{BlockRuns, StripeSenders},
 };
 
 /// Appends a number in LEB128.

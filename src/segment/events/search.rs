@@ -2,6 +2,8 @@
 
 use std::{ops::Range, sync::Arc};
 
+use bytes::Bytes;
+
 use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
 use crate::{
     error::Result,
@@ -121,6 +123,34 @@ impl Segment {
     pub(crate) fn load_events(&self, wanted: &BlockRuns) -> Result<Arc<EventBlock>> {
         let mut kept = KeptBlocks::default();
         Ok(Arc::clone(&kept.block(self, wanted.ordinals.start, Caching::Bypass)?.1))
+    }
+
+    /// As [`Segment::load_events`], but none where `is_wanted` says so. Such a block may be checked by its checksum only: no
+    /// byte of it is served. `is_wanted` may drop what it has ruled out.
+    pub(crate) fn load_events_if(
+        &self,
+        wanted: &mut BlockRuns,
+        is_wanted: impl FnOnce(&EventBlock, &mut Vec<EventRun>) -> bool,
+    ) -> Result<Option<Arc<EventBlock>>> {
+        let at = self.entry(wanted.block.block)?;
+        let is_here = self.stub.is_none() && !self.is_lost(&at);
+        let stored = is_here.then(|| self.source().read(at.offset, at.stored_bytes as usize).ok()).flatten();
+        let bytes =
+            stored.and_then(|stored| at.codec.decode_by_checksum(&stored, at.bytes as usize, &at.hash));
+        let bytes = bytes.map(Bytes::from);
+        let Some(Ok(block)) = bytes.clone().map(|bytes| EventBlock::decode(bytes, wanted.ordinals.len()))
+        else {
+            return self.load_events(wanted).map(Some);
+        };
+        let runs = wanted.runs.clone();
+        if !is_wanted(&block, &mut wanted.runs) {
+            return Ok(None);
+        }
+        if bytes.is_some_and(|bytes| at.is(&bytes)) {
+            return Ok(Some(Arc::new(block)));
+        }
+        wanted.runs = runs;
+        self.load_events(wanted).map(Some)
     }
 
     /// The block with the senders of the stripe that holds a record.
