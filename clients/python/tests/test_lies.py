@@ -41,7 +41,8 @@ def _players(name: str, *more: str) -> List[str]:
 
 
 def _is_deceived(outcome: Outcome, truth: Outcome) -> bool:
-    return outcome.items != (truth.items[: len(outcome.items)] if outcome.error else truth.items)
+    items = truth.items[: len(outcome.items)] if outcome.error else truth.items
+    return outcome.items != items or outcome.senders != truth.senders[: len(outcome.senders)]
 
 
 def _lies(world: World, name: str, tape: Tape) -> Iterator[Tuple[str, Tape]]:
@@ -101,7 +102,7 @@ def test_situation(world: World, title: str, name: str, player: Player) -> None:
         if player is scribe:
             assert (outcome.error or "exit 0") == f"exit {step.get('exit', 0)}", outcome.message
         else:
-            _check_step(step, outcome)
+            _check_step(world.resolve(step), outcome)
         if "sent" in step:
             assert faults.asked["write"] == step["sent"]
 
@@ -112,6 +113,13 @@ def _check_step(step: Dict[str, Any], outcome: Outcome) -> None:
     assert bool(outcome.evidence) == (outcome.error == "VerificationError")
     if outcome.error:
         assert outcome.items == []
+    assert outcome.warned == step.get("warned", False)
+    if "count" in step:
+        assert len(outcome.items) == step["count"]
+    if "sender" in step:
+        assert set(outcome.senders) == {step["sender"]}
+    if "claimed_sender" in step:
+        assert step["claimed_sender"] in outcome.claimed_senders
     if "replayed" in step:
         assert outcome.items[2] == step["replayed"]
     if step.get("receipts"):

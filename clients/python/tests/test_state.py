@@ -10,7 +10,7 @@ import pytest
 from conftest import Connect
 from nodes import Node
 
-from scribe_ledger import AsyncClient, Client, NoAnswer, ScribeError, VerificationError
+from scribe_ledger import AsyncClient, Client, NoAnswer, ScribeError, Undecided
 
 
 def test_what_is_remembered_is_that_of_the_command_line(connect: Connect, node: Node, tmp_path: Path) -> None:
@@ -18,7 +18,7 @@ def test_what_is_remembered_is_that_of_the_command_line(connect: Connect, node: 
     state = json.loads((tmp_path / "state.json").read_text())
     assert sorted(state) == ["checkpoint", "format", "keys", "origin"]
     (tmp_path / "state.json").write_text(json.dumps({**state, "origin": "another", "checkpoint": "x"}))
-    with pytest.raises(VerificationError, match="restore it"):
+    with pytest.raises(Undecided, match="restore it"):
         connect(node.url, verify=True).put("key", "value")
 
 

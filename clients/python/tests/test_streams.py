@@ -1,5 +1,7 @@
 """Event streams against a real node."""
 
+import pickle
+from dataclasses import astuple
 from datetime import datetime, timedelta, timezone
 from itertools import islice
 from secrets import token_hex
@@ -10,6 +12,7 @@ from conftest import Connect
 from nodes import Node
 
 from scribe_ledger import Client, Record
+from scribe_ledger.records import read_record, vouch_for_sender
 
 
 @pytest.fixture
@@ -62,6 +65,14 @@ def test_since_is_inclusive_and_until_exclusive(connect: Connect, node: Node, st
     assert list(ledger.events(stream, until="1960-01-01T00:00:00Z")) == []
 
 
+def test_a_sender_is_no_part_of_a_records_shape() -> None:
+    event = read_record({"seq": 1, "key": "a", "value": "b", "timestamp_ms": 2, "sender": "ann"}, value_is_text=True)
+    assert (event.sender, event.claimed_sender) == (None, "ann")
+    assert pickle.loads(pickle.dumps(vouch_for_sender(event))).sender == "ann"
+    assert {event} == {Record(1, b"a", b"b", 2)}
+    assert astuple(event) == (1, b"a", b"b", 2)
+
+
 def test_bad_arguments_are_refused_before_any_request(connect: Connect, nobody: str) -> None:
     ledger = connect(nobody)
     with pytest.raises(ValueError, match="stream name"):
@@ -72,5 +83,9 @@ def test_bad_arguments_are_refused_before_any_request(connect: Connect, nobody: 
         ledger.append("a", [])
     with pytest.raises(ValueError, match="time zone"):
         ledger.events("a", since=datetime(2026, 3, 1))
+    with pytest.raises(ValueError, match="closed=True needs"):
+        ledger.events("a", until="now", closed=True)
+    with pytest.raises(ValueError, match="digests=True needs"):
+        connect(nobody, digests=True)
     with pytest.raises(ValueError, match="positions"):
         ledger.follow("a", start=-1)

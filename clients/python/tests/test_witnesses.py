@@ -9,8 +9,7 @@ import pytest
 from conftest import Connect
 from nodes import PROGRAM, Node, free_ports, wait_for
 
-from scribe_ledger import Quorum, Receipt, VerificationError, VerifierKey, WitnessKey
-from scribe_ledger.proof.cosignature import TooFewWitnesses
+from scribe_ledger import Quorum, Receipt, Undecided, VerificationError, VerifierKey, WitnessKey
 
 SCRIBE = PROGRAM.with_name("scribe")
 
@@ -65,9 +64,9 @@ def test_cosignatures_of_others_do_not_do(
     either = connect(node.url, verify=True, witnesses=[key, stranger], quorum=1)
     assert either.checkpoint().size >= 0
     both = connect(node.url, verify=True, witnesses=[key, stranger])
-    with pytest.raises(VerificationError, match="1 of 2 witnesses"):
+    with pytest.raises(Undecided, match="1 of 2 witnesses"):
         both.checkpoint()
-    assert issubclass(TooFewWitnesses, VerificationError)
+    assert issubclass(Undecided, VerificationError)
 
 
 def test_policies_that_cannot_be_meant_are_refused(connect: Connect) -> None:

@@ -10,7 +10,15 @@ hello
 from .asynchronous import AsyncClient
 from .client import Client
 from .counts import Count, Series
-from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
+from .errors import (
+    NoAnswer,
+    OpenRangeWarning,
+    PreconditionFailed,
+    ScribeError,
+    ServerError,
+    Undecided,
+    VerificationError,
+)
 from .proof import Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey
 from .records import Record, Written
 from .search import AsyncSearch, Search, quote
@@ -23,6 +31,7 @@ __all__ = [
     "Client",
     "Count",
     "NoAnswer",
+    "OpenRangeWarning",
     "PreconditionFailed",
     "Quorum",
     "Receipt",
@@ -32,6 +41,7 @@ __all__ = [
     "Series",
     "ServerError",
     "StreamInfo",
+    "Undecided",
     "VerificationError",
     "VerifierKey",
     "WitnessKey",

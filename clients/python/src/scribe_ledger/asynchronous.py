@@ -27,6 +27,7 @@ from typing import (
 
 from .completeness import check_events, check_gaps
 from .counts import Count, Series, read_counts, read_series
+from .digest_reads import read_by_digests
 from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
 from .key_proofs import ProvenKeys
 from .proof import Checkpoint, Quorum, VerifierKey, WitnessKey
@@ -46,7 +47,7 @@ from .records import (
     with_query,
 )
 from .search import AsyncSearch, Order, Question
-from .stream_reads import list_streams, read_events
+from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
 from .streams import Selection, StreamInfo, check_name, event_frames, event_key, event_values
 from .times import Duration, Time, to_ms
@@ -82,12 +83,14 @@ class AsyncClient:
     :param complete: with ``verify``, also prove that :meth:`get` gives the newest version or rightly None, and that
         :meth:`history` omits nothing. Both fail unless the ledger has ``ledger.key_proofs`` on. Scans and watches are
         no more complete than with ``verify`` alone.
+    :param digests: with ``verify``, :meth:`events` proves a range by the stream's digests instead of every leaf of the
+        ledger, and proves each event's ``sender``. It has a digest written if none closes the range.
     :param keys: whose signatures are believed, as ``GET /api/v1/keys`` writes them. Without them the first contact
         believes the server, and later ones what was believed then.
     :param witnesses: who has to have cosigned what is believed, as ``scribe witness --print-key`` writes their keys.
     :param quorum: how many of them; all unless it is given.
-    :param max_age: with ``complete`` and ``witnesses``: "newest" is as of a checkpoint that the quorum has cosigned at
-        most so many seconds ago, or as of a later one.
+    :param max_age: with ``witnesses``: :meth:`events`, a watch from now and, with ``complete``, "newest" are as of a
+        checkpoint that the quorum has cosigned at most so many seconds ago, or as of a later one.
     :param state: the file that remembers the newest checkpoint; by default the one of ``scribe verify``.
     :param timeout: seconds that a call may take with all its retries. The ledger recognises a repeated write for
         ``limits.idempotency_window_secs`` (300): stay well below.
@@ -104,6 +107,7 @@ class AsyncClient:
         *,
         verify: bool = False,
         complete: bool = False,
+        digests: bool = False,
         keys: Sequence[str] = (),
         witnesses: Sequence[str] = (),
         quorum: Optional[int] = None,
@@ -128,8 +132,10 @@ class AsyncClient:
             raise ValueError("keys, witnesses and state are for verify=True")
         if complete and not verify:
             raise ValueError("complete=True needs verify=True")
-        if max_age is not None and not (complete and witnesses and max_age > 0):
-            raise ValueError("max_age is more than 0 seconds, and needs complete=True and witnesses")
+        if digests and not verify:
+            raise ValueError("digests=True needs verify=True")
+        if max_age is not None and not (witnesses and max_age > 0):
+            raise ValueError("max_age is more than 0 seconds, and needs witnesses")
         if quorum is not None and not witnesses:
             raise ValueError("a quorum is one of witnesses: name them")
         if cacert or cert or cert_key:
@@ -140,6 +146,8 @@ class AsyncClient:
         self._servers = [Server.parse(url, ssl_context) for url in urls]
         self._server = 0
         self._timeout = timeout
+        self._digests = digests
+        self._max_age = max_age
         self._transport = transport or AsyncTransport()
         self._headers = {} if api_key is None else {"Authorization": f"Bearer {api_key}"}
         self._verifier: Optional[Verifier] = None
@@ -306,14 +314,24 @@ class AsyncClient:
         start: int = 0,
         end: Optional[int] = None,
         page: int = 1_000,
+        closed: Optional[bool] = None,
     ) -> AsyncGenerator[Record, None]:
         """A stream's events, oldest first. With ``verify``, also proves that none is omitted.
 
         Selects arrival times ``[since, until)``, positions ``[start, end)`` and values with the bytes of ``contains``.
         Those bytes must be stored exactly so: :meth:`search` also finds text that the sender has escaped.
+
+        A range is closed once the ledger provably reaches ``until`` or ``end``. Before that, a verified read gives the
+        events so far with an :class:`~scribe_ledger.OpenRangeWarning`. ``closed=True`` raises
+        :class:`~scribe_ledger.Undecided` instead, and ``closed=False`` does not warn.
         """
         wanted = Selection(stream, start, end, to_ms(since), to_ms(until))
-        return read_events(self._call, self._verifier, wanted, as_bytes(contains), page)
+        if closed and not (self._verifier and wanted.has_end):
+            raise ValueError("closed=True needs verify=True, and until or end")
+        options = Options(as_bytes(contains), page, closed, self._max_age)
+        if self._verifier and self._digests:
+            return read_by_digests(self._call, self._verifier, wanted, options)
+        return read_events(self._call, self._verifier, wanted, options)
 
     def follow(
         self, stream: str, *, start: Optional[int] = None, contains: Bytes = b""
@@ -323,9 +341,7 @@ class AsyncClient:
 
         async def accept(expected: Optional[int], records: List[Record], end: Optional[int]) -> List[Record]:
             events = wanted.events_among(records)
-            if self._verifier and end is not None:
-                if expected is None:
-                    expected = records[0].seq if records else end
+            if self._verifier and expected is not None and end is not None:
                 await check_events(self._verifier, wanted, expected, end, events)
             return [event for event in events if text in (event.value or b"")]
 
@@ -371,9 +387,10 @@ class AsyncClient:
     async def _watch_records(
         self, prefix: bytes, start: Optional[int], accept: _Accept
     ) -> AsyncGenerator[Record, None]:
+        if self._verifier and start is None:
+            # A server that may say where "now" is can skip records, or replay old ones.
+            start = await self._verifier.start_of_now(self._max_age)
         events = Events(start)
-        # "Now" is in the past at a member that lags, and in a replayed response.
-        seq_min = await self._verifier.known_size() if self._verifier and start is None else 0
         while True:
             stream = await self._watch(with_query("/api/v1/watch", prefix=prefix or None, **{"from": events.next}))
             events.begin()
@@ -382,8 +399,7 @@ class AsyncClient:
                     expected = events.next
                     records = events.feed(piece)
                     for record in await accept(expected, records, events.next):
-                        if record.seq >= seq_min:
-                            yield record
+                        yield record
             finally:
                 stream.close()
             await self._turn(_PAUSE_SECONDS)

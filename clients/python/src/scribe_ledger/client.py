@@ -27,6 +27,7 @@ class Client:
         *,
         verify: bool = False,
         complete: bool = False,
+        digests: bool = False,
         keys: Sequence[str] = (),
         witnesses: Sequence[str] = (),
         quorum: Optional[int] = None,
@@ -43,6 +44,7 @@ class Client:
             servers,
             verify=verify,
             complete=complete,
+            digests=digests,
             keys=keys,
             witnesses=witnesses,
             quorum=quorum,
@@ -109,10 +111,13 @@ class Client:
         start: int = 0,
         end: Optional[int] = None,
         page: int = 1_000,
+        closed: Optional[bool] = None,
     ) -> Generator[Record, None, None]:
         """A stream's events, oldest first; see :meth:`AsyncClient.events`."""
         return _each(
-            self._ledger.events(stream, since=since, until=until, contains=contains, start=start, end=end, page=page)
+            self._ledger.events(
+                stream, since=since, until=until, contains=contains, start=start, end=end, page=page, closed=closed
+            )
         )
 
     def follow(

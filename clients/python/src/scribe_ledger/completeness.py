@@ -6,16 +6,18 @@ which events the range has. Time never decreases along positions, so one leaf on
 
 from __future__ import annotations
 
+import warnings
 from hashlib import sha256
 from typing import Optional, Sequence
 
+from .errors import OpenRangeWarning, Undecided
 from .proof import Leaf
 from .records import Record
 from .streams import Selection, event_key
 from .verifying import Verifier
 
 #: Records of API keys and audit events, which watches skip. No client can write such a key.
-_HIDDEN_PREFIXES = (b"\0scribe\0access/", b"\0scribe\0audit/")
+HIDDEN_PREFIXES = (b"\0scribe\0access/", b"\0scribe\0audit/")
 
 
 async def check_gaps(verifier: Verifier, positions: Sequence[int]) -> None:
@@ -23,15 +25,18 @@ async def check_gaps(verifier: Verifier, positions: Sequence[int]) -> None:
     for before, after in zip(positions, positions[1:]):
         for seq in range(before + 1, after):
             record = await verifier.fetch_record(seq)
-            is_hidden = record.seq == seq and record.key.startswith(_HIDDEN_PREFIXES)
+            is_hidden = record.seq == seq and record.key.startswith(HIDDEN_PREFIXES)
             if not is_hidden:
                 why = f"the watch gives other records than those of the ledger: record {seq} is omitted"
                 await verifier.reject(why, {"positions": positions})
             await verifier.check_records([record], True)
 
 
-async def check_bounds(verifier: Verifier, wanted: Selection, start: int, end: int, size: int) -> None:
-    """Checks that none of the first ``size`` records is wanted and outside the positions ``[start, end)``."""
+async def check_bounds(verifier: Verifier, wanted: Selection, start: int, end: int, size: int) -> bool:
+    """Checks that none of the first ``size`` records is wanted and outside the positions ``[start, end)``.
+
+    Returns whether the range is closed: no later record can be wanted either.
+    """
 
     def fault_before(leaf: Leaf) -> Optional[str]:
         is_outside = wanted.since_ms is not None and leaf.timestamp_ms < wanted.since_ms
@@ -43,8 +48,20 @@ async def check_bounds(verifier: Verifier, wanted: Selection, start: int, end: i
 
     if start > wanted.start:
         await verifier.check_range(start - 1, start, fault_before)
-    if end < size and (wanted.end is None or end < wanted.end):
+    if wanted.end is not None and end >= wanted.end:
+        return True
+    if end < size:
         await verifier.check_range(end, end + 1, fault_after)
+    return end < size
+
+
+def report_open(wanted: Selection, closed: Optional[bool]) -> None:
+    """Tells the caller that nothing closes the range, in the way that its ``closed`` asks for."""
+    why = f"nothing closes the range of stream {wanted.stream}: more events of it may come, or may be withheld"
+    if closed:
+        raise Undecided(f"{why}. Read again once the ledger has a later record")
+    if closed is None and wanted.has_end:
+        warnings.warn(f"{why}. Pass closed=True to refuse this, or closed=False to accept it", OpenRangeWarning, 2)
 
 
 async def check_events(verifier: Verifier, wanted: Selection, start: int, end: int, events: Sequence[Record]) -> None:

@@ -52,3 +52,13 @@ class VerificationError(ScribeError):
         super().__init__(f"{why}; the evidence is kept in {evidence}" if evidence else why)
         self.why = why
         self.evidence = evidence
+
+
+class Undecided(VerificationError):
+    """Nothing is shown to be wrong, but the answer cannot be proven either: cosignatures are missing, the state file
+    is damaged, or nothing closes a range. There is no ``evidence``, and a later call may succeed.
+    """
+
+
+class OpenRangeWarning(UserWarning):
+    """Nothing closes the range of a verified read: more events of it may come, or may be withheld."""

@@ -21,7 +21,7 @@ from pathlib import Path
 from threading import Lock
 from typing import Any, Dict, Iterator, Optional, Tuple
 
-from .errors import ScribeError, VerificationError
+from .errors import ScribeError, Undecided, VerificationError
 from .forks import PerProcess
 from .proof import Checkpoint, VerifierKey
 
@@ -127,7 +127,7 @@ class Memory:
             keys = tuple(VerifierKey.parse(key) for key in stored["keys"])
             return Remembered(keys, Checkpoint.open(stored["checkpoint"], keys))
         except (VerificationError, ValueError, KeyError, TypeError, AttributeError) as error:
-            raise VerificationError(
+            raise Undecided(
                 f"{self.path} is not what was remembered of a log ({error}): restore it, or remove it to begin anew, "
                 "believing the server once more"
             ) from error

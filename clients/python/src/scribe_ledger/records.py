@@ -36,6 +36,18 @@ class Record:
     #: The leader's clock when it was written.
     timestamp_ms: int
 
+    # Senders are no fields, so that equality and ``astuple`` stay as programs know them.
+    @property
+    def sender(self) -> Optional[str]:
+        """Who sent this event, on the same footing as the rest of the record: the server's word without ``verify``,
+        proven with ``digests``, and None with ``verify`` alone, which cannot prove it."""
+        return self.claimed_sender if "_vouched" in self.__dict__ else None
+
+    @property
+    def claimed_sender(self) -> Optional[str]:
+        """Who the server says sent this event. None for other records, and for events without authentication."""
+        return self.__dict__.get("_sender")
+
     @property
     def key_text(self) -> str:
         """The key as text."""
@@ -155,9 +167,19 @@ def read_record(document: Dict[str, Any], key: Optional[bytes] = None, value_is_
             value = document["value"].encode()
         is_delete = document.get("op") == "delete"
         seq, timestamp_ms = read_number(document, "seq"), read_number(document, "timestamp_ms")
-        return Record(seq, key, None if is_delete else value, timestamp_ms)
+        record = Record(seq, key, None if is_delete else value, timestamp_ms)
+        if sender := document.get("sender"):
+            record.__dict__["_sender"] = sender.encode().decode()
+        return record
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ScribeError(f"the answer has a record that cannot be read: {error!r}") from error
+
+
+def vouch_for_sender(record: Record) -> Record:
+    """Makes the claimed sender the record's ``sender``: it is proven, or the client proves nothing."""
+    if record.claimed_sender:
+        record.__dict__["_vouched"] = True
+    return record
 
 
 class Events:

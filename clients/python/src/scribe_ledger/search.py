@@ -12,7 +12,7 @@ from typing import Deque, Dict, Literal, Optional, Sequence, Union
 
 from .blocking import run
 from .errors import ScribeError
-from .records import Record, read_json, read_number, read_record, with_query
+from .records import Record, read_json, read_number, read_record, vouch_for_sender, with_query
 from .stream_reads import Call
 from .times import Time, format_ms, format_time, parse_time, to_ms
 from .transport import Request
@@ -97,7 +97,7 @@ class AsyncSearch:
             raise ScribeError(f"a search of positions {self._start} to {self._end} cannot go on at {start} to {end}")
         if self._verifier:
             await self._verifier.check_records(events, self._are_asked_for(events, following))
-        self._events.extend(events)
+        self._events.extend(events if self._verifier else map(vouch_for_sender, events))
         self.without_time += without_time
         self._wanted = None if self._wanted is None else self._wanted - len(events)
         self._start, self._end = start, end

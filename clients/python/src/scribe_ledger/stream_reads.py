@@ -5,14 +5,23 @@ from __future__ import annotations
 from base64 import b64encode
 from typing import AsyncGenerator, Awaitable, Callable, List, NamedTuple, Optional
 
-from .completeness import check_bounds, check_events
+from .completeness import check_bounds, check_events, report_open
 from .errors import ScribeError
-from .records import Record, read_json, read_record, with_query
+from .records import Record, read_json, read_record, vouch_for_sender, with_query
 from .streams import Selection, StreamInfo, read_stream_info
 from .transport import Answer, Request
 from .verifying import Verifier
 
 Call = Callable[[Request], Awaitable[Answer]]
+
+
+class Options(NamedTuple):
+    """How :meth:`AsyncClient.events` reads its range."""
+
+    contains: bytes
+    page: int
+    closed: Optional[bool]
+    max_age: Optional[float]
 
 
 class _Page(NamedTuple):
@@ -40,34 +49,60 @@ async def list_streams(call: Call, page: int) -> AsyncGenerator[StreamInfo, None
 
 
 async def read_events(
-    call: Call, verifier: Optional[Verifier], wanted: Selection, contains: bytes, limit: int
+    call: Call, verifier: Optional[Verifier], wanted: Selection, options: Options
 ) -> AsyncGenerator[Record, None]:
     """See :meth:`AsyncClient.events`."""
     # A leaf cannot show that a value lacks some text, so a verifying client fetches all events and filters them.
-    server_filter = b64encode(contains).decode() if contains and not verifier else None
-
-    async def fetch(selection: Selection) -> _Page:
-        path = selection.path(limit=limit, contains_b64=server_filter, consistency="linearizable")
-        return _read_page(await call(Request("GET", path)))
-
-    size = await verifier.size() if verifier else 0
-    page = await fetch(wanted)
-    start, end = page.start, page.end
+    server_filter = b"" if verifier else options.contains
     if verifier:
-        await check_bounds(verifier, wanted, start, end, size)
+        first = await _first_proven_page(call, verifier, wanted, options)
+    else:
+        first = await fetch_page(call, wanted, options.page, server_filter)
+    pages = read_pages(call, wanted.stream, first, options.page, server_filter)
+    try:
+        async for page in pages:
+            events = wanted.events_among(page.records)
+            if verifier:
+                await check_events(verifier, wanted, page.start, page.next, events)
+            for event in events:
+                if options.contains in (event.value or b""):
+                    yield event if verifier else vouch_for_sender(event)
+    finally:
+        await pages.aclose()
+
+
+async def fetch_page(call: Call, selection: Selection, limit: int, contains: bytes = b"") -> _Page:
+    """The first page of a selection, unverified."""
+    path = selection.path(limit=limit, contains_b64=b64encode(contains).decode() or None, consistency="linearizable")
+    return _read_page(await call(Request("GET", path)))
+
+
+async def read_pages(
+    call: Call, stream: str, page: _Page, limit: int, contains: bytes = b""
+) -> AsyncGenerator[_Page, None]:
+    """This page and the others of its range, each starting where the one before ends."""
+    start, end = page.start, page.end
     while True:
         if not (start < page.next <= end or start == page.next == end):
             raise ScribeError(f"a page of positions {start} to {end} cannot end at {page.next}")
-        events = wanted.events_among(page.records)
-        if verifier:
-            await check_events(verifier, wanted, start, page.next, events)
-        for event in events:
-            if contains in (event.value or b""):
-                yield event
+        yield page._replace(start=start)
         start = page.next
         if start == end:
             return
-        page = await fetch(Selection(wanted.stream, start, end))
+        page = await fetch_page(call, Selection(stream, start, end), limit, contains)
+
+
+async def _first_proven_page(call: Call, verifier: Verifier, wanted: Selection, options: Options) -> _Page:
+    """The first page, whose range is proven to leave nothing out. Its events are not checked yet."""
+    wait = verifier.patience()
+    while True:
+        size = await verifier.fresh_size(options.max_age)
+        page = await fetch_page(call, wanted, options.page)
+        if await check_bounds(verifier, wanted, page.start, page.end, size):
+            return page
+        if not (options.closed and await wait()):
+            report_open(wanted, options.closed)
+            return page
 
 
 def _read_page(answer: Answer) -> _Page:

@@ -50,6 +50,11 @@ class Selection:
             if position is not None and not (isinstance(position, int) and position >= 0):
                 raise ValueError(f"start and end are positions, not {position!r}: for times, use since and until")
 
+    @property
+    def has_end(self) -> bool:
+        """Whether a position or a time ends the range."""
+        return self.end is not None or self.until_ms is not None
+
     def path(self, **query: Union[str, int, None]) -> str:
         """The request for the first page."""
         since, until = format_ms(self.since_ms), format_ms(self.until_ms)

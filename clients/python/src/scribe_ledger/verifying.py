@@ -20,7 +20,7 @@ from pathlib import Path
 from time import monotonic, time
 from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, NoReturn, Optional, Sequence, Tuple
 
-from .errors import ScribeError, ServerError, VerificationError
+from .errors import ScribeError, ServerError, Undecided, VerificationError
 from .memory import Memory, Remembered
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
@@ -149,15 +149,30 @@ class Verifier:
             self._is_ready = True
             return self._size_in(memory)
 
+    async def fresh_size(self, max_age: Optional[float]) -> int:
+        """As :meth:`size`, and never without a newly fetched checkpoint that has the required signatures."""
+        with self._evidence() as answers:
+            await self._look(answers, 0, max_age)
+            self._is_ready = True
+        return await self.known_size()
+
+    async def start_of_now(self, max_age: Optional[float]) -> int:
+        """Where a watch from now starts. An empty ledger may have no cosignatures yet, and 0 omits nothing."""
+        if self._quorum and max_age is None:
+            with self._evidence() as answers:
+                memory = await self._begin(answers)
+                newest = Checkpoint.hearsay(_text(await self._show(answers, "/checkpoint")))
+                if newest.size == self._size_in(memory) == 0:
+                    return 0
+        return await self.fresh_size(max_age)
+
     async def signed_size(self, max_age: Optional[float]) -> int:
         """As :meth:`known_size`, and never without a checkpoint that has the required signatures.
 
         With ``max_age``, witnesses have cosigned that checkpoint at most so many seconds ago.
         """
         if max_age is not None or self._trusted is None:
-            with self._evidence() as answers:
-                await self._look(answers, 0, max_age)
-                self._is_ready = True
+            return await self.fresh_size(max_age)
         return await self.known_size()
 
     async def check_key(self, proof: Dict[str, Any], query: KeyQuery) -> Tuple[Claim, List[Leaf]]:
@@ -213,6 +228,11 @@ class Verifier:
             await self._begin(answers)
             answers.update(evidence)
             raise VerificationError(why)
+
+    async def reject_records(self, why: str, evidence: Dict[str, Any], records: Iterable[Record]) -> NoReturn:
+        """As :meth:`reject`, with these records and their senders in the evidence."""
+        shown = [{**_shown(record), "sender": record.claimed_sender} for record in records]
+        await self.reject(why, {**evidence, "records": shown})
 
     def _size_in(self, memory: Memory) -> int:
         known = memory.newest()
@@ -300,9 +320,11 @@ class Verifier:
         deadline = monotonic() + self._lag
         while True:
             why = "witnesses have cosigned no checkpoint of this server"
+            is_signed: Optional[bool] = None
             for note in await self._notes(answers):
                 try:
                     signed = Checkpoint.open(note, self._keys)
+                    is_signed = True
                     if self._quorum:
                         self._quorum.check(note, since=None if max_age is None else time() - max_age)
                     newest = await self._believe(answers, memory, signed)
@@ -310,10 +332,13 @@ class Verifier:
                         return newest
                     why = f"no such checkpoint covers {size} records: the newest has {newest.size}"
                     break
-                except (UnknownSigner, TooFewWitnesses) as error:
+                except UnknownSigner as error:
+                    why, is_signed = error.why, is_signed or False
+                except TooFewWitnesses as error:
                     why = error.why
             if monotonic() > deadline:
-                raise VerificationError(why)
+                # Witnesses may be down or late, but a ledger signs its own records at once.
+                raise Undecided(why) if self._quorum and is_signed is not False else VerificationError(why)
             await self._pause(_PAUSE_SECONDS)
 
     async def _notes(self, answers: Dict[str, Any]) -> List[str]:
@@ -411,7 +436,7 @@ class Verifier:
             yield answers
         except ScribeError as error:
             self._is_ready = False
-            if self._memory is None or not isinstance(error, VerificationError):
+            if self._memory is None or not isinstance(error, VerificationError) or isinstance(error, Undecided):
                 raise
             evidence = None
             # A full disk must not hide the verdict.

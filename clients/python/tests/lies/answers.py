@@ -11,6 +11,7 @@ MISSING = object()
 
 _ENTRY_BYTES = 93
 _KINDS = {
+    r"POST /api/v1/proofs/streams/": "digest",
     r"(PUT|POST|DELETE) ": "write",
     r"GET /checkpoint": "checkpoint",
     r"GET /tile/entries/": "entries",
@@ -19,6 +20,7 @@ _KINDS = {
     r"GET /api/v1/proofs/inclusion": "inclusion",
     r"GET /api/v1/proofs/consistency": "consistency",
     r"GET /api/v1/proofs/key/": "keyproof",
+    r"GET /api/v1/proofs/streams/": "streamproof",
     r"GET /api/v1/keys": "keys",
     r"GET /api/v1/kv/.*/history": "history",
     r"GET /api/v1/kv/": "value",

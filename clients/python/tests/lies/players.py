@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import warnings
 from contextlib import ExitStack
 from dataclasses import astuple, dataclass, field
 from itertools import islice
@@ -13,7 +14,7 @@ from unittest.mock import patch
 from conftest import Looped
 from nodes import PROGRAM, ROOT
 
-from scribe_ledger import Checkpoint, Client, ScribeError, Written
+from scribe_ledger import Checkpoint, Client, OpenRangeWarning, ScribeError, Written
 
 from .relay import WATCHED
 
@@ -26,6 +27,11 @@ class Outcome:
     #: What the user was handed, also before an error.
     items: List[Any] = field(default_factory=list)
     receipts: List[str] = field(default_factory=list)
+    #: Of each item of a loop.
+    senders: List[Optional[str]] = field(default_factory=list)
+    claimed_senders: List[Optional[str]] = field(default_factory=list)
+    #: Whether the user was warned that nothing closes the range.
+    warned: bool = False
     #: The class of a ``ScribeError``, ``exit N``, or ``crash``.
     error: Optional[str] = None
     message: str = ""
@@ -42,6 +48,8 @@ def python(call: Call, kind: Any = Client) -> Outcome:
         stack.enter_context(patch.dict(os.environ, XDG_CONFIG_HOME=call["home"]))
         if not call["patient"]:
             stack.enter_context(patch.multiple("scribe_ledger.verifying", _LAG_SECONDS=0, _WITNESSES_SECONDS=0))
+        caught = stack.enter_context(warnings.catch_warnings(record=True))
+        warnings.simplefilter("always", OpenRangeWarning)
         ledger = kind(call["url"], **call["client"])
         stack.callback(ledger.close if kind is Client else ledger.end)
         try:
@@ -54,12 +62,15 @@ def python(call: Call, kind: Any = Client) -> Outcome:
                 stack.callback(result.close)  # type: ignore[attr-defined]
                 for item in islice(result, WATCHED if call["method"] in ("watch", "follow") else 100):
                     outcome.items.append(astuple(item))
+                    outcome.senders.append(getattr(item, "sender", None))
+                    outcome.claimed_senders.append(getattr(item, "claimed_sender", None))
             elif result:
                 outcome.items = [astuple(result)]
         except ScribeError as error:
             outcome.error, outcome.message = type(error).__name__, str(error)
             outcome.evidence = getattr(error, "evidence", None)
             outcome.idempotency_key = getattr(error, "idempotency_key", None)
+        outcome.warned = any(each.category is OpenRangeWarning for each in caught)
     return outcome
 
 

@@ -31,7 +31,8 @@ class Playback:
         self._asked[request.kind] += 1
         if self._asked["watch"] > 1:
             return Answer.problem(410)
-        key = (request.kind, request.path, request.headers.get("accept", ""), self._asked["write"] > 0)
+        has_written = self._asked["write"] + self._asked["digest"] > 0
+        key = (request.kind, request.path, request.headers.get("accept", ""), has_written)
         self._asked[request.path] += 1
         if self._forged and self._asked[request.path] > 3:
             # The verifier has not taken the forgery, and would ask again for up to a minute.
@@ -68,6 +69,9 @@ class Faults:
                 answer = answer.set("body.keys", [key_named(answer.get("body.origin"))])
         for field, value in action.get("set", {}).items():
             answer = answer.set(field, value)
+        if "move" in action:
+            one, other = action["move"]
+            answer = answer.set(one, answer.get(other)).set(other, answer.get(one))
         if "remove" in action:
             answer = answer.set(action["remove"], MISSING)
         return None if action.get("lose") else answer

@@ -120,7 +120,10 @@ class World:
         assert deleted.seq == 4
         state = json.loads((self._directory / "state.json").read_text())
         self.names.update(key=state["keys"][0], foreign_key=key_named(state["origin"]))
-        self.names.update(witness=WITNESS_KEY, deleted_ms=deleted.timestamp_ms)
+        (self._directory / "empty").touch()
+        self.names.update(
+            witness=WITNESS_KEY, deleted_ms=deleted.timestamp_ms, empty_file=str(self._directory / "empty")
+        )
 
     def _branch(self) -> None:
         self.node.stop()

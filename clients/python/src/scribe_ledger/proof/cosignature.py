@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Dict, Optional, Sequence
 
-from ..errors import VerificationError
+from ..errors import Undecided, VerificationError
 from .note import has_signed, parse_key, parse_note
 
 _COSIGNATURE_V1 = b"\4"
@@ -22,7 +22,7 @@ _TIME_MAX = 2**63 - 1
 _WITNESSES_MAX = 64
 
 
-class TooFewWitnesses(VerificationError):
+class TooFewWitnesses(Undecided):
     """Not enough witnesses have cosigned a checkpoint: others, or these a little later, may have."""
 
 

@@ -74,6 +74,12 @@ class Leaf:
         """Its hash in the tree."""
         return leaf_hash(self.encode())
 
+    def is_event_of(self, stream: str) -> bool:
+        """Whether the record is an event of this stream: a put whose key names its own position."""
+        return (
+            self.value_commit is not None and self.key_commit == sha256(f"{stream}/{self.seq:016x}".encode()).digest()
+        )
+
     def commits_to(self, key: bytes, value: Optional[bytes]) -> bool:
         """Whether the record put this value to this key, or, without a value, deleted the key."""
         return self == Leaf.of(self.seq, self.timestamp_ms, key, value)

@@ -1,0 +1,111 @@
+"""Reads a range of a stream for ``digests=True``: the proof comes first, then events, each yielded once its page holds.
+
+Only the last digest of a proof is proven to be in the ledger. Without a proof there is no answer.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from dataclasses import replace
+from typing import Any, AsyncGenerator, Deque, Dict, Optional, Tuple
+
+from .completeness import report_open
+from .errors import ServerError, Undecided, VerificationError
+from .proof import Leaf
+from .proof.stream import Digest, StreamProof
+from .proof.stream_range import Bounds, StreamRange
+from .records import Record, read_json, vouch_for_sender, with_query
+from .stream_reads import Call, Options, fetch_page, read_pages
+from .streams import Selection
+from .times import format_ms
+from .transport import Request
+from .verifying import Verifier
+
+
+async def read_by_digests(
+    call: Call, verifier: Verifier, wanted: Selection, options: Options
+) -> AsyncGenerator[Record, None]:
+    """See :meth:`AsyncClient.events`."""
+    bounds = Bounds(wanted.start, wanted.end, wanted.since_ms, wanted.until_ms)
+    document, digest, check = await _prove(call, verifier, wanted, bounds, await verifier.fresh_size(options.max_age))
+    if digest.start and not check.before and not bounds.begins_after(digest.start - 1, digest.start_ms - 1):
+        raise Undecided(f"digests count events only from position {digest.start} on: read without digests=True")
+    if not bounds.ends_by(digest.size, digest.time_ms):
+        report_open(wanted, options.closed)
+
+    end = digest.size if wanted.end is None else min(wanted.end, digest.size)
+    unproven: Deque[Record] = deque()
+
+    async def given() -> AsyncGenerator[Optional[Record], None]:
+        if wanted.start < end:
+            first = await fetch_page(call, replace(wanted, end=end), options.page)
+            async for page in read_pages(call, wanted.stream, first, options.page):
+                for event in wanted.events_among(page.records):
+                    yield event
+        yield None
+
+    events = given()
+    try:
+        async for event in events:
+            try:
+                if event:
+                    unproven.append(event)
+                    leaf = Leaf.of(event.seq, event.timestamp_ms, event.key, event.value)
+                    check.push(leaf, event.claimed_sender or "")
+                else:
+                    check.finish()
+            except VerificationError as error:
+                await verifier.reject_records(error.why, {"stream_proof": document}, unproven)
+            while len(unproven) > check.pending:
+                proven = unproven.popleft()
+                if options.contains in (proven.value or b""):
+                    yield vouch_for_sender(proven)
+    finally:
+        await events.aclose()
+
+
+async def _prove(
+    call: Call, verifier: Verifier, wanted: Selection, bounds: Bounds, size: int
+) -> Tuple[Dict[str, Any], Digest, StreamRange]:
+    """A proof whose last digest closes the range or covers ``size`` records. Has one written if there is none."""
+    route = f"/api/v1/proofs/streams/{wanted.stream}"
+    times = {"since": format_ms(wanted.since_ms), "until": format_ms(wanted.until_ms)}
+    path = with_query(route, **times, to=wanted.end, **{"from": wanted.start or None})
+    wait = None
+    if not wanted.has_end:
+        await _ask(call, Request("POST", route))
+        wait = verifier.patience()
+    while True:
+        try:
+            document = await _ask(call, Request("GET", path))
+        except ServerError as error:
+            if error.type != "not-found" or (wait and not await wait()):
+                raise
+        else:
+            try:
+                proof = StreamProof.parse(document)
+                digest = proof.digests[-1]
+                check = StreamRange(replace(proof, digests=[digest]), wanted.stream, bounds)
+            except VerificationError as error:
+                await verifier.reject(error.why, {path: document})
+            if digest.size >= size or bounds.ends_by(digest.size, digest.time_ms):
+                # The receipt's own checkpoint may lack the signatures that this client requires.
+                leaf = digest.receipt.leaf
+                await verifier.check_records([Record(leaf.seq, digest.key, digest.value, leaf.timestamp_ms)], True)
+                return document, digest, check
+            if wait and not await wait():
+                why = f"the digest is old: it covers {digest.size} records, and the ledger has {size}"
+                await verifier.reject(why, {path: document})
+        if not wait:
+            await _ask(call, Request("POST", route))
+            wait = verifier.patience()
+
+
+async def _ask(call: Call, request: Request) -> Dict[str, Any]:
+    try:
+        return read_json((await call(request)).body)
+    except ServerError as error:
+        if error.status in (400, 404, 405, 409):
+            detail = f"digests=True needs stream digests, which the server lacks for this range: {error.detail}"
+            raise ServerError(error.status, error.type, detail) from error
+        raise
