@@ -1,0 +1,206 @@
+"""Flags, output and exit codes."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from pathlib import Path
+from time import time
+from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, TextIO, Tuple, TypeVar
+
+from ..errors import Undecided, VerificationError
+from ..proof import Checkpoint, Quorum, VerifierKey, WitnessKey
+from ..proof.stream import field, parse_object
+from ..streams import check_name
+from ..times import EPOCH, MILLISECOND, duration_ms, parse_time
+from .bundle import LEAVES, MANIFEST, PROOF, Bound, read_manifest
+from .verdict import Asked, judge
+
+T = TypeVar("T")
+
+_WITHIN_MS = 2 * 86_400_000
+_FILE_BYTES_MAX = 1 << 20
+_EXIT_CODES = """exit codes:
+  0  verified
+  1  wrong: something is damaged, missing, or not what was signed
+  2  invalid arguments, or no evidence in DIR
+  3  cannot tell: nothing is shown to be wrong, but something that was asked for is not proven"""
+
+
+def main(arguments: Optional[Sequence[str]] = None) -> int:
+    """Verifies a bundle, prints the verdict and returns the exit code. Wrong use raises ``SystemExit(2)``."""
+    parser = _parser()
+    flags = parser.parse_args(arguments)
+    try:
+        asked = _asked(flags)
+    except ValueError as error:
+        parser.error(str(error))
+    try:
+        if not flags.dir.is_dir():
+            advice = "if it is an archive, unpack it first" if flags.dir.exists() else "it does not exist"
+            parser.error(f"{_printable(str(flags.dir))} is not a directory: {advice}")
+        if not any((flags.dir / name).exists() for name in (MANIFEST, LEAVES, PROOF)):
+            parser.error(f"{_printable(str(flags.dir))} has no {MANIFEST}: name the directory of `export --evidence`")
+        manifest = read_manifest(flags.dir)
+        if manifest.version == 1 and (flags.after or flags.within is not None):
+            parser.error("--after and --within need evidence of version 2: export it with --digests")
+        verdict = judge(flags.dir, manifest, asked)
+    except Undecided as error:
+        return _refuse(flags, None, error.why)
+    except VerificationError as error:
+        return _refuse(flags, False, error.why)
+    except OSError as error:
+        return _refuse(flags, None, f"cannot read the evidence: {error}")
+    if flags.format == "json":
+        print(json.dumps(verdict))
+    else:
+        _say(sys.stdout, list(_sentences(verdict)))
+    return 0
+
+
+def _parser() -> ArgumentParser:
+    parser = ArgumentParser(
+        prog="python -m scribe_ledger.verify",
+        description="Verify the evidence of `scribe export --evidence`, without a server.",
+        epilog=_EXIT_CODES,
+        formatter_class=RawDescriptionHelpFormatter,
+        allow_abbrev=False,
+    )
+    parser.add_argument("dir", metavar="DIR", type=Path, help="the directory of the evidence")
+
+    def flag(name: str, metavar: str, parse: Callable[[str], Any], help: str, repeats: bool = False) -> None:
+        more: Dict[str, Any] = {"action": "append", "default": []} if repeats else {}
+        help += "; repeatable" if repeats else ""
+        parser.add_argument(name, metavar=metavar, type=_explained(parse), help=help, **more)
+
+    flag("--key", "VKEY", VerifierKey.parse, "a trusted key of the ledger, name+id+base64", repeats=True)
+    flag("--keys", "FILE", _read_keys, "a saved /api/v1/keys: trusted keys, and which of them are retired")
+    flag("--stream", "NAME", check_name, "the stream that the evidence has to be of")
+    flag("--since", "TIME|SEQ", _bound, "the evidence has to be complete from this time or position on, inclusive")
+    flag("--until", "TIME|SEQ", _bound, "the evidence has to be complete up to this time or position, exclusive")
+    flag("--after", "HASH", _hash, "`ends` of the earlier evidence that this one has to continue")
+    flag("--checkpoint", "FILE", _read_checkpoint, "a checkpoint that the evidence has to agree with", repeats=True)
+    flag("--witness", "VKEY", WitnessKey.parse, "the key of a witness whose cosignature is required", repeats=True)
+    flag("--quorum", "N", int, "how many cosignatures are required; all by default")
+    flag("--within", "DURATION", _duration_ms, "how soon witnesses must have seen each event; 2d by default")
+    parser.add_argument("--format", choices=("table", "json"), default="table", help="for people, or for scripts")
+    return parser
+
+
+def _asked(flags: Namespace) -> Asked:
+    if not flags.witness and (flags.quorum is not None or flags.within is not None):
+        raise ValueError("--quorum and --within need --witness")
+    listed, retired = flags.keys or ([], None)
+    return Asked(
+        keys=[*flags.key, *listed],
+        retired=retired,
+        stream=flags.stream,
+        since=flags.since,
+        until=flags.until,
+        after=flags.after,
+        checkpoints=flags.checkpoint,
+        quorum=Quorum(flags.witness, flags.quorum) if flags.witness else None,
+        within_ms=_WITHIN_MS if flags.within is None else flags.within,
+        now_ms=int(time() * 1000),
+    )
+
+
+def _explained(parse: Callable[[str], T]) -> Callable[[str], T]:
+    """``argparse`` shows the reason only of its own error type."""
+
+    def parsed(text: str) -> T:
+        try:
+            return parse(text)
+        except (VerificationError, ValueError, OverflowError, OSError) as error:
+            raise ArgumentTypeError(_printable(str(error))) from error
+
+    return parsed
+
+
+def _read(path: str) -> bytes:
+    with open(path, "rb") as file:
+        data = file.read(_FILE_BYTES_MAX + 1)
+    if not 0 < len(data) <= _FILE_BYTES_MAX:
+        raise ValueError(f"{path} is empty, or larger than {_FILE_BYTES_MAX} bytes")
+    return data
+
+
+def _read_keys(path: str) -> Tuple[List[VerifierKey], Optional[List[VerifierKey]]]:
+    document = parse_object(_read(path))
+    keys = [VerifierKey.parse(str(key)) for key in field(document, "keys", list)]
+    if not keys:
+        raise ValueError(f"{path} lists no keys")
+    if document.get("retired") is None:
+        return keys, None
+    return keys, [VerifierKey.parse(str(key)) for key in field(document, "retired", list)]
+
+
+def _read_checkpoint(path: str) -> Checkpoint:
+    return Checkpoint.hearsay(_read(path).decode())
+
+
+def _bound(text: str) -> Bound:
+    text = text.strip()
+    if text.isascii() and text.isdigit():
+        return Bound(int(text), is_time=False)
+    time_ms = (parse_time(text.removeprefix("-").removesuffix(" ago")) - EPOCH) // MILLISECOND
+    if time_ms < 0:
+        raise ValueError("expected a time after 1970")
+    return Bound(time_ms, is_time=True)
+
+
+def _duration_ms(text: str) -> int:
+    return int(text) * 1000 if text.isascii() and text.isdigit() else duration_ms(text)
+
+
+def _hash(text: str) -> str:
+    if not re.fullmatch("[0-9a-f]{64}", text):
+        raise ValueError("a hash is 64 lower-case hex digits")
+    return text
+
+
+def _refuse(flags: Namespace, verified: Optional[bool], problem: str) -> int:
+    if flags.format == "json":
+        print(json.dumps({"verified": verified, "problem": problem}))
+    _say(sys.stderr, [problem if verified is None else f"verification failed: {problem}"])
+    return 3 if verified is None else 1
+
+
+def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
+    what = f"events of stream {verdict['stream']}" if verdict["stream"] else "records"
+    yield f"verified {what}: {verdict['records']}"
+    yield f"unchanged, in order and complete from position {verdict['start']} to before {verdict['end']}"
+    for name, sentence in [
+        ("complete_after", "complete after {}"),
+        ("complete_before", "complete before {}"),
+        ("ledger_start", "the ledger began at {}"),
+        ("restored", "the ledger was RESTORED at {}: what the restore lost is not in this evidence"),
+        ("begins", "begins {}"),
+        ("ends", "ends {}: pass this as --after with the next evidence"),
+        ("fixed", "fixed by your checkpoint: {}"),
+        ("witnessed", "witnessed at {}"),
+        ("stretch_secs", "the longest stretch without a witness was {} s"),
+    ]:
+        if verdict[name] is not None:
+            yield sentence.format(verdict[name])
+    for sender, count in (verdict["senders"] or {}).items():
+        yield f"{count} sent by {sender}" if sender else f"{count} without a sender"
+    yield f"checkpoint: {verdict['size']} records of {verdict['origin']}, root {verdict['root']}"
+    for key in verdict["signers"]:
+        yield f"signed by {key}" + (", which is retired" if key in (verdict["retired"] or ()) else "")
+    yield from (f"cosigned by {name}" for name in verdict["cosigners"])
+    yield "times are times of arrival by the ledger's clock, which is trusted never to go back"
+    yield from (f"not covered: {what}" for what in verdict["not_covered"])
+
+
+def _say(out: TextIO, lines: Sequence[str]) -> None:
+    # A console may lack some characters, as on Windows.
+    encoding = out.encoding or "ascii"
+    print("\n  ".join(map(_printable, lines)).encode(encoding, "backslashreplace").decode(encoding), file=out)
+
+
+def _printable(text: str) -> str:
+    """Text from a bundle must not move the cursor, or add a line to the verdict."""
+    return "".join(each if each.isprintable() else each.encode("unicode_escape").decode() for each in text)

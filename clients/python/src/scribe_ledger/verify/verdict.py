@@ -1,0 +1,226 @@
+"""Compares what a bundle proves with what the auditor asks for.
+
+Whatever is wrong raises :class:`VerificationError` before anything that is merely unknown raises :class:`Undecided`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Dict, Iterator, List, Optional, Sequence
+
+from ..errors import Undecided, VerificationError
+from ..proof import Checkpoint, Quorum, VerifierKey, WitnessKey, verify_consistency
+from ..proof.cosignature import TooFewWitnesses
+from ..proof.note import parse_note
+from . import bundle, version1, version2
+from .bundle import Bound, Manifest, Proven, blaming
+from .clock import format_time
+
+#: How far a leaf may be ahead of the verifier's clock, or of its cosignatures.
+_AHEAD_MS_MAX = 300_000
+
+
+@dataclass(frozen=True)
+class Asked:
+    """The flags."""
+
+    keys: Sequence[VerifierKey]
+    #: None if no list of keys says which are retired.
+    retired: Optional[Sequence[VerifierKey]]
+    stream: Optional[str]
+    since: Optional[Bound]
+    until: Optional[Bound]
+    after: Optional[str]
+    checkpoints: Sequence[Checkpoint]
+    quorum: Optional[Quorum]
+    within_ms: int
+    now_ms: int
+
+
+def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
+    """The JSON verdict on a bundle that holds."""
+    keys = asked.keys or manifest.keys
+    check = version1.check if manifest.version == 1 else version2.check
+    proven = check(directory, manifest, keys, max((kept.size for kept in asked.checkpoints), default=0))
+    verdict = _Verdict(directory, proven, asked, keys)
+    verdict.check_range()
+    for why in [*verdict.check_kept(), *verdict.doubts()]:
+        raise Undecided(f"cannot tell {why}. The evidence holds {claim(proven)}")
+    return verdict.document()
+
+
+def claim(proven: Proven) -> str:
+    """What the bundle holds. An end that it does not prove is not repeated."""
+    manifest, plural = proven.manifest, "" if proven.records == 1 else "s"
+    what = f"event{plural} of stream {manifest.stream}" if manifest.stream else f"record{plural}"
+    if manifest.until and proven.covers_until(manifest.until):
+        until = f"before {manifest.until}"
+    else:
+        until = "a checkpoint of the empty ledger" if proven.end_ms is None else format_time(proven.end_ms)
+    return f"{proven.records} {what} from {manifest.since or 'the start of the ledger'} to {until}"
+
+
+class _Verdict:
+    def __init__(self, directory: Path, proven: Proven, asked: Asked, keys: Sequence[VerifierKey]) -> None:
+        self.directory, self.proven, self.asked = directory, proven, asked
+        self.checkpoint, self.digest = proven.anchors[-1].checkpoint, proven.anchors[-1].digest
+        text, signatures = parse_note(self.checkpoint.note)
+        signers = (
+            key
+            for name, key_id, signature in signatures
+            for key in keys
+            if (key.name, key.id) == (name, key_id) and key.accepts(text, signature)
+        )
+        self.signers = list(dict.fromkeys(signers))
+        self.cosigners: List[WitnessKey] = []
+        #: For each anchor, by when the quorum had cosigned it.
+        self.witnessed_ms = [self._witnessed_ms(anchor.checkpoint) for anchor in proven.anchors]
+        self.since_ms = [bound.value for bound in (proven.manifest.since, asked.since) if bound and bound.is_time]
+
+    def check_range(self) -> None:
+        """Fails if the bundle is of another stream or range than was asked for."""
+        proven, asked = self.proven, self.asked
+        if asked.stream and asked.stream != proven.manifest.stream:
+            why = f"is not of stream {asked.stream}"
+        elif asked.since and proven.before and asked.since.is_reached_by(proven.before):
+            why = f"begins after {asked.since}"
+        elif asked.until and proven.after and not proven.covers_until(asked.until):
+            why = f"ends before {asked.until}"
+        elif asked.after and asked.after != proven.begins:
+            why = f"does not continue {asked.after}, but {proven.begins}"
+        else:
+            return
+        raise VerificationError(f"the evidence {why}: it holds {claim(proven)}")
+
+    def check_kept(self) -> Iterator[str]:
+        """Fails if a checkpoint of the auditor's is of another history. Yields where there is no proof."""
+        proofs = bundle.read_consistency(self.directory) if self.asked.checkpoints else {}
+        for kept in self.asked.checkpoints:
+            for anchor in self.proven.anchors:
+                old, new = sorted((kept, anchor.checkpoint), key=lambda each: each.size)
+                hashes = proofs.get((old.size, new.size)) if 0 < old.size < new.size else []
+                if hashes is None:
+                    yield (
+                        f"whether the evidence agrees with the checkpoint of {kept.size} records: it has no proof "
+                        f"from {old.size} to {new.size}. Export it again with --checkpoint"
+                    )
+                    continue
+                with blaming(f"the evidence is of another history than the checkpoint of {kept.size} records"):
+                    verify_consistency(old.size, new.size, old.root, new.root, hashes)
+
+    def doubts(self) -> Iterator[str]:
+        """What cannot be told, although nothing is wrong."""
+        proven, asked, digest = self.proven, self.asked, self.digest
+        if not asked.keys:
+            signers = ", ".join(map(str, self.signers))
+            yield (
+                f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
+                "from a source you trust, and pass them with --key or --keys"
+            )
+        for until in (asked.until, proven.manifest.until if digest else None):
+            if until and not proven.covers_until(until):
+                yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
+        if digest and digest.start:
+            for since in [proven.manifest.since, *([asked.since] if asked.since else [])]:
+                if not since or since.value < (digest.start_ms if since.is_time else digest.start):
+                    yield f"what came before position {digest.start}, where digests begin. Export without --digests"
+        if asked.quorum and self.witnessed_ms[-1] is None:
+            yield "whether witnesses have seen this history: too few have cosigned it. Export it again later"
+        elif asked.quorum and digest and self._stretch_ms() > asked.within_ms:
+            yield (
+                f"whether the history was rewritten: witnesses saw some of it only after {self._stretch_ms() // 1000} "
+                f"s, and --within allows {asked.within_ms // 1000} s"
+            )
+        bounds = (proven.manifest.since, proven.manifest.until, asked.since, asked.until)
+        if any(bound and bound.is_time for bound in bounds) or (digest and asked.quorum):
+            for why in self._clock_faults():
+                yield f"whether the evidence is complete for its range of time: {why}. Use a range of positions"
+        if asked.retired and not asked.quorum and all(key in asked.retired for key in self.signers):
+            yield "who made this evidence: only retired keys have signed it. Export it again, or pass --witness"
+
+    def document(self) -> Dict[str, Any]:
+        """The keys are those of ``scribe verify --format json``."""
+        proven, asked = self.proven, self.asked
+        restored_ms = proven.restored_ms
+        floor_ms = min(self.since_ms, default=proven.before[1] if proven.before else 0)
+        if self.digest and restored_ms is not None and restored_ms < floor_ms:
+            restored_ms = None
+        return {
+            "verified": True,
+            "version": proven.manifest.version,
+            "records": proven.records,
+            "stream": proven.manifest.stream,
+            "start": proven.start,
+            "end": proven.end,
+            "complete_after": _time(proven.before[1] if proven.before else None),
+            "complete_before": _time(proven.end_ms),
+            "begins": proven.begins,
+            "ends": proven.ends,
+            "senders": proven.senders,
+            "origin": self.checkpoint.origin,
+            "size": self.checkpoint.size,
+            "root": self.checkpoint.root.hex(),
+            "signers": [str(key) for key in self.signers],
+            "retired": None if asked.retired is None else [str(key) for key in self.signers if key in asked.retired],
+            "cosigners": [witness.name for witness in self.cosigners],
+            "witnessed": _time(self.witnessed_ms[-1]),
+            "stretch_secs": -(-self._stretch_ms() // 1000) if asked.quorum else None,
+            "fixed": proven.fixed if asked.checkpoints else None,
+            "ledger_start": _time(proven.ledger_start_ms),
+            "restored": _time(restored_ms),
+            "not_covered": list(self._not_covered()),
+        }
+
+    def _witnessed_ms(self, checkpoint: Checkpoint) -> Optional[int]:
+        quorum = self.asked.quorum
+        if not quorum:
+            return None
+        try:
+            with blaming(f"the checkpoint of {checkpoint.size} records"):
+                times = quorum.check(checkpoint.note)
+        except TooFewWitnesses:
+            return None
+        self.cosigners = list(times)
+        return sorted(times.values())[quorum.count - 1] * 1000
+
+    def _stretch_ms(self) -> int:
+        """The longest time for which a part of the range was written and not yet witnessed."""
+        proven = self.proven
+        starts = [*self.since_ms, *([] if proven.first_ms is None else [proven.first_ms])]
+        covered = min(starts, default=self.digest.time_ms if self.digest else proven.end_ms)
+        stretch = 0
+        for anchor, witnessed_ms in zip(proven.anchors, self.witnessed_ms):
+            if witnessed_ms is not None and covered is not None:
+                stretch = max(stretch, witnessed_ms - covered)
+                covered = max(covered, anchor.digest.time_ms if anchor.digest else 0)
+        return stretch
+
+    def _clock_faults(self) -> Iterator[str]:
+        for anchor, witnessed_ms in zip(self.proven.anchors, self.witnessed_ms):
+            for whose, clock_ms in (("this machine's clock", self.asked.now_ms), ("its cosignatures", witnessed_ms)):
+                if anchor.leaf and clock_ms is not None and anchor.leaf.timestamp_ms > clock_ms + _AHEAD_MS_MAX:
+                    secs = (anchor.leaf.timestamp_ms - clock_ms) // 1000
+                    yield f"record {anchor.leaf.seq} is {secs} s ahead of {whose}"
+        if (self.directory / bundle.CLOCK_WARNING).exists():
+            warning = bundle.read_file(self.directory, bundle.CLOCK_WARNING).decode(errors="replace")
+            yield f"its export noted that {warning.strip()[:200]}"
+
+    def _not_covered(self) -> Iterator[str]:
+        proven, until = self.proven, self.proven.manifest.until
+        if not (until and proven.covers_until(until)):
+            last = "last digest" if self.digest else "checkpoint"
+            yield f"records written after the {last}" + (f", even before {until}" if until else "")
+        for why in self._clock_faults():
+            yield f"the records' times: {why}"
+        if proven.internal_records:
+            yield f"the values of {proven.internal_records} internal records (API keys, audit)"
+        checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, bundle.CLOCK_WARNING, *proven.files}
+        if self.asked.checkpoints:
+            checked.add(bundle.CONSISTENCY)
+        for name in sorted({path.name for path in self.directory.iterdir()} - checked):
+            yield f"the file {name}"
+
+
+def _time(ms: Optional[int]) -> Optional[str]:
+    return None if ms is None else format_time(ms)

@@ -1,0 +1,93 @@
+"""Version 2: checkpoints ─► receipts ─► digests ─► links ─► pages ─► each line, with its sender."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from pathlib import Path
+from typing import List, Optional, Sequence
+
+from ..errors import VerificationError
+from ..proof import Checkpoint, VerifierKey
+from ..proof.note import parse_note
+from ..proof.stream import Digest, StreamProof
+from ..proof.stream_range import Bounds, StreamRange
+from .bundle import (
+    CHECKPOINT,
+    MANIFEST,
+    PROOF,
+    PROOF_BYTES_MAX,
+    RECORDS,
+    Anchor,
+    Bound,
+    Manifest,
+    Proven,
+    blaming,
+    open_file,
+    read_checkpoint,
+    read_object,
+)
+from .lines import Lines
+
+
+def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept_size: int) -> Proven:
+    """As :func:`.version1.check`."""
+    stream = manifest.stream
+    if stream is None or manifest.first_proof or manifest.last_proof:
+        raise VerificationError(f"{MANIFEST}: version 2 names a stream, and has empty proofs")
+    checkpoint = read_checkpoint(directory, keys)
+    document = read_object(directory, PROOF, PROOF_BYTES_MAX)
+    with blaming(PROOF):
+        proof = StreamProof.parse(document)
+        last = proof.digests[-1]
+        if last.receipt.note != checkpoint.note:
+            raise VerificationError(f"the last receipt is not under the file {CHECKPOINT}")
+        digests = [*(digest for digest in proof.digests[:-1] if _names_a_key(digest, keys)), last]
+        anchors = [Anchor(_open(digest, keys), digest.receipt.leaf, digest) for digest in digests]
+        events = StreamRange(replace(proof, digests=digests), stream, _bounds(manifest.since, manifest.until))
+
+    proven = Proven(manifest, anchors, before=events.before, files=[PROOF])
+    senders: Counter[str] = Counter()
+    with open_file(directory, RECORDS) as file:
+        lines = Lines(file, RECORDS)
+        while lines.text:
+            leaf, sender = lines.record(has_sender=True)
+            if not leaf.is_event_of(stream):
+                raise lines.wrong(f"record {leaf.seq} is not an event of stream {stream}")
+            try:
+                events.push(leaf, sender)
+            except VerificationError as error:
+                raise lines.wrong(error.why) from error
+            if proven.first_ms is None:
+                proven.first_ms = leaf.timestamp_ms
+            senders[sender] += 1
+            lines.advance()
+    with blaming(f"{RECORDS} against {PROOF}"):
+        proven.after = events.finish()
+
+    proven.records, proven.senders = lines.number - 1, dict(sorted(senders.items()))
+    proven.start = events.before[0] + 1 if events.before else last.start
+    proven.end, proven.end_ms = proven.after or (last.size, last.time_ms)
+    proven.begins, proven.ends = events.begins.hex(), events.ends.hex()
+    proven.ledger_start_ms = None if last.start else last.start_ms
+    proven.restored_ms = last.restored_ms
+    kept: List[int] = [digest.events - events.first for digest in digests if digest.receipt.leaf.seq < kept_size]
+    proven.fixed = min(max(kept, default=0), proven.records)
+    return proven
+
+
+def _names_a_key(digest: Digest, keys: Sequence[VerifierKey]) -> bool:
+    """An older receipt may be signed by the keys of an earlier epoch. It does not count, and is no tampering."""
+    named = {(name, key_id) for name, key_id, _ in parse_note(digest.receipt.note)[1]}
+    return any((key.name, key.id) in named for key in keys)
+
+
+def _open(digest: Digest, keys: Sequence[VerifierKey]) -> Checkpoint:
+    with blaming(f"the digest of size {digest.size}"):
+        return digest.receipt.verify(keys, digest.key, digest.value)
+
+
+def _bounds(since: Optional[Bound], until: Optional[Bound]) -> Bounds:
+    seqs = [bound.value if bound and not bound.is_time else None for bound in (since, until)]
+    times = [bound.value if bound and bound.is_time else None for bound in (since, until)]
+    return Bounds(*seqs, *times)
