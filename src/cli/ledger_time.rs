@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// How far ledger time may be from this machine's clock, which nobody keeps in step with the ledger's.
-const APART_MS_MAX: u64 = 5 * 60_000;
+pub(super) const APART_MS_MAX: u64 = 5 * 60_000;
 
 /// Warns if ledger time differs from the server's clock or from this machine's, and returns how.
 ///

@@ -68,6 +68,9 @@ pub(super) async fn get<W: Write>(
     };
     let is_told = printer.format() == Format::Table;
     let found = session::run(asking, &args.consistency, &args.proof, is_told, read).await?;
+    if args.absent {
+        return confirm_absent(printer, &keys, &found);
+    }
     if let [one] = &found[..] {
         let item = one.as_ref().map_err(|why| not_found(why))?;
         return match (&args.output, printer.format()) {
@@ -85,6 +88,29 @@ pub(super) async fn get<W: Write>(
     }
     printer.end_items(None)?;
     if without.is_empty() { Ok(()) } else { Err(not_found(&without.join("; "))) }
+}
+
+/// The outcome of `--absent`. Without it, a script cannot tell proven absence from a false proof by the exit code.
+fn confirm_absent<W: Write>(
+    printer: &mut Printer<W>,
+    keys: &[&[u8]],
+    found: &[Result<Item, String>],
+) -> Result<(), Failure> {
+    let (mut absent, mut present) = (Vec::new(), Vec::new());
+    for (key, item) in keys.iter().zip(found) {
+        let key = printable(key, usize::MAX);
+        match item {
+            Ok(item) => present.push(format!("{key} has a value, written at position {}", item.seq)),
+            Err(why) => absent.push(format!("{key} is {why}")),
+        }
+    }
+    if !present.is_empty() {
+        return Err(Failure::Failed(format!("not absent: {}", present.join("; "))));
+    }
+    Ok(match printer.format() {
+        Format::Json => printer.document(&serde_json::json!({ "absent": true, "detail": absent.join("; ") })),
+        Format::Table => printer.text(&(absent.join("\n") + "\n")),
+    }?)
 }
 
 pub(super) async fn history<W: Write>(

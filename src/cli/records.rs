@@ -105,6 +105,9 @@ pub(super) struct GetArgs {
     /// Write the value to a file instead of standard output.
     #[arg(long, value_name = "FILE")]
     pub output: Option<PathBuf>,
+    /// With --prove: exit with 0 only if every key is proven absent.
+    #[arg(long, requires = "prove", conflicts_with = "output")]
+    pub absent: bool,
     #[command(flatten)]
     pub proof: ProofArgs,
 }

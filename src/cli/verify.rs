@@ -8,6 +8,7 @@ mod evidence;
 mod heads;
 mod receipt;
 mod server;
+mod trust;
 
 use std::{
     fs,
@@ -18,6 +19,7 @@ use std::{
 use clap::Args;
 use serde_json::{Value as Json, json};
 
+use self::trust::{Trust, cosigned};
 pub(super) use self::{
     archive::notes_within,
     directory::{cannot_tell, failure, keys_named_by, note},
@@ -41,11 +43,12 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  verified
   1  wrong: something is damaged, missing, or not what was signed
-  2  invalid arguments, no ledger in DIR, or no archive found
+  2  invalid arguments, no ledger or evidence in DIR, or no archive found
   3  cannot tell yet: what is there is whole, but a checkpoint is newer: it covers records that are not sealed in DIR, \
 where perhaps none is; or a restore into DIR has not ended; or an earlier epoch of an archive holds records that the newest does not go on from; or a \
-server, or the disk, did not answer; or evidence is checked without --key, or its checkpoint ends before --until; or --key-map needs records \
-that are only in the archive";
+server, or the disk, did not answer; or --key-map needs records that are only in the archive; or cosignatures are missing; or \
+evidence is checked without keys, is signed by retired keys only, does not reach its end, was witnessed too late, has no proof for \
+--checkpoint, has wrong times, has CRLF line endings, or is of a later version";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -65,13 +68,16 @@ pub(super) struct VerifyArgs {
     /// The server to verify; default --server.
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// A signed checkpoint that the records of DIR or the archive have to agree with; may be given several times.
+    /// A signed checkpoint that the records of DIR or the archive, or evidence, have to agree with; may be given several times.
     /// Without --key, the keys are those that the ledger itself names.
     #[arg(long, value_name = "FILE", requires = "files", conflicts_with_all = ["url", "state", "samples"])]
     checkpoint: Vec<PathBuf>,
     /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
+    /// For evidence or a receipt: a saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
+    #[arg(long, value_name = "FILE", requires = "dir", conflicts_with_all = ["url", "archive", "state", "samples"])]
+    keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
     #[arg(long, value_name = "VKEY")]
     witness: Vec<WitnessKey>,
@@ -101,8 +107,15 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let quorum = quorum_of(&args.witness, args.quorum)?;
-    let is_receipt = args.dir.as_deref().is_some_and(|path| path.exists() && !path.is_dir());
-    let is_evidence = args.expected.is_given() || args.dir.as_deref().is_some_and(is_bundle);
+    if let Some(path) = args.dir.as_deref().filter(|path| !path.exists()) {
+        return Err(Failure::Usage(format!(
+            "{} is not a directory or a file: it does not exist",
+            path.display()
+        )));
+    }
+    let is_receipt = args.dir.as_deref().is_some_and(|path| !path.is_dir());
+    let is_evidence =
+        args.expected.is_given() || args.keys.is_some() || args.dir.as_deref().is_some_and(is_bundle);
     if args.key_map {
         let files = args.dir.as_deref().or(args.archive.as_deref().map(Path::new));
         let Some(files) = files.filter(|_| !is_receipt && !is_evidence) else {
@@ -113,18 +126,13 @@ pub(super) fn run<W: Write>(
         };
         heads::check_place(files)?;
     }
-    if is_receipt || is_evidence {
-        if !args.checkpoint.is_empty() {
-            return Err(Failure::Usage(
-                "evidence and receipts have their own checkpoint: omit --checkpoint".to_owned(),
-            ));
-        }
-    } else if let (Some(quorum), true) = (&quorum, args.dir.is_some() || args.archive.is_some()) {
-        check_cosigned(&args.checkpoint, quorum)?;
+    let trust = Trust::new(&args.key, args.keys.as_ref(), quorum.as_ref())?;
+    if !is_receipt && !is_evidence && (args.dir.is_some() || args.archive.is_some()) {
+        check_cosigned(&args.checkpoint, quorum.as_ref())?;
     }
     let outcome = match (&args.dir, &args.archive) {
-        (Some(file), _) if is_receipt => receipt::verify(file, args, quorum.as_ref(), printer),
-        (Some(dir), _) if is_evidence => evidence::verify(dir, args, quorum.as_ref(), printer),
+        (Some(file), _) if is_receipt => receipt::verify(file, args, &trust, printer),
+        (Some(dir), _) if is_evidence => evidence::verify(dir, args, &trust, printer),
         (Some(dir), _) => {
             if dir.join(RECORDS_FILE).exists() {
                 bar::say(&format!("warning: {RECORDS_FILE} is not verified: there is no evidence beside it"));
@@ -172,15 +180,11 @@ fn print_verdict<W: Write>(
     Ok(printer.text(&(lines.join("\n  ") + "\n"))?)
 }
 
-/// The names of the witnesses that have cosigned `note`, if they make the quorum.
-fn cosigners(note: &Note, quorum: Option<&Quorum>) -> Result<Vec<String>, Failure> {
-    let cosigned = quorum.map(|quorum| quorum.check(note)).transpose();
-    let cosigned = cosigned.map_err(|error| Failure::Failed(format!("checkpoint: {error}")))?;
-    Ok(cosigned.into_iter().flatten().map(|(witness, _)| witness.name().to_owned()).collect())
-}
-
 /// That witnesses have cosigned the checkpoints that files are held against.
-fn check_cosigned(checkpoints: &[PathBuf], quorum: &Quorum) -> Result<(), Failure> {
+fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<(), Failure> {
+    if quorum.is_none() {
+        return Ok(());
+    }
     if checkpoints.is_empty() {
         return Err(Failure::Usage(
             "--witness needs a --checkpoint: files have no cosignatures of their own".to_owned(),
@@ -189,8 +193,10 @@ fn check_cosigned(checkpoints: &[PathBuf], quorum: &Quorum) -> Result<(), Failur
     for path in checkpoints {
         let bytes = fs::read(path)
             .map_err(|error| Failure::Usage(format!("reading the checkpoint {}: {error}", path.display())))?;
-        let cosigned = Note::parse(&bytes).and_then(|note| quorum.check(&note).map(drop));
-        cosigned.map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
+        let note =
+            Note::parse(&bytes).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
+        let checked = cosigned(&note, quorum).and_then(|cosigned| cosigned.require(quorum));
+        checked.map_err(|failure| failure.and(&format!("the checkpoint is {}", path.display())))?;
     }
     Ok(())
 }

@@ -17,7 +17,7 @@ use super::{Failure, home, lag, patience::within_rate_limit};
 use crate::{
     client::{Client, ClientError, error::BAD_ANSWER},
     env::{Env, real::real_env},
-    error::{Code, Error},
+    error::Error,
     proof::{
         ProofError,
         cosignature::{Quorum, WitnessKey},
@@ -215,10 +215,7 @@ async fn lock_state(env: &Env, path: &Path) -> Result<Box<dyn Send + Sync>, Fail
 
 /// A state file that cannot be read or written says nothing about the ledger.
 fn state_failure(error: Error) -> Failure {
-    match error.code() {
-        Code::Corrupt => Failure::Failed(error.to_string()),
-        _ => Failure::Undecided(error.to_string()),
-    }
+    Failure::Undecided(error.to_string())
 }
 
 /// Waits for a checkpoint that enough witnesses have cosigned and that covers what the server has shown. With `age_max`, older

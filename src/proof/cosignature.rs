@@ -186,6 +186,19 @@ impl Quorum {
     /// # Errors
     /// [`ProofError::Refused`] when they are too few, or when a line that names one of them is not its.
     pub fn check(&self, note: &Note) -> Result<Vec<(&WitnessKey, u64)>, ProofError> {
+        let cosigned = self.cosigners(note)?;
+        if cosigned.len() < self.count_min {
+            let (needed, have) = (self.count_min, cosigned.len());
+            let of = self.witnesses.len();
+            return Err(ProofError::refused(format!(
+                "{have} of {of} witnesses have cosigned the checkpoint, and {needed} are needed"
+            )));
+        }
+        Ok(cosigned)
+    }
+
+    /// As [`Quorum::check`], however few they are.
+    pub(crate) fn cosigners(&self, note: &Note) -> Result<Vec<(&WitnessKey, u64)>, ProofError> {
         let mut cosigned: Vec<(&WitnessKey, u64)> = Vec::new();
         for line in note.signatures() {
             let mut named = self.witnesses.iter().filter(|witness| witness.is_named_by(line)).peekable();
@@ -203,13 +216,6 @@ impl Quorum {
             if !cosigned.iter().any(|(witness, _)| *witness == by.0) {
                 cosigned.push(by);
             }
-        }
-        if cosigned.len() < self.count_min {
-            let (needed, have) = (self.count_min, cosigned.len());
-            let of = self.witnesses.len();
-            return Err(ProofError::refused(format!(
-                "{have} of {of} witnesses have cosigned the checkpoint, and {needed} are needed"
-            )));
         }
         Ok(cosigned)
     }

@@ -49,7 +49,7 @@ impl NoteSignature {
         self.key_id
     }
 
-    fn is_by(&self, key: &VerifierKey) -> bool {
+    pub(super) fn is_by(&self, key: &VerifierKey) -> bool {
         self.name == key.name() && self.key_id == key.id()
     }
 }

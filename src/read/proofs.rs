@@ -24,9 +24,9 @@ use crate::{
     },
     sealed::Segments,
     segment::{Segment, file_name},
-    state::State,
+    state::{State, signers::retired},
     tree::{Checkpoints, Cosigned, Signed, Tree},
-    types::{Op, Record, SegmentId, Seq},
+    types::{NodeId, Op, Record, SegmentId, Seq},
 };
 
 /// Checkpoints, proofs and sealed segments, for verifiers. Cheap to clone.
@@ -105,6 +105,13 @@ impl Proofs {
             }
         }
         keys
+    }
+
+    /// Those of [`Proofs::keys`] that none of `members` signs with any more.
+    #[must_use]
+    pub fn retired_keys(&self, members: &[NodeId]) -> Vec<VerifierKey> {
+        let signers = self.state.signers();
+        retired(&signers, members).into_iter().cloned().collect()
     }
 
     /// One past the newest segment that a quorum of several members is known to hold alike.

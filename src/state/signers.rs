@@ -132,6 +132,20 @@ pub fn enrol(signers: &mut Vec<Enrolment>, enrolment: Enrolment) {
     }
 }
 
+/// The keys that no member signs with any more: their member has left, or has enrolled another key since.
+#[must_use]
+pub fn retired<'a>(signers: &'a [Enrolment], members: &[NodeId]) -> Vec<&'a VerifierKey> {
+    let newest = |id: &NodeId| signers.iter().rfind(|signer| signer.member == *id);
+    let current: Vec<_> = members.iter().filter_map(newest).map(|signer| &signer.key).collect();
+    let mut retired = Vec::new();
+    for Enrolment { key, .. } in signers {
+        if !current.contains(&key) && !retired.contains(&key) {
+            retired.push(key);
+        }
+    }
+    retired
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -196,6 +210,17 @@ mod tests {
         assert_eq!(decode_rows(&encode_rows(&signers)).as_ref(), Some(&signers));
         signers.push(enrolment(5_000));
         assert_eq!(decode_rows(&encode_rows(&signers)), None);
+    }
+
+    #[test]
+    fn a_key_is_retired_when_its_member_leaves_or_enrols_another() {
+        let signers = [(1, 1), (2, 2), (3, 3), (1, 4), (5, 3)].map(|(member, seed)| Enrolment {
+            member,
+            incarnation: 0,
+            key: key("log", [seed; 32]),
+        });
+        assert_eq!(retired(&signers, &[1, 2, 3]), [&signers[0].key]);
+        assert_eq!(retired(&signers, &[1, 5]), [&signers[0].key, &signers[1].key], "3 came back as 5");
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! Evidence bundles: a range of a stream or of the ledger, checked offline. `docs/export.md` describes the files.
+//! Evidence bundles: a range of a stream or of the ledger, checked offline. `docs/evidence-format.md` describes the files.
+//! This file checks version 1, and `digests.rs` version 2.
 //!
 //! ```text
 //! key ─► checkpoint ─► range proof ─► leaves ─► which positions must have a line ─► each line
@@ -7,6 +8,9 @@
 //! Only the checkpoint is signed. The manifest is a claim that the leaves have to bear out, so a forger can at most
 //! replace it by another true claim, such as a shorter range. [`Proven`] says which claim holds.
 
+mod consistency;
+mod digests;
+mod findings;
 mod line;
 mod records;
 
@@ -20,8 +24,13 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-pub use self::line::{LINE_BYTES_MAX, parse_line, text_fields, write_line};
-use self::records::RecordsCheck;
+use self::records::{Lines, RecordsCheck};
+pub use self::{
+    consistency::{ConsistencyFile, ConsistencyProof, Ties},
+    digests::{ProvenByDigests, verify_digests},
+    findings::Findings,
+    line::{LINE_BYTES_MAX, parse_line, text_fields, write_line, write_line_with_sender},
+};
 use super::CHECKPOINT_FILE;
 use crate::{
     error::{Code, Error, Result},
@@ -33,6 +42,7 @@ use crate::{
         leaf::{LEAF_BYTES, Leaf},
         note::{NOTE_BYTES_MAX, Note},
         range::RangeCheck,
+        stream::check::Place,
     },
     types::{Op, TimestampMs},
     wire::time::Iso,
@@ -49,10 +59,19 @@ pub const INTERNAL_FILE: &str = "internal-keys.txt";
 /// Only in a bundle that was selected by time while ledger time and a clock differed: one line that says by how much.
 /// Nothing signs it, and it can only weaken the bundle's claim.
 pub const CLOCK_WARNING_FILE: &str = "clock-warning.txt";
-/// All files of a bundle that are checked.
+/// In version 2: the server's answer, a [`StreamProof`](crate::proof::stream::StreamProof).
+pub const PROOF_FILE: &str = "proof.json";
+/// Only in a bundle that was exported against a kept checkpoint: a [`ConsistencyFile`].
+pub const CONSISTENCY_FILE: &str = "consistency.json";
+/// The files that are checked in every bundle of version 1.
 pub const FILES: [&str; 5] = [MANIFEST_FILE, RECORDS_FILE, LEAVES_FILE, INTERNAL_FILE, CHECKPOINT_FILE];
-/// The version of the bundle format.
+/// The version of bundles that hold the leaves of their range.
 pub const VERSION: u32 = 1;
+/// The version of bundles that rest on a stream's digests.
+pub const VERSION_DIGESTS: u32 = 2;
+
+/// Largest proof that is read: the page hashes of more than a billion events.
+const PROOF_BYTES_MAX: usize = 256 << 20;
 
 /// One end of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,6 +92,15 @@ impl Bound {
     }
 }
 
+impl From<Bound> for Place {
+    fn from(bound: Bound) -> Self {
+        match bound {
+            Bound::Seq(seq) => Self { seq, ms: 0 },
+            Bound::TimeMs(ms) => Self { seq: 0, ms },
+        }
+    }
+}
+
 impl fmt::Display for Bound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -86,7 +114,7 @@ impl fmt::Display for Bound {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// [`VERSION`].
+    /// [`VERSION`] or [`VERSION_DIGESTS`].
     pub version: u32,
     /// `None` for all records.
     pub stream: Option<String>,
@@ -139,11 +167,6 @@ impl Proven {
         before.map_or(0, |leaf| leaf.seq.0 + 1)..after.map_or(self.checkpoint.size(), |leaf| leaf.seq.0)
     }
 
-    /// Whether all records before the range are before `since`.
-    pub fn covers_since(&self, since: Bound) -> bool {
-        self.edges.before.is_none_or(|leaf| !since.is_reached_by(&leaf))
-    }
-
     /// Whether all records after the range, future ones too, are at or after `until`.
     pub fn covers_until(&self, until: Bound) -> bool {
         match until {
@@ -155,7 +178,34 @@ impl Proven {
 
 /// Whether `dir` is meant as a bundle, complete or not.
 pub fn is_bundle(dir: &Path) -> bool {
-    dir.join(MANIFEST_FILE).exists() || dir.join(LEAVES_FILE).exists()
+    [MANIFEST_FILE, LEAVES_FILE, PROOF_FILE].iter().any(|file| dir.join(file).exists())
+}
+
+/// The version that a bundle names, unless this program cannot judge the bundle.
+///
+/// # Errors
+/// [`Code::Unavailable`] for a later version and for converted line endings, which are no tampering; else as [`verify`].
+pub fn readable_version(dir: &Path) -> Result<u32> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: u64,
+    }
+    let Versioned { version } =
+        serde_json::from_slice(&read_small(dir, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
+    let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_DIGESTS) else {
+        let what = format!("{MANIFEST_FILE}: unknown version {version}: try a newer scribe");
+        return Err(Error::new(Code::Unavailable, what));
+    };
+    for file in [CHECKPOINT_FILE, RECORDS_FILE] {
+        if dir.join(file).is_file() && Lines::open(dir, file)?.text.ends_with(b"\r\n") {
+            let what = format!(
+                "the lines of {file} end in CRLF, as after a transfer in text mode or a checkout on Windows: get an \
+                 exact copy, or convert the text files back with dos2unix"
+            );
+            return Err(Error::new(Code::Unavailable, what));
+        }
+    }
+    Ok(version)
 }
 
 /// What the bundle's [`CLOCK_WARNING_FILE`] says, if it has one.
@@ -174,22 +224,33 @@ pub fn clock_warning(dir: &Path) -> Result<Option<String>> {
 /// # Errors
 /// [`Code::Corrupt`] names the first thing that is wrong; [`Code::Io`] says nothing about the bundle.
 pub fn verify(dir: &Path, keys: &[VerifierKey]) -> Result<Proven> {
+    verify_leaves(dir, keys, |_, _| {})
+}
+
+/// The manifest, its stream, and the keys to check with.
+fn read_manifest(
+    dir: &Path,
+    version: u32,
+    keys: &[VerifierKey],
+) -> Result<(Manifest, Option<StreamName>, Vec<VerifierKey>)> {
     let manifest: Manifest =
         serde_json::from_slice(&read_small(dir, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
-    if manifest.version != VERSION {
-        return Err(wrong(
-            MANIFEST_FILE,
-            format!("unknown version {}: try a newer scribe", manifest.version),
-        ));
+    if manifest.version != version {
+        return Err(wrong(MANIFEST_FILE, format!("version {}, not {version}", manifest.version)));
     }
     let stream = manifest.stream.as_deref().map(str::parse::<StreamName>).transpose();
     let stream = stream.map_err(wrong_in(MANIFEST_FILE))?;
     let own_keys =
         manifest.keys.iter().map(|key| key.parse::<VerifierKey>().map_err(wrong_in(MANIFEST_FILE)));
     let own_keys = own_keys.collect::<Result<Vec<_>>>()?;
-    let keys = if keys.is_empty() { &own_keys } else { keys };
+    Ok((manifest, stream, if keys.is_empty() { own_keys } else { keys.to_vec() }))
+}
+
+/// As [`verify`]. `visit` gets each leaf within the range, and whether it has a line.
+fn verify_leaves(dir: &Path, keys: &[VerifierKey], mut visit: impl FnMut(&Leaf, bool)) -> Result<Proven> {
+    let (manifest, stream, keys) = read_manifest(dir, VERSION, keys)?;
     let note = Note::parse(&read_small(dir, CHECKPOINT_FILE)?).map_err(wrong_in(CHECKPOINT_FILE))?;
-    let (checkpoint, signers) = Checkpoint::open(&note, keys).map_err(wrong_in(CHECKPOINT_FILE))?;
+    let (checkpoint, signers) = Checkpoint::open(&note, &keys).map_err(wrong_in(CHECKPOINT_FILE))?;
     let signers = signers.iter().map(ToString::to_string).collect();
 
     let mut lines = RecordsCheck::open(dir, stream.is_none())?;
@@ -198,8 +259,10 @@ pub fn verify(dir: &Path, keys: &[VerifierKey]) -> Result<Proven> {
         let needs_line = stream
             .as_ref()
             .is_none_or(|stream| leaf.op == Op::Put && Hash::of(&stream.key(leaf.seq)) == leaf.key_commit);
-        if needs_line && compared.is_ok() {
-            compared = lines.expect(leaf);
+        if !needs_line {
+            visit(leaf, false);
+        } else if compared.is_ok() {
+            compared = lines.expect(leaf).map(|has_line| visit(leaf, has_line));
         }
     })?;
     // A line is blamed only once the leaves are known to be right.
@@ -285,10 +348,14 @@ fn open(dir: &Path, name: &str) -> Result<BufReader<File>> {
 }
 
 fn read_small(dir: &Path, name: &str) -> Result<Vec<u8>> {
+    read_whole(dir, name, NOTE_BYTES_MAX)
+}
+
+fn read_whole(dir: &Path, name: &str, bytes_max: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let read = open(dir, name)?.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
-    if read.map_err(|error| Error::io(name, &error))? > NOTE_BYTES_MAX {
-        return Err(wrong(name, format!("larger than {NOTE_BYTES_MAX} bytes")));
+    let read = open(dir, name)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
+    if read.map_err(|error| Error::io(name, &error))? > bytes_max {
+        return Err(wrong(name, format!("larger than {bytes_max} bytes")));
     }
     Ok(bytes)
 }

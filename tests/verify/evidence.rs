@@ -5,7 +5,7 @@ use std::fs;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use scribe_ledger::proof::{key::Signer, leaf::LEAF_BYTES};
 use serde_json::{Value as Json, json};
-use support::wait::wait_until;
+use support::{process::Spec, wait::wait_until};
 
 use super::{
     built::{stderr, stdout},
@@ -176,6 +176,34 @@ fn a_receipt_is_verified_offline() {
     fs::write(site.path("receipt"), &answer.body).unwrap();
     site.verdict("receipt", 0, "verified the receipt of record 306");
     site.scribe("verify receipt", 2);
+    site.verdict(
+        &format!("receipt --witness {}", super::mock_ledger::witness(1).key()),
+        3,
+        "0 of 1 witnesses",
+    );
+    fs::write(site.path("crlf"), site.read("receipt").replace('\n', "\r\n")).unwrap();
+    site.verdict("crlf", 3, "CRLF");
     fs::write(site.path("receipt"), site.read("receipt").replace("index 306", "index 305")).unwrap();
     site.verdict("receipt", 1, "305");
+}
+
+#[test]
+fn a_real_restore_is_named_and_retires_the_old_key() {
+    let site = Site::with_events();
+    site.scribe("export --stream audit --evidence old", 0);
+    site.scribe("seal", 0);
+    site.scribe("backup --to copy", 0);
+    site.append("audit", b"lost");
+    let home = tempfile::tempdir().unwrap();
+    site.scribe(&format!("restore --from copy --data-dir {}", home.path().join("node1").display()), 0);
+    let restored = Spec::new(home.path(), 1).start_ready();
+    let keys = restored.look("/api/v1/keys").unwrap();
+    assert_eq!(keys["retired"], site.node.look("/api/v1/keys").unwrap()["keys"]);
+    fs::write(site.path("keys.json"), keys.to_string()).unwrap();
+
+    site.scribe(&format!("--server {} export --stream audit --evidence e", restored.url()), 0);
+    let verdict: Json = stdout(&site.scribe("verify e --keys keys.json --format json", 0)).parse().unwrap();
+    assert_eq!(verdict["records"], 6);
+    assert!(verdict["restored"].as_str() > verdict["ledger_start"].as_str(), "{verdict}");
+    assert!(stderr(&site.scribe("verify old --keys keys.json", 3)).contains("only retired keys"));
 }

@@ -56,6 +56,11 @@ fn proven_answers_are_the_plain_ones() {
     let problem = document(&prove(&format!("get door --format json --key {stranger}"), 1).stderr);
     assert_eq!(problem["type"], "failed");
 
+    assert!(stdout(&prove("get gate window --absent", 0)).contains("window is proven absent"));
+    assert!(stderr(&prove("get window door --absent", 1)).contains("door has a value"));
+    prove(&format!("get window --absent --key {stranger}"), 1);
+    site.scribe("get window --absent", 2);
+
     let sealed = site.node.post("/api/v1/seal", &json!({})).json()["sealed"].as_u64();
     wait_until("all is archived", || {
         site.node.status().is_some_and(|status| status["records"]["archived"].as_u64() >= sealed)

@@ -182,10 +182,12 @@ fn a_state_file_that_was_changed_is_not_begun_anew_in_silence() {
     let visitor = Visitor::of(3);
     exits_with(&visitor.visit(&[]), 0);
     let text = fs::read_to_string(visitor.state()).unwrap();
-    fs::write(visitor.state(), text.replace("\\n3\\n", "\\n2\\n")).unwrap();
-    let output = visitor.visit(&[]);
-    exits_with(&output, 1);
-    assert!(stderr(&output).contains("is not a valid state file"), "{}", stderr(&output));
+    for damaged in [text.replace("\\n3\\n", "\\n2\\n"), String::new()] {
+        fs::write(visitor.state(), damaged).unwrap();
+        let output = visitor.visit(&[]);
+        exits_with(&output, 3);
+        assert!(stderr(&output).contains("is not a valid state file"), "{}", stderr(&output));
+    }
 }
 
 #[test]

@@ -59,7 +59,7 @@ pub async fn cosigned(State(app): State<Arc<App>>, parts: Parts) -> Reply {
     json::ok(&json_value!({ "checkpoints": notes }))
 }
 
-/// `GET /api/v1/keys`: `{"origin","keys":[VKEY,…]}`
+/// `GET /api/v1/keys`: `{"origin","keys":[VKEY,…],"retired":[VKEY,…]}`
 ///
 /// # Errors
 /// The problem to answer with.
@@ -67,9 +67,11 @@ pub async fn keys(State(app): State<Arc<App>>, parts: Parts) -> Reply {
     no_query(&parts)?;
     let proofs = app.backend.proofs()?;
     let keys = proofs.keys();
+    let members: Vec<_> = app.node.members().iter().map(|member| member.node_id).collect();
     json::ok(&json_value!({
         "origin": proofs.origin(),
         "keys": keys.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "retired": proofs.retired_keys(&members).iter().map(ToString::to_string).collect::<Vec<_>>(),
     }))
 }
 

@@ -1,22 +1,36 @@
-//! `scribe verify DIR` for an evidence bundle: compares what is proven with what the auditor asks for, and says both
-//! what is proven and what is not.
+//! `scribe verify DIR` for an evidence bundle: compares what is proven with what the auditor asks for.
+//!
+//! Everything that can show the evidence wrong (exit code 1) runs before anything that can only leave it open (3), so that
+//! a forger cannot hide a contradiction behind a doubt.
 
-use std::{fs, io::Write, path::Path};
+mod times;
+mod verdict;
+
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::Args;
-use serde_json::json;
 
-use super::{VerifyArgs, cosigners, failure, print_verdict};
+use self::{
+    times::Times,
+    verdict::{Verdict, claim},
+};
+use super::{
+    VerifyArgs, failure,
+    trust::{self, Trust},
+};
 use crate::{
     cli::{
         Failure,
-        ledger_time::in_the_future,
-        moment::Moment,
-        print::{Printer, printable},
+        moment::{Moment, parse_span},
+        print::Printer,
     },
     events::StreamName,
-    proof::{cosignature::Quorum, leaf::Leaf},
-    verify::evidence::{self, Bound, FILES, INTERNAL_FILE, Proven},
+    proof::{Hash, checkpoint::Checkpoint, note::Note, stream::check::Place},
+    verify::evidence::{self, Bound, CONSISTENCY_FILE, Findings, MANIFEST_FILE, Ties, VERSION_DIGESTS},
     wire::time::Iso,
 };
 
@@ -32,148 +46,172 @@ pub(super) struct Expected {
     /// The evidence has to be complete up to this time or position, exclusive.
     #[arg(long, value_name = "TIME|SEQ", requires = "dir", conflicts_with_all = ["url", "archive", "state", "samples"])]
     until: Option<Moment>,
+    /// The evidence has to continue the one whose verdict ends with this hash. Needs evidence by digests.
+    #[arg(long, value_name = "HASH", requires = "dir", conflicts_with_all = ["url", "archive", "state", "samples"])]
+    after: Option<Hash>,
+    /// Longest time that events may have gone without a cosigned digest; default 2d. Needs evidence by digests.
+    #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"], conflicts_with_all = ["url", "archive", "state", "samples"])]
+    within: Option<Duration>,
+}
+
+fn span(text: &str) -> Result<Duration, &'static str> {
+    let seconds = || text.parse().ok().map(Duration::from_secs);
+    seconds().or_else(|| parse_span(text)).ok_or("expected a duration, such as 8h or 2d")
 }
 
 impl Expected {
     pub(super) const fn is_given(&self) -> bool {
-        self.stream.is_some() || self.since.is_some() || self.until.is_some()
+        self.stream.is_some() || self.since.is_some() || self.until.is_some() || self.needs_digests()
     }
 
-    fn check(&self, proven: &Proven) -> Result<(), Failure> {
-        let other = |what| Failure::Failed(format!("the evidence {what}: it holds {}", claim(proven)));
+    const fn needs_digests(&self) -> bool {
+        self.after.is_some() || self.within.is_some()
+    }
+
+    fn since(&self) -> Option<Bound> {
+        self.since.map(Bound::from)
+    }
+
+    fn until(&self) -> Option<Bound> {
+        self.until.map(Bound::from)
+    }
+
+    /// Fails if the evidence is of something else.
+    fn check_same(&self, found: &Findings) -> Result<(), Failure> {
+        let other = |what| Err(Failure::Failed(format!("the evidence {what}: it holds {}", claim(found))));
         if let Some(stream) = &self.stream
-            && proven.manifest.stream.as_deref() != Some(stream.as_str())
+            && found.manifest.stream.as_deref() != Some(stream.as_str())
         {
-            return Err(other(format!("is not of stream {stream}")));
+            return other(format!("is not of stream {stream}"));
         }
-        if let Some(since) = self.since.map(Bound::from).filter(|since| !proven.covers_since(*since)) {
-            return Err(other(format!("begins after {since}")));
+        if let Some(since) = self.since().filter(|since| !found.covers_since(*since)) {
+            return other(format!("begins after {since}"));
         }
-        match self.until.map(Bound::from).filter(|until| !proven.covers_until(*until)) {
-            Some(until) if proven.edges.after.is_some() => Err(other(format!("ends before {until}"))),
-            Some(until) => Err(Failure::Undecided(format!(
-                "cannot tell whether the evidence is complete until {until}: it holds {}. Export it again once the \
-                 ledger has a later record",
-                claim(proven)
+        if let Some(until) = self.until().filter(|until| found.is_followed && !found.covers_until(*until)) {
+            return other(format!("ends before {until}"));
+        }
+        match (self.after, &found.chained) {
+            (Some(after), Some(chained)) if after != chained.begins => Err(Failure::Failed(format!(
+                "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
+                 ranges do not meet",
+                chained.begins
             ))),
-            None => Ok(()),
+            _ => Ok(()),
         }
+    }
+
+    /// Fails if the range reaches beyond what the evidence can speak of.
+    fn check_covered(&self, found: &Findings) -> Result<(), Failure> {
+        let claimed = found.manifest.until.filter(|_| found.chained.is_some());
+        if let Some(until) =
+            [self.until(), claimed].into_iter().flatten().find(|until| !found.covers_until(*until))
+        {
+            let when = match found.chained {
+                Some(_) => "has got there",
+                None => "has a later record",
+            };
+            return Err(Failure::Undecided(format!(
+                "cannot tell whether the evidence is complete until {until}: it holds {}. Export it again once the \
+                 ledger {when}",
+                claim(found)
+            )));
+        }
+        let Some(start) = found.chained.as_ref().and_then(|chained| chained.start) else { return Ok(()) };
+        let is_early = |since: Bound| match since {
+            Bound::Seq(seq) => seq < start.seq,
+            Bound::TimeMs(ms) => ms < start.ms,
+        };
+        if found.manifest.since.is_none_or(is_early) || self.since().is_some_and(is_early) {
+            let Place { seq, ms } = start;
+            return Err(Failure::Undecided(format!(
+                "cannot tell whether the evidence is complete: this ledger's digests count events from position {seq} \
+                 ({}) on, and the range begins before that. Export the earlier part without --digests",
+                Iso(ms)
+            )));
+        }
+        Ok(())
     }
 }
 
 pub(super) fn verify<W: Write>(
     dir: &Path,
     args: &VerifyArgs,
-    quorum: Option<&Quorum>,
+    trust: &Trust<'_>,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    let proven = evidence::verify(dir, &args.key).map_err(failure)?;
-    let cosigners = cosigners(&proven.note, quorum)?;
-    args.expected.check(&proven)?;
-    if args.key.is_empty() {
-        return Err(Failure::Undecided(format!(
-            "cannot tell who made this evidence: its {} agree with a checkpoint signed by {}, but only the evidence \
-             itself names that key. Get the ledger's keys from a source you trust, and pass them with --key",
-            claim(&proven),
-            proven.signers.join(", ")
+    if !evidence::is_bundle(dir) {
+        return Err(Failure::Usage(format!(
+            "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote",
+            dir.display()
         )));
     }
-    check_times(dir, &args.expected, &proven)?;
-    let Proven { manifest, checkpoint, signers, edges, .. } = &proven;
-    let (positions, not_covered) = (proven.positions(), not_covered(dir, &proven));
-    let mut lines = vec![
-        format!("verified {}", claim(&proven)),
-        format!(
-            "unchanged, in order and complete from position {} to before {}",
-            positions.start, positions.end
-        ),
-        format!(
-            "checkpoint: {} records of {}, root {}",
-            checkpoint.size(),
-            checkpoint.origin(),
-            checkpoint.root()
-        ),
-    ];
-    lines.extend(signers.iter().map(|key| format!("signed by {key}")));
-    lines.extend(cosigners.iter().map(|name| format!("cosigned by {name}")));
-    lines.push(
-        "times are times of arrival by the ledger's clock, which is trusted never to go back".to_owned(),
-    );
-    lines.extend(not_covered.iter().map(|what| format!("not covered: {what}")));
-    let time = |leaf: Leaf| Iso(leaf.timestamp_ms).to_string();
-    let document = json!({
-        "verified": true,
-        "records": proven.records,
-        "stream": manifest.stream,
-        "start": positions.start,
-        "end": positions.end,
-        "complete_after": edges.before.map(time),
-        "complete_before": edges.last.map(time),
-        "origin": checkpoint.origin(),
-        "size": checkpoint.size(),
-        "root": checkpoint.root(),
-        "signers": signers,
-        "cosigners": cosigners,
-        "not_covered": not_covered,
-    });
-    print_verdict(printer, &lines, &document)
+    let expected = &args.expected;
+    let kept = args.checkpoint.iter().map(read_kept).collect::<Result<Vec<_>, _>>()?;
+    let kept_size = kept.iter().map(|(_, checkpoint)| checkpoint.size()).max().unwrap_or(0);
+    let found = match evidence::readable_version(dir).map_err(failure)? {
+        VERSION_DIGESTS => Findings::of_digests(dir, &trust.keys, kept_size),
+        _ if expected.needs_digests() => {
+            return Err(Failure::Usage(
+                "--after and --within need evidence of version 2: ask for an export with --digests"
+                    .to_owned(),
+            ));
+        }
+        _ => Findings::of_leaves(dir, &trust.keys, kept_size),
+    };
+    let found = found.map_err(failure)?;
+    let times = Times::of(&found, expected, trust.quorum)?;
+    expected.check_same(&found)?;
+    check_kept(dir, &kept, &found)?;
+
+    expected.check_covered(&found)?;
+    if trust.keys.is_empty() {
+        return Err(Failure::Undecided(format!(
+            "cannot tell who made this evidence: its {} agree with a checkpoint signed by {}, but only the evidence \
+             itself names that key. Get the ledger's keys from a source you trust, and pass them with --key or --keys",
+            claim(&found),
+            found.signers.join(", ")
+        )));
+    }
+    trust.check_current(&found.signers)?;
+    times.check(dir)?;
+    let retired = trust.retired_among(&found.signers);
+    let fixed = (!kept.is_empty()).then_some(found.fixed);
+    Verdict { dir, found: &found, times: &times, retired, fixed, is_continued: expected.after.is_some() }
+        .print(printer)
 }
 
-/// A range of time is complete only if the ledger's times were right.
-fn check_times(dir: &Path, expected: &Expected, proven: &Proven) -> Result<(), Failure> {
-    let Proven { manifest, edges, .. } = proven;
-    let asked = [expected.since, expected.until].map(|moment| moment.map(Bound::from));
-    let mut bounds = [manifest.since, manifest.until].into_iter().chain(asked).flatten();
-    if !bounds.any(|bound| matches!(bound, Bound::TimeMs(_))) {
+/// A kept checkpoint is the auditor's own, and may be of an epoch whose keys are gone: its signatures are not checked.
+fn read_kept(path: &PathBuf) -> Result<(&PathBuf, Checkpoint), Failure> {
+    let checkpoint = Note::parse(&trust::read(path)?).and_then(|note| note.text().parse());
+    let checkpoint = checkpoint
+        .map_err(|error| Failure::Usage(format!("{} is not a saved checkpoint: {error}", path.display())))?;
+    Ok((path, checkpoint))
+}
+
+/// Checks that the bundle and the kept checkpoints are of one history.
+fn check_kept(dir: &Path, kept: &[(&PathBuf, Checkpoint)], found: &Findings) -> Result<(), Failure> {
+    if kept.is_empty() {
         return Ok(());
     }
-    let future = edges.last.and_then(|leaf| Some((leaf.seq, in_the_future(leaf.timestamp_ms)?)));
-    let why = match (future, evidence::clock_warning(dir).map_err(failure)?) {
-        (Some((seq, ahead)), _) => format!("the time of record {seq} is {ahead}"),
-        (None, Some(warning)) => format!("its export noted that {}", printable(warning.as_bytes(), 200)),
-        (None, None) => return Ok(()),
-    };
-    Err(Failure::Undecided(format!(
-        "cannot tell whether the evidence is complete for its range of time: {why}. It holds {} by ledger time, \
-         unchanged and in order, but records that arrived then may have other times. Export and verify a range of \
-         positions instead",
-        claim(proven)
-    )))
-}
-
-/// What the bundle holds. An end that the leaves do not prove is not repeated.
-fn claim(proven: &Proven) -> String {
-    let Proven { manifest, records, edges, .. } = proven;
-    let plural = if *records == 1 { "" } else { "s" };
-    let what = match &manifest.stream {
-        Some(stream) => format!("event{plural} of stream {stream}"),
-        None => format!("record{plural}"),
-    };
-    let since = manifest.since.map_or("the start of the ledger".to_owned(), |since| since.to_string());
-    let until = match (manifest.until, edges.last) {
-        (Some(until), _) if proven.covers_until(until) => format!("before {until}"),
-        (_, Some(last)) => format!("the checkpoint's last record ({})", Iso(last.timestamp_ms)),
-        (_, None) => "a checkpoint of the empty ledger".to_owned(),
-    };
-    format!("{records} {what} from {since} to {until}")
-}
-
-fn not_covered(dir: &Path, proven: &Proven) -> Vec<String> {
-    let mut gaps = Vec::new();
-    match proven.manifest.until {
-        Some(until) if proven.covers_until(until) => {}
-        Some(until) => gaps.push(format!("records written after the checkpoint, even before {until}")),
-        None => gaps.push("records written after the checkpoint".to_owned()),
+    let ties = Ties::read(dir).map_err(failure)?;
+    let mut outcome = Ok(());
+    for (path, checkpoint) in kept {
+        let name = path.display();
+        for anchor in found.anchors() {
+            let is_joined = ties.join(checkpoint, &anchor.checkpoint).map_err(|error| {
+                Failure::Failed(format!(
+                    "the evidence is not of the history that {name} was kept from: {error}"
+                ))
+            })?;
+            if !is_joined {
+                outcome = Err(Failure::Undecided(format!(
+                    "cannot tell whether the evidence is of the history that {name} was kept from: no proof between {} \
+                     and {} records is in {CONSISTENCY_FILE}. Ask for an export with --checkpoint and that file",
+                    checkpoint.size(),
+                    anchor.checkpoint.size()
+                )));
+            }
+        }
     }
-    if let Some(ahead) = proven.edges.last.and_then(|leaf| in_the_future(leaf.timestamp_ms)) {
-        gaps.push(format!("the records' times: the last is {ahead}"));
-    }
-    if proven.internal_records > 0 {
-        gaps.push(format!("the values of {} internal records (API keys, audit)", proven.internal_records));
-    }
-    let names = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    let is_checked = |file: &str| file != INTERNAL_FILE || proven.manifest.stream.is_none();
-    let others = names.filter(|name| !FILES.iter().any(|file| name == file && is_checked(file)));
-    gaps.extend(others.map(|name| format!("the file {}", name.display())));
-    gaps
+    outcome
 }

@@ -1,21 +1,19 @@
 //! `scribe verify FILE` for the receipt of a write.
 
-use std::{
-    fs::File,
-    io::{Read, Write},
-    path::Path,
-};
+use std::{io::Write, path::Path};
 
 use serde_json::{Value as Json, json};
 
-use super::{VerifyArgs, cosigners, print_verdict};
+use super::{
+    VerifyArgs, print_verdict,
+    trust::{self, Trust},
+};
 use crate::{
     cli::{Failure, print::Printer},
     proof::{
         ProofError,
-        cosignature::Quorum,
-        note::NOTE_BYTES_MAX,
-        receipt::{Receipt, Verified},
+        checkpoint::Checkpoint,
+        receipt::{HEADER, Receipt, Verified},
     },
     types::Op,
     wire::time::Iso,
@@ -24,26 +22,38 @@ use crate::{
 pub(super) fn verify<W: Write>(
     path: &Path,
     args: &VerifyArgs,
-    quorum: Option<&Quorum>,
+    trust: &Trust<'_>,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let name = path.display();
-    if args.key.is_empty() || args.expected.is_given() {
-        return Err(Failure::Usage(format!(
-            "{name} is not a directory; a receipt needs --key, and takes no --stream, --since or --until"
-        )));
-    }
-    let mut bytes = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(2 * NOTE_BYTES_MAX as u64).read_to_end(&mut bytes))
-        .map_err(|error| Failure::Usage(format!("reading {name}: {error}")))?;
+    let bytes = trust::read(path)?;
     let text = String::from_utf8_lossy(&bytes);
     // The JSON routes return the receipt in a field.
     let response: Json = serde_json::from_str(&text).unwrap_or_default();
+    let text = response["receipt"].as_str().unwrap_or(&text);
+    let Some(rest) = text.strip_prefix(HEADER) else {
+        return Err(Failure::Usage(format!(
+            "{name} is not a directory, nor a receipt. If it is a zip or tar file of evidence, unpack it and give the directory"
+        )));
+    };
+    if trust.keys.is_empty() || args.expected.is_given() || !args.checkpoint.is_empty() {
+        return Err(Failure::Usage(format!(
+            "{name} is a receipt: it needs --key or --keys, and takes no --checkpoint, stream or range"
+        )));
+    }
+    if rest.starts_with("\r\n") {
+        return Err(Failure::Undecided(format!(
+            "cannot tell: the lines of {name} end in CRLF: get an exact copy, or convert it back with dos2unix"
+        )));
+    }
     let wrong = |error: ProofError| Failure::Failed(format!("{name}: {error}"));
-    let receipt: Receipt = response["receipt"].as_str().unwrap_or(&text).parse().map_err(wrong)?;
-    let Verified { leaf, checkpoint } = receipt.verify(&args.key).map_err(wrong)?;
-    let cosigners = cosigners(&receipt.checkpoint, quorum)?;
+    let receipt: Receipt = text.parse().map_err(wrong)?;
+    let Verified { leaf, checkpoint } = receipt.verify(&trust.keys).map_err(wrong)?;
+    let cosigned = trust::cosigned(&receipt.checkpoint, trust.quorum)?;
+    cosigned.require(trust.quorum)?;
+    let (_, signers) = Checkpoint::open(&receipt.checkpoint, &trust.keys).map_err(wrong)?;
+    trust.check_current(&signers.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+    let (cosigners, witnessed) = (cosigned.names, cosigned.at_ms.map(|ms| Iso(ms).to_string()));
     let (op, time) = (leaf.op.name(), Iso(leaf.timestamp_ms).to_string());
     let value_hash = (leaf.op == Op::Put).then_some(leaf.value_commit);
     let mut lines = vec![
@@ -58,6 +68,7 @@ pub(super) fn verify<W: Write>(
     ];
     lines.extend(value_hash.map(|hash| format!("SHA-256 of the value: {hash}")));
     lines.extend(cosigners.iter().map(|name| format!("cosigned by {name}")));
+    lines.extend(witnessed.iter().map(|time| format!("witnessed at {time}")));
     lines.push(
         "not covered: any other record, and which key and value these are; compare the hashes".to_owned(),
     );
@@ -72,6 +83,7 @@ pub(super) fn verify<W: Write>(
         "size": checkpoint.size(),
         "root": checkpoint.root(),
         "cosigners": cosigners,
+        "witnessed": witnessed,
     });
     print_verdict(printer, &lines, &document)
 }

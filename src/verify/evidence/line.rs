@@ -25,6 +25,8 @@ struct Line<'a> {
     key_b64: Text<'a>,
     value: Text<'a>,
     value_b64: Text<'a>,
+    #[serde(skip_serializing)]
+    sender: Text<'a>,
 }
 
 /// The fields `key`, `key_b64`, `value` and `value_b64`. Base64 stands only for bytes that are not UTF-8.
@@ -45,26 +47,43 @@ fn text_or_base64(bytes: &[u8]) -> [Text<'_>; 2] {
 pub fn write_line(record: &Record, out: &mut Vec<u8>) {
     let [key, key_b64, value, value_b64] = text_fields(record);
     let time = &Iso(record.timestamp_ms).to_string();
-    let line = Line { seq: record.seq.0, time, op: record.op.name(), key, key_b64, value, value_b64 };
+    let line =
+        Line { seq: record.seq.0, time, op: record.op.name(), key, key_b64, value, value_b64, sender: None };
     serde_json::to_writer(&mut *out, &line).expect("strings and numbers serialize into memory");
     out.push(b'\n');
 }
 
+/// Appends the canonical line of an event in a bundle of version 2. An empty sender is `null`.
+pub fn write_line_with_sender(record: &Record, sender: &[u8], out: &mut Vec<u8>) {
+    write_line(record, out);
+    out.truncate(out.len() - b"}\n".len());
+    out.extend_from_slice(b",\"sender\":");
+    let sender = (!sender.is_empty()).then(|| String::from_utf8_lossy(sender));
+    serde_json::to_writer(&mut *out, &sender).expect("a string serializes into memory");
+    out.extend_from_slice(b"}\n");
+}
+
 /// Parses a line, canonical or not.
 pub fn parse_line(line: &[u8]) -> Result<Record, String> {
+    parse_line_with_sender(line).map(|(record, _)| record)
+}
+
+/// As [`parse_line`], with the sender's name, which is empty if there is none.
+pub fn parse_line_with_sender(line: &[u8]) -> Result<(Record, String), String> {
     let line: Line<'_> = serde_json::from_slice(line.trim_ascii_end())
         .map_err(|error| error.to_string().replace(" at line 1 ", " at "))?;
     let bytes = |text: Text<'_>, base64: Text<'_>| match base64 {
         Some(base64) => BASE64_STANDARD.decode(&*base64).map(Bytes::from).map_err(|_| "invalid base64"),
         None => Ok(text.unwrap_or_default().into_owned().into()),
     };
-    Ok(Record {
+    let record = Record {
         seq: Seq(line.seq),
         op: [Op::Put, Op::Delete].into_iter().find(|op| op.name() == line.op).ok_or("invalid op")?,
         timestamp_ms: parse_time(line.time).ok_or("invalid time")?,
         key: bytes(line.key, line.key_b64)?,
         value: bytes(line.value, line.value_b64)?,
-    })
+    };
+    Ok((record, line.sender.unwrap_or_default().into_owned()))
 }
 
 #[cfg(test)]
@@ -83,13 +102,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lines_round_trip(seq in any::<u64>(), timestamp_ms in 0..1u64 << 47, key in any::<Vec<u8>>(), value in any::<Option<String>>()) {
+        fn lines_round_trip(seq in any::<u64>(), timestamp_ms in 0..1u64 << 47, key in any::<Vec<u8>>(), value in any::<Option<String>>(), sender in "(?s).{0,8}") {
             let op = if value.is_some() { Op::Put } else { Op::Delete };
             let value = value.unwrap_or_default().into();
             let record = Record { seq: Seq(seq), op, timestamp_ms, key: key.into(), value };
             let mut line = Vec::new();
             write_line(&record, &mut line);
-            prop_assert_eq!(parse_line(&line), Ok(record));
+            prop_assert_eq!(parse_line(&line), Ok(record.clone()));
+            line.clear();
+            write_line_with_sender(&record, sender.as_bytes(), &mut line);
+            prop_assert_eq!(parse_line_with_sender(&line), Ok((record, sender)));
         }
     }
 }

@@ -16,29 +16,29 @@ use crate::{
 };
 
 /// A file that is read line by line.
-struct Lines {
+pub(super) struct Lines {
     name: &'static str,
     reader: BufReader<File>,
     /// The current line with its newline; empty at the end of the file.
-    text: Vec<u8>,
+    pub(super) text: Vec<u8>,
     number: u64,
 }
 
 impl Lines {
-    fn open(dir: &Path, name: &'static str) -> Result<Self> {
+    pub(super) fn open(dir: &Path, name: &'static str) -> Result<Self> {
         let mut lines = Self { name, reader: open(dir, name)?, text: Vec::new(), number: 0 };
         lines.advance()?;
         Ok(lines)
     }
 
-    fn advance(&mut self) -> Result<()> {
+    pub(super) fn advance(&mut self) -> Result<()> {
         self.text.clear();
         self.number += 1;
         let read = self.reader.by_ref().take(LINE_BYTES_MAX as u64).read_until(b'\n', &mut self.text);
         read.map(drop).map_err(|error| Error::io(self.name, &error))
     }
 
-    fn wrong(&self, what: &str) -> Error {
+    pub(super) fn wrong(&self, what: &str) -> Error {
         wrong(self.name, format!("line {}: {what}", self.number))
     }
 
@@ -60,10 +60,10 @@ impl RecordsCheck {
         Ok(Self { records: Lines::open(dir, RECORDS_FILE)?, internal, canonical: Vec::new() })
     }
 
-    /// Checks that the next line is the record of `leaf`.
-    pub(super) fn expect(&mut self, leaf: &Leaf) -> Result<()> {
+    /// Checks that the next line is the record of `leaf`. Returns `false` for an internal record, which has no line.
+    pub(super) fn expect(&mut self, leaf: &Leaf) -> Result<bool> {
         if self.skip_internal(leaf)? {
-            return Ok(());
+            return Ok(false);
         }
         let seq = leaf.seq;
         if self.records.text.is_empty() {
@@ -86,7 +86,7 @@ impl RecordsCheck {
         ];
         match differences.into_iter().find(|(_, differs)| *differs) {
             Some((part, _)) => Err(self.records.wrong(&format!("the {part} of record {seq} was changed"))),
-            None => self.records.advance(),
+            None => self.records.advance().map(|()| true),
         }
     }
 

@@ -1,0 +1,142 @@
+//! What clocks say about evidence: the ledger's, the witnesses' and this machine's.
+//!
+//! The operator can give a record any time, but not a cosignature. So the age of the cosignatures bounds how long the
+//! operator had to change the events.
+
+use std::{path::Path, time::Duration};
+
+use super::{Expected, verdict::claim};
+use crate::{
+    cli::{
+        Failure,
+        ledger_time::{APART_MS_MAX, in_the_future},
+        print::printable,
+        verify::{
+            failure,
+            trust::{Cosigned, cosigned},
+        },
+    },
+    proof::cosignature::Quorum,
+    types::TimestampMs,
+    verify::evidence::{self, Bound, Findings},
+    wire::time::{Iso, ahead_ms, apart_in_words},
+};
+
+const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
+
+pub(super) struct Times<'a> {
+    found: &'a Findings,
+    expected: &'a Expected,
+    quorum: Option<&'a Quorum>,
+    /// The earliest time from which the evidence claims, or is asked, to be complete.
+    pub since_ms: Option<TimestampMs>,
+    /// Of the last checkpoint.
+    pub cosigned: Cosigned,
+    /// The longest time that a part of the range went without a cosignature, from its start; `None` without cosignatures.
+    pub stretch: Option<Stretch>,
+    /// Which record is dated too late, and by how much.
+    pub ahead: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Stretch {
+    pub ms: u64,
+    from_ms: TimestampMs,
+}
+
+const fn time_of(bound: Bound) -> Option<TimestampMs> {
+    match bound {
+        Bound::TimeMs(ms) => Some(ms),
+        Bound::Seq(_) => None,
+    }
+}
+
+impl<'a> Times<'a> {
+    /// Fails only for a forged cosignature.
+    pub fn of(
+        found: &'a Findings,
+        expected: &'a Expected,
+        quorum: Option<&'a Quorum>,
+    ) -> Result<Self, Failure> {
+        // The auditor's --since counts too, or a forger would claim a range of positions and drop its first events.
+        let since_ms =
+            [found.manifest.since, expected.since()].into_iter().flatten().filter_map(time_of).min();
+        let mut times = Self {
+            found,
+            expected,
+            quorum,
+            since_ms,
+            cosigned: Cosigned::default(),
+            stretch: None,
+            ahead: None,
+        };
+        let start = since_ms.into_iter().chain(found.first_ms).min();
+        let mut from_ms =
+            start.or(found.last.leaf.map(|_| found.last.covered_ms)).unwrap_or(TimestampMs::MAX);
+        for anchor in found.anchors() {
+            times.cosigned = cosigned(&anchor.note, quorum)?;
+            let witnessed_ms = times.cosigned.at_ms;
+            if let Some(witnessed_ms) = witnessed_ms {
+                let stretch = Stretch { ms: witnessed_ms.saturating_sub(from_ms), from_ms };
+                times.stretch = times.stretch.max(Some(stretch));
+                from_ms = from_ms.max(anchor.covered_ms);
+            }
+            let Some(leaf) = anchor.leaf else { continue };
+            let early =
+                witnessed_ms.filter(|witnessed_ms| leaf.ms.saturating_sub(*witnessed_ms) > APART_MS_MAX);
+            let early =
+                early.map(|at_ms| format!("{} its cosignature", apart_in_words(ahead_ms(leaf.ms, at_ms))));
+            if let Some(ahead) = in_the_future(leaf.ms).or(early) {
+                times.ahead = Some(format!("the time of record {} is {ahead}", leaf.seq));
+            }
+        }
+        Ok(times)
+    }
+
+    /// The newest restore, unless it is known to precede the range.
+    pub fn restored_ms(&self) -> Option<TimestampMs> {
+        let found = self.found;
+        let floor_ms = self.since_ms.or(found.before.map(|before| before.ms)).unwrap_or(0);
+        found.restored_ms.filter(|ms| found.chained.is_none() || *ms >= floor_ms)
+    }
+
+    /// Fails where cosignatures are missing or late, or a clock was wrong.
+    pub fn check(&self, dir: &Path) -> Result<(), Failure> {
+        let Self { found, expected, .. } = self;
+        self.cosigned.require(self.quorum)?;
+        let stretch = self.stretch.filter(|_| found.chained.is_some());
+        let bounds = [found.manifest.since, found.manifest.until, expected.since(), expected.until()];
+        if bounds.into_iter().flatten().any(|bound| time_of(bound).is_some()) {
+            if let Some(why) = self.wrong_clock(dir)? {
+                return Err(Failure::Undecided(format!(
+                    "cannot tell whether the evidence is complete for its range of time: {why}. It holds {} by ledger \
+                     time, unchanged and in order, but records that arrived then may have other times. Export and \
+                     verify a range of positions instead",
+                    claim(found)
+                )));
+            }
+        } else if let (Some(_), Some(why)) = (stretch, self.wrong_clock(dir)?) {
+            return Err(Failure::Undecided(format!("cannot tell how soon the events were witnessed: {why}")));
+        }
+        let within = expected.within.unwrap_or(WITHIN_DEFAULT);
+        match stretch.filter(|stretch| Duration::from_millis(stretch.ms) > within) {
+            Some(Stretch { ms, from_ms }) => Err(Failure::Undecided(format!(
+                "cannot tell whether the events were rewritten: those from {} on were first witnessed at {}, {} s \
+                 later, and --within allows {} s. A witness was down, the digests were written afterwards, or the \
+                 export has too few of them (--every)",
+                Iso(from_ms),
+                Iso(from_ms + ms),
+                ms.div_ceil(1_000),
+                within.as_secs()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn wrong_clock(&self, dir: &Path) -> Result<Option<String>, Failure> {
+        let warning = evidence::clock_warning(dir).map_err(failure)?;
+        let noted =
+            warning.map(|warning| format!("its export noted that {}", printable(warning.as_bytes(), 200)));
+        Ok(self.ahead.clone().or(noted))
+    }
+}

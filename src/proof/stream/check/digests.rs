@@ -1,0 +1,107 @@
+//! Check 1: each digest is a record of the ledger, and they ascend.
+
+use super::Place;
+use crate::{
+    events::StreamName,
+    proof::{
+        ProofError,
+        checkpoint::Checkpoint,
+        key::VerifierKey,
+        leaf::Leaf,
+        note::Note,
+        receipt::{Receipt, Verified},
+        stream::{Digest, ProvenDigest},
+    },
+};
+
+/// A digest whose receipt holds.
+#[derive(Debug)]
+pub struct OpenedDigest {
+    pub digest: Digest,
+    /// Of the digest's record.
+    pub leaf: Leaf,
+    /// The receipt's checkpoint, with any cosignatures.
+    pub note: Note,
+    /// The content of `note`.
+    pub checkpoint: Checkpoint,
+    /// The trusted keys that signed `note`.
+    pub signers: Vec<String>,
+}
+
+impl OpenedDigest {
+    fn open(
+        stream: &StreamName,
+        value: &str,
+        receipt: Receipt,
+        keys: &[VerifierKey],
+    ) -> Result<Self, ProofError> {
+        let Verified { leaf, checkpoint } = receipt.verify(keys)?;
+        let signers = receipt.checkpoint.verify(keys)?.iter().map(ToString::to_string).collect();
+        let digest = Digest::decode(value.as_bytes())?;
+        if !leaf.commits_to(&digest.key(), Some(value.as_bytes())) {
+            return Err(ProofError::refused("the receipt is of another record"));
+        }
+        if digest.stream != stream.as_str() {
+            return Err(ProofError::refused(format!("it is not of stream {stream}")));
+        }
+        let opened = Self { digest, leaf, note: receipt.checkpoint, checkpoint, signers };
+        if !Place::of(&leaf).reaches(opened.place()) {
+            return Err(ProofError::refused("its size or time is later than its own record"));
+        }
+        if opened.digest.link.is_some_and(|link| !opened.place().follows(Place::of_link(&link))) {
+            return Err(ProofError::refused("its last event is later than its size or time"));
+        }
+        Ok(opened)
+    }
+
+    /// The digest's `size` and `time_ms`.
+    pub const fn place(&self) -> Place {
+        Place { seq: self.digest.size, ms: self.digest.time_ms }
+    }
+
+    /// The stream's events so far.
+    pub fn count(&self) -> u64 {
+        self.digest.link.map_or(0, |link| link.count)
+    }
+}
+
+/// The digests of a proof that count.
+#[derive(Debug)]
+pub struct Digests {
+    /// Oldest first.
+    pub older: Vec<OpenedDigest>,
+    pub last: OpenedDigest,
+}
+
+impl Digests {
+    /// # Errors
+    /// Names the first digest that does not hold.
+    pub fn open(
+        stream: &StreamName,
+        given: &[ProvenDigest],
+        keys: &[VerifierKey],
+    ) -> Result<Self, ProofError> {
+        let mut all: Vec<OpenedDigest> = Vec::new();
+        for (number, ProvenDigest { value, receipt }) in (1..).zip(given) {
+            let wrong = |error| ProofError::refused(format!("digest {number}: {error}"));
+            let receipt: Receipt = receipt.parse().map_err(wrong)?;
+            // An older receipt may be signed by the keys of an earlier epoch, which the auditor need not have.
+            let is_known = |key| receipt.checkpoint.signatures().iter().any(|line| line.is_by(key));
+            if number < given.len() && !keys.iter().any(is_known) {
+                continue;
+            }
+            let opened = OpenedDigest::open(stream, value, receipt, keys).map_err(wrong)?;
+            if all.last().is_some_and(|before| !opened.place().reaches(before.place())) {
+                return Err(ProofError::refused(format!("digest {number} is older than the one before it")));
+            }
+            all.push(opened);
+        }
+        let last = all.pop().ok_or_else(|| ProofError::refused("there is no digest"))?;
+        Ok(Self { older: all, last })
+    }
+
+    /// Oldest first.
+    pub fn all(&self) -> impl Iterator<Item = &OpenedDigest> {
+        self.older.iter().chain([&self.last])
+    }
+}

@@ -1,0 +1,64 @@
+//! Ties a bundle's checkpoints to checkpoints that the auditor has kept.
+
+use std::{collections::BTreeMap, path::Path};
+
+use serde::{Deserialize, Serialize};
+
+use super::{CONSISTENCY_FILE, PROOF_BYTES_MAX, read_whole, wrong_in};
+use crate::{
+    error::Result,
+    proof::{Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency},
+};
+
+/// The content of [`CONSISTENCY_FILE`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct ConsistencyFile {
+    /// In any order.
+    pub proofs: Vec<ConsistencyProof>,
+}
+
+/// An RFC 6962 consistency proof.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ConsistencyProof {
+    /// The size of the smaller tree.
+    pub from: u64,
+    /// The size of the larger tree.
+    pub to: u64,
+    /// The proof.
+    pub hashes: Vec<Hash>,
+}
+
+/// A bundle's consistency proofs, by their sizes.
+#[derive(Debug)]
+pub struct Ties(BTreeMap<(u64, u64), Vec<Hash>>);
+
+impl Ties {
+    /// Reads the proofs of a bundle, which need not have any.
+    ///
+    /// # Errors
+    /// As [`verify`](super::verify).
+    pub fn read(dir: &Path) -> Result<Self> {
+        let mut file = ConsistencyFile::default();
+        if dir.join(CONSISTENCY_FILE).exists() {
+            let bytes = read_whole(dir, CONSISTENCY_FILE, PROOF_BYTES_MAX)?;
+            file = serde_json::from_slice(&bytes).map_err(wrong_in(CONSISTENCY_FILE))?;
+        }
+        // Of two proofs for the same sizes, the first counts.
+        Ok(Self(file.proofs.into_iter().rev().map(|proof| ((proof.from, proof.to), proof.hashes)).collect()))
+    }
+
+    /// Whether the two checkpoints are proven to be of one history; `false` if the proof is missing.
+    ///
+    /// # Errors
+    /// [`ProofError::Refused`] if the roots or the proof contradict that.
+    pub fn join(&self, one: &Checkpoint, other: &Checkpoint) -> Result<bool, ProofError> {
+        let (old, new) = if one.size() <= other.size() { (one, other) } else { (other, one) };
+        let (from, to) = (old.size(), new.size());
+        let hashes = match self.0.get(&(from, to)) {
+            _ if from == 0 || from == to => &[][..],
+            Some(hashes) => hashes,
+            None => return Ok(false),
+        };
+        verify_consistency(from, to, old.root(), new.root(), hashes).map(|()| true)
+    }
+}

@@ -1,0 +1,115 @@
+//! Bundles of version 2: reads their files and feeds the checks of `proof::stream::check`.
+
+use std::{collections::BTreeMap, path::Path};
+
+use super::{
+    MANIFEST_FILE, Manifest, PROOF_BYTES_MAX, PROOF_FILE, VERSION_DIGESTS,
+    line::{parse_line_with_sender, write_line_with_sender},
+    read_manifest, read_small, read_whole,
+    records::Lines,
+    wrong, wrong_in,
+};
+use crate::{
+    error::Result,
+    events::StreamName,
+    proof::{
+        Hash,
+        key::VerifierKey,
+        leaf::Leaf,
+        stream::{
+            StreamProof,
+            check::{Digests, EventsCheck, Place, ProvenRange},
+        },
+    },
+    types::Op,
+    verify::{CHECKPOINT_FILE, evidence::RECORDS_FILE},
+};
+
+/// What a bundle of version 2 proves.
+#[derive(Debug)]
+pub struct ProvenByDigests {
+    /// The claim that holds, as far as `is_closed` and the last digest's `start` allow.
+    pub manifest: Manifest,
+    /// The keys whose signatures on the last receipt were checked.
+    pub signers: Vec<String>,
+    /// Number of lines.
+    pub records: u64,
+    /// The hash of the stream's link before the range.
+    pub begins: Hash,
+    /// The hash of its link after the range, with which the next range begins.
+    pub ends: Hash,
+    /// Whether the last digest has reached the manifest's `until`, if there is one.
+    pub is_closed: bool,
+    /// Lines by sender; the name is empty for those without.
+    pub senders: BTreeMap<String, u64>,
+    /// Where the range lies in the stream.
+    pub range: ProvenRange,
+    /// The digests that trusted keys have signed for.
+    pub digests: Digests,
+}
+
+/// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the proof, the senders' names
+/// and the longest line.
+///
+/// # Errors
+/// As [`verify`](super::verify).
+pub fn verify_digests(dir: &Path, keys: &[VerifierKey]) -> Result<ProvenByDigests> {
+    let (manifest, stream, keys) = read_manifest(dir, VERSION_DIGESTS, keys)?;
+    let Some(stream) = stream.filter(|_| manifest.first_proof.is_empty() && manifest.last_proof.is_empty())
+    else {
+        return Err(wrong(MANIFEST_FILE, "version 2 names a stream, and has no inclusion proofs here"));
+    };
+    let proof: StreamProof = serde_json::from_slice(&read_whole(dir, PROOF_FILE, PROOF_BYTES_MAX)?)
+        .map_err(wrong_in(PROOF_FILE))?;
+    let digests = Digests::open(&stream, &proof.digests, &keys).map_err(wrong_in(PROOF_FILE))?;
+    // The auditor keeps this file for next time.
+    if read_small(dir, CHECKPOINT_FILE)? != digests.last.note.to_string().as_bytes() {
+        return Err(wrong(
+            CHECKPOINT_FILE,
+            format!("not the checkpoint of the last receipt in {PROOF_FILE}"),
+        ));
+    }
+
+    let (since, until) = (manifest.since.map(Place::from), manifest.until.map(Place::from));
+    let mut check =
+        EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
+    let mut lines = Lines::open(dir, RECORDS_FILE)?;
+    let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
+    while !lines.text.is_empty() {
+        let (leaf, sender) = event(&lines, &stream, &mut canonical)?;
+        check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
+        *senders.entry(sender).or_default() += 1;
+        lines.advance()?;
+    }
+    let range = check
+        .finish()
+        .map_err(|error| wrong(RECORDS_FILE, format!("does not match {PROOF_FILE}: {error}")))?;
+    Ok(ProvenByDigests {
+        manifest,
+        signers: digests.last.signers.clone(),
+        records: range.counts.end - range.counts.start,
+        begins: range.begins,
+        ends: range.ends,
+        is_closed: until.is_none_or(|until| digests.last.place().reaches(until)),
+        senders,
+        range,
+        digests,
+    })
+}
+
+/// The leaf and the sender of the current line.
+fn event(lines: &Lines, stream: &StreamName, canonical: &mut Vec<u8>) -> Result<(Leaf, String)> {
+    let (record, sender) = parse_line_with_sender(&lines.text)
+        .map_err(|why| lines.wrong(&format!("added or changed, not an event: {why}")))?;
+    let seq = record.seq;
+    if record.op != Op::Put || !stream.has_event(&record.key, seq) {
+        return Err(lines.wrong(&format!("record {seq} is not an event of stream {stream}")));
+    }
+    canonical.clear();
+    write_line_with_sender(&record, sender.as_bytes(), canonical);
+    if *canonical != lines.text {
+        return Err(lines
+            .wrong(&format!("the formatting (fields, escapes or line ending) of record {seq} was changed")));
+    }
+    Ok((Leaf::of(Op::Put, seq, record.timestamp_ms, &record.key, &record.value), sender))
+}
