@@ -73,7 +73,7 @@ pub(super) struct ExportArgs {
     #[arg(long, value_name = "SEQ|TIME")]
     at: Option<Typed>,
     /// Write every record in order, with position and time, instead of the newest value of each key. Implied by --stream,
-    /// --since, --until, --contains, --query and --evidence.
+    /// --since, --until, --contains, --query, --senders and --evidence.
     #[arg(long, group = "by_position")]
     records: bool,
     /// Only the events of this stream.
@@ -97,6 +97,9 @@ pub(super) struct ExportArgs {
     /// Write only the values, one on each line.
     #[arg(long)]
     values: bool,
+    /// In CSV, TSV or Parquet, add a last column with the sender of each event. NDJSON always has senders.
+    #[arg(long, group = "by_position", conflicts_with_all = ["values", "evidence"])]
+    senders: bool,
     /// Write numbered files of at most this size before compression, such as 256MiB.
     #[arg(long, value_name = "SIZE", value_parser = split_size)]
     split: Option<u64>,
@@ -118,6 +121,7 @@ fn split_size(text: &str) -> Result<u64, &'static str> {
 impl ExportArgs {
     const fn is_records(&self) -> bool {
         self.records
+            || self.senders
             || self.stream.is_some()
             || self.since.is_some()
             || self.until.is_some()

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     client::{BatchWritten, Item, Version, Written},
-    events::{is_stream_prefix, own_prefix},
+    events::{Sender, is_stream_prefix, own_prefix},
     types::{Op, Record, Seq},
 };
 
@@ -259,7 +259,7 @@ impl<W: Write> Printer<W> {
     /// One record of a watch; with `is_whole`, its value is not cut on a terminal either.
     pub(super) fn record(&mut self, record: &Record, is_whole: bool) -> io::Result<()> {
         if self.format == Format::Json {
-            return self.record_json(record);
+            return self.record_json(record, Sender::None);
         }
         let chars_max = if is_whole { usize::MAX } else { self.value_chars_max() };
         let (key, value) = (printable(&record.key, usize::MAX), printable(&record.value, chars_max));
@@ -268,15 +268,15 @@ impl<W: Write> Printer<W> {
     }
 
     /// One match of a search: time of arrival, position, stream and the whole event.
-    pub(super) fn event(&mut self, event: &Record) -> io::Result<()> {
+    pub(super) fn event(&mut self, event: &Record, sender: Sender<'_>) -> io::Result<()> {
         if self.format == Format::Json {
-            return self.record_json(event);
+            return self.record_json(event, sender);
         }
         let (time, stream) = (Iso(event.timestamp_ms), stream_of(event).unwrap_or("-"));
         writeln!(self.out, "{time}  {:>9}  {stream}  {}", event.seq.0, printable(&event.value, usize::MAX))
     }
 
-    fn record_json(&mut self, record: &Record) -> io::Result<()> {
+    fn record_json(&mut self, record: &Record, sender: Sender<'_>) -> io::Result<()> {
         let Record { seq, op, timestamp_ms, key, value } = record;
         let mut object = Map::new();
         object.insert("seq".to_owned(), seq.0.into());
@@ -287,6 +287,7 @@ impl<W: Write> Printer<W> {
             insert_bytes(&mut object, "value", value);
         }
         object.extend(stream_of(record).map(|stream| ("stream".to_owned(), stream.into())));
+        object.extend(sender.text().map(|name| ("sender".to_owned(), name.into())));
         self.line(&Json::Object(object))
     }
 

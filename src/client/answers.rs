@@ -98,6 +98,7 @@ struct RawItem {
     seq: u64,
     op: Option<String>,
     timestamp_ms: Option<u64>,
+    sender: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -169,11 +170,17 @@ impl RawItem {
 
 /// A record of a watch: a `value` is text there.
 pub(super) fn read_record(body: &[u8]) -> Result<Record, ClientError> {
+    Ok(read_sent_record(body)?.0)
+}
+
+/// As [`read_record`], with the record's sender.
+pub(super) fn read_sent_record(body: &[u8]) -> Result<(Record, Option<String>), ClientError> {
     let mut raw = parse::<RawItem>("a watch", body)?;
+    let sender = raw.sender.take();
     let text = raw.value.take().map(Bytes::from);
     let Version { seq, op, timestamp_ms, value } = raw.version()?;
     let value = value.or(text).unwrap_or_default();
-    Ok(Record { seq, op, timestamp_ms: timestamp_ms.unwrap_or_default(), key: raw.key()?, value })
+    Ok((Record { seq, op, timestamp_ms: timestamp_ms.unwrap_or_default(), key: raw.key()?, value }, sender))
 }
 
 pub(super) fn read_item(body: &[u8]) -> Result<Item, ClientError> {

@@ -10,6 +10,7 @@ use super::{
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
 };
 use crate::{
+    events::{Sender, SenderRuns},
     types::{Record, Seq, TimestampMs},
     wire::{SCRIBE_END, time::Iso},
 };
@@ -70,6 +71,7 @@ pub struct Search {
     client: Client,
     query: SearchQuery,
     remaining: Option<Range<Seq>>,
+    senders: SenderRuns,
     without_time: u64,
 }
 
@@ -87,7 +89,13 @@ impl Client {
     /// Begins a search; [`Search::next`] sends the requests.
     #[must_use]
     pub fn search(&self, query: SearchQuery) -> Search {
-        Search { client: self.clone(), query, remaining: None, without_time: 0 }
+        Search {
+            client: self.clone(),
+            query,
+            remaining: None,
+            senders: SenderRuns::default(),
+            without_time: 0,
+        }
     }
 }
 
@@ -110,16 +118,24 @@ impl Search {
         })?;
         self.check_end(&answer)?;
         let page: RawPage<'_> = answers::parse("a search", &answer.body)?;
-        let events = page.records.iter().map(|record| answers::read_record(record.get().as_bytes()));
-        let events = events.collect::<Result<Vec<_>, _>>()?;
+        let events = page.records.iter().map(|record| answers::read_sent_record(record.get().as_bytes()));
+        let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
         let (next, end) = (Seq(page.next), Seq(page.end));
         let remaining = if self.query.newest_first { end..next } else { next..end };
         if events.len() > limit || !self.is_in_order(&events, &remaining) {
             return Err(ClientError::local(BAD_ANSWER, "a page of the search is repeated or out of order"));
         }
         self.remaining = Some(remaining);
+        let senders = names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
+        self.senders = events.iter().map(|event| event.seq).zip(senders).collect();
         self.without_time = self.without_time.saturating_add(page.without_time);
         Ok(Some(events))
+    }
+
+    /// Who sent the events of the last page.
+    #[must_use]
+    pub const fn senders(&self) -> &SenderRuns {
+        &self.senders
     }
 
     /// The positions that have not been searched yet; `None` before the first page.

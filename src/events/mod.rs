@@ -8,13 +8,15 @@ pub mod bulk;
 pub mod cloud_event;
 pub mod json;
 pub mod otlp;
+mod sender;
 pub mod split;
 
 use std::{fmt, str::FromStr};
 
+pub use self::sender::{Sender, SenderRuns};
 use crate::{
     error::{Code, Error, Result},
-    types::Seq,
+    types::{Op, Seq},
 };
 
 /// The longest name of a stream.
@@ -91,6 +93,12 @@ pub(crate) fn key_of(prefix: &[u8], seq: Seq) -> Vec<u8> {
 pub(crate) fn own_prefix(key: &[u8], seq: Seq) -> Option<&[u8]> {
     let (prefix @ [.., b'/'], digits) = key.split_last_chunk::<SEQ_DIGITS>()? else { return None };
     (*digits == seq_digits(seq)).then_some(prefix)
+}
+
+/// Whether a record is an event: a put whose key names a stream and its own position.
+#[inline]
+pub(crate) fn is_event(op: Op, key: &[u8], seq: Seq) -> bool {
+    op == Op::Put && own_prefix(key, seq).is_some_and(is_stream_prefix)
 }
 
 /// The first position whose key in the stream with this prefix is not below `start`; `u64::MAX` if there is none.

@@ -14,10 +14,10 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::{StreamName, seq_in_key},
+    events::{Sender, SenderRuns, StreamName, is_event, seq_in_key},
     segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys, lost},
     state::settings::LEVEL_EVENTS,
-    types::{Op, Seq, TimestampMs},
+    types::{Op, Record, Seq, TimestampMs},
 };
 
 /// Most segments that one stretch passes without finding an event.
@@ -76,6 +76,26 @@ impl Reader {
             .map_or(Ok(Bytes::new()), |segment| Ok(segment.sender(event)?.into()))
     }
 
+    /// Who sent a record, as a walk would tell.
+    pub(super) fn sender_of(&self, record: &Record) -> Result<SenderRuns> {
+        let (seq, mut senders) = (record.seq, SenderRuns::default());
+        if is_event(record.op, &record.key, seq) {
+            match self.state.sealed().open_at(seq)? {
+                Some(segment) => senders = segment.sender_unless_lost(seq)?,
+                None => senders.push(seq, Sender::named(&self.sender(seq)?)),
+            }
+        }
+        Ok(senders)
+    }
+
+    /// See [`Segment::with_cold_senders`].
+    pub(super) fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
+        match self.state.sealed().open_at(seq) {
+            Ok(Some(segment)) => segment.with_cold_senders(seq, error),
+            _ => error,
+        }
+    }
+
     pub(super) fn walk_sealed_events(
         &self,
         stream: &StreamName,
@@ -96,7 +116,7 @@ impl Reader {
             step.left.end = end.min(first_unknown(&segment, stream, step.left.start)?);
             let walked = match segment.has_streams() {
                 true => RecordWalk::step(&segment, step.caching, kept, |walk| {
-                    walk_by_runs(&segment, walk, stream, step)
+                    walk_by_runs(&segment, walk.lend_senders(), stream, step)
                 }),
                 false => walk_by_keys(&segment, stream, step).map_err(|error| match step.has_found {
                     true => error,

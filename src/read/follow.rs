@@ -17,6 +17,7 @@ use super::{
 };
 use crate::{
     error::Result,
+    events::SenderRuns,
     segment::{Caching, KeptBlocks, LentRecord},
     types::{Record, Seq},
 };
@@ -26,6 +27,8 @@ use crate::{
 pub struct Stretch {
     /// The records whose keys have the prefix.
     pub records: Vec<Record>,
+    /// Who sent them.
+    pub senders: SenderRuns,
     /// Where to go on; where the stretch began if nothing is written there yet.
     pub next: Seq,
 }
@@ -68,12 +71,13 @@ impl Reader {
 
     /// One step of a walk, with its records kept.
     pub(super) fn gather(&self, wanted: Wanted<'_>, range: Range<Seq>) -> Result<Stretch> {
-        let mut records = Vec::new();
+        let (mut records, mut senders) = (Vec::new(), SenderRuns::default());
         let next = self.walk(wanted, range, Caching::Fill, &mut KeptBlocks::default(), |record| {
             records.push(detached(record));
+            senders.push(record.seq, record.sender);
             ControlFlow::Continue(())
         })?;
-        Ok(Stretch { records, next })
+        Ok(Stretch { records, senders, next })
     }
 }
 

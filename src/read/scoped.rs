@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch, Values, Wanted};
 use crate::{
     access::{Act, Scope},
-    error::Result,
-    events::StreamName,
+    error::{Error, Result},
+    events::{SenderRuns, StreamName},
     segment::{Caching, KeptBlocks, LentRecord, Note},
     types::{Op, Seq, TimestampMs},
 };
@@ -65,6 +65,11 @@ impl ScopedReader {
         let record = self.reader.record(seq)?;
         record.iter().try_for_each(|record| self.scope.allow(Act::Read, &record.key))?;
         Ok(record)
+    }
+
+    pub(crate) fn sender_of(&self, record: &Record) -> Result<SenderRuns> {
+        self.scope.allow(Act::Read, &record.key)?;
+        self.reader.sender_of(record)
     }
 
     pub(crate) fn lineage(&self, put: &Record) -> Result<Lineage> {
@@ -136,6 +141,10 @@ impl ScopedReader {
 impl ScopedReader {
     pub(crate) fn note(&self, seq: Seq) -> Result<Note> {
         self.reader.note(seq)
+    }
+
+    pub(crate) fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
+        self.reader.with_cold_senders(seq, error)
     }
 
     pub(crate) fn first_since(&self, time: TimestampMs, range: Range<Seq>) -> Result<Seq> {

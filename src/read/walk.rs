@@ -6,7 +6,7 @@ use std::ops::{ControlFlow, Range};
 use super::Reader;
 use crate::{
     error::Result,
-    events::StreamName,
+    events::{Sender, StreamName, is_event},
     segment::{Caching, KeptBlocks, LentRecord, RecordWalk},
     types::{Op, Seq, is_hidden_key},
 };
@@ -95,8 +95,12 @@ impl Reader {
         if !span.is_empty() {
             for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
                 let (key, value, share_value) = (op.key, op.value, &|| span.record(n).value);
+                let (op, ends_block) = (op.op, true);
+                // A batch names the sender of all of a request's operations.
+                let sender = Some(span.sender(n)).filter(|name| !name.is_empty() && is_event(op, key, seq));
+                let sender = sender.map_or(Sender::None, Sender::Name);
                 let record =
-                    LentRecord { seq, op: op.op, timestamp_ms, key, value, share_value, ends_block: true };
+                    LentRecord { seq, op, timestamp_ms, key, value, share_value, sender, ends_block };
                 if step.pass(&record, wanted.has(&record)).is_break() {
                     break;
                 }
@@ -105,7 +109,7 @@ impl Reader {
             self.walk_sealed_events(stream, &mut step, kept)?;
         } else if let Some(segment) = self.state.sealed().open_at(step.left.start)? {
             let walked = RecordWalk::step(&segment, caching, kept, |walk| {
-                walk.visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))
+                walk.lend_senders().visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))
             });
             // What was read is handed over first; the next step begins at the block that is cold or damaged.
             if step.records == 0 {

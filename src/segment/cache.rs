@@ -18,7 +18,7 @@ use quick_cache::{OptionsBuilder, Weighter, sync::Cache};
 
 use super::{
     BLOCK_BYTES,
-    events::{EventBlock, STRIPE_BYTES, Stripe},
+    events::{EventBlock, STRIPE_BYTES, Senders, Stripe},
 };
 use crate::{error::Result, types::ColdBlock};
 
@@ -81,6 +81,7 @@ impl Weighter<BlockKey, Cached> for Weight {
             Cached::Bytes(bytes) => bytes.len(),
             Cached::Events(block) => block.memory_bytes(),
             Cached::Stripe(stripe) => stripe.memory_bytes(),
+            Cached::Senders(senders) => senders.memory_bytes(),
         };
         bytes as u64 + BLOCK_OVERHEAD_BYTES
     }
@@ -92,6 +93,7 @@ pub(super) enum Cached {
     Bytes(Bytes),
     Events(Arc<EventBlock>),
     Stripe(Arc<Stripe>),
+    Senders(Arc<Senders>),
 }
 
 /// What a variant of [`Cached`] holds.
@@ -114,7 +116,7 @@ macro_rules! cacheable {
     )*};
 }
 
-cacheable!(Bytes(Bytes), Events(Arc<EventBlock>), Stripe(Arc<Stripe>));
+cacheable!(Bytes(Bytes), Events(Arc<EventBlock>), Stripe(Arc<Stripe>), Senders(Arc<Senders>));
 
 /// Lets one long walk keep a stripe outside the cache.
 #[derive(Debug)]

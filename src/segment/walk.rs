@@ -9,12 +9,12 @@ use bytes::Bytes;
 
 use super::{
     Caching, KeptBlocks, Segment, StreamPart,
-    events::Run,
+    events::{KeptSenders, Run},
     record_block::{RecordBlockView, Row, ValuePlace},
 };
 use crate::{
     error::Result,
-    events::{SEQ_DIGITS, seq_digits},
+    events::{SEQ_DIGITS, Sender, is_event, seq_digits},
     types::{Op, Seq, TimestampMs},
 };
 
@@ -32,6 +32,8 @@ pub struct LentRecord<'a> {
     pub value: &'a [u8],
     /// Gives the value without a copy, which keeps all of its block or batch in memory.
     pub share_value: &'a dyn Fn() -> Bytes,
+    /// Who sent it; none unless the walk [lends senders](RecordWalk::lend_senders).
+    pub sender: Sender<'a>,
     /// Whether a walk that ends here spares the next one loading the same block again.
     pub ends_block: bool,
 }
@@ -48,6 +50,8 @@ pub struct RecordWalk<'a> {
     pub(super) kept: KeptBlocks,
     /// The key of the event that is visited.
     key: Vec<u8>,
+    /// None if the visitor does not want senders.
+    senders: Option<KeptSenders>,
 }
 
 /// Whether a visitor has had enough.
@@ -61,7 +65,13 @@ impl<'a> RecordWalk<'a> {
     }
 
     pub(super) const fn with(segment: &'a Segment, caching: Caching, kept: KeptBlocks) -> Self {
-        Self { segment, caching, block: None, event_caching: caching, kept, key: Vec::new() }
+        Self { segment, caching, block: None, event_caching: caching, kept, key: Vec::new(), senders: None }
+    }
+
+    /// Makes the walk tell who sent each event.
+    pub fn lend_senders(&mut self) -> &mut Self {
+        self.senders.get_or_insert_default();
+        self
     }
 
     /// Runs one step of a long walk, with what its last step has `kept`. Only so many walks can keep a stripe. The others
@@ -136,7 +146,7 @@ impl<'a> RecordWalk<'a> {
         (stream, end): (Option<u32>, u32),
         visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Visited {
-        let Self { segment, kept, key, event_caching, .. } = self;
+        let Self { segment, kept, key, event_caching, senders, .. } = self;
         key.clear();
         key.extend_from_slice(kept.prefix(segment, run.stream)?);
         let digits_at = key.len();
@@ -144,16 +154,24 @@ impl<'a> RecordWalk<'a> {
         let mut left = run.ordinals();
         while !left.is_empty() {
             let number = run.first + (left.start - run.ordinal);
+            let first_seq = segment.summary().head.first_seq.plus(number.into());
             // The first cold block brings all that the walk needs of the stripe, in one request.
             if segment.stub().is_some() && !kept.has(left.start) {
-                kept.load_ahead(segment, left.start, (stream, number..end), *event_caching)?;
+                kept.load_ahead(segment, left.start, (stream, number..end), *event_caching).map_err(
+                    |error| {
+                        if senders.is_some() { segment.with_cold_senders(first_seq, error) } else { error }
+                    },
+                )?;
             }
             let (ordinals, block) = kept.block(segment, left.start, *event_caching)?;
-            let first_seq = segment.summary().head.first_seq.plus(number.into());
             for (seq, ordinal) in (first_seq.0..).map(Seq).zip(left.start..left.end.min(ordinals.end)) {
                 let (timestamp_ms, value) = block.event(ordinal - ordinals.start);
                 key[digits_at..].copy_from_slice(&seq_digits(seq));
                 let share_value = &|| block.share(value);
+                let sender = match senders {
+                    Some(senders) => senders.of(segment, run.first + (ordinal - run.ordinal))?,
+                    None => Sender::None,
+                };
                 if visit(&LentRecord {
                     seq,
                     op: Op::Put,
@@ -161,6 +179,7 @@ impl<'a> RecordWalk<'a> {
                     key,
                     value,
                     share_value,
+                    sender,
                     ends_block: false,
                 })
                 .is_break()
@@ -207,7 +226,11 @@ impl<'a> RecordWalk<'a> {
                     }
                 };
                 let (share_value, ends_block) = (&|| owner.slice_ref(value), slot + 1 == slots);
-                if visit(&LentRecord { seq, op, timestamp_ms, key, value, share_value, ends_block })
+                let sender = match &mut self.senders {
+                    Some(senders) if is_event(op, key, seq) => senders.of(segment, record)?,
+                    _ => Sender::None,
+                };
+                if visit(&LentRecord { seq, op, timestamp_ms, key, value, share_value, sender, ends_block })
                     .is_break()
                 {
                     return Ok(ControlFlow::Break(()));

@@ -14,5 +14,6 @@ mod monitor;
 mod proof_oracles;
 mod prove;
 mod reindex;
+mod senders;
 mod server;
 mod tile_log;

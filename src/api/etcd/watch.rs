@@ -299,7 +299,8 @@ impl WatchStream {
         let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
         let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
         // The watchers may be under different grants, so each is checked by itself below.
-        let Stretch { mut records, mut next } = stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
+        let Stretch { mut records, mut next, .. } =
+            stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
         self.turn = boundaries(&self.call, next.min(end)).await?.end;
         while next < self.turn {
             let rest = stretch(&self.call.app, &Scope::Open, next, &prefix).await?;

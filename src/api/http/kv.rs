@@ -28,11 +28,12 @@ use crate::{
             query::{Query, key_in_path},
         },
         ops::{
-            keys::{find, record_at},
+            keys::{find, sent_record_at},
             write,
         },
     },
     error::Code,
+    events::SenderRuns,
     metrics::Operation,
     proof::leaf::{leaf, leaf_hash},
     read::Record,
@@ -183,12 +184,13 @@ pub async fn record(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> 
     let read = async {
         let seq = seq_in_path(&parts, "/api/v1/records/")?;
         let query = Query::parse(parts.uri.query(), &["consistency"])?;
-        Ok(record_reply(record_at(&app, &scope, seq, query.consistency()?).await?))
+        let (record, senders) = sent_record_at(&app, &scope, seq, query.consistency()?).await?;
+        Ok(record_reply(record, senders))
     };
     app.timed(Operation::Record, read).await
 }
 
-fn record_reply(record: Record) -> Response<Body> {
+fn record_reply(record: Record, senders: SenderRuns) -> Response<Body> {
     // Two hashes and a look at every byte: long for a large value.
     let (leaf_hex, hash_hex, is_text) = without_blocking_others(record.value.len(), || {
         let bytes = leaf(record.op, record.seq, record.timestamp_ms, &record.key, &record.value);
@@ -214,6 +216,7 @@ fn record_reply(record: Record) -> Response<Body> {
         for (name, hex) in [("leaf", &leaf_hex), ("leaf_hash", &hash_hex)] {
             out.extend_from_slice(format!(",\"{name}\":\"{hex}\"").as_bytes());
         }
+        senders.of(record.seq).write_field(out);
         out.push(b'}');
         Next::End
     };

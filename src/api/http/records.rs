@@ -28,6 +28,7 @@ use crate::{
         },
     },
     error::Code,
+    events::SenderRuns,
     metrics::Operation,
     read::Record,
     runtime::without_blocking_others,
@@ -79,15 +80,15 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             ndjson::reply(app, source, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers).await?
         }
         (Some(limit), Source::Cursor(mut cursor)) => {
-            let records = cursor.page(limit, PAGE_BYTES_MAX).await?;
+            let (records, senders) = cursor.page_with_senders(limit, PAGE_BYTES_MAX).await?;
             let (next, end) = (cursor.left.start, is_range.then_some(range.end));
-            document::reply(Page { records, next, end, ..page }, 1 << 10)
+            document::reply(Page { records, senders, next, end, ..page }, 1 << 10)
         }
         (Some(limit), Source::Search(mut search)) => {
-            let records = search.page(limit, PAGE_BYTES_MAX).await?;
+            let (records, senders) = search::split(search.page(limit, PAGE_BYTES_MAX).await?);
             let (next, end) = search.next_and_end();
             let without_time = search.has_time_field.then(|| search.hits.without_time());
-            document::reply(Page { records, next, end: Some(end), without_time, ..page }, 1 << 10)
+            document::reply(Page { records, senders, next, end: Some(end), without_time, ..page }, 1 << 10)
         }
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
@@ -103,6 +104,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
 #[derive(Default)]
 struct Page {
     records: Vec<Record>,
+    senders: SenderRuns,
     /// Where the next page begins.
     next: Seq,
     /// Where the last page ends, if a range was asked for.
@@ -122,8 +124,10 @@ impl Document for Page {
             let Record { seq, op, timestamp_ms, .. } = &self.records[self.written - 1];
             let op = op.name();
             out.extend_from_slice(
-                format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}}}").as_bytes(),
+                format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}").as_bytes(),
             );
+            self.senders.of(*seq).write_field(out);
+            out.push(b'}');
         } else if self.written == 0 {
             out.extend_from_slice(b"{\"records\":[");
         }

@@ -42,6 +42,7 @@ use crate::{
         ops::watch::{PrefixWait, start_of, stretch},
     },
     error::Code,
+    events::SenderRuns,
     read::{Record, Stretch},
     runtime::without_blocking_others,
     types::{Op, Seq},
@@ -135,7 +136,9 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
         match watch.read().await {
             // Much may be passed over: others have their turn.
             Ok(Stretch { records, .. }) if records.is_empty() => tokio::task::yield_now().await,
-            Ok(Stretch { records, .. }) => watch.events = Some(Pieces::new(Events::of(records))),
+            Ok(Stretch { records, senders, .. }) => {
+                watch.events = Some(Pieces::new(Events::of(records, senders)))
+            }
             Err(problem) => return watch.end(&problem).map(|last| (Ok(last), None)),
         }
     }
@@ -169,13 +172,14 @@ impl Watch {
 /// Events while they are being written.
 struct Events {
     records: std::vec::IntoIter<Record>,
+    senders: SenderRuns,
     /// The one that has had its value and not its end.
     open: Option<Record>,
 }
 
 impl Events {
-    fn of(records: Vec<Record>) -> Self {
-        Self { records: records.into_iter(), open: None }
+    fn of(records: Vec<Record>, senders: SenderRuns) -> Self {
+        Self { records: records.into_iter(), senders, open: None }
     }
 }
 
@@ -183,8 +187,10 @@ impl Document for Events {
     fn write(&mut self, out: &mut Vec<u8>) -> Next {
         if let Some(Record { seq, op, timestamp_ms, .. }) = self.open.take() {
             let op = op.name();
-            let rest = format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}}}\n\n");
+            let rest = format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}");
             out.extend_from_slice(rest.as_bytes());
+            self.senders.of(seq).write_field(out);
+            out.extend_from_slice(b"}\n\n");
         }
         let Some(record) = self.records.next() else { return Next::End };
         out.extend_from_slice(
@@ -219,7 +225,7 @@ mod tests {
             record(9, Op::Delete, b"\xff", b""),
             record(10, Op::Put, b"l", b"\xfe"),
         ];
-        let mut pieces = Pieces::new(Events::of(records));
+        let mut pieces = Pieces::new(Events::of(records, SenderRuns::default()));
         let text: Vec<u8> = std::iter::from_fn(|| pieces.piece()).flatten().collect();
         let expected = [
             "id: 7\nevent: put\ndata: {\"key\":\"k\",\"value\":\"line\\nline\\r\\n\\n\",\"op\":\"put\",\"seq\":7,\"timestamp_ms\":5}\n\n",

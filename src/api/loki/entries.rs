@@ -7,12 +7,18 @@ use crate::{
     api::common::json::write_number,
     error::Result,
     query::{LogQuery, Matcher},
-    read::search::Hit,
+    read::search::{Filter, Hit},
     wire::json::write_string,
 };
 
 /// The member of an answer that tells the client to expect a third item in each entry.
 pub const CATEGORIZED: &str = r#""encodingFlags":["categorize-labels"],"#;
+
+/// The filter whose hits have all that their entries show.
+pub fn entry_filter(query: LogQuery, is_categorized: bool) -> Filter {
+    let filter = Filter::query(query).with_exact_times();
+    if is_categorized { filter.with_senders() } else { filter }
+}
 
 /// Encodes one event at a time.
 pub struct Encoder {

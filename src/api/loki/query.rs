@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::{
     answer::{Part, Room},
-    entries::{CATEGORIZED, Encoder, Streams},
+    entries::{CATEGORIZED, Encoder, Streams, entry_filter},
     params::{Params, malformed, now_ns},
     samples::{Shape, encode_series},
     time::default_step,
@@ -24,10 +24,7 @@ use crate::{
     },
     metrics::Operation,
     query::{LogQuery, MetricQuery, Query, Selector, Steps},
-    read::{
-        Consistency,
-        search::{Filter, Stats},
-    },
+    read::{Consistency, search::Stats},
 };
 
 /// `GET` and `POST /api/loki/api/v1/query_range`
@@ -103,8 +100,8 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
     let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let mut streams = Streams::new(Encoder::new(&query, params.is_categorized), room);
     let searcher = open(app, scope, Consistency::Linearizable).await?;
-    let mut hits =
-        searcher.hits(Filter::query(query).with_exact_times(), searcher.positions(range).await?, order);
+    let filter = entry_filter(query, params.is_categorized);
+    let mut hits = searcher.hits(filter, searcher.positions(range).await?, order);
     while left > 0 && !hits.is_done() {
         let found = hits.next(left).await?;
         left = left.saturating_sub(found.len());

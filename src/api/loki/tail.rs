@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{
     answer::encode,
-    entries::{Encoder, line_bytes},
+    entries::{Encoder, entry_filter, line_bytes},
     handshake,
     params::{Params, malformed, now_ns},
 };
@@ -152,12 +152,12 @@ impl Tail {
             Some(hits) => self.unsent = hits.next(BATCH_EVENTS).await?,
             None => {
                 self.searcher.advance(self.scope.clone());
-                let (positions, filter) = (self.next..self.searcher.end(), Filter::query(self.query.clone()));
+                let (positions, filter) =
+                    (self.next..self.searcher.end(), entry_filter(self.query.clone(), self.is_categorized));
                 if positions.is_empty() {
                     let _ = timeout(RENEW_INTERVAL, self.searcher.written_beyond(self.next)).await;
                 } else {
-                    self.hits =
-                        Some(self.searcher.hits(filter.with_exact_times(), positions, Order::Ascending));
+                    self.hits = Some(self.searcher.hits(filter, positions, Order::Ascending));
                 }
             }
         }

@@ -18,7 +18,7 @@ use crate::{
     access::{ReadKind, Scope},
     api::common::{app::App, problem::Problem},
     error::Code,
-    events::StreamName,
+    events::{SenderRuns, StreamName},
     read::{Caching, Consistency, KeptBlocks, LentRecord, Record, Stretch, Wanted},
     runtime::memory::Share,
     types::{Seq, TimestampMs},
@@ -99,12 +99,12 @@ impl Cursor {
     }
 
     /// The next wanted records: a few hundred kilobytes, or none while other records are passed.
-    async fn read(&mut self) -> Result<Vec<Record>, Problem> {
+    async fn read(&mut self) -> Result<(Vec<Record>, SenderRuns), Problem> {
         if self.left.is_empty() {
-            return Ok(Vec::new());
+            return Ok(Default::default());
         }
         self.app.guard.renew(&mut self.scope);
-        let Stretch { mut records, next } = match self.stream.clone() {
+        let Stretch { mut records, senders, next } = match self.stream.clone() {
             None => watch::unreserved_stretch(&self.app, &self.scope, self.left.start, &self.prefix)
                 .await?
                 .before(self.left.end),
@@ -118,7 +118,7 @@ impl Cursor {
         if let Some(contains) = &self.contains {
             records.retain(|record| contains.find(&record.value).is_some());
         }
-        Ok(records)
+        Ok((records, senders))
     }
 
     /// Folds the next wanted records into `empty` where they lie: a few hundred kilobytes, none while other records are
@@ -161,20 +161,31 @@ impl Cursor {
     /// At most `limit` records; nothing more is read after `bytes_max`. A page may be empty before the end.
     /// After an error the cursor is where it was.
     pub async fn page(&mut self, limit: usize, bytes_max: usize) -> Result<Vec<Record>, Problem> {
+        Ok(self.page_with_senders(limit, bytes_max).await?.0)
+    }
+
+    /// As [`Cursor::page`], with the senders of the records.
+    pub async fn page_with_senders(
+        &mut self,
+        limit: usize,
+        bytes_max: usize,
+    ) -> Result<(Vec<Record>, SenderRuns), Problem> {
         let (start, mut reservation) = (self.left.start, self.app.memory().reservation(Share::Records));
         'again: loop {
             let (mut records, mut bytes, mut memory) = (Vec::new(), 0, 0);
+            let mut senders = SenderRuns::default();
             for _ in 0..STRETCHES_MAX {
                 if self.left.is_empty() || records.len() >= limit || bytes >= bytes_max {
                     break;
                 }
-                let mut more = self.read().await.inspect_err(|_| self.left.start = start)?;
+                let (mut more, of_more) = self.read().await.inspect_err(|_| self.left.start = start)?;
                 if let Some(beyond) = more.get(limit - records.len()) {
                     self.left.start = beyond.seq;
                     more.truncate(limit - records.len());
                 }
                 bytes += more.iter().map(|record| record.key.len() + record.value.len()).sum::<usize>();
                 memory += memory_of(&self.app, &more);
+                more.iter().for_each(|record| senders.push(record.seq, of_more.of(record.seq)));
                 records.extend(more);
                 if !reservation.try_cover(memory) {
                     drop(records);
@@ -184,7 +195,7 @@ impl Cursor {
                 }
             }
             hold(&self.app, &mut records, reservation);
-            return Ok(records);
+            return Ok((records, senders));
         }
     }
 }

@@ -13,6 +13,7 @@ use crate::{
     access::Scope,
     api::common::{app::App, problem::Problem},
     error::{Code, Error},
+    events::SenderRuns,
     read::{Consistency, Record},
     types::{Op, Seq},
 };
@@ -57,7 +58,36 @@ pub async fn record_at(
 ) -> Result<Record, Problem> {
     app.backend.barrier(consistency).await?;
     let record = one_record(app, || app.backend.record(scope, seq)).await?;
-    record.ok_or_else(|| Problem::new(Code::NotFound, format!("there is no record {seq}")))
+    record.ok_or_else(|| no_record(seq))
+}
+
+/// As [`record_at`], with the record's sender.
+pub async fn sent_record_at(
+    app: &App,
+    scope: &Scope,
+    seq: Seq,
+    consistency: Consistency,
+) -> Result<(Record, SenderRuns), Problem> {
+    let Ok(reader) = app.backend.live().map(|live| live.reader(scope)) else {
+        return Ok((record_at(app, scope, seq, consistency).await?, SenderRuns::default()));
+    };
+    app.backend.barrier(consistency).await?;
+    let read = || {
+        let record = app.backend.record(scope, seq).map_err(|error| reader.with_cold_senders(seq, error))?;
+        let senders = record.as_ref().map(|record| reader.sender_of(record)).transpose()?;
+        Ok((record, senders.unwrap_or_default()))
+    };
+    let (record, senders) = reserved(
+        app,
+        |found: &mut (Option<Record>, SenderRuns)| found.0.as_mut_slice(),
+        || in_place(app, &read),
+    )
+    .await?;
+    Ok((record.ok_or_else(|| no_record(seq))?, senders))
+}
+
+fn no_record(seq: Seq) -> Problem {
+    Problem::new(Code::NotFound, format!("there is no record {seq}"))
 }
 
 /// A page of a key's versions, newest first, and the `before` of the next page.

@@ -71,7 +71,7 @@ pub(crate) async fn stretch(
 ) -> Result<Stretch, Problem> {
     let read = || unreserved_stretch(app, scope, from, prefix);
     match reserved(app, |stretch: &mut Stretch| &mut stretch.records, read).await {
-        Err(error) if error.code() == Code::Overloaded => Ok(Stretch { records: Vec::new(), next: from }),
+        Err(error) if error.code() == Code::Overloaded => Ok(Stretch { next: from, ..Stretch::default() }),
         result => Ok(result?),
     }
 }

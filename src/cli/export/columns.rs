@@ -14,9 +14,9 @@ use parquet::{
 };
 
 use super::job::Job;
-use crate::{types::Record, verify::evidence::text_fields};
+use crate::{events::Sender, types::Record, verify::evidence::text_fields};
 
-const SCHEMA: &str = "message record {
+const COLUMNS: &str = "
     required int64 seq;
     required int64 time (TIMESTAMP(MILLIS, true));
     required binary op (STRING);
@@ -24,7 +24,8 @@ const SCHEMA: &str = "message record {
     optional binary key_b64 (STRING);
     optional binary value (STRING);
     optional binary value_b64 (STRING);
-}";
+";
+const SENDER_COLUMN: &str = "optional binary sender (STRING);";
 
 /// A row group ends at whichever of these limits it reaches first.
 const GROUP_BYTES_MAX: usize = 32 << 20;
@@ -42,20 +43,26 @@ struct RowGroup {
     ops: Vec<ByteArray>,
     /// For each optional column its values, and its definition levels: 0 for null, 1 for a value.
     texts: [(Vec<ByteArray>, Vec<i16>); 4],
+    /// Empty if the file has no such column.
+    senders: (Vec<ByteArray>, Vec<i16>),
     bytes: usize,
 }
 
 type Writer = SerializedFileWriter<Vec<u8>>;
 
 /// Encodes one Parquet file.
-#[derive(Default)]
 pub(super) struct Columns {
+    has_senders: bool,
     /// Encodes the group before this one, if there is one.
     encoding: Option<Job<Writer>>,
     group: RowGroup,
 }
 
 impl Columns {
+    pub(super) fn new(has_senders: bool) -> Self {
+        Self { has_senders, encoding: None, group: RowGroup::default() }
+    }
+
     /// The writer, once it has all groups before this one.
     fn take_writer(&mut self) -> Result<Writer> {
         if let Some(encoding) = self.encoding.take() {
@@ -66,12 +73,13 @@ impl Columns {
             .set_dictionary_enabled(false)
             .set_encoding(Encoding::PLAIN)
             .build();
-        let schema = Arc::new(parse_message_type(SCHEMA)?);
+        let sender = if self.has_senders { SENDER_COLUMN } else { "" };
+        let schema = Arc::new(parse_message_type(&format!("message record {{ {COLUMNS} {sender} }}"))?);
         Writer::new(Vec::new(), schema, Arc::new(properties))
     }
 
     /// Adds a row. If it completes a row group, the bytes of the group before go to `out`.
-    pub(super) fn add(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<()> {
+    pub(super) fn add(&mut self, record: &Record, sender: Sender<'_>, out: &mut Vec<u8>) -> Result<()> {
         let group = &mut self.group;
         group.seqs.push(record.seq.0.try_into()?);
         group.times.push(record.timestamp_ms.try_into()?);
@@ -82,6 +90,14 @@ impl Columns {
             values.extend(text.map(|text| match text {
                 Cow::Borrowed(_) => ByteArray::from(field.clone()),
                 Cow::Owned(base64) => base64.into_bytes().into(),
+            }));
+        }
+        if self.has_senders {
+            let ((values, levels), name) = (&mut group.senders, sender.text());
+            levels.push(name.is_some().into());
+            values.extend(name.map(|name| match values.last() {
+                Some(last) if last.data() == name.as_bytes() => last.clone(),
+                _ => ByteArray::from(&*name),
             }));
         }
         group.bytes += row_bytes(record);
@@ -106,12 +122,14 @@ impl Columns {
 
 impl RowGroup {
     fn write(self, writer: &mut Writer) -> Result<()> {
-        let Self { seqs, times, ops, texts, .. } = self;
+        let Self { seqs, times, ops, texts, senders, .. } = self;
         let mut group = writer.next_row_group()?;
         write_column::<Int64Type>(&mut group, &seqs, None)?;
         write_column::<Int64Type>(&mut group, &times, None)?;
         write_column::<ByteArrayType>(&mut group, &ops, None)?;
-        for (values, levels) in texts {
+        for (values, levels) in
+            texts.into_iter().chain(Some(senders).filter(|(_, levels)| !levels.is_empty()))
+        {
             write_column::<ByteArrayType>(&mut group, &values, Some(&levels))?;
         }
         group.close().map(drop)

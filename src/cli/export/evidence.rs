@@ -207,7 +207,7 @@ async fn write_records(
     let (mut next, mut text) = (range.start, Vec::new());
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         text.clear();
-        for record in parse_records(&lines)? {
+        for record in parse_records(&lines)?.0 {
             write_internal_keys(client, next..record.seq.0, internal).await?;
             next = record.seq.0.saturating_add(1);
             write_line(&record, &mut text);

@@ -35,6 +35,8 @@ pub(super) struct FileFormat {
     /// Whether rows have position, time and operation, besides key and value.
     pub(super) is_records: bool,
     pub(super) is_spreadsheet: bool,
+    /// Whether rows have the column `sender`.
+    pub(super) has_senders: bool,
 }
 
 impl FileFormat {
@@ -69,7 +71,13 @@ impl FileFormat {
         if args.spreadsheet && !matches!(layout, Layout::Delimited(_)) {
             return refuse("--spreadsheet needs a .csv or .tsv file, or --csv");
         }
-        Ok(Self { layout, compression, is_records: args.is_records(), is_spreadsheet: args.spreadsheet })
+        Ok(Self {
+            layout,
+            compression,
+            is_records: args.is_records(),
+            is_spreadsheet: args.spreadsheet,
+            has_senders: args.senders && layout != Layout::Ndjson,
+        })
     }
 }
 

@@ -8,6 +8,7 @@ use serde::de::IgnoredAny;
 use super::format::{FileFormat, Layout};
 use crate::{
     cli::{Failure, print::printable},
+    events::Sender,
     types::Record,
     verify::evidence::{text_fields, write_line},
     wire::{escape::write_csv, json::write_string, text::MARK, time::LastIso},
@@ -30,8 +31,11 @@ impl Lines {
     /// What a file begins with.
     pub(super) fn header(&self) -> Vec<u8> {
         let Layout::Delimited(delimiter) = self.format.layout else { return Vec::new() };
-        let names =
-            if self.format.is_records { "seq,time,op,key,key_b64,value,value_b64\n" } else { "key,value\n" };
+        let names = match self.format {
+            FileFormat { has_senders: true, .. } => "seq,time,op,key,key_b64,value,value_b64,sender\n",
+            FileFormat { is_records: true, .. } => "seq,time,op,key,key_b64,value,value_b64\n",
+            _ => "key,value\n",
+        };
         let mut header = if self.format.is_spreadsheet { MARK.to_vec() } else { Vec::new() };
         header.extend(names.bytes().map(|byte| if byte == b',' { delimiter } else { byte }));
         header
@@ -41,14 +45,24 @@ impl Lines {
     ///
     /// # Errors
     /// [`Failure::Failed`] for binary data in a CSV of keys, which has no column for base64.
-    pub(super) fn add(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Failure> {
+    pub(super) fn add(
+        &mut self,
+        record: &Record,
+        sender: Sender<'_>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Failure> {
         match self.format.layout {
             Layout::Delimited(delimiter) if self.format.is_records => {
-                self.add_record_row(record, delimiter, out)
+                self.add_record_row(record, sender, delimiter, out)
             }
             Layout::Delimited(delimiter) => self.add_key_row(record, delimiter, out)?,
             Layout::Values => self.add_value(&record.value, out),
-            _ if self.format.is_records => write_line(record, out),
+            _ if self.format.is_records => {
+                write_line(record, out);
+                out.truncate(out.len() - b"}\n".len());
+                sender.write_field(out);
+                out.extend_from_slice(b"}\n");
+            }
             _ => add_object(&record.key, &record.value, out)?,
         }
         Ok(())
@@ -79,13 +93,13 @@ impl Lines {
         out.push(b'\n');
     }
 
-    fn add_record_row(&mut self, record: &Record, delimiter: u8, out: &mut Vec<u8>) {
+    fn add_record_row(&mut self, record: &Record, sender: Sender<'_>, delimiter: u8, out: &mut Vec<u8>) {
         out.extend_from_slice(itoa::Buffer::new().format(record.seq.0).as_bytes());
         for cell in [self.time.text(record.timestamp_ms), record.op.name()] {
             out.push(delimiter);
             out.extend_from_slice(cell.as_bytes());
         }
-        for field in text_fields(record) {
+        for field in text_fields(record).into_iter().chain(self.format.has_senders.then(|| sender.text())) {
             out.push(delimiter);
             if let Some(text) = field {
                 self.add_cell(&text, out);

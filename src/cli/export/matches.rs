@@ -43,7 +43,7 @@ pub(super) async fn fetch_matches(
             serde_json::to_string(&Cursor { remaining: start.0..end.0, since_ms, until_ms, without_time })
                 .ok()
         });
-        if sender.send((Batch::Records(events), cursor)).is_err() {
+        if sender.send((Batch::Records(events, search.senders().clone()), cursor)).is_err() {
             return Ok(());
         }
     }

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     cli::{Failure, bar},
+    events::Sender,
     types::{Op, Record},
 };
 
@@ -169,7 +170,9 @@ impl<'a> Output<'a> {
         // Parquet cannot be resumed: the footer of the file is only in memory.
         let cursor = cursor.filter(|_| self.columns.is_none());
         match batch {
-            Batch::Records(records) => records.iter().try_for_each(|record| self.add_record(record))?,
+            Batch::Records(records, senders) => {
+                records.iter().try_for_each(|record| self.add_record(record, senders.of(record.seq)))?;
+            }
             Batch::Lines(lines) if matches!(self.target, Target::Split(..)) => {
                 split_lines(lines).try_for_each(|line| self.add_line(line))?;
             }
@@ -188,19 +191,26 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    fn add_record(&mut self, record: &Record) -> Result<(), Failure> {
+    fn add_record(&mut self, record: &Record, sender: Sender<'_>) -> Result<(), Failure> {
+        if self.format.has_senders && sender == Sender::Lost {
+            return Err(Failure::Undecided(format!(
+                "the sender of event {} was lost with a damaged segment, which an empty cell would hide: leave out \
+                 --senders, or export NDJSON",
+                record.seq
+            )));
+        }
         match self.format.layout {
             Layout::Values if record.op == Op::Delete => {}
             Layout::Parquet => {
                 self.count_row(row_bytes(record))?;
                 if let Some(columns) = &mut self.columns {
-                    columns.add(record, &mut self.buffer).map_err(io::Error::from)?;
+                    columns.add(record, sender, &mut self.buffer).map_err(io::Error::from)?;
                 }
             }
             _ => {
                 let mut line = mem::take(&mut self.line);
                 line.clear();
-                self.lines.add(record, &mut line)?;
+                self.lines.add(record, sender, &mut line)?;
                 self.add_line(&line)?;
                 self.line = line;
             }
@@ -230,7 +240,7 @@ impl<'a> Output<'a> {
     }
 
     fn begin_file(&mut self) {
-        self.columns = (self.format.layout == Layout::Parquet).then(Columns::default);
+        self.columns = (self.format.layout == Layout::Parquet).then(|| Columns::new(self.format.has_senders));
         self.buffer.extend(self.lines.header());
         self.file_bytes = self.buffer.len() as u64;
     }

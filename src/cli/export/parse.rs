@@ -5,9 +5,11 @@
 use std::mem;
 
 use bytes::Bytes;
+use serde::Deserialize;
 
 use crate::{
     cli::Failure,
+    events::{Sender, SenderRuns},
     types::{Op, Record, Seq, TimestampMs},
     verify::evidence::parse_line,
     wire::{time::parse_time, unescape::unescape},
@@ -19,10 +21,11 @@ pub(super) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
     memchr::memchr_iter(b'\n', lines).map(move |end| &lines[mem::replace(&mut start, end + 1)..=end])
 }
 
-/// The records of whole lines. Their keys and values share one buffer.
-pub(super) fn parse_records(lines: &[u8]) -> Result<Vec<Record>, Failure> {
+/// The records of whole lines, which are in order, and their senders. The keys and values share one buffer.
+pub(super) fn parse_records(lines: &[u8]) -> Result<(Vec<Record>, SenderRuns), Failure> {
     let is_text = str::from_utf8(lines).is_ok();
-    let mut parser = Parser { fields: vec![0; lines.len()], end: 0, time: None };
+    let mut parser =
+        Parser { fields: vec![0; lines.len()], end: 0, time: None, senders: SenderRuns::default() };
     let mut heads = Vec::new();
     for line in split_lines(lines) {
         let start = parser.end;
@@ -39,7 +42,7 @@ pub(super) fn parse_records(lines: &[u8]) -> Result<Vec<Record>, Failure> {
         let key = fields.slice(mem::replace(&mut start, value_end)..key_end);
         Record { seq, op, timestamp_ms, key, value: fields.slice(key_end..value_end) }
     });
-    Ok(records.collect())
+    Ok((records.collect(), parser.senders))
 }
 
 /// A record whose key and value are in [`Parser::fields`].
@@ -57,6 +60,15 @@ struct Parser<'a> {
     end: usize,
     /// The last time that was parsed: the records of a batch share one.
     time: Option<(&'a [u8], TimestampMs)>,
+    senders: SenderRuns,
+}
+
+/// What a line has beyond its record.
+#[derive(Deserialize)]
+struct SenderFields {
+    sender: Option<String>,
+    #[serde(default)]
+    sender_lost: bool,
 }
 
 impl<'a> Parser<'a> {
@@ -74,7 +86,16 @@ impl<'a> Parser<'a> {
         let key_end = self.end;
         let rest = self.string(rest.strip_prefix(br#","key_b64":null,"value":""#)?)?;
         let head = Head { seq, op: Op::Put, timestamp_ms, key_end, value_end: self.end };
-        (rest == b",\"value_b64\":null}\n").then_some(head)
+        let rest = rest.strip_prefix(br#","value_b64":null"#)?;
+        // The name passes through the room behind the value, and does not stay there.
+        let (name_bytes, rest) = match rest.strip_prefix(br#","sender":""#) {
+            Some(name) => unescape(name, &mut self.fields[self.end..])?,
+            None => (0, rest),
+        };
+        (rest == b"}\n").then(|| {
+            self.senders.push(seq, Sender::named(&self.fields[self.end..][..name_bytes]));
+            head
+        })
     }
 
     /// Adds the string that `json` begins within, and returns what follows it.
@@ -85,8 +106,12 @@ impl<'a> Parser<'a> {
     }
 
     fn any_line(&mut self, line: &[u8]) -> Result<Head, Failure> {
-        let Record { seq, op, timestamp_ms, key, value } = parse_line(line)
-            .map_err(|why| Failure::Undecided(format!("the server sent an invalid record: {why}")))?;
+        let invalid = |why| Failure::Undecided(format!("the server sent an invalid record: {why}"));
+        let Record { seq, op, timestamp_ms, key, value } = parse_line(line).map_err(invalid)?;
+        let SenderFields { sender, sender_lost } =
+            serde_json::from_slice(line).map_err(|error| invalid(error.to_string()))?;
+        let name = sender.unwrap_or_default();
+        self.senders.push(seq, if sender_lost { Sender::Lost } else { Sender::named(name.as_bytes()) });
         let [key_end, value_end] = [key, value].map(|field| {
             self.fields[self.end..][..field.len()].copy_from_slice(&field);
             self.end += field.len();
@@ -123,11 +148,21 @@ mod tests {
     proptest! {
         #[test]
         fn lines_read_back_and_a_cut_one_is_refused(
-            records in prop::collection::vec(any_record(), 1..8), cut in 2..60usize,
+            mut records in prop::collection::vec(any_record(), 1..8), cut in 2..60usize,
         ) {
+            records.sort_by_key(|record| record.seq);
+            let senders = [Sender::None, Sender::Name("\"é\n".as_bytes()), Sender::Name(b"a#1"), Sender::Lost];
+            let sender_of = |record: &Record| senders[record.seq.0 as usize % 4];
             let mut lines = Vec::new();
-            records.iter().for_each(|record| write_line(record, &mut lines));
-            prop_assert_eq!(parse_records(&lines).ok(), Some(records));
+            for record in &records {
+                write_line(record, &mut lines);
+                lines.truncate(lines.len() - 2);
+                sender_of(record).write_field(&mut lines);
+                lines.extend_from_slice(b"}\n");
+            }
+            let (parsed, senders) = parse_records(&lines).unwrap();
+            prop_assert!(records.iter().all(|record| senders.of(record.seq) == sender_of(record)));
+            prop_assert_eq!(parsed, records);
             lines.truncate(lines.len() - cut);
             lines.push(b'\n');
             prop_assert!(parse_records(&lines).is_err());

@@ -9,6 +9,7 @@ use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_rec
 use crate::{
     cli::{Failure, patience::until_answered, runtime},
     client::{Client, ScanQuery},
+    events::SenderRuns,
     types::{Op, RESERVED_KEY_PREFIX, Record},
     verify::evidence::Bound,
 };
@@ -23,7 +24,7 @@ const PAGES_AHEAD: usize = 2;
 const BATCHES_AHEAD: usize = 4;
 
 pub(super) enum Batch {
-    Records(Vec<Record>),
+    Records(Vec<Record>, SenderRuns),
     /// Whole lines of NDJSON, as the server sent them.
     Lines(Bytes),
 }
@@ -85,7 +86,7 @@ async fn fetch_keys(
             key: item.key,
             value: item.value.unwrap_or_default(),
         });
-        if sender.send((Batch::Records(records.collect()), page.next_cursor)).is_err()
+        if sender.send((Batch::Records(records.collect(), SenderRuns::default()), page.next_cursor)).is_err()
             || query.cursor.is_none()
         {
             return Ok(());
@@ -109,7 +110,7 @@ async fn fetch_records(
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         let batch = match layout {
             Layout::Ndjson => Batch::Lines(lines),
-            _ => Batch::Records(parse_records(&lines)?),
+            _ => parse_records(&lines).map(|(records, senders)| Batch::Records(records, senders))?,
         };
         if sender.send((batch, serde_json::to_string(&transfer.remaining()).ok())).is_err() {
             break;

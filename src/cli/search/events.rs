@@ -82,7 +82,7 @@ impl<W: Write> Run<'_, W> {
             for event in &events {
                 match self.args.values {
                     true => self.printer.data(&event.value).and_then(|()| self.printer.raw(b"\n"))?,
-                    false => self.printer.event(event)?,
+                    false => self.printer.event(event, search.senders().of(event.seq))?,
                 }
             }
             self.printer.flush()?;

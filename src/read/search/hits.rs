@@ -91,7 +91,7 @@ pub struct Hit {
     pub record: Record,
     /// Its time of arrival: see [`Filter::with_exact_times`].
     pub time_ns: i64,
-    /// Who sent the event, if the query asks about that.
+    /// Who sent the event, if the query asks about that or [`Filter::with_senders`].
     pub sender: Bytes,
 }
 
@@ -118,6 +118,8 @@ struct Collector {
     /// The hits of closed windows in order, then those of the current window.
     hits: Vec<Hit>,
     closed: usize,
+    /// Shared by the hits that follow each other.
+    last_sender: Bytes,
     bytes: usize,
     /// The current window's events that match, but lack the time field.
     window_without_time: Vec<Seq>,
@@ -175,7 +177,12 @@ impl Sink for Collector {
             None => (Op::Put, Bytes::copy_from_slice(event.line)),
         };
         let record = Record { seq, op, timestamp_ms, key, value };
-        let hit = Hit { record, time_ns, sender: Bytes::copy_from_slice(event.sender) };
+        // A record that is no event comes with the sender of its neighbours.
+        let sender = if event.stream.is_empty() { &[] } else { event.sender };
+        if self.last_sender != sender {
+            self.last_sender = Bytes::copy_from_slice(sender);
+        }
+        let hit = Hit { record, time_ns, sender: self.last_sender.clone() };
         self.bytes += hit.memory_bytes();
         self.hits.push(hit);
         Ok(())
@@ -248,6 +255,7 @@ impl Searcher {
             limit: 0,
             hits: Vec::new(),
             closed: 0,
+            last_sender: Bytes::new(),
             bytes: 0,
             window_without_time: Vec::new(),
             without_time: 0,

@@ -1,6 +1,6 @@
 //! Checks that the blocks of version 2 are exactly those that a writer makes of the segment's records.
 
-use std::{collections::VecDeque, ops::Range};
+use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use super::{EventEncoder, Senders, encoder::Encoded};
 use crate::{
@@ -18,7 +18,7 @@ pub struct EventCheck<'a> {
     /// The directory's blocks of version 2 that the encoder has not made yet.
     expected: VecDeque<Block>,
     /// Of the current stripe, with its numbers.
-    senders: (Senders, Range<u32>),
+    senders: (Arc<Senders>, Range<u32>),
 }
 
 impl<'a> EventCheck<'a> {

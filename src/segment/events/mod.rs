@@ -32,6 +32,7 @@ pub(super) use self::{
     block::EVENT_BLOCK_BYTES,
     check::EventCheck,
     encoder::{EventEncoder, STRIPE_BYTES},
+    read::KeptSenders,
     runs::{Run, Stripe},
     senders::Senders,
     streams::{STREAMS_PER_BLOCK, StreamBlock},

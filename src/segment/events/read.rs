@@ -10,11 +10,13 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
+    events::{Sender, SenderRuns},
     segment::{
         Caching, Segment,
         cache::{BlockKey, Part, WalkPermit},
         contents::Kind,
         directory::ByRecord,
+        lost,
     },
     types::{ColdBlock, Seq},
 };
@@ -160,6 +162,29 @@ impl KeptBlocks {
     }
 }
 
+/// The senders of the stripe in which a walk has last met an event.
+#[derive(Debug, Default)]
+pub struct KeptSenders {
+    /// None if a salvaged segment has lost them.
+    senders: Option<Arc<Senders>>,
+    numbers: Range<u32>,
+}
+
+impl KeptSenders {
+    /// The sender of the event with this number. All calls are for the same segment.
+    #[inline]
+    pub fn of(&mut self, segment: &Segment, number: u32) -> Result<Sender<'_>> {
+        if !self.numbers.contains(&number) {
+            if !segment.has_streams() {
+                return Ok(Sender::None);
+            }
+            (self.senders, self.numbers) = segment.senders_unless_lost(number)?;
+        }
+        let distance = number - self.numbers.start;
+        Ok(self.senders.as_ref().map_or(Sender::Lost, |senders| Sender::named(senders.at(distance))))
+    }
+}
+
 impl Segment {
     /// Whether the segment is of version 2. It then lists the streams of all its events.
     #[must_use]
@@ -188,11 +213,41 @@ impl Segment {
     }
 
     /// The senders of a record's stripe, and the numbers of that stripe.
-    pub(in crate::segment) fn senders(&self, number: u32) -> Result<(Senders, Range<u32>)> {
+    pub(in crate::segment) fn senders(&self, number: u32) -> Result<(Arc<Senders>, Range<u32>)> {
+        let (senders, numbers) = self.senders_unless_lost(number)?;
+        let seq = |number: u32| self.summary().head.first_seq.plus(number.into());
+        let (first, last, end) = (seq(numbers.start), seq(numbers.end - 1), seq(numbers.end));
+        let lost = || {
+            lost(format_args!(
+                "the senders of the events from {first} to {last} are lost; a read without a search gives those events, and \
+                 searches can go on at {end}"
+            ))
+        };
+        Ok((senders.ok_or_else(lost)?, numbers))
+    }
+
+    fn senders_unless_lost(&self, number: u32) -> Result<(Option<Arc<Senders>>, Range<u32>)> {
         let (block, numbers) =
             self.block_before(ByRecord::Senders, number)?.ok_or_else(|| self.no_block())?;
-        let senders = Senders::decode(&self.block(block)?).map_err(|what| self.corrupt_block(block, what))?;
-        Ok((senders, numbers))
+        if self.is_salvaged() && self.is_lost(&self.entry(block)?) {
+            return Ok((None, numbers));
+        }
+        let senders = self.cache.get(BlockKey { file: self.number, part: Part::Blocks, block }, || {
+            Senders::decode(&self.load(block)?).map(Arc::new).map_err(|what| self.corrupt_block(block, what))
+        })?;
+        Ok((Some(senders), numbers))
+    }
+
+    /// Adds to the error of a cold block of events the senders of the stripe around `seq`, so that one fetch brings both.
+    pub(crate) fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
+        let first = error.cold_blocks().first();
+        if !first.is_some_and(|cold| self.entry(cold.block).is_ok_and(|at| at.kind == Kind::Events)) {
+            return error;
+        }
+        match self.number_of(seq).and_then(|number| self.senders(number)) {
+            Ok(_) => error,
+            Err(senders) => Error::cold([error.cold_blocks(), senders.cold_blocks()].concat()),
+        }
     }
 
     /// Who sent the event at a position: empty without authentication, and in version 1.
@@ -226,6 +281,12 @@ impl Segment {
             pieces.extend((row.number >= part.number).then_some((row, hashes)));
         }
         Ok(pieces)
+    }
+
+    /// As [`Segment::sender`], where the loss of the sender is an answer.
+    pub(crate) fn sender_unless_lost(&self, event: Seq) -> Result<SenderRuns> {
+        let mut kept = KeptSenders::default();
+        Ok(SenderRuns::from_iter([(event, kept.of(self, self.number_of(event)?)?)]))
     }
 
     /// The `nth` block of streams, as these bytes.

@@ -45,7 +45,7 @@ pub struct BlockRuns {
 /// The senders of one stripe's events.
 #[derive(Debug)]
 pub struct StripeSenders {
-    senders: Senders,
+    senders: Arc<Senders>,
     first: Seq,
 }
 

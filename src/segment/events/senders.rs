@@ -59,9 +59,13 @@ impl SendersBuilder {
     }
 }
 
-/// The senders of a stripe: each run's distance from the stripe's first position, and its name.
+/// The senders of a stripe.
 #[derive(Debug)]
-pub struct Senders(Vec<(u32, Bytes)>);
+pub struct Senders {
+    names: Vec<Bytes>,
+    /// Each run's distance from the stripe's first position, and the place of its name.
+    runs: Vec<(u32, u32)>,
+}
 
 impl Senders {
     pub fn decode(block: &Bytes) -> Result<Self, &'static str> {
@@ -73,22 +77,28 @@ impl Senders {
         let mut names = Vec::new();
         for _ in 0..take_varint::<u32>(rest)? {
             let length: u16 = take_varint(rest)?;
-            names.push(block.slice_ref(rest.split_off(..usize::from(length))?));
+            names.push(Bytes::copy_from_slice(rest.split_off(..usize::from(length))?));
         }
         let count = take_varint(rest)?;
-        let (places, starts) = (take_varints::<usize>(rest, count)?, take_varints(rest, count)?);
+        let (places, starts) = (take_varints::<u32>(rest, count)?, take_varints(rest, count)?);
         let (mut runs, mut distance) = (Vec::with_capacity(count), 0u32);
         for (place, start) in places.into_iter().zip(starts) {
             distance = distance.checked_add(start)?;
-            runs.push((distance, names.get(place)?.clone()));
+            names.get(place as usize)?;
+            runs.push((distance, place));
         }
-        rest.is_empty().then_some(Self(runs))
+        rest.is_empty().then_some(Self { names, runs })
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        size_of_val(&self.runs[..])
+            + self.names.iter().map(|name| size_of_val(name) + name.len()).sum::<usize>()
     }
 
     /// The sender of the event at this distance from the stripe's first position.
     pub fn at(&self, distance: u32) -> &[u8] {
-        let run = self.0.partition_point(|(start, _)| *start <= distance).checked_sub(1);
-        run.map_or(&[], |run| &self.0[run].1)
+        let run = self.runs.partition_point(|(start, _)| *start <= distance).checked_sub(1);
+        run.map_or(&[], |run| &self.names[self.runs[run].1 as usize])
     }
 }
 

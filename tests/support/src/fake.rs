@@ -225,6 +225,7 @@ impl Backend for Fake {
         Ok(Stretch {
             records: record.into_iter().filter(|record| record.key.starts_with(prefix)).collect(),
             next,
+            ..Stretch::default()
         })
     }
 

@@ -1,6 +1,6 @@
 //! `format=ndjson`: a whole range of records, one on each line, read while the client takes them.
 //!
-//! Every line has every field, because DuckDB guesses its columns from the first lines. A failure breaks the transfer, so that
+//! Every line has every field but `sender`, because DuckDB guesses its columns from the first lines. A failure breaks the transfer, so that
 //! a part is never taken for the whole.
 //!
 //! Lines are written straight from the blocks that are read, and the next chunk is made while the last one is sent.
@@ -23,7 +23,7 @@ use tokio::{task::JoinSet, time::Instant};
 
 use super::{
     compress::Compressor,
-    search::{PAGE_TIME_MAX, Search},
+    search::{PAGE_TIME_MAX, Search, split},
 };
 use crate::{
     api::{
@@ -36,6 +36,7 @@ use crate::{
         ops::{blocking::on_thread, cursor::Cursor},
     },
     error::{Code, Error},
+    events::{Sender, SenderRuns},
     read::{LentRecord, Record, detached},
     runtime::memory::{Budget, Reservation, Share},
     types::{Op, Seq, TimestampMs},
@@ -139,20 +140,20 @@ impl Transfer {
         if !self.has_to_read() {
             return Ok(());
         }
-        let records = match &mut self.source {
+        let (records, senders) = match &mut self.source {
             Source::Cursor(cursor) => {
                 let turn = cursor.fold(Turn { limit: self.limit, ..Turn::default() }, Turn::take).await?;
                 (self.text, self.limit) = (turn.text, turn.limit);
-                turn.kept
+                (turn.kept, turn.senders)
             }
             Source::Search(search) => {
-                let records = search.read(usize::try_from(self.limit).unwrap_or(usize::MAX)).await?;
-                self.limit -= records.len() as u64;
-                records
+                let hits = search.read(usize::try_from(self.limit).unwrap_or(usize::MAX)).await?;
+                self.limit -= hits.len() as u64;
+                split(hits)
             }
         };
         self.lines = (!records.is_empty())
-            .then(|| Pieces::new(Lines { records: records.into_iter(), ..Lines::default() }));
+            .then(|| Pieces::new(Lines { records: records.into_iter(), senders, ..Lines::default() }));
         Ok(())
     }
 
@@ -210,6 +211,8 @@ struct Turn {
     text: Vec<u8>,
     /// The records from the first long value on, which are still to be written.
     kept: Vec<Record>,
+    /// The senders of `kept`.
+    senders: SenderRuns,
     /// How many more records may be taken.
     limit: u64,
     time: LastIso,
@@ -223,15 +226,17 @@ impl AsMut<[Record]> for Turn {
 
 impl Turn {
     fn take(&mut self, record: &LentRecord<'_>) -> ControlFlow<()> {
-        let LentRecord { seq, op, timestamp_ms, key, value, ends_block, .. } = *record;
+        let LentRecord { seq, op, timestamp_ms, key, value, sender, ends_block, .. } = *record;
         if value.len() > INLINE_BYTES_MAX || !self.kept.is_empty() {
             self.kept.push(detached(record));
+            self.senders.push(seq, sender);
         } else {
             if self.text.is_empty() {
                 self.text.reserve_exact(TURN_BYTES + INLINE_BYTES_MAX);
             }
             write_head(&mut self.text, seq, op, timestamp_ms, key, &mut self.time);
             write_rest(&mut self.text, op, value);
+            end_line(&mut self.text, sender);
         }
         self.limit -= 1;
         let bytes_max = if ends_block { TURN_BYTES - TURN_BYTES / 8 } else { TURN_BYTES };
@@ -247,33 +252,38 @@ impl Turn {
 #[derive(Default)]
 struct Lines {
     records: std::vec::IntoIter<Record>,
-    /// What follows the value that was begun.
-    line_end: &'static [u8],
+    senders: SenderRuns,
+    /// The record whose value was begun, and the fields that follow that value.
+    open: Option<(Seq, &'static [u8])>,
     time: LastIso,
 }
 
 impl Document for Lines {
     fn write(&mut self, out: &mut Vec<u8>) -> Next {
-        out.extend_from_slice(std::mem::take(&mut self.line_end));
+        if let Some((seq, fields)) = self.open.take() {
+            out.extend_from_slice(fields);
+            end_line(out, self.senders.of(seq));
+        }
         let Some(Record { seq, op, timestamp_ms, key, value }) = self.records.next() else {
             return Next::End;
         };
         write_head(out, seq, op, timestamp_ms, &key, &mut self.time);
         if value.len() <= INLINE_BYTES_MAX {
             write_rest(out, op, &value);
+            end_line(out, self.senders.of(seq));
             Next::More
         } else if str::from_utf8(&value).is_ok() {
-            self.line_end = AFTER_TEXT;
+            self.open = Some((seq, AFTER_TEXT));
             Next::Text(value)
         } else {
             out.extend_from_slice(BEFORE_BASE64);
-            self.line_end = b"}\n";
+            self.open = Some((seq, b""));
             Next::Base64(value)
         }
     }
 }
 
-const AFTER_TEXT: &[u8] = b",\"value_b64\":null}\n";
+const AFTER_TEXT: &[u8] = br#","value_b64":null"#;
 const BEFORE_BASE64: &[u8] = br#"null,"value_b64":"#;
 
 /// Writes a line up to its value.
@@ -302,7 +312,12 @@ fn write_head(
     }
 }
 
-/// Writes a line from its value on.
+fn end_line(out: &mut Vec<u8>, sender: Sender<'_>) {
+    sender.write_field(out);
+    out.extend_from_slice(b"}\n");
+}
+
+/// Writes the fields `value` and `value_b64`, from the value on.
 fn write_rest(out: &mut Vec<u8>, op: Op, value: &[u8]) {
     match str::from_utf8(value) {
         _ if op == Op::Delete => out.extend_from_slice(b"null"),
@@ -311,7 +326,7 @@ fn write_rest(out: &mut Vec<u8>, op: Op, value: &[u8]) {
             out.extend_from_slice(BEFORE_BASE64);
             out.push(b'"');
             json::write_base64(out, value);
-            return out.extend_from_slice(b"\"}\n");
+            return out.push(b'"');
         }
     }
     out.extend_from_slice(AFTER_TEXT);

@@ -11,10 +11,11 @@ use crate::{
         ops::{self, cursor::check_start},
     },
     error::{Code, Error, Result},
+    events::{Sender, SenderRuns},
     query::{LogQuery, Selector, TimeField, quote},
     read::{
         Record,
-        search::{Filter, Hits, Order},
+        search::{Filter, Hit, Hits, Order},
     },
     types::Seq,
 };
@@ -65,7 +66,7 @@ fn filter(query: &Query<'_>, scope: &Scope) -> Result<Filter> {
     if let Some(text) = contains.as_ref().filter(|_| is_text) {
         log = log.containing(text);
     }
-    let mut filter = Filter::query(log);
+    let mut filter = Filter::query(log).with_senders();
     if let Some(bytes) = contains.filter(|_| !is_text) {
         filter = filter.with_bytes(&bytes);
     }
@@ -73,6 +74,12 @@ fn filter(query: &Query<'_>, scope: &Scope) -> Result<Filter> {
         Some(prefix) => filter.with_prefix(prefix.into()),
         None => filter,
     })
+}
+
+/// The records of hits, and their senders.
+pub fn split(hits: Vec<Hit>) -> (Vec<Record>, SenderRuns) {
+    let senders = hits.iter().map(|hit| (hit.record.seq, Sender::named(&hit.sender))).collect();
+    (hits.into_iter().map(|hit| hit.record).collect(), senders)
 }
 
 impl Search {
@@ -110,17 +117,16 @@ impl Search {
     }
 
     /// The next records, at most `limit`; none while others are passed. A long search ends when its caller loses the grant.
-    pub async fn read(&mut self, limit: usize) -> Result<Vec<Record>> {
+    pub async fn read(&mut self, limit: usize) -> Result<Vec<Hit>> {
         let hits = self.hits.next(limit).await?;
         self.app.guard.renew(&mut self.scope);
         self.scope.admit(Need::Read)?;
-        hits.into_iter()
-            .map(|hit| self.scope.allow(Act::Read, &hit.record.key).map(|()| hit.record))
-            .collect()
+        hits.iter().try_for_each(|hit| self.scope.allow(Act::Read, &hit.record.key))?;
+        Ok(hits)
     }
 
     /// At most `limit` records; nothing more is read after `bytes_max` or [`PAGE_TIME_MAX`].
-    pub async fn page(&mut self, limit: usize, bytes_max: usize) -> Result<Vec<Record>> {
+    pub async fn page(&mut self, limit: usize, bytes_max: usize) -> Result<Vec<Hit>> {
         let (began, mut records, mut bytes) = (Instant::now(), Vec::new(), 0);
         while !self.hits.is_done()
             && records.len() < limit
@@ -132,7 +138,7 @@ impl Search {
                 Err(error) if error.code() == Code::Overloaded && !records.is_empty() => break,
                 more => more?,
             };
-            bytes += more.iter().map(|record| record.key.len() + record.value.len()).sum::<usize>();
+            bytes += more.iter().map(|hit| hit.record.key.len() + hit.record.value.len()).sum::<usize>();
             records.extend(more);
         }
         Ok(records)
