@@ -6,19 +6,20 @@
 
 import { checkEvents, checkGaps } from './completeness.js';
 import { readCounts, readSeries } from './counts.js';
-import { NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError } from './errors.js';
+import { readByDigest } from './digest-reads.js';
+import { NoAnswer, PreconditionFailed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
-import { inBrowser } from './memory.js';
+import { inBrowser, UnreadableState } from './memory.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
 import { asBytes, Events, frames, isUnsigned, keyPath, namesKey, readJson, readRecord, withQuery } from './records.js';
 import { Search } from './search.js';
-import { listStreams, readEvents } from './stream-reads.js';
+import { listStreams, readEvents, readVerifiedEvents } from './stream-reads.js';
 import { appendPath, containing, eventKey, eventValues, Selection } from './streams.js';
 import { exchange, open, sleep, wasNotSent } from './transport.js';
 import { Verifier } from './verifying.js';
 
-export { NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError } from './errors.js';
+export { NoAnswer, PreconditionFailed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
 export { quote } from './logql.js';
 export { Record } from './records.js';
@@ -40,12 +41,14 @@ export { Record } from './records.js';
  * @property {boolean} [complete] With `verify`, also prove that `get` gives the newest version or rightly null, and that
  *   `history` omits nothing. Both fail unless the ledger has `ledger.key_proofs` on. Scans and watches are no more complete
  *   than with `verify` alone.
+ * @property {boolean} [digests] With `verify`, `events` proves a range by the stream's digest instead of the leaves of all
+ *   records in it. That also proves each `sender`. The client asks the ledger to write a digest if none closes the range.
  * @property {string[]} [keys] Whose signatures are believed, as `GET /api/v1/keys` writes them. Without them the first
  *   contact believes the server, and later ones what was believed then.
  * @property {string[]} [witnesses] Who has to have cosigned what is believed, as `scribe witness --print-key` writes their keys.
  * @property {number} [quorum] How many of them; all unless it is given.
- * @property {number} [maxAgeMs] With `complete` and `witnesses`: "newest" is as of a checkpoint that the quorum has cosigned
- *   at most so long ago, or as of a later one.
+ * @property {number} [maxAgeMs] With `witnesses`: `events`, a watch from now, and "newest" of `complete` are as of a
+ *   checkpoint that the quorum has cosigned at most so long ago, or as of a later one.
  * @property {string} [state] What remembers the newest checkpoint: with Node.js a file, by default the one of `scribe
  *   verify`; in a browser the name of an item of `localStorage`.
  * @property {number} [timeoutMs] How long a call may take with all its retries; 30,000 unless set. The ledger recognises a
@@ -94,6 +97,9 @@ export class Client {
   /** @type {ProvenKeys | undefined} */
   #proven;
   #receipt = 'true';
+  #digests;
+  #maxAgeMs;
+  #hasWarned = false;
 
   /**
    * @param {string | string[]} [servers] Where its nodes are, `http://HOST:PORT` or `https://…`: one, several with commas
@@ -102,7 +108,7 @@ export class Client {
    * @param {Storage} [storage] Where this kind of program remembers.
    */
   constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser) {
-    const { verify = false, complete = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
+    const { verify = false, complete = false, digests = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
     if (this.#servers.length === 0) throw new TypeError('name at least one server');
@@ -112,11 +118,14 @@ export class Client {
       throw new TypeError('keys, witnesses and state are for verify: true');
     }
     if (complete && !verify) throw new TypeError('complete: true needs verify: true');
-    if (maxAgeMs !== undefined && !(complete && witnesses.length > 0 && maxAgeMs > 0)) {
-      throw new TypeError('maxAgeMs is more than 0, and needs complete: true and witnesses');
+    if (digests && !verify) throw new TypeError('digests: true needs verify: true');
+    if (maxAgeMs !== undefined && !(witnesses.length > 0 && maxAgeMs > 0)) {
+      throw new TypeError('maxAgeMs is more than 0, and needs witnesses');
     }
     if (quorum !== undefined && witnesses.length === 0) throw new TypeError('a quorum is one of witnesses: name them');
     this.#timeoutMs = timeoutMs;
+    this.#digests = digests;
+    this.#maxAgeMs = maxAgeMs;
     if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey.trim()}`;
     if (verify) {
       const get = async (/** @type {string} */ path) => (await this.#call({ method: 'GET', path })).body;
@@ -304,14 +313,35 @@ export class Client {
    * A stream's events, oldest first. With `verify`, also proves that none is omitted.
    *
    * @param {string} stream
-   * @param {Bounds & { contains?: Bytes, page?: number }} [options] `contains` keeps the events that have these bytes,
-   *   stored exactly so: {@link Client.search} also finds text that the sender has escaped.
+   * @param {Bounds & { contains?: Bytes, page?: number, closed?: boolean }} [options] `contains` keeps the events that have these bytes,
+   *   stored exactly so: {@link Client.search} also finds text that the sender has escaped. While no proven record reaches
+   *   `until` or `end`, more events may belong to the range: `closed: true` then throws {@link Undecided}, `closed: false`
+   *   gives the events so far, and the default gives them with a warning on the console.
    * @returns {AsyncGenerator<Record, void, undefined>}
    */
-  async *events(stream, { since, until, start, end, contains = '', page = 1_000, ...unknown } = {}) {
+  async *events(stream, { since, until, start, end, contains = '', page = 1_000, closed, ...unknown } = {}) {
     refuse(unknown);
     const wanted = new Selection(stream, { since, until, start, end });
-    yield* readEvents((path) => this.#call({ method: 'GET', path }), this.#verifier, wanted, asBytes(contains), page);
+    if (closed && !(this.#verifier && wanted.hasEnd)) throw new TypeError('closed: true needs verify: true, and until or end');
+    const get = (/** @type {string} */ path) => this.#call({ method: 'GET', path });
+    const post = (/** @type {string} */ path) => this.#call({ method: 'POST', path });
+    const onOpenRange = () => this.#reportOpenRange(stream, closed);
+    const reading = { wanted, contains: asBytes(contains), limit: page, maxAgeMs: this.#maxAgeMs, closed, onOpenRange };
+    if (!this.#verifier) yield* readEvents(get, reading);
+    else if (this.#digests) yield* readByDigest({ get, post }, this.#verifier, reading);
+    else yield* readVerifiedEvents(get, this.#verifier, reading);
+  }
+
+  /**
+   * @param {string} stream
+   * @param {boolean | undefined} closed
+   */
+  #reportOpenRange(stream, closed) {
+    const why = `nothing closes the range of stream ${stream} yet, so more events may belong to it`;
+    if (closed) throw new Undecided(`${why}: read it again later`);
+    if (closed === false || this.#hasWarned) return;
+    this.#hasWarned = true;
+    console.warn(`scribe-ledger: ${why}. Pass closed: true to make this an error, or closed: false to accept it.`);
   }
 
   /**
@@ -378,9 +408,7 @@ export class Client {
    *   records and the watch's positions around them; returns the records to yield.
    */
   async *#watchRecords(within, { start, signal }, accept) {
-    const events = new Events(start);
-    // "Now" is in the past at a member that lags, and in a replayed response.
-    const seqMin = this.#verifier && start === undefined ? await this.#verifier.knownSize() : 0;
+    const events = new Events(start ?? (await this.#verifier?.startOfWatch(this.#maxAgeMs)));
     while (!signal?.aborted) {
       const path = withQuery('/api/v1/watch', { prefix: given(within), from: events.next });
       const stream = await this.#watch(path);
@@ -393,7 +421,7 @@ export class Client {
         for (let piece = await stream.read(SILENCE_MS); piece && !signal?.aborted; piece = await stream.read(SILENCE_MS)) {
           const expected = events.next;
           const records = events.feed(piece);
-          yield* (await accept(expected, records, events.next)).filter(({ seq }) => seq >= seqMin);
+          yield* await accept(expected, records, events.next);
         }
       } finally {
         signal?.removeEventListener('abort', end);
@@ -460,7 +488,7 @@ export class Client {
       const receipts = this.#verifier ? await this.#verifier.checkWrite(pairs, seq, unchecked, seqMin) : unchecked;
       return { seq, count: pairs.length, replayed, receipts };
     } catch (cause) {
-      if (cause instanceof VerificationError || !(cause instanceof Error)) throw cause;
+      if ((cause instanceof VerificationError && !(cause instanceof UnreadableState)) || !(cause instanceof Error)) throw cause;
       const unknown = new NoAnswer(`the response cannot be checked: ${cause.message}: the write may have happened`, { cause });
       unknown.idempotencyKey = name;
       throw unknown;

@@ -68,3 +68,11 @@ export class VerificationError extends ScribeError {
     this.evidence = evidence;
   }
 }
+
+/**
+ * Nothing was shown to be false, and what was asked is not proven either: cosignatures are missing or too old, the state
+ * cannot be read, or nothing closes a range. There is no evidence to keep.
+ */
+export class Undecided extends VerificationError {
+  name = 'Undecided';
+}

@@ -12,7 +12,7 @@
  * @module
  */
 
-import { ScribeError } from './errors.js';
+import { ScribeError, Undecided } from './errors.js';
 import { sha256, toHex, toUtf8 } from './proof/hash.js';
 import { Checkpoint, VerifierKey } from './proof/note.js';
 
@@ -49,6 +49,9 @@ export const inBrowser = {
 
 const FORMAT = 1;
 const NAME_BYTES_MAX = 120;
+
+/** The state is empty or damaged. */
+export class UnreadableState extends Undecided {}
 
 /** The text that remembers one log. What it has only ever grows. */
 export class Memory {
@@ -145,7 +148,7 @@ export class Memory {
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : cause;
       const advice = 'restore it, or remove it to begin anew, believing the server once more';
-      throw new ScribeError(`${this.#place} is not what was remembered of a log (${why}): ${advice}`, { cause });
+      throw Object.assign(new UnreadableState(`${this.#place} is not what was remembered of a log (${why}): ${advice}`), { cause });
     }
   }
 }

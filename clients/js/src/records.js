@@ -18,13 +18,19 @@ const VALUE_BYTES_MAX = 64 << 20;
 
 /** One record of the ledger: a version of a key. */
 export class Record {
+  #claimedSender;
+  #isSenderTrusted;
+
   /**
    * @param {number} seq
    * @param {Uint8Array} key
    * @param {Uint8Array | null} value
    * @param {number} timestampMs
+   * @param {{ claimedSender?: string | null, isSenderTrusted?: boolean }} [sender]
    */
-  constructor(seq, key, value, timestampMs) {
+  constructor(seq, key, value, timestampMs, { claimedSender = null, isSenderTrusted = false } = {}) {
+    this.#claimedSender = claimedSender;
+    this.#isSenderTrusted = isSenderTrusted;
     /** Its position in the ledger. */
     this.seq = seq;
     this.key = key;
@@ -32,6 +38,19 @@ export class Record {
     this.value = value;
     /** The leader's clock when it was written. */
     this.timestampMs = timestampMs;
+  }
+
+  /**
+   * Who sent this event, as trustworthy as the rest of the record: the server's word without `verify`, proven with
+   * `digests`, and null with `verify` alone. Also null if the ledger has recorded no sender.
+   */
+  get sender() {
+    return this.#isSenderTrusted ? this.#claimedSender : null;
+  }
+
+  /** Who sent this event according to the server, proven or not. */
+  get claimedSender() {
+    return this.#claimedSender;
   }
 
   /** The key as text. */
@@ -44,6 +63,14 @@ export class Record {
     return fromUtf8.decode(this.value ?? new Uint8Array());
   }
 }
+
+/**
+ * The same event with its `sender` set.
+ *
+ * @param {Record} event
+ */
+export const withSender = ({ seq, key, value, timestampMs, claimedSender }) =>
+  new Record(seq, key, value, timestampMs, { claimedSender, isSenderTrusted: true });
 
 /**
  * An accepted write.
@@ -181,13 +208,14 @@ export function namesKey(document, key) {
  * @returns {Record}
  */
 export function readRecord(document, { key, valueIsText = false } = {}) {
-  const { seq, op, timestamp_ms: timestampMs, key_b64: keyCoded, value, value_b64: valueCoded } = Object(document);
+  const { seq, op, timestamp_ms: timestampMs, key_b64: keyCoded, value, value_b64: valueCoded, sender = null } = Object(document);
   try {
     if (!isUnsigned(seq) || !isUnsigned(timestampMs)) throw new TypeError('it has no position or time');
+    if (sender !== null && typeof sender !== 'string') throw new TypeError('its sender is not text');
     const ofKey = key ?? (keyCoded === undefined ? asBytes(document.key) : fromBase64(keyCoded));
     const coded = valueCoded ?? (valueIsText ? undefined : value);
     const ofValue = op === 'delete' ? null : coded === undefined ? asBytes(value) : fromBase64(coded);
-    return new Record(seq, ofKey, ofValue, timestampMs);
+    return new Record(seq, ofKey, ofValue, timestampMs, { claimedSender: sender || null });
   } catch (error) {
     throw new ScribeError(`the answer has a record that cannot be read: ${error}`, { cause: error });
   }

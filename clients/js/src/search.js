@@ -6,7 +6,7 @@
  */
 
 import { ScribeError } from './errors.js';
-import { isUnsigned, readJson, readRecord, withQuery } from './records.js';
+import { isUnsigned, readJson, readRecord, withQuery, withSender } from './records.js';
 import { formatTime, toMs } from './times.js';
 
 /** @import { Record } from './records.js' */
@@ -96,7 +96,7 @@ export class Search {
       throw new ScribeError(`a search of positions ${this.#start} to ${this.#end} cannot go on at ${start} to ${end}`);
     }
     await this.#verifier?.checkRecords(events, this.#areAskedFor(events, next));
-    this.#events = events.reverse();
+    this.#events = (this.#verifier ? events : events.map(withSender)).reverse();
     if (this.#timeField) this.withoutTime += withoutTime;
     this.#wanted -= events.length;
     [this.#start, this.#end, this.#isFirstPage, this.#isDone] = [start, end, false, start === end];

@@ -7,7 +7,7 @@
 import { checkBounds, checkEvents } from './completeness.js';
 import { ScribeError } from './errors.js';
 import { toBase64 } from './proof/hash.js';
-import { isUnsigned, readJson, readRecord, withQuery } from './records.js';
+import { isUnsigned, readJson, readRecord, withQuery, withSender } from './records.js';
 import { containing, Selection } from './streams.js';
 
 /** @import { Record } from './records.js' */
@@ -16,6 +16,20 @@ import { containing, Selection } from './streams.js';
 
 /**
  * @typedef {(path: string) => Promise<Answer>} Get
+ *
+ * @typedef {object} Reading
+ * @property {Selection} wanted
+ * @property {Uint8Array} contains
+ * @property {number} limit Events in a page.
+ * @property {number} [maxAgeMs] Of the cosignatures that say how far the ledger reaches.
+ * @property {boolean} [closed] Whether to wait for a record that closes the range.
+ * @property {() => void} onOpenRange Is called before the first event if the range has an end that nothing closes.
+ *
+ * @typedef {object} Page The records at positions `[start, next)` of a range that goes on to `end`.
+ * @property {Record[]} records
+ * @property {number} start
+ * @property {number} next
+ * @property {number} end
  *
  * @typedef {object} StreamInfo A stream, with the position and arrival time of its first and last event.
  * @property {string} name
@@ -46,39 +60,76 @@ export async function* listStreams(get, limit) {
 }
 
 /**
+ * A stream's events as the server gives them.
+ *
  * @param {Get} get
- * @param {Verifier | undefined} verifier
- * @param {Selection} wanted
- * @param {Uint8Array} contains
- * @param {number} limit Events in a page.
+ * @param {Reading} reading
  * @returns {AsyncGenerator<Record, void, undefined>}
  */
-export async function* readEvents(get, verifier, wanted, contains, limit) {
-  // A leaf cannot show that a value lacks some text, so a verifying client fetches all events and filters them.
-  const query = { limit, contains_b64: contains.length > 0 && !verifier ? toBase64(contains) : undefined, consistency: 'linearizable' };
+export async function* readEvents(get, { wanted, contains, limit }) {
+  const query = { limit, contains_b64: contains.length > 0 ? toBase64(contains) : undefined };
   const matches = containing(contains);
-  const size = (await verifier?.size()) ?? 0;
-  let page = readPage(await get(wanted.path(query)));
-  let { start, end } = page;
-  if (verifier) await checkBounds(verifier, wanted, start, end, size);
+  for await (const { records } of readPages(get, wanted, query)) yield* wanted.eventsAmong(records).filter(matches).map(withSender);
+}
+
+/**
+ * A stream's events, proven by the leaves of all records in the range.
+ *
+ * @param {Get} get
+ * @param {Verifier} verifier
+ * @param {Reading} reading
+ * @returns {AsyncGenerator<Record, void, undefined>}
+ */
+export async function* readVerifiedEvents(get, verifier, { wanted, contains, limit, maxAgeMs, closed, onOpenRange }) {
+  // A leaf cannot show that a value lacks some text, so a verifying client fetches all events and filters them.
+  const matches = containing(contains);
+  const wait = verifier.patience();
   for (;;) {
-    if (page.next > end || page.next < start || (page.next === start && start < end)) {
-      throw new ScribeError(`a page of positions ${start} to ${end} cannot end at ${page.next}`);
+    const size = await verifier.currentSize(maxAgeMs);
+    const first = await firstPage(get, wanted, { limit });
+    await checkBounds(verifier, wanted, first.start, first.end, size);
+    // If the range ends below both, `checkBounds` has seen a leaf that reaches `until`.
+    if (wanted.hasEnd && size < wanted.end && size <= first.end) {
+      if (closed && (await wait())) continue;
+      onOpenRange();
     }
-    const events = wanted.eventsAmong(page.records);
-    if (verifier) await checkEvents(verifier, wanted, start, page.next, events);
-    yield* events.filter(matches);
-    start = page.next;
-    if (start === end) return;
-    page = readPage(await get(new Selection(wanted.stream, { start, end }).path(query)));
+    for await (const { records, start, next } of readPages(get, wanted, { limit }, first)) {
+      const events = wanted.eventsAmong(records);
+      await checkEvents(verifier, wanted, start, next, events);
+      yield* events.filter(matches);
+    }
+    return;
   }
 }
 
 /**
- * The records at positions `[start, next)` of a range that goes on to `end`.
+ * The pages of a range, each starting where the one before ended. Nothing is verified.
  *
+ * @param {Get} get
+ * @param {Selection} wanted
+ * @param {{ [name: string]: string | number | undefined }} query
+ * @param {Page} [first] The first page, if the caller has it.
+ * @returns {AsyncGenerator<Page, void, undefined>}
+ */
+export async function* readPages(get, wanted, query, first) {
+  let page = first ?? (await firstPage(get, wanted, query));
+  for (let { start, end } = page; ; ) {
+    if (page.next > end || page.next < start || (page.next === start && start < end)) {
+      throw new ScribeError(`a page of positions ${start} to ${end} cannot end at ${page.next}`);
+    }
+    yield { ...page, start, end };
+    start = page.next;
+    if (start === end) return;
+    page = await firstPage(get, new Selection(wanted.stream, { start }), { ...query, to: end });
+  }
+}
+
+/** @type {(get: Get, wanted: Selection, query: { [name: string]: string | number | undefined }) => Promise<Page>} */
+const firstPage = async (get, wanted, query) => readPage(await get(wanted.path({ ...query, consistency: 'linearizable' })));
+
+/**
  * @param {Answer} answer
- * @returns {{ records: Record[], start: number, next: number, end: number }}
+ * @returns {Page}
  */
 function readPage({ headers, body }) {
   const { records, next, end } = readJson(body);

@@ -36,15 +36,24 @@ export class Selection {
     this.untilMs = until === undefined ? Infinity : toMs(until);
   }
 
+  /** Whether `until` or `end` is given. */
+  get hasEnd() {
+    return Number.isFinite(this.untilMs) || Number.isFinite(this.end);
+  }
+
+  /** The bounds as parameters of a request. */
+  get query() {
+    const [since, until] = [this.sinceMs, this.untilMs].map((ms) => (Number.isFinite(ms) ? new Date(ms).toISOString() : undefined));
+    return { from: this.start || undefined, to: Number.isFinite(this.end) ? this.end : undefined, since, until };
+  }
+
   /**
    * The request for the first page.
    *
    * @param {{ [name: string]: string | number | undefined }} query
    */
   path(query) {
-    const [since, until] = [this.sinceMs, this.untilMs].map((ms) => (Number.isFinite(ms) ? new Date(ms).toISOString() : undefined));
-    const to = Number.isFinite(this.end) ? this.end : undefined;
-    return withQuery('/api/v1/records', { stream: this.stream, from: this.start || undefined, to, since, until, ...query });
+    return withQuery('/api/v1/records', { stream: this.stream, ...this.query, ...query });
   }
 
   /** @param {Record} event */
@@ -73,10 +82,20 @@ function checkName(stream) {
  *
  * @param {string} stream
  */
-export function appendPath(stream) {
+export const appendPath = (stream) => `/api/v1/events/${inPath(stream)}`;
+
+/**
+ * Where a stream's digests are made and shown.
+ *
+ * @param {string} stream
+ */
+export const digestsPath = (stream) => `/api/v1/proofs/streams/${inPath(stream)}`;
+
+/** @param {string} stream */
+function inPath(stream) {
   // `fetch` resolves these as directories.
   if (stream === '.' || stream === '..') throw new TypeError(`no URL can name the stream "${stream}"`);
-  return `/api/v1/events/${checkName(stream)}`;
+  return checkName(stream);
 }
 
 /**

@@ -13,7 +13,7 @@
  * @module
  */
 
-import { ServerError, VerificationError } from './errors.js';
+import { ServerError, Undecided, VerificationError } from './errors.js';
 import { Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
@@ -41,6 +41,9 @@ const PAUSE_MS = 50;
 
 /** How long witnesses may take to cosign what was written. */
 const WITNESSES_MS = 15_000;
+
+/** No signed checkpoint has the records yet: the server's signing lags, or it has made them up. */
+export class NotCovered extends VerificationError {}
 
 /** Checks for one client. */
 export class Verifier {
@@ -89,6 +92,11 @@ export class Verifier {
     this.#lagMs = quorum ? WITNESSES_MS : LAG_MS;
     this.#storage = storage;
     this.#state = state;
+  }
+
+  /** Whose signatures are believed; none before the first check. */
+  get keys() {
+    return this.#keys;
   }
 
   /**
@@ -192,11 +200,32 @@ export class Verifier {
    * @param {number} [maxAgeMs] Witnesses have cosigned that checkpoint at most so long ago.
    */
   async signedSize(maxAgeMs) {
-    if (maxAgeMs !== undefined || !this.#trusted) {
-      await this.#withEvidence((answers) => this.#look(answers, 0, maxAgeMs));
-      this.#isReady = true;
-    }
+    return maxAgeMs !== undefined || !this.#trusted ? this.currentSize(maxAgeMs) : this.knownSize();
+  }
+
+  /**
+   * As {@link Verifier.size}, and never without a checkpoint that has the required signatures.
+   *
+   * @param {number} [maxAgeMs] Witnesses have cosigned that checkpoint at most so long ago.
+   */
+  async currentSize(maxAgeMs) {
+    await this.#withEvidence((answers) => this.#look(answers, 0, maxAgeMs));
+    this.#isReady = true;
     return this.knownSize();
+  }
+
+  /**
+   * Where a watch from now starts. A start that the server chose could skip records.
+   *
+   * @param {number} [maxAgeMs]
+   */
+  async startOfWatch(maxAgeMs) {
+    // Witnesses may not have cosigned an empty ledger yet, and a watch from 0 skips nothing.
+    const isEmpty = async (/** @type {Answers} */ answers) => {
+      const known = await this.#sizeIn(await this.#begin(answers));
+      return known === 0 && Checkpoint.hearsay(toText(await this.#show(answers, '/checkpoint'))).size === 0;
+    };
+    return this.#quorum && maxAgeMs === undefined && (await this.#withEvidence(isEmpty)) ? 0 : this.currentSize(maxAgeMs);
   }
 
   /**
@@ -271,12 +300,13 @@ export class Verifier {
    *
    * @param {string} why
    * @param {Answers} evidence
+   * @param {Record[]} [records] More evidence.
    * @returns {Promise<never>}
    */
-  reject(why, evidence) {
+  reject(why, evidence, records = []) {
     return this.#withEvidence(async (answers) => {
       await this.#begin(answers);
-      Object.assign(answers, evidence);
+      Object.assign(answers, evidence, records.length > 0 && { records: records.map(shown) });
       throw new VerificationError(why);
     });
   }
@@ -411,21 +441,24 @@ export class Verifier {
     const memory = await this.#begin(answers);
     const deadline = performance.now() + this.#lagMs;
     for (;;) {
-      let why = 'witnesses have cosigned no checkpoint of this server';
+      /** @type {VerificationError} */
+      let failure = new Undecided('witnesses have cosigned no checkpoint of this server');
       for (const note of await this.#notes(answers)) {
         try {
           const signed = await Checkpoint.open(note, this.#keys);
           await this.#quorum?.check(note, { since: (Date.now() - maxAgeMs) / 1000 });
           const held = await this.#believe(memory, signed, answers);
           if (held.size >= size) return held;
-          why = `no such checkpoint covers ${size} records: the newest has ${held.size}`;
+          // A witness that is down explains this; a server signs its own records at once.
+          const Kind = this.#quorum ? Undecided : NotCovered;
+          failure = new Kind(`no such checkpoint covers ${size} records: the newest has ${held.size}`);
           break;
         } catch (error) {
           if (!isPassing(error)) throw error;
-          why = error.why;
+          failure = error;
         }
       }
-      if (performance.now() > deadline) throw new VerificationError(why);
+      if (performance.now() > deadline) throw failure;
       await this.#pause(PAUSE_MS);
     }
   }
@@ -583,9 +616,10 @@ export class Verifier {
       return await check(answers);
     } catch (error) {
       this.#isReady = false;
-      if (!(error instanceof VerificationError && this.#memory)) throw error;
+      if (error instanceof Undecided || !(error instanceof VerificationError && this.#memory)) throw error;
+      const Kind = /** @type {typeof VerificationError} */ (error.constructor);
       // A full disk must not hide the verdict.
-      throw new VerificationError(error.why, await this.#memory.keepEvidence(error.why, answers).catch(() => undefined));
+      throw new Kind(error.why, await this.#memory.keepEvidence(error.why, answers).catch(() => undefined));
     }
   }
 }
@@ -612,8 +646,8 @@ const toText = (body) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(bo
  *
  * @param {Record} record
  */
-const shown = ({ seq, key, value, timestampMs }) => {
-  return { seq, key_b64: toBase64(key), value_b64: value && toBase64(value), timestamp_ms: timestampMs };
+const shown = ({ seq, key, value, timestampMs, claimedSender }) => {
+  return { seq, key_b64: toBase64(key), value_b64: value && toBase64(value), timestamp_ms: timestampMs, sender: claimedSender ?? undefined };
 };
 
 /**

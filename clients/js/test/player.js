@@ -18,6 +18,7 @@ for await (const line of createInterface(process.stdin)) {
   const speed = patient ? 1 : 50_000;
   performance.now = () => realNow() * speed;
   const outcome = { items: [] };
+  console.warn = () => Object.assign(outcome, { warned: true });
   try {
     const ledger = new Client(url, { ...camelCased(client), timeoutMs: timeout * 1000 * speed, maxAgeMs: maxAge && maxAge * 1000 });
     const result = await ledger[method](...args, camelCased(options));
@@ -27,7 +28,12 @@ for await (const line of createInterface(process.stdin)) {
       outcome.items = [result.origin, result.size, result.root];
     } else if (result?.[Symbol.asyncIterator]) {
       const most = ['watch', 'follow'].includes(method) ? watched : 100;
-      for await (const item of result) if (outcome.items.push(item) === most) break;
+      Object.assign(outcome, { senders: [], claimed_senders: [] });
+      for await (const item of result) {
+        outcome.senders.push(item.sender ?? null);
+        outcome.claimed_senders.push(item.claimedSender ?? null);
+        if (outcome.items.push(item) === most) break;
+      }
     } else if (result) {
       outcome.items = [result];
     }

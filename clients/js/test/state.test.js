@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 
-import { Client, ScribeError } from '../src/node.js';
+import { Client, Undecided } from '../src/node.js';
 import { bin, startNode, temporary } from './nodes.js';
 
 const node = await startNode({ after });
@@ -26,6 +26,6 @@ test('what is remembered is that of the command line, and never falls back', asy
   assert.ok((await ledgers[1].checkpoint()).size >= size);
   await writeFile(state, '{"format":1,"keys":[]}');
   await assert.rejects(new Client(node.url, { verify: true, state }).get('key0'), (error) => {
-    return error instanceof ScribeError && /restore it/.test(error.message);
+    return error instanceof Undecided && /restore it/.test(error.message);
   });
 });

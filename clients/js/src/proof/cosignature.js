@@ -8,7 +8,7 @@
  * @module
  */
 
-import { VerificationError } from '../errors.js';
+import { Undecided, VerificationError } from '../errors.js';
 import { toHex } from './hash.js';
 import { formatKey, parseKey, parseNote, Signed } from './note.js';
 
@@ -17,7 +17,7 @@ const TIME_MAX = 2n ** 63n - 1n;
 const WITNESSES_MAX = 64;
 
 /** Not enough witnesses have cosigned a checkpoint: others, or these a little later, may have. */
-export class TooFewWitnesses extends VerificationError {}
+export class TooFewWitnesses extends Undecided {}
 
 /** The public key of a witness: `name+id+base64`, as `scribe witness --print-key` gives it. */
 export class WitnessKey {

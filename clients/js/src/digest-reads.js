@@ -1,0 +1,146 @@
+/**
+ * Reads of a stream for `digests: true`: the events of a range and their senders, proven by one digest of the stream.
+ *
+ * The digest is a record, and is proven like any other, so keys, witnesses and the remembered checkpoint apply. Without a
+ * digest there is no answer.
+ *
+ * @module
+ */
+
+import { ServerError, Undecided, VerificationError } from './errors.js';
+import { toUtf8 } from './proof/hash.js';
+import { Leaf } from './proof/leaf.js';
+import { Receipt } from './proof/receipt.js';
+import { RangeCheck } from './proof/stream-range.js';
+import { digestKey, parseDigest } from './proof/stream.js';
+import { readJson, Record, withQuery, withSender } from './records.js';
+import { readPages } from './stream-reads.js';
+import { containing, digestsPath } from './streams.js';
+
+/** @import { Digest } from './proof/stream.js' */
+/** @import { Get, Reading } from './stream-reads.js' */
+/** @import { Selection } from './streams.js' */
+/** @import { Verifier } from './verifying.js' */
+
+/**
+ * @typedef {{ get: Get, post: Get }} Requests
+ * @typedef {{ proof: unknown, digest: Digest, record: Record }} Offer A server's proof with its last digest, unverified.
+ */
+
+/**
+ * An event is yielded once its page of 256 is proven.
+ *
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {Reading} reading
+ * @returns {AsyncGenerator<Record, void, undefined>}
+ */
+export async function* readByDigest(requests, verifier, { wanted, contains, limit, maxAgeMs, onOpenRange }) {
+  const { proof, digest, record } = await findDigest(requests, verifier, wanted, await verifier.currentSize(maxAgeMs));
+  await verifier.checkRecords([record], true);
+  if (wanted.start < digest.start && wanted.sinceMs < digest.startMs) {
+    throw new Undecided(`digests cover the events from record ${digest.start} on: start there, or read without digests: true`);
+  }
+  const check = await withEvidence(verifier, { proof }, () => new RangeCheck(proof, digest, wanted));
+  if (wanted.hasEnd && !closes(digest, wanted)) onOpenRange();
+
+  const matches = containing(contains);
+  /** @type {Record[]} */
+  const unproven = [];
+  let yielded = 0;
+  /** @param {() => void} step */
+  const advance = async (step) => {
+    await withEvidence(verifier, { proof, events: unproven }, step);
+    const proven = unproven.splice(0, check.proven - yielded);
+    yielded = check.proven;
+    return proven.filter(matches).map(withSender);
+  };
+  const to = Math.min(wanted.end, digest.size);
+  for await (const { records } of wanted.start < to ? readPages(requests.get, wanted, { limit, to }) : []) {
+    const events = wanted.eventsAmong(records);
+    const entries = await Promise.all(events.map(entryOf));
+    for (const event of events) unproven.push(event);
+    yield* await advance(() => entries.forEach((entry) => check.push(entry)));
+  }
+  yield* await advance(() => check.finish());
+}
+
+/**
+ * A digest that closes the range, or else covers the first `size` records. The ledger writes one if it has none.
+ *
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {Selection} wanted
+ * @param {number} size
+ * @returns {Promise<Offer>}
+ */
+async function findDigest({ get, post }, verifier, wanted, size) {
+  const known = wanted.hasEnd ? await fetchOffer(get, verifier, wanted) : undefined;
+  if (known && closes(known.digest, wanted)) return known;
+  await post(digestsPath(wanted.stream)).catch(refuse);
+  const wait = verifier.patience();
+  for (;;) {
+    const offer = await fetchOffer(get, verifier, wanted);
+    if (offer && (closes(offer.digest, wanted) || offer.digest.size >= size)) return offer;
+    if (await wait()) continue;
+    if (!offer) refuse(new ServerError(404, 'not-found', 'the server does not show the digest that it was asked to write'));
+    await verifier.reject(`the digest is old: it covers ${offer.digest.size} of ${size} records`, { stream_proof: offer.proof });
+  }
+}
+
+/**
+ * Nothing if the stream has no digest.
+ *
+ * @param {Get} get
+ * @param {Verifier} verifier
+ * @param {Selection} wanted
+ * @returns {Promise<Offer | undefined>}
+ */
+async function fetchOffer(get, verifier, wanted) {
+  const answer = await get(withQuery(digestsPath(wanted.stream), wanted.query)).catch((error) => {
+    return error instanceof ServerError && error.type === 'not-found' ? undefined : refuse(error);
+  });
+  if (!answer) return undefined;
+  const proof = readJson(answer.body);
+  return withEvidence(verifier, { proof }, () => {
+    const { value, receipt } = Object(Array.isArray(proof.digests) && proof.digests.at(-1));
+    if (typeof value !== 'string' || typeof receipt !== 'string') throw new VerificationError('the proof has no digest');
+    const [digest, { leaf }] = [parseDigest(value), Receipt.parse(receipt)];
+    if (digest.stream !== wanted.stream) throw new VerificationError('the digest is that of another stream');
+    if (digest.size > leaf.seq || digest.timeMs > leaf.timestampMs) throw new VerificationError('the digest covers records that were written after it');
+    return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs) };
+  });
+}
+
+/**
+ * Runs a pure check, and keeps what it refuses.
+ *
+ * @template T
+ * @param {Verifier} verifier
+ * @param {{ proof: unknown, events?: Record[] }} answers
+ * @param {() => T} check
+ * @returns {Promise<T>}
+ */
+async function withEvidence(verifier, { proof, events = [] }, check) {
+  try {
+    return check();
+  } catch (error) {
+    if (!(error instanceof VerificationError)) throw error;
+    return verifier.reject(error.why, { stream_proof: proof }, events);
+  }
+}
+
+/**
+ * @param {unknown} error
+ * @returns {never}
+ */
+function refuse(error) {
+  if (!(error instanceof ServerError && [400, 404, 405, 409].includes(error.status))) throw error;
+  throw new ServerError(error.status, error.type, `digests: true needs stream digests of this range: ${error.detail}`);
+}
+
+/** @type {(digest: Digest, wanted: Selection) => boolean} */
+const closes = ({ size, timeMs }, { end, untilMs }) => size >= end || timeMs >= untilMs;
+
+/** @param {Record} event */
+const entryOf = async ({ seq, timestampMs, key, value, claimedSender }) => ({ leaf: await Leaf.of(seq, timestampMs, key, value), sender: claimedSender ?? '' });
