@@ -9,8 +9,9 @@ import { fieldsOf } from './fields.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
 import { linkTo } from './place.js';
-import { termsOf, withFilter } from './query.js';
+import { termsOf, withFilter, withSenderFilter } from './query.js';
 import { readableKey, readableText, readableValue, textOf } from './readable.js';
+import { senderLink } from './rows.js';
 import { bytes, count, preciseMoment } from './units.js';
 
 /** @import { Search } from './search-form.js' */
@@ -66,10 +67,15 @@ export class EventRows {
 
   /** @param {Preview} event */
   #row(event) {
-    const { seq, stream, timestampMs, head, valueBytes } = event;
+    const { seq, stream, timestampMs, sender, head, valueBytes } = event;
+    const { since, until } = this.#search;
     const text = textOf(head);
     const summary = element('summary', {},
-      element('span', { class: 'about' }, time(timestampMs, preciseMoment), element('span', {}, `${stream} · ${count(seq)}`)),
+      element('span', { class: 'about' },
+        time(timestampMs, preciseMoment),
+        element('span', {}, `${stream} · ${count(seq)}`),
+        sender !== null && element('span', {}, 'from ', senderLink(sender, { q: withSenderFilter(this.#query, sender), since, until })),
+      ),
       element('span', { class: 'excerpt' },
         ...(text === undefined ? [readableKey(head.subarray(0, EXCERPT_CHARACTERS / 2))] : excerpt(text, this.#terms)),
         valueBytes === 0 && element('small', {}, 'empty'),
@@ -88,7 +94,7 @@ export class EventRows {
    * @param {Preview} event
    * @param {string | undefined} text
    */
-  #whole({ seq, stream, head, valueBytes }, text) {
+  #whole({ seq, stream, sender, head, valueBytes }, text) {
     const isWhole = head.length === valueBytes;
     const json = isWhole && text !== undefined ? parseJson(text) : undefined;
     const fields = json ? fieldsOf(json) : new Map();
@@ -102,6 +108,7 @@ export class EventRows {
         element('a', { href: linkTo('search', { stream, around: seq }) }, 'Surrounding events'),
         element('a', { href: linkTo('record', { seq }) }, 'Record and proof'),
         fields.size > 0 && element('span', { class: 'quiet' }, 'Click a value to filter by it.'),
+        sender !== null && element('span', { class: 'quiet' }, 'The sender is the node’s word.'),
         !isWhole && element('span', { class: 'quiet' }, `These are the first ${bytes(head.length)} of ${bytes(valueBytes)}.`),
       ),
       value,

@@ -7,13 +7,15 @@
  * @module
  */
 
-import { VerificationError } from '../src/errors.js';
+import { Undecided, VerificationError } from '../src/errors.js';
 import { NoKeyProofs, ProvenKeys } from '../src/key-proofs.js';
 import { inBrowser } from '../src/memory.js';
-import { Checkpoint } from '../src/proof/note.js';
-import { Verifier } from '../src/verifying.js';
+import { Checkpoint, UnknownSigner } from '../src/proof/note.js';
+import { NotCovered, Verifier } from '../src/verifying.js';
 import { element, fill } from './elements.js';
 import { linkTo } from './place.js';
+import { provenance } from './provenance.js';
+import { readableText } from './readable.js';
 import { count, counted } from './units.js';
 
 /** @import { Leaf } from '../src/proof/leaf.js' */
@@ -36,11 +38,14 @@ const consistency = 'stale';
  * @param {Element} verdict Where to say it.
  */
 export function prove(server, record, verdict) {
-  return judge(server, verdict, async (by) => {
+  return judge(server, verdict, record.seq + 1, async (by) => {
     await by.verifier.checkRecords([record], true);
     return [
       element('li', {}, `Record ${count(record.seq)} has this key, this value and this time, at this position.`),
       ...(await standing(by, record)),
+      ...(record.claimedSender === null ? [] : [
+        element('li', {}, element('strong', {}, 'Not proven: '), 'that ', readableText(record.claimedSender), ' sent it. Evidence with stream digests proves senders.'),
+      ]),
     ];
   });
 }
@@ -54,7 +59,7 @@ export function prove(server, record, verdict) {
  * @param {Element} verdict Where to say it.
  */
 export function proveAbsence(server, key, at, verdict) {
-  return judge(server, verdict, async ({ keys }) => {
+  return judge(server, verdict, at === undefined ? 0 : at + 1, async ({ keys }) => {
     const { leaf, size } = await keys.newest(key, { at, consistency });
     if (leaf?.valueCommit) throw new Error(`The key has a value, in record ${count(leaf.seq)}. It was written meanwhile, or the node’s list omits it.`);
     return [
@@ -67,9 +72,10 @@ export function proveAbsence(server, key, at, verdict) {
 /**
  * @param {Server} server
  * @param {Element} verdict
+ * @param {number} size What is checked lies among so many records.
  * @param {(by: Checker) => Promise<Element[]>} check Gives a list item for each finding.
  */
-async function judge(server, verdict, check) {
+async function judge(server, verdict, size, check) {
   const get = async (/** @type {string} */ path) => (await server.get(path)).body;
   if (!checker) {
     const verifier = new Verifier({ get, pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)), keys: [], storage: inBrowser });
@@ -81,13 +87,33 @@ async function judge(server, verdict, check) {
   try {
     const findings = await check(checker);
     const checkpoint = await checker.verifier.checkGrowth();
+    const more = await provenance(server, checker.verifier, checkpoint, size);
     verdict.setAttribute('data-state', 'well');
-    fill(verdict, ...proven(findings, checkpoint, before));
+    fill(verdict, ...proven([...findings, ...more], checkpoint, before));
   } catch (error) {
-    verdict.setAttribute('data-state', error instanceof VerificationError ? 'bad' : 'warned');
-    fill(verdict, ...(error instanceof VerificationError ? refuted(error) : [element('strong', {}, 'Not verified'), element('p', {}, reason(error))]));
+    showFailure(verdict, error);
   }
 }
+
+/**
+ * Red is only for answers that are shown to be false. Whatever else stops a check is amber.
+ *
+ * @param {Element} verdict
+ * @param {unknown} error
+ */
+export function showFailure(verdict, error) {
+  verdict.setAttribute('data-state', isRefuted(error) ? 'bad' : 'warned');
+  if (isRefuted(error)) fill(verdict, ...refuted(error));
+  else fill(verdict, element('strong', {}, 'Cannot tell'), element('p', {}, reason(error)), element('p', {}, 'Not verified, and not shown to be false.'));
+}
+
+/**
+ * An honest node can be slow to sign, or have replaced the member whose key this browser knows.
+ *
+ * @param {unknown} error
+ * @returns {error is VerificationError}
+ */
+export const isRefuted = (error) => error instanceof VerificationError && ![Undecided, NotCovered, UnknownSigner].some((Kind) => error instanceof Kind);
 
 /**
  * Says whether a proven record is its key's newest, or why that is not proven.
@@ -102,7 +128,7 @@ async function standing({ verifier, keys }, { seq, key, value }) {
     if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value ? '' : ', so the key is absent'}.`);
     return byKeyMap(size, element('strong', {}, 'It is not the newest version: '), linkOf(leaf), leaf.valueCommit ? ' is.' : ' deletes the key.');
   } catch (error) {
-    if (error instanceof VerificationError) throw error;
+    if (isRefuted(error)) throw error;
     return [element('li', {}, element('strong', {}, 'Not proven: '), `that it is the newest version of its key. ${reason(error)}`)];
   }
 }
@@ -124,6 +150,10 @@ const linkOf = ({ seq }) => element('a', { href: linkTo('record', { seq }) }, `r
 /** @param {unknown} error */
 function reason(error) {
   if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
+  if (error instanceof UnknownSigner) {
+    return 'No key that this browser trusts has signed the checkpoint. Either the member is new or it is an impostor: check its key, then clear this site’s data.';
+  }
+  if (error instanceof VerificationError) return `${error.why[0].toUpperCase()}${error.why.slice(1)}.`;
   return error instanceof Error ? error.message : String(error);
 }
 

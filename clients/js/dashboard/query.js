@@ -67,6 +67,17 @@ export function withFilter(query, { label, path, value }) {
 }
 
 /**
+ * A log query narrowed to one sender, unless it ends with that filter already.
+ *
+ * @param {string} query
+ * @param {string} sender
+ */
+export function withSenderFilter(query, sender) {
+  const filter = `| sender=${quote(sender)}`;
+  return query.endsWith(filter) ? query : followedBy(query, filter);
+}
+
+/**
  * The texts that a log query asks for by `|=` or `=`, to be highlighted.
  *
  * @param {string} query

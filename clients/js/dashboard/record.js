@@ -4,16 +4,17 @@
  * @module
  */
 
-import { ServerError } from '../src/errors.js';
+import { ServerError, VerificationError } from '../src/errors.js';
 import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
 import { fromBase64, toUtf8 } from '../src/proof/hash.js';
 import { element, fill, part, say, time } from './elements.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
 import { here, linkTo, numberOf } from './place.js';
-import { prove } from './proof.js';
+import { isRefuted, prove, showFailure } from './proof.js';
+import { containing, withSenderFilter } from './query.js';
 import { readableKey, readableValue, textOf } from './readable.js';
-import { rowElement, rowOf } from './rows.js';
+import { ownLabel, rowElement, rowOf, senderLink } from './rows.js';
 import { bytes, count } from './units.js';
 
 /** @import { Row } from './rows.js' */
@@ -34,14 +35,14 @@ let asked = 0;
 export function beginRecord(server) {
   part('record-verify').addEventListener('click', async () => {
     if (!shown) return;
-    const { seq, key, timestampMs, isDelete } = shown;
+    const { seq, key, timestampMs, isDelete, sender } = shown;
     const verdict = element('div', {});
     fill(part('record-verdict'), verdict);
     try {
       const value = isDelete ? null : await wholeValue(server, shown);
-      await prove(server, new Record(seq, key, value, timestampMs), verdict);
+      await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender }), verdict);
     } catch (error) {
-      fill(verdict, message(error));
+      showFailure(verdict, error);
     }
   });
   part('record-save').addEventListener('click', async () => {
@@ -52,7 +53,7 @@ export function beginRecord(server) {
       element('a', { href: url, download: `record-${shown.seq}` }).click();
       setTimeout(() => URL.revokeObjectURL(url), 60_000);
     } catch (error) {
-      fill(part('record-verdict'), message(error));
+      complain(part('record-verdict'), error);
     }
   });
   part('record-older-versions').addEventListener('click', () => shown && listVersions(server, shown, asked));
@@ -65,21 +66,25 @@ export async function showRecord(server) {
   shown = undefined;
   read = new Uint8Array();
   say(part('record-title'), `Record ${count(seq)}`);
-  for (const id of ['record-key', 'record-about', 'record-value', 'record-verdict', 'record-versions']) fill(part(id));
+  for (const id of ['record-key', 'record-about', 'record-sender', 'record-value', 'record-verdict', 'record-versions']) fill(part(id));
   part('record-actions').hidden = true;
   part('record-older-versions').hidden = true;
   try {
     const row = await find(server, seq);
     if (question !== asked) return;
     shown = row;
-    fill(part('record-key'), readableKey(row.key));
+    fill(part('record-key'), readableKey(row.key), ' ', ownLabel(row.key));
     const size = row.isDelete ? 'deletes the key' : `puts ${bytes(row.valueBytes ?? 0)}`;
     fill(part('record-about'), `${size}, written `, time(row.timestampMs), ' · ', element('a', { href: linkTo('keys', { at: seq }) }, 'all keys as of this record'));
     const [, stream, position] = /^([\w.-]+)\/([0-9a-f]{16})$/.exec(textOf(row.key) ?? '') ?? [];
     if (Number.parseInt(position, 16) === seq) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
+    if (row.sender !== null) {
+      const link = senderLink(row.sender, { q: withSenderFilter(containing('', stream ?? ''), row.sender) });
+      fill(part('record-sender'), 'Sent by ', link, ', says the node: the record’s proof does not cover its sender.');
+    }
     await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);
   } catch (error) {
-    if (question === asked) fill(part('record-about'), message(error));
+    if (question === asked) complain(part('record-verdict'), error);
   }
 }
 
@@ -89,16 +94,28 @@ export async function showRecord(server) {
  * @returns {Promise<Row>}
  */
 async function find(server, seq) {
+  let listed;
   try {
     const page = await server.json(withQuery('/api/v1/records', { from: seq, limit: 1, keys_only: 'true', consistency: 'stale' }));
     if (page.records.length === 0) throw new Error('There is no such record yet.');
-    return rowOf(page.records[0]);
+    listed = rowOf(page.records[0]);
   } catch (error) {
     if (!(error instanceof ServerError && error.status === 403)) throw error;
-    // Whoever may read some of the keys is given their records one by one, with their values.
-    const record = await server.json(`/api/v1/records/${seq}?consistency=stale`);
-    return { ...rowOf(record), valueBytes: readRecord(record, { valueIsText: true }).value?.length ?? null };
   }
+  // A list skips the ledger's hidden records, and whoever may read only some keys is given records one by one.
+  const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq);
+  if (row.seq !== seq) throw new VerificationError(`it was asked for record ${count(seq)} and gave record ${count(row.seq)}`);
+  return row;
+}
+
+/**
+ * @param {Server} server
+ * @param {number} seq
+ * @returns {Promise<Row>}
+ */
+async function findAlone(server, seq) {
+  const record = await server.json(`/api/v1/records/${seq}?consistency=stale`);
+  return { ...rowOf(record), valueBytes: readRecord(record, { valueIsText: true }).value?.length ?? null };
 }
 
 /**
@@ -141,7 +158,7 @@ async function wholeValue(server, row) {
   const value = await valueOf(server, row);
   if (shown === row) writeValue(value, row);
   if (value.length === row.valueBytes) return value;
-  throw new Error(`The node says that the value has ${row.valueBytes} bytes, and gives ${value.length}.`);
+  throw new VerificationError(`it says that the value has ${row.valueBytes} bytes, and gives ${value.length}`);
 }
 
 /**
@@ -184,5 +201,14 @@ async function valueOf(server, { key, seq, valueBytes }, bytesMax = Infinity) {
   return (await server.get(path, part)).body;
 }
 
-/** @param {unknown} error */
-const message = (error) => element('p', { class: 'refused' }, error instanceof Error ? error.message : String(error));
+/**
+ * Says why a record cannot be shown or saved.
+ *
+ * @param {Element} into
+ * @param {unknown} error
+ */
+function complain(into, error) {
+  const box = element('div', {}, error instanceof Error ? error.message : String(error));
+  if (isRefuted(error)) showFailure(box, error);
+  fill(into, box);
+}

@@ -7,8 +7,9 @@
 import { asBytes } from '../src/records.js';
 import { fromBase64 } from '../src/proof/hash.js';
 import { element, time } from './elements.js';
+import { describeOwn } from './own-records.js';
 import { linkTo } from './place.js';
-import { readableKey } from './readable.js';
+import { readableKey, readableText, textOf } from './readable.js';
 import { bytes, count, UNKNOWN } from './units.js';
 
 /**
@@ -18,6 +19,7 @@ import { bytes, count, UNKNOWN } from './units.js';
  * @property {Uint8Array} key
  * @property {number} timestampMs
  * @property {number | null} valueBytes
+ * @property {string | null} sender The node's word.
  */
 
 /**
@@ -25,8 +27,9 @@ import { bytes, count, UNKNOWN } from './units.js';
  * @param {Uint8Array} [key] Where the document does not say it.
  * @returns {Row}
  */
-export function rowOf({ seq, op, key: text, key_b64: coded, timestamp_ms: timestampMs, value_bytes: valueBytes = null }, key) {
-  return { seq, isDelete: op === 'delete', key: key ?? (coded === undefined ? asBytes(text) : fromBase64(coded)), timestampMs, valueBytes };
+export function rowOf({ seq, op, key: text, key_b64: coded, timestamp_ms: timestampMs, value_bytes: valueBytes = null, sender: name }, key) {
+  const sender = typeof name === 'string' && name !== '' ? name : null;
+  return { seq, isDelete: op === 'delete', key: key ?? (coded === undefined ? asBytes(text) : fromBase64(coded)), timestampMs, valueBytes, sender };
 }
 
 /**
@@ -39,8 +42,25 @@ export function rowElement({ seq, isDelete, key, timestampMs, valueBytes }, { wi
   const name = element('a', { href: linkTo('record', { seq }), 'aria-current': isHere && 'true' }, count(seq));
   return element('tr', {},
     element('td', { class: 'number' }, name),
-    withKey && element('td', { class: 'wide' }, element('a', { href: linkTo('record', { seq }), tabindex: '-1' }, readableKey(key))),
+    withKey && element('td', { class: 'wide' }, element('a', { href: linkTo('record', { seq }), tabindex: '-1' }, ownLabel(key) ?? readableKey(key))),
     element('td', { class: 'number' }, isDelete ? 'deleted' : valueBytes === null ? UNKNOWN : bytes(valueBytes)),
     element('td', { class: 'quiet time' }, time(timestampMs)),
   );
 }
+
+/**
+ * What a record of the ledger itself is, in a form that no user's key can take; nothing for other keys.
+ *
+ * @param {Uint8Array} key
+ */
+export function ownLabel(key) {
+  const description = describeOwn(textOf(key) ?? '');
+  return description === undefined ? undefined : element('span', { class: 'own' }, element('span', { class: 'tag' }, 'ledger'), ' ', description);
+}
+
+/**
+ * @param {string} sender
+ * @param {{ [name: string]: string | undefined }} search Finds that sender's events.
+ */
+export const senderLink = (sender, search) =>
+  element('a', { class: 'sender', href: linkTo('search', search), title: 'Filter by this sender. The name is the node’s word, and is not verified.' }, readableText(sender));

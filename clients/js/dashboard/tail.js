@@ -18,6 +18,7 @@ const BYTES_MAX = 16 << 20;
  * @property {number} seq
  * @property {string} stream
  * @property {number} timestampMs
+ * @property {string | null} sender The node's word.
  * @property {Uint8Array} head
  * @property {number} valueBytes
  *
@@ -81,6 +82,6 @@ export function joined(newer, older) {
  * @returns {Preview}
  */
 function preview(item) {
-  const { seq, keyText, timestampMs, value } = readRecord(item, { valueIsText: true });
-  return { seq, stream: keyText.split('/')[0], timestampMs, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
+  const { seq, keyText, timestampMs, value, claimedSender: sender } = readRecord(item, { valueIsText: true });
+  return { seq, stream: keyText.split('/')[0], timestampMs, sender, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
 }
