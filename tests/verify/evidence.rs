@@ -181,7 +181,7 @@ fn a_receipt_is_verified_offline() {
         3,
         "0 of 1 witnesses",
     );
-    fs::write(site.path("crlf"), site.read("receipt").replace('\n', "\r\n")).unwrap();
+    fs::write(site.path("crlf"), answer.json()["receipt"].as_str().unwrap().replace('\n', "\r\n")).unwrap();
     site.verdict("crlf", 3, "CRLF");
     fs::write(site.path("receipt"), site.read("receipt").replace("index 306", "index 305")).unwrap();
     site.verdict("receipt", 1, "305");
