@@ -244,11 +244,13 @@ impl Rounds {
         if start == template.start {
             let (streams, mut after) = ((Seq(from), !self.node.witnesses.is_empty()), None);
             loop {
-                let links = digests.of_round(&template, streams, after).await?;
-                let Some((last, _)) = links.last_key_value() else { break };
-                after = Some(last.clone());
-                round.digests += links.len() as u64;
-                self.put_digests(&digests, &template, &links).await?;
+                let pass = digests.of_round(&template, streams, after).await?;
+                round.digests += pass.links.len() as u64;
+                self.put_digests(&digests, &template, &pass.links).await?;
+                after = pass.last;
+                if after.is_none() {
+                    break;
+                }
             }
             round.covered = Some(size);
             if streams.1 && self.newest(&witnessed_key(size))?.is_none() {

@@ -125,7 +125,7 @@ impl Digests {
         Ok(Digest { stream: stream.to_string(), link, ..template })
     }
 
-    /// The links of a round, for the next streams behind `after`; none when there are no more. The round covers the streams
+    /// The links of a round, for the next streams behind `after`. The round covers the streams
     /// with events from position `from` on, or `all`. Every earlier event is under a digest already.
     ///
     /// # Errors
@@ -135,17 +135,21 @@ impl Digests {
         template: &Digest,
         (from, all): (Seq, bool),
         after: Option<StreamName>,
-    ) -> Result<BTreeMap<StreamName, Option<StreamLink>>> {
+    ) -> Result<Pass> {
         let (start, size) = (Seq(template.start), Seq(template.size));
-        let (mut links, mut next) = (BTreeMap::<StreamName, Option<StreamLink>>::new(), from);
+        let (mut pass, mut next) = (Pass::default(), from);
         while next < size {
             let segment = self.searcher.reader().state.segment_around(next);
             next = segment.end;
             let mut pieces = self.pieces(segment, size, Streams::After(after.clone())).await?;
+            // The segment may have more streams, also if few of these have new events.
+            if let Some((last, _)) = pieces.get(PASS_STREAMS_MAX - 1) {
+                pass.end_at(last);
+            }
             pieces.retain(|(_, piece)| from <= piece.last_seq);
             let mut pieces = pieces.into_iter().peekable();
-            while pieces.peek().is_some_and(|(stream, _)| has_room(&links, stream)) {
-                let known = |(stream, piece)| (links.get(&stream).copied(), stream, piece);
+            while pieces.peek().is_some_and(|(stream, _)| pass.has_room(stream)) {
+                let known = |(stream, piece)| (pass.links.get(&stream).copied(), stream, piece);
                 let some: Arc<[_]> = pieces.by_ref().take(STREAMS_AT_ONCE).map(known).collect();
                 let extend = move |reader: &Reader, (known, stream, piece): &(Option<_>, StreamName, _)| {
                     let link = known
@@ -153,28 +157,27 @@ impl Digests {
                     Ok((stream.clone(), Some(reader.extend(stream, link, piece)?)))
                 };
                 let read = move |reader: &Reader| some.iter().map(|one| extend(reader, one)).collect();
-                add(&mut links, self.read(read).await?);
+                pass.add(self.read(read).await?);
             }
         }
         let mut listed = after;
-        while all && listed.as_ref().is_none_or(|stream| has_room(&links, stream)) {
+        while all && listed.as_ref().is_none_or(|stream| pass.has_room(stream)) {
             let page =
                 self.read(move |reader| reader.streams(listed.as_ref(), STREAMS_AT_ONCE, |_| true)).await?;
             let Some(last) = page.last() else { break };
             listed = Some(last.stream.clone());
             let idle =
-                page.into_iter().filter(|row| row.first_seq < size && !links.contains_key(&row.stream));
-            let idle: Arc<[_]> =
-                idle.map(|row| row.stream).filter(|stream| has_room(&links, stream)).collect();
+                page.into_iter().filter(|row| row.first_seq < size && !pass.links.contains_key(&row.stream));
+            let idle: Arc<[_]> = idle.map(|row| row.stream).filter(|stream| pass.has_room(stream)).collect();
             let read = move |reader: &Reader| {
                 let link = |stream: &StreamName| {
                     Ok((stream.clone(), reader.last_link(stream, start..size, from)?.0))
                 };
                 idle.iter().map(link).collect()
             };
-            add(&mut links, self.read(read).await?);
+            pass.add(self.read(read).await?);
         }
-        Ok(links)
+        Ok(pass)
     }
 
     /// Those of some streams that have no digest of this size yet.
@@ -193,14 +196,36 @@ impl Digests {
     }
 }
 
-/// Whether a stream is among the first of a pass. One that was dropped never comes back: the last name only gets smaller.
-fn has_room<V>(links: &BTreeMap<StreamName, V>, stream: &StreamName) -> bool {
-    links.len() < PASS_STREAMS_MAX || links.last_key_value().is_some_and(|(last, _)| stream <= last)
+/// The links of those streams of a round that are in memory at a time.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Pass {
+    /// By stream.
+    pub links: BTreeMap<StreamName, Option<StreamLink>>,
+    /// The name behind which the next pass goes on; none in the last pass. It only gets smaller, so a stream that was dropped
+    /// never comes back.
+    pub last: Option<StreamName>,
 }
 
-fn add<V>(links: &mut BTreeMap<StreamName, V>, more: Vec<(StreamName, V)>) {
-    links.extend(more);
-    while links.len() > PASS_STREAMS_MAX {
-        links.pop_last();
+impl Pass {
+    fn has_room(&self, stream: &StreamName) -> bool {
+        self.last.as_ref().is_none_or(|last| stream <= last)
+    }
+
+    /// Leaves the streams behind `last` to the next pass.
+    fn end_at(&mut self, last: &StreamName) {
+        if self.has_room(last) {
+            self.links.retain(|stream, _| stream <= last);
+            self.last = Some(last.clone());
+        }
+    }
+
+    fn add(&mut self, mut more: Vec<(StreamName, Option<StreamLink>)>) {
+        more.retain(|(stream, _)| self.has_room(stream));
+        self.links.extend(more);
+        while self.links.len() > PASS_STREAMS_MAX {
+            self.links.pop_last();
+            self.last = self.links.last_key_value().map(|(last, _)| last.clone());
+        }
     }
 }

@@ -15,7 +15,10 @@ mod proof;
 
 use std::sync::OnceLock;
 
-pub use self::proof::{ProofRequest, prove_stream, witnessed_key};
+pub use self::{
+    fold::Pass,
+    proof::{ProofRequest, prove_stream, witnessed_key},
+};
 use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};
 use crate::{
     error::{Code, Error, Result},

@@ -66,8 +66,9 @@ fn too_large() -> Error {
 }
 
 impl Reader {
-    /// The digests that a proof has before its `last`, whose sizes are within `sizes`.
-    fn older_digests(&self, request: &ProofRequest, sizes: Range<Seq>) -> Result<Vec<DigestAt>> {
+    /// The digests that a proof has before its `last`, whose sizes are within `sizes`. Those of another `start` are no cuts of
+    /// its chain, and a verifier would take them for lies.
+    fn older_digests(&self, request: &ProofRequest, sizes: Range<Seq>, start: u64) -> Result<Vec<DigestAt>> {
         let ProofRequest { stream, since_ms, every_ms, under, .. } = request;
         let mut chosen = Vec::new();
         let mut left = sizes.start..under.unwrap_or_default().min(sizes.end);
@@ -96,7 +97,11 @@ impl Reader {
         }
         chosen.sort_unstable();
         chosen.dedup();
-        Ok(chosen)
+        let mut of_chain = Vec::new();
+        for at in chosen {
+            of_chain.extend((self.digest(at)?.0.start == start).then_some(at));
+        }
+        Ok(of_chain)
     }
 
     /// The first position of a time, or one at most `slack_ms` earlier if that spares reading other streams' events.
@@ -181,8 +186,8 @@ pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequ
         return Err(Error::new(Code::Conflict, why));
     }
     let range = start.min(last_at.size)..end.min(last_at.size);
-    let (of_read, sizes) = (request.clone(), range.clone());
-    let mut chosen = digests.read(move |reader| reader.older_digests(&of_read, sizes.clone())).await?;
+    let (of_read, sizes, start) = (request.clone(), range.clone(), last.start);
+    let mut chosen = digests.read(move |reader| reader.older_digests(&of_read, sizes.clone(), start)).await?;
     chosen.push(last_at);
     let bytes_max = request.bytes_max.checked_sub(chosen.len() * DIGEST_BYTES).ok_or_else(too_large)?;
     let mut proof = digests.links(&request.stream, &last, range, bytes_max).await?;
