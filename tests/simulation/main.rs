@@ -3,6 +3,7 @@
 mod attest;
 mod availability;
 mod catch_up;
+mod digests;
 mod full_disk;
 mod history_checker;
 mod key_proofs;
