@@ -121,7 +121,7 @@ pub(super) fn run<W: Write>(
             if losses.is_empty() {
                 printer.report(
                     &report,
-                    &Terms { named: &named, is_held, doubt: None, archive: None, heads: None },
+                    &Terms { named: &named, is_held, doubt: None, archive: None, heads: None, digests: None },
                 )?;
             } else {
                 let (segments, lost) = (report.segments, lost::to_text(&losses));

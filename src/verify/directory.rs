@@ -20,6 +20,7 @@ use std::{
 
 use super::{
     chain::Chain,
+    digests::DigestCheck,
     in_turn,
     links::{self, Links},
     listing::{Listing, WalFiles},
@@ -322,11 +323,36 @@ impl Plan {
         threads: usize,
         progress: &Progress,
     ) -> Result<(Report, Vec<Loss>)> {
+        self.verify_each(notes, threads, progress, None)
+    }
+
+    /// As [`Plan::verify`], and gives each verified segment to `digests`.
+    pub(crate) fn verify_with(
+        &self,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        digests: &DigestCheck,
+    ) -> Result<Report> {
+        whole(self.verify_each(notes, threads, progress, Some(digests))?)
+    }
+
+    fn verify_each(
+        &self,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        digests: Option<&DigestCheck>,
+    ) -> Result<(Report, Vec<Loss>)> {
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
         let sizes: Vec<u64> = notes.iter().map(|note| note.checkpoint.size()).collect();
         let (mut roots, mut links) = (BTreeMap::new(), Links::new());
-        let verify = |number| self.verify_segment(number, &sizes, progress);
+        let verify = |number| {
+            let segment = self.segment(number)?;
+            let found = self.verify_segment(number, &segment, &sizes, progress)?;
+            digests.map_or(Ok(()), |digests| digests.push(&segment)).map(|()| found)
+        };
         in_turn::all(self.segments(), threads, verify, |_, (in_it, its_links)| {
             roots.extend(in_it);
             links.extend(its_links);
@@ -376,10 +402,10 @@ impl Plan {
     fn verify_segment(
         &self,
         number: u64,
+        segment: &Segment,
         sizes: &[u64],
         progress: &Progress,
     ) -> Result<(Vec<(u64, Hash)>, Links)> {
-        let segment = self.segment(number)?;
         let summary = segment.summary();
         if self.parts.get(number as usize).is_none_or(|part| part.digest != summary.digest) {
             let path = self.listing.path(number);
@@ -392,7 +418,7 @@ impl Plan {
             progress.add(summary.records());
             let within =
                 sizes.iter().filter(|size| (summary.head.first_seq.0 + 1..summary.end_seq.0).contains(size));
-            let roots = within.map(|size| Ok((*size, root_in_stub(&segment, *size)?)));
+            let roots = within.map(|size| Ok((*size, root_in_stub(segment, *size)?)));
             return Ok((roots.collect::<Result<_>>()?, Links::new()));
         }
         let mut untold = 0;
@@ -405,7 +431,7 @@ impl Plan {
             }
         })?;
         progress.add(untold);
-        Ok((roots.found(), links::within(&segment, &self.listing.path(number))?))
+        Ok((roots.found(), links::within(segment, &self.listing.path(number))?))
     }
 
     /// Opens a segment.

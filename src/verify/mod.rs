@@ -13,6 +13,8 @@
 //! server      Remembered ─► Visit: signature ─► consistency ─► samples ─► Remembered
 //!             state file     /checkpoint       /proofs/…      /proofs/…, /records/…
 //!
+//! digests     each verified segment ─► streams' chains ─► each digest again      within the first two
+//!
 //! heads       proven leaves or records ─► key map ─► each head again      with --key-map, after any of the first three
 //! ```
 //!
@@ -25,6 +27,7 @@
 mod answers;
 mod archive;
 mod chain;
+pub(crate) mod digests;
 mod directory;
 pub(crate) mod evidence;
 pub(crate) mod heads;

@@ -1,6 +1,7 @@
 //! Ledgers on disk, made by the real segment writer, the same in every run; and the real `scribe` beside them.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     process::Output,
     sync::Arc,
@@ -8,8 +9,12 @@ use std::{
 
 use scribe_ledger::{
     env::real::RealIo,
+    events::StreamName,
     proof::{Hash, growth::Growth, leaf::Leaf},
-    segment::{COMMITMENT_BYTES_MIN, FinishInfo, RecordRef, SegmentHead, SegmentWriter, file_name},
+    segment::{
+        COMMITMENT_BYTES_MIN, FinishInfo, RecordRef, SegmentHead, SegmentWriter, file_name,
+        format::LEVEL_STREAMS,
+    },
     types::{LogId, LogIndex, Op, SegmentId, Seq},
 };
 use support::programs;
@@ -80,22 +85,35 @@ fn value(seq: u64, seed: u64) -> Vec<u8> {
     (0..bytes as u64).map(|at| (at * 31 + seq * 7 + seed) as u8).collect()
 }
 
+/// The time of the record at a position.
+pub const fn time_at(seq: u64) -> u64 {
+    1_700_000_000_000 + seq / 10
+}
+
+/// Its sender, if it is an event.
+pub fn sender_at(seq: u64) -> &'static [u8] {
+    if seq % 100 < 60 { b"ann" } else { b"" }
+}
+
 fn write_segment(dir: &Path, id: u64, rows: &[Row], tree: &mut Growth, roots: &mut Vec<Hash>) {
     let first = id * SEGMENT_RECORDS;
+    let keys = rows[first as usize..][..SEGMENT_RECORDS as usize].iter().map(|(_, key, _)| key);
+    let streams: BTreeSet<_> = keys.filter_map(|key| StreamName::of_key(key)).collect();
+    let feature_level = if streams.is_empty() { 1 } else { LEVEL_STREAMS };
     let head =
-        SegmentHead { id: SegmentId(id), first_seq: Seq(first), feature_level: 1, segment_bytes: 1 << 16 };
+        SegmentHead { id: SegmentId(id), first_seq: Seq(first), feature_level, segment_bytes: 1 << 16 };
     let path = dir.join(file_name(SegmentId(id)));
-    let mut writer = SegmentWriter::create(Arc::new(RealIo::new()), &path, head).unwrap();
+    let mut writer = SegmentWriter::create_with(Arc::new(RealIo::new()), &path, head, &streams).unwrap();
     let frontier_before = tree.frontier().encode();
     let (mut subtrees, mut high_subtrees) = (Vec::new(), Vec::new());
     for seq in first..first + SEGMENT_RECORDS {
         let (op, key, value) = &rows[seq as usize];
         let (op, key, value) = (*op, &key[..], &value[..]);
-        let timestamp_ms = 1_700_000_000_000 + seq / 10;
+        let timestamp_ms = time_at(seq);
         let leaf = Leaf::of(op, Seq(seq), timestamp_ms, key, value);
         let value_commitment = (value.len() >= COMMITMENT_BYTES_MIN).then_some(&leaf.value_commit.0);
         let record = RecordRef { seq: Seq(seq), op, timestamp_ms, key, value, value_commitment };
-        writer.push(&record, &leaf.hash().0).unwrap();
+        writer.push_sent(&record, &leaf.hash().0, sender_at(seq)).unwrap();
         tree.append(leaf.hash(), |level, root| match level {
             1 => subtrees.push(root.0),
             _ => high_subtrees.push(root.0),

@@ -13,6 +13,7 @@ mod mock_ledger;
 mod monitor;
 mod proof_oracles;
 mod prove;
+mod recomputed_digests;
 mod reindex;
 mod senders;
 mod server;

@@ -12,7 +12,7 @@ use serde_json::{Value as Json, json};
 use super::{Format, Printer, heads::heads_json, printable};
 use crate::{
     proof::{Hash, key::VerifierKey},
-    verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, heads::Tally},
+    verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally},
 };
 
 /// A visit to a server in which everything held.
@@ -54,12 +54,15 @@ pub(in crate::cli) struct Terms<'a> {
     pub(in crate::cli) archive: Option<&'a Path>,
     /// The heads of the key map, where they were checked.
     pub(in crate::cli) heads: Option<&'a Tally>,
+    /// The digests of streams, where they were checked.
+    pub(in crate::cli) digests: Option<&'a DigestTally>,
 }
 
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
-        let Terms { named, is_held, doubt, archive, heads } = terms;
+        let Terms { named, is_held, doubt, archive, heads, digests } = terms;
+        let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
             let mut document = report_json(report, named);
             if let Some(doubt) = doubt {
@@ -71,6 +74,9 @@ impl<W: Write> Printer<W> {
             }
             if let Some(heads) = heads {
                 document["key_map"] = heads_json(heads);
+            }
+            if let Some(DigestTally { checked, unchecked, unchecked_between }) = digests {
+                document["digests"] = json!({"checked": checked, "unchecked": unchecked, "unchecked_between": unchecked_between});
             }
             return self.line(&document);
         }
@@ -105,6 +111,16 @@ impl<W: Write> Printer<W> {
         }
         if let Some(heads) = heads {
             self.heads(heads)?;
+        }
+        if let Some(DigestTally { checked, unchecked, unchecked_between }) = digests {
+            writeln!(self.out, "  digests of streams: {checked} checked")?;
+            if let Some((first, last)) = unchecked_between {
+                writeln!(
+                    self.out,
+                    "  not covered: {unchecked} digests at positions {first} to {last}, whose events are not all here or \
+                     whose start has moved; later ones were checked from them on"
+                )?;
+            }
         }
         if let (Some(first), Some(last)) = (report.cold.first(), report.cold.last()) {
             writeln!(

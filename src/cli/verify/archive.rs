@@ -17,7 +17,7 @@ use crate::{
         runtime_beside,
     },
     proof::key::VerifierKey,
-    verify::{Archived, LookOnly, Note, Progress, Report},
+    verify::{Archived, Note, Progress, Report, digests::DigestCheck},
 };
 
 pub(super) fn verify<W: Write>(
@@ -39,10 +39,11 @@ pub(super) fn verify<W: Write>(
     let mut notes: Vec<Note> =
         args.checkpoint.iter().map(|path| note(path, keys)).collect::<Result<_, Failure>>()?;
     notes.extend(notes_within(&runtime, &archived, keys)?);
-    let check = |threads, progress: &Progress| {
-        archived.verify(runtime.handle(), &notes, threads, progress, &LookOnly)
-    };
-    let report = bar::beside(archived.records(), check).map_err(failure)?;
+    let digests = DigestCheck::default();
+    let check =
+        |threads, progress: &Progress| archived.verify(runtime.handle(), &notes, threads, progress, &digests);
+    let verified = bar::beside(archived.records(), check);
+    let (report, digests) = digests.finish(verified).map_err(failure)?;
     let segment = |number| archived.segment(runtime.handle(), number);
     let heads = args.key_map.then(|| heads::check(args, &report, segment)).transpose()?;
     if !report.ahead.is_empty() {
@@ -60,6 +61,7 @@ pub(super) fn verify<W: Write>(
             doubt: doubt.as_deref(),
             archive: None,
             heads: heads.as_ref(),
+            digests: Some(&digests),
         },
     )?;
     doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))

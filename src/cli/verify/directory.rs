@@ -18,7 +18,7 @@ use crate::{
     error::{Code, Error},
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
     state::boundary::Boundary,
-    verify::{Note, Plan, Progress, Report},
+    verify::{Note, Plan, Progress, Report, digests::DigestCheck},
 };
 
 pub(super) fn verify<W: Write>(
@@ -60,8 +60,10 @@ pub(super) fn verify<W: Write>(
             notes.push(note(path, &keys)?);
         }
     }
-    let check = |threads, progress: &Progress| plan.verify(&notes, threads, progress);
-    let report = bar::beside(plan.records(), check).map_err(failure)?;
+    let digests = DigestCheck::default();
+    let check = |threads, progress: &Progress| plan.verify_with(&notes, threads, progress, &digests);
+    let verified = bar::beside(plan.records(), check);
+    let (report, digests) = digests.finish(verified).map_err(failure)?;
     // A stub has leaf hashes, which do not show whose keys they are of.
     let heads = (args.key_map && report.cold.is_empty())
         .then(|| heads::check(args, &report, |number| plan.segment(number)));
@@ -94,6 +96,7 @@ pub(super) fn verify<W: Write>(
         doubt: doubt.as_deref(),
         archive: archive.as_deref(),
         heads: heads.as_ref(),
+        digests: Some(&digests),
     };
     printer.report(&report, &terms)?;
     doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))
