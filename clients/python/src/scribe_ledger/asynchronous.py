@@ -44,6 +44,7 @@ from .records import (
     read_json,
     read_number,
     read_record,
+    vouch_for_sender,
     with_query,
 )
 from .search import AsyncSearch, Order, Question
@@ -399,7 +400,7 @@ class AsyncClient:
                     expected = events.next
                     records = events.feed(piece)
                     for record in await accept(expected, records, events.next):
-                        yield record
+                        yield record if self._verifier else vouch_for_sender(record)
             finally:
                 stream.close()
             await self._turn(_PAUSE_SECONDS)

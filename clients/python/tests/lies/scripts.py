@@ -4,7 +4,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import Any, Dict, List, Optional, Tuple
 
-from nodes import Node
+from nodes import Node, wait_for
 
 from .answers import MISSING, Answer, map_leaves
 from .relay import Request
@@ -38,7 +38,8 @@ class Playback:
             # The verifier has not taken the forgery, and would ask again for up to a minute.
             return Answer.problem(403)
         if key not in self._tape:
-            self._tape[key] = request.send(self._node)
+            # A tape must not keep the refusal of a second digest within a second.
+            self._tape[key] = wait_for(lambda: (answer := request.send(self._node)).status != 429 and answer)
         return self._forged.get(key, self._tape[key])
 
 
@@ -69,6 +70,9 @@ class Faults:
                 answer = answer.set("body.keys", [key_named(answer.get("body.origin"))])
         for field, value in action.get("set", {}).items():
             answer = answer.set(field, value)
+        if "insert" in action:
+            (field, _, at), item = action["insert"][0].rpartition("."), action["insert"][1]
+            answer = answer.set(field, [*answer.get(field)[: int(at)], item, *answer.get(field)[int(at) :]])
         if "move" in action:
             one, other = action["move"]
             answer = answer.set(one, answer.get(other)).set(other, answer.get(one))

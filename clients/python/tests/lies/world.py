@@ -146,6 +146,9 @@ class World:
             time_ms = Receipt.parse(written.receipts[0]).leaf.timestamp_ms
             time = datetime.fromtimestamp(0, timezone.utc) + timedelta(milliseconds=time_ms)
             self.names.update({f"{stream}{number}": written.seq, f"{stream}{number}_time": time.isoformat()})
+            self.names[f"{stream}{number}_ms"] = time_ms
+        self.names["false_key"] = f"audit/{self.names['other1']:016x}"
+        self.names["sender"] = next(self._ledger.events("audit")).claimed_sender
 
     def _reach_a_head(self) -> None:
         """``busy`` gets rows on three pages and a record in the tail. A client copies the head's value."""

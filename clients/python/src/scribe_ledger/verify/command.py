@@ -6,6 +6,8 @@ import json
 import re
 import sys
 from argparse import ArgumentParser, ArgumentTypeError, Namespace, RawDescriptionHelpFormatter
+from contextlib import suppress
+from decimal import Decimal
 from pathlib import Path
 from time import time
 from typing import Any, Callable, Dict, Iterator, List, Optional, Sequence, TextIO, Tuple, TypeVar
@@ -145,14 +147,18 @@ def _bound(text: str) -> Bound:
     text = text.strip()
     if text.isascii() and text.isdigit():
         return Bound(int(text), is_time=False)
-    time_ms = (parse_time(text.removeprefix("-").removesuffix(" ago")) - EPOCH) // MILLISECOND
+    with suppress(ValueError):
+        return Bound(max(int(time() * 1000) - _duration_ms(text.removeprefix("-").removesuffix(" ago")), 0), True)
+    time_ms = (parse_time(text) - EPOCH) // MILLISECOND
     if time_ms < 0:
         raise ValueError("expected a time after 1970")
     return Bound(time_ms, is_time=True)
 
 
 def _duration_ms(text: str) -> int:
-    return int(text) * 1000 if text.isascii() and text.isdigit() else duration_ms(text)
+    if match := re.fullmatch(r"(\d+(?:\.\d+)?)(ms|[smhdwy])?", text, re.ASCII):
+        return int(Decimal(match[1]) * duration_ms(f"1{match[2] or 's'}"))
+    return duration_ms(text)
 
 
 def _hash(text: str) -> str:
@@ -186,7 +192,7 @@ def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
         if verdict[name] is not None:
             yield sentence.format(verdict[name])
     for sender, count in (verdict["senders"] or {}).items():
-        yield f"{count} sent by {sender}" if sender else f"{count} without a sender"
+        yield f"{count} sent by {sender!r}" if sender else f"{count} without a sender"
     yield f"checkpoint: {verdict['size']} records of {verdict['origin']}, root {verdict['root']}"
     for key in verdict["signers"]:
         yield f"signed by {key}" + (", which is retired" if key in (verdict["retired"] or ()) else "")

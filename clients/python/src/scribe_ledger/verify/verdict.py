@@ -6,6 +6,7 @@ Whatever is wrong raises :class:`VerificationError` before anything that is mere
 from __future__ import annotations
 
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Any, Dict, Iterator, List, Optional, Sequence
 
@@ -45,8 +46,8 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
     proven = check(directory, manifest, keys, max((kept.size for kept in asked.checkpoints), default=0))
     verdict = _Verdict(directory, proven, asked, keys)
     verdict.check_range()
-    for why in [*verdict.check_kept(), *verdict.doubts()]:
-        raise Undecided(f"cannot tell {why}. The evidence holds {claim(proven)}")
+    if doubts := [*verdict.check_kept(), *verdict.doubts()]:
+        raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
     return verdict.document()
 
 
@@ -142,10 +143,6 @@ class _Verdict:
     def document(self) -> Dict[str, Any]:
         """The keys are those of ``scribe verify --format json``."""
         proven, asked = self.proven, self.asked
-        restored_ms = proven.restored_ms
-        floor_ms = min(self.since_ms, default=proven.before[1] if proven.before else 0)
-        if self.digest and restored_ms is not None and restored_ms < floor_ms:
-            restored_ms = None
         return {
             "verified": True,
             "version": proven.manifest.version,
@@ -168,7 +165,7 @@ class _Verdict:
             "stretch_secs": -(-self._stretch_ms() // 1000) if asked.quorum else None,
             "fixed": proven.fixed if asked.checkpoints else None,
             "ledger_start": _time(proven.ledger_start_ms),
-            "restored": _time(restored_ms),
+            "restored": _time(self._restored_ms()),
             "not_covered": list(self._not_covered()),
         }
 
@@ -183,6 +180,12 @@ class _Verdict:
             return None
         self.cosigners = list(times)
         return sorted(times.values())[quorum.count - 1] * 1000
+
+    def _restored_ms(self) -> Optional[int]:
+        """The newest restore, unless it is known to precede the range."""
+        proven = self.proven
+        floor_ms = min(self.since_ms, default=proven.before[1] if proven.before else 0)
+        return None if self.digest and (proven.restored_ms or 0) < floor_ms else proven.restored_ms
 
     def _stretch_ms(self) -> int:
         """The longest time for which a part of the range was written and not yet witnessed."""
@@ -211,8 +214,16 @@ class _Verdict:
         if not (until and proven.covers_until(until)):
             last = "last digest" if self.digest else "checkpoint"
             yield f"records written after the {last}" + (f", even before {until}" if until else "")
-        for why in self._clock_faults():
+        if proven.ledger_start_ms is not None and any(since < proven.ledger_start_ms for since in self.since_ms):
+            yield f"the time before {_time(proven.ledger_start_ms)}, when this ledger did not exist"
+        if self._restored_ms() is not None:
+            yield f"records that were lost in the restore at {_time(self._restored_ms())}"
+        for why in islice(self._clock_faults(), 1):
             yield f"the records' times: {why}"
+        if self.asked.quorum and not self.digest:
+            yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
+        elif self.asked.quorum and not self.since_ms:
+            yield "whether events before the first line were removed later; give --since as a time"
         if proven.internal_records:
             yield f"the values of {proven.internal_records} internal records (API keys, audit)"
         checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, bundle.CLOCK_WARNING, *proven.files}
