@@ -31,6 +31,7 @@ use clap::{ArgGroup, Args};
 use serde_json::json;
 
 use self::{
+    evidence::EvidenceArgs,
     format::FileFormat,
     output::{Output, Target, open_part, unwritable},
     source::each_batch,
@@ -110,6 +111,8 @@ pub(super) struct ExportArgs {
     #[arg(long, value_name = "DIR", group = "by_position")]
     #[arg(conflicts_with_all = ["file", "csv", "prefix", "contains", "values", "split", "spreadsheet"])]
     evidence: Option<PathBuf>,
+    #[command(flatten)]
+    proof: EvidenceArgs,
 }
 
 fn split_size(text: &str) -> Result<u64, &'static str> {

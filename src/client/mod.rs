@@ -19,6 +19,7 @@
 mod answers;
 mod count;
 mod credentials;
+mod digests;
 pub mod error;
 pub(crate) mod etcd;
 mod exchange;
@@ -54,14 +55,15 @@ pub use self::{
     stream::{EventPage, StreamInfo},
     watch::Watch,
 };
+pub(crate) use self::{
+    digests::ProofQuery,
+    key_proofs::{heads_path, read_heads},
+    records::RecordFilter,
+};
 use self::{
     error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},
     exchange::{Pool, pool},
     failover::Failover,
-};
-pub(crate) use self::{
-    key_proofs::{heads_path, read_heads},
-    records::RecordFilter,
 };
 pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{

@@ -114,13 +114,7 @@ impl Client {
     ) -> PathWithQuery {
         let mut path = self.read_of("/api/v1/records");
         path.add("format", b"ndjson");
-        for (bound, by_position, by_time) in [(since, "from", "since"), (until, "to", "until")] {
-            match bound {
-                Some(Bound::Seq(seq)) => path.add(by_position, seq.to_string().as_bytes()),
-                Some(time) => path.add(by_time, time.to_string().as_bytes()),
-                None => {}
-            }
-        }
+        path.add_bounds(since, until);
         if filter.is_search {
             path.add("query", br#"{stream=~".+"}"#);
             return path;
@@ -160,6 +154,19 @@ impl Client {
         let body = self.exchange(self.whole(body, ANSWER_BYTES_MAX), false).await??;
         let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
         Err(ClientError::from_answer(parts.status.as_u16(), retry_after, &body))
+    }
+}
+
+impl PathWithQuery {
+    /// Adds the ends of a range, each as a position or a time.
+    pub(super) fn add_bounds(&mut self, since: Option<Bound>, until: Option<Bound>) {
+        for (bound, by_position, by_time) in [(since, "from", "since"), (until, "to", "until")] {
+            match bound {
+                Some(Bound::Seq(seq)) => self.add(by_position, seq.to_string().as_bytes()),
+                Some(time) => self.add(by_time, time.to_string().as_bytes()),
+                None => {}
+            }
+        }
     }
 }
 

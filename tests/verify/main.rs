@@ -5,6 +5,8 @@ mod built;
 mod client_vectors;
 mod directory;
 mod evidence;
+mod evidence_export;
+mod evidence_manual;
 mod evidence_vectors;
 mod export;
 mod fake_log;

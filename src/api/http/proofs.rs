@@ -47,8 +47,8 @@ pub async fn checkpoint(State(app): State<Arc<App>>, parts: Parts) -> Reply {
     app.timed(Operation::Proof, read).await
 }
 
-/// `GET /api/v1/checkpoints/cosigned`: `{"checkpoints":[NOTE,…]}`, the newest that witnesses have cosigned. Each has a
-/// witness that no newer one has.
+/// `GET /api/v1/checkpoints/cosigned`: `{"checkpoints":[NOTE,…],"witnesses":[NAME,…]}`, the newest checkpoints that
+/// witnesses have cosigned. Each has a witness that no newer one has.
 ///
 /// # Errors
 /// The problem to answer with.
@@ -56,7 +56,8 @@ pub async fn cosigned(State(app): State<Arc<App>>, parts: Parts) -> Reply {
     no_query(&parts)?;
     let cosigned = app.backend.proofs()?.cosigned().all();
     let notes: Vec<&str> = cosigned.iter().map(|each| each.signed.note.as_str()).collect();
-    json::ok(&json_value!({ "checkpoints": notes }))
+    let witnesses: Vec<_> = app.node.status().witnesses.into_iter().map(|witness| witness.name).collect();
+    json::ok(&json_value!({ "checkpoints": notes, "witnesses": witnesses }))
 }
 
 /// `GET /api/v1/keys`: `{"origin","keys":[VKEY,…],"retired":[VKEY,…]}`

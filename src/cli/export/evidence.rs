@@ -1,51 +1,92 @@
 //! `scribe export --evidence`: fetches a bundle, then checks it as the auditor will (`crate::verify::evidence`).
+//!
+//! Version 1 (`leaves`) proves a range by the leaves of all its positions, version 2 (`digests`) by the stream's digests.
+
+mod bundle;
+mod continuity;
+mod digests;
+mod leaves;
+mod witnesses;
 
 use std::{
-    fs,
-    io::{self, Write},
-    ops::Range,
-    path::Path,
-    sync::atomic::{AtomicU64, Ordering},
+    io::Write,
+    path::{Path, PathBuf},
+    sync::atomic::AtomicU64,
+    time::Duration,
 };
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use futures_util::{StreamExt, stream};
+use clap::Args;
 use serde_json::{Value as Json, json};
 
-use super::{
-    ExportArgs,
-    output::{create_private_dir, open_part},
-    parse::parse_records,
-    part::Part,
-    source::positions,
+use self::{
+    bundle::Bundle,
+    continuity::Earlier,
+    witnesses::{Witnesses, cosigners},
 };
+use super::ExportArgs;
 use crate::{
     cli::{
         Failure, bar,
         patience::until_answered,
-        print::{Format, Printer},
+        print::{Format, Printer, printable},
         runtime,
         verify::failure,
     },
-    client::{Client, ClientError, error::TIMED_OUT},
-    proof::{
-        Hash, ProofError,
-        bundle::decode_entries,
-        checkpoint::Checkpoint,
-        note::Note,
-        tile::{TILE_WIDTH, Tile, TilePath},
-    },
+    client::{Client, ClientError},
+    config::value::parse_duration_or_seconds,
+    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
     verify::{
-        CHECKPOINT_FILE, InclusionAnswer, RecordAnswer,
-        evidence::{
-            self, Bound, CLOCK_WARNING_FILE, FILES, INTERNAL_FILE, LEAVES_FILE, MANIFEST_FILE, Manifest,
-            RECORDS_FILE, VERSION, write_line,
-        },
+        CHECKPOINT_FILE,
+        evidence::{self, Bound, MANIFEST_FILE, Manifest},
         keys,
     },
 };
 
-const TILES_IN_FLIGHT: usize = 8;
+#[derive(Debug, Args)]
+pub(super) struct EvidenceArgs {
+    /// Prove the --stream by its digests: the evidence is small, names the senders, and shows nothing of other streams.
+    #[arg(long, requires = "evidence", requires = "stream")]
+    digests: bool,
+    /// With witnesses, include a cosigned digest for each such period; 1d by default.
+    #[arg(long, value_name = "DURATION", requires = "digests", value_parser = period)]
+    every: Option<Duration>,
+    /// Add proof that the ledger continues this checkpoint, such as that of last month's evidence. May be repeated.
+    #[arg(long, value_name = "FILE", requires = "evidence")]
+    checkpoint: Vec<PathBuf>,
+}
+
+fn period(text: &str) -> Result<Duration, &'static str> {
+    let period = parse_duration_or_seconds(text).filter(|period| period.as_secs() > 0);
+    period.ok_or("expected a duration of at least a second, such as 6h")
+}
+
+/// One run of the command.
+struct Export<'a> {
+    args: &'a ExportArgs,
+    client: &'a Client,
+    earlier: Vec<Earlier>,
+    /// How many records are written.
+    done: AtomicU64,
+}
+
+/// What either version has fetched besides its own files.
+struct Fetched {
+    manifest: Manifest,
+    /// The signed checkpoints in the bundle, each with its content. The last one is the bundle's own.
+    checkpoints: Vec<(Note, Checkpoint)>,
+}
+
+/// What the finished bundle was found to prove.
+struct Checked {
+    manifest: Manifest,
+    records: u64,
+    signers: Vec<String>,
+    /// Whether no later event can fall into the range.
+    is_closed: bool,
+    /// Of version 2: the stream's hash at both ends of the range.
+    begins: Option<Hash>,
+    ends: Option<Hash>,
+}
 
 /// Returns the number of records.
 pub(super) fn run<W: Write>(
@@ -55,188 +96,138 @@ pub(super) fn run<W: Write>(
     clock_warning: Option<&str>,
     printer: &mut Printer<W>,
 ) -> Result<u64, Failure> {
-    let name = dir.display();
-    // A backup, for one, has a checkpoint file of its own.
-    if let Some(file) = FILES.iter().find(|file| dir.join(file).exists())
-        && !evidence::is_bundle(dir)
-    {
-        return Err(Failure::Usage(format!(
-            "{name} has a file {file} and is not evidence: choose another directory"
-        )));
-    }
-    let done = AtomicU64::new(0);
-    bar::watched(None, "records", &done, || {
-        runtime()?.block_on(write_bundle(dir, args, client, clock_warning, &done))
+    let mut bundle = Bundle::new(dir)?;
+    let earlier = args.proof.checkpoint.iter().map(|path| Earlier::read(path)).collect::<Result<_, _>>()?;
+    let export = Export { args, client, earlier, done: AtomicU64::new(0) };
+    let (cosigners, contradiction) = bar::watched(None, "records", &export.done, || {
+        runtime()?.block_on(export.write(&mut bundle, clock_warning))
     })?;
-    let proven = evidence::verify(dir, &[])
-        .map_err(|error| failure(error).and("the exported evidence does not verify"))?;
-    if let Some(until) = proven.manifest.until.filter(|until| !proven.covers_until(*until)) {
-        bar::say(&format!(
-            "warning: the ledger has no record at or after {until} yet, so the evidence is complete only up to its checkpoint"
-        ));
+    let checked =
+        check(dir, args).map_err(|error| failure(error).and("the exported evidence does not verify"))?;
+    if let Some(why) = contradiction {
+        return Err(Failure::Failed(format!("{why}; what the ledger has now is in {}", dir.display())));
+    }
+    if let Some(until) = checked.manifest.until.filter(|_| !checked.is_closed) {
+        bar::say(&match args.proof.digests {
+            true => format!(
+                "warning: the ledger has not reached {until} yet, so scribe verify will not call the evidence complete"
+            ),
+            false => format!(
+                "warning: the ledger has no record at or after {until} yet, so the evidence is complete only up to its checkpoint"
+            ),
+        });
     }
     if clock_warning.is_some() {
         bar::say(
             "warning: this evidence is not known to be complete for its range of time, and scribe verify will say so",
         );
     }
-    let (records, keys) = (proven.records, proven.signers);
     match printer.format() {
-        Format::Json => printer.document(&json!({ "records": records, "evidence": name.to_string(), "signers": keys, "clock_warning": clock_warning })),
-        Format::Table => printer.text(&format!(
-            "{records} records and their evidence are in {name}; check them with\n  scribe verify {name} --key {}\n",
-            keys.join(" --key ")
-        )),
+        Format::Json => printer.document(&json!({
+            "records": checked.records,
+            "evidence": dir.to_string_lossy(),
+            "version": checked.manifest.version,
+            "signers": checked.signers,
+            "cosigners": cosigners,
+            "begins": checked.begins,
+            "ends": checked.ends,
+            "clock_warning": clock_warning,
+        })),
+        Format::Table => printer.text(&summary(dir, &args.proof.checkpoint, &checked, &cosigners)),
     }?;
-    Ok(records)
+    Ok(checked.records)
 }
 
-async fn write_bundle(
-    dir: &Path,
-    args: &ExportArgs,
-    client: &Client,
-    clock_warning: Option<&str>,
-    done: &AtomicU64,
-) -> Result<(), Failure> {
-    let (note, size) = checkpoint(client, positions(args, client).await?.end).await?;
-    // The checkpoint may cover records that have arrived in the range since the first lookup.
-    let range = positions(args, client).await?;
-    let range = range.start.min(size)..range.end.min(size);
-    let leaves = range.start.saturating_sub(1)..(range.end + 1).min(size);
-    let keys = keys(get(client, "/api/v1/keys").await?).map_err(invalid)?;
-    let manifest = Manifest {
-        version: VERSION,
-        stream: args.stream.as_ref().map(ToString::to_string),
-        since: args.since().map(Bound::from),
-        until: args.until().map(Bound::from),
-        keys: keys.iter().map(ToString::to_string).collect(),
-        first_proof: inclusion_proof(client, leaves.start, size).await?,
-        last_proof: inclusion_proof(client, leaves.end.saturating_sub(1), size).await?,
-    };
+impl Export<'_> {
+    /// Returns the witnesses that have cosigned the bundle, and how the ledger contradicts an earlier checkpoint, if it does.
+    async fn write(
+        &self,
+        bundle: &mut Bundle<'_>,
+        clock_warning: Option<&str>,
+    ) -> Result<(Vec<String>, Option<String>), Failure> {
+        let witnesses = Witnesses::ask(self.client).await?;
+        let Fetched { manifest, checkpoints } =
+            match self.args.stream.as_ref().filter(|_| self.args.proof.digests) {
+                Some(stream) => digests::fetch(self, stream, &witnesses, bundle).await?,
+                None => leaves::fetch(self, &witnesses, bundle).await?,
+            };
+        let (note, _) = checkpoints.last().ok_or_else(|| invalid("a proof without a digest"))?;
+        witnesses.warn_of_missing(note);
+        bundle.add_json(MANIFEST_FILE, &manifest)?;
+        bundle.add(CHECKPOINT_FILE, note.to_string().as_bytes())?;
+        let contents = checkpoints.iter().map(|(_, checkpoint)| checkpoint);
+        let contradiction = continuity::add_proofs(self, contents, bundle).await?;
+        bundle.finish(clock_warning)?;
+        Ok((cosigners(note).into_iter().collect(), contradiction))
+    }
 
-    create_private_dir(dir)?;
-    let open = |name| open_part(&dir.join(name), "");
-    let mut files = [open(MANIFEST_FILE)?, open(CHECKPOINT_FILE)?, open(LEAVES_FILE)?, open(RECORDS_FILE)?];
-    let mut internal = args.stream.is_none().then(|| open(INTERNAL_FILE)).transpose()?;
-    let [manifest_file, checkpoint_file, leaves_file, records_file] = &mut files;
-    manifest_file.write(&serde_json::to_vec_pretty(&manifest).map_err(io::Error::from)?)?;
-    checkpoint_file.write(note.to_string().as_bytes())?;
-    write_leaves(client, leaves, size, leaves_file).await?;
-    write_records(args, client, range, records_file, &mut internal, done).await?;
-    // From here on an older bundle in the directory is replaced. The warning comes first and goes last, so that a bundle
-    // that needs it is never without it.
-    if let Some(warning) = clock_warning {
-        let mut file = open(CLOCK_WARNING_FILE)?;
-        file.write(format!("{warning}\n").as_bytes())?;
-        file.finish()?;
+    /// The manifest without the proofs of version 1.
+    async fn manifest(&self, version: u32) -> Result<Manifest, Failure> {
+        let keys = keys(get(self.client, "/api/v1/keys").await?).map_err(invalid)?;
+        Ok(Manifest {
+            version,
+            stream: self.args.stream.as_ref().map(ToString::to_string),
+            since: self.args.since().map(Bound::from),
+            until: self.args.until().map(Bound::from),
+            keys: keys.iter().map(ToString::to_string).collect(),
+            first_proof: Vec::new(),
+            last_proof: Vec::new(),
+        })
     }
-    if internal.is_none() {
-        let _ = fs::remove_file(dir.join(INTERNAL_FILE));
-    }
-    files.iter_mut().chain(&mut internal).try_for_each(Part::finish)?;
-    if clock_warning.is_none() {
-        let _ = fs::remove_file(dir.join(CLOCK_WARNING_FILE));
-    }
-    Ok(())
 }
 
-/// A checkpoint of at least `end` records, and its size. A cosigned one is preferred if it proves as much.
-async fn checkpoint(client: &Client, end: u64) -> Result<(Note, u64), Failure> {
-    let newest = until_answered(async || match parse_checkpoint(&client.get_bytes("/checkpoint").await?) {
-        Ok((_, size)) if size < end => {
-            Err(ClientError::local(TIMED_OUT, format!("no checkpoint covers {end} records yet")))
-        }
-        parsed => Ok(parsed),
-    });
-    let newest = newest.await?.map_err(invalid)?;
-    let size_min = newest.1.min(end + 1);
-    let cosigned = get(client, "/api/v1/checkpoints/cosigned").await?;
-    let notes = cosigned["checkpoints"].as_array().into_iter().flatten().filter_map(Json::as_str);
-    let usable =
-        notes.flat_map(|note| parse_checkpoint(note.as_bytes())).filter(|(_, size)| *size >= size_min);
-    Ok(usable.max_by_key(|(note, _)| note.signatures().len()).unwrap_or(newest))
-}
-
-fn parse_checkpoint(bytes: &[u8]) -> Result<(Note, u64), ProofError> {
-    let note = Note::parse(bytes)?;
-    let size = note.text().parse::<Checkpoint>()?.size();
-    Ok((note, size))
-}
-
-async fn inclusion_proof(client: &Client, seq: u64, size: u64) -> Result<Vec<Hash>, Failure> {
-    if size == 0 {
-        return Ok(Vec::new());
+fn check(dir: &Path, args: &ExportArgs) -> crate::error::Result<Checked> {
+    if args.proof.digests {
+        let evidence::ProvenByDigests { manifest, records, signers, is_closed, begins, ends, .. } =
+            evidence::verify_digests(dir, &[])?;
+        return Ok(Checked { manifest, records, signers, is_closed, begins: Some(begins), ends: Some(ends) });
     }
-    let answer = get(client, &format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
-    Ok(InclusionAnswer::read(answer).map_err(invalid)?.siblings)
+    let proven = evidence::verify(dir, &[])?;
+    let is_closed = proven.manifest.until.is_none_or(|until| proven.covers_until(until));
+    let evidence::Proven { manifest, records, signers, .. } = proven;
+    Ok(Checked { manifest, records, signers, is_closed, begins: None, ends: None })
 }
 
-async fn write_leaves(
-    client: &Client,
-    leaves: Range<u64>,
-    size: u64,
-    file: &mut Part,
-) -> Result<(), Failure> {
-    let width = u64::from(TILE_WIDTH);
-    let tiles =
-        (leaves.start / width..leaves.end.div_ceil(width)).filter_map(|index| Tile::of_tree(0, index, size));
-    let requests = tiles.map(|tile| async move {
-        let path = format!("/tile/{}", TilePath::Entries(tile));
-        (tile, until_answered(async || client.get_bytes(&path).await).await)
-    });
-    let mut responses = stream::iter(requests).buffered(TILES_IN_FLIGHT);
-    while let Some((tile, bytes)) = responses.next().await {
-        let bytes = bytes?;
-        let entries = (tile.index() * width..).zip(decode_entries(tile, &bytes).map_err(invalid)?);
-        let wanted: Vec<_> = entries.filter(|(seq, _)| leaves.contains(seq)).map(|(_, leaf)| leaf).collect();
-        file.write(&wanted.concat())?;
+/// Where the evidence is, and the command that checks it.
+fn summary(dir: &Path, earlier: &[PathBuf], checked: &Checked, cosigners: &[String]) -> String {
+    let Checked { manifest, records, .. } = checked;
+    let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
+    let options = (checked.signers.iter().map(|key| ("key", key.clone())))
+        .chain(manifest.stream.clone().map(|stream| ("stream", stream)))
+        .chain(manifest.since.map(|since| ("since", bound(since))))
+        .chain(manifest.until.filter(|_| checked.is_closed).map(|until| ("until", bound(until))))
+        .chain(earlier.iter().map(|path| ("checkpoint", path.display().to_string())));
+    let options: Vec<_> = options.map(|(name, value)| format!("--{name} {}", shell_word(&value))).collect();
+    let name = dir.display().to_string();
+    let mut text = format!(
+        "{records} records and their evidence are in {name}; check them with\n  scribe verify {} {}\n",
+        shell_word(&name),
+        options.join(" ")
+    );
+    if !cosigners.is_empty() {
+        let names = printable(cosigners.join(", ").as_bytes(), usize::MAX);
+        text += &format!("cosigned by {names}: add --witness with the key that you have from each\n");
     }
-    Ok(())
+    if let Some(ends) = checked.ends {
+        text += &format!("ends {ends}: verify the next range with this as --after\n");
+    }
+    text
 }
 
-async fn write_records(
-    args: &ExportArgs,
-    client: &Client,
-    range: Range<u64>,
-    file: &mut Part,
-    internal: &mut Option<Part>,
-    done: &AtomicU64,
-) -> Result<(), Failure> {
-    let filter = args.filter();
-    let mut transfer = client.record_lines(&filter, range.clone());
-    let (mut next, mut text) = (range.start, Vec::new());
-    while let Some(lines) = until_answered(async || transfer.next().await).await? {
-        text.clear();
-        for record in parse_records(&lines)?.0 {
-            write_internal_keys(client, next..record.seq.0, internal).await?;
-            next = record.seq.0.saturating_add(1);
-            write_line(&record, &mut text);
-            done.fetch_add(1, Ordering::Relaxed);
-        }
-        file.write(&text)?;
-    }
-    write_internal_keys(client, next..range.end, internal).await
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "+-./:=_@".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Accounts for positions that the server left out: their keys prove that they are the ledger's own records.
-async fn write_internal_keys(
-    client: &Client,
-    gap: Range<u64>,
-    file: &mut Option<Part>,
-) -> Result<(), Failure> {
-    let Some(file) = file else { return Ok(()) };
-    for seq in gap {
-        let record =
-            RecordAnswer::read(get(client, &format!("/api/v1/records/{seq}")).await?).map_err(invalid)?;
-        file.write(format!("{seq} {}\n", BASE64_STANDARD.encode(record.key)).as_bytes())?;
-    }
-    Ok(())
+fn open_checkpoint(note: Note) -> Result<(Note, Checkpoint), ProofError> {
+    let checkpoint = note.text().parse()?;
+    Ok((note, checkpoint))
 }
 
 async fn get(client: &Client, path: &str) -> Result<Json, ClientError> {
     until_answered(async || client.get_json(path).await).await
 }
 
-fn invalid(error: ProofError) -> Failure {
+fn invalid(error: impl std::fmt::Display) -> Failure {
     Failure::Undecided(format!("invalid response from the server: {error}"))
 }

@@ -1,0 +1,78 @@
+//! The files of a bundle while they are written. An older bundle in the directory stays until all of them are complete.
+
+use std::{fs, io, path::Path};
+
+use serde::Serialize;
+
+use crate::{
+    cli::{
+        Failure,
+        export::{
+            output::{create_private_dir, open_part, unwritable},
+            part::Part,
+        },
+    },
+    verify::evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE},
+};
+
+pub(super) struct Bundle<'a> {
+    dir: &'a Path,
+    complete: Vec<(&'static str, Part)>,
+}
+
+/// The files that a bundle of either version can have, the clock warning last.
+fn all_files() -> impl Iterator<Item = &'static str> {
+    FILES.into_iter().chain([PROOF_FILE, CONSISTENCY_FILE, CLOCK_WARNING_FILE])
+}
+
+impl<'a> Bundle<'a> {
+    /// Refuses a directory in which a file of something else would be replaced. A backup, for one, has a checkpoint.
+    pub(super) fn new(dir: &'a Path) -> Result<Self, Failure> {
+        match all_files().find(|file| dir.join(file).exists()) {
+            Some(file) if !evidence::is_bundle(dir) => Err(Failure::Usage(format!(
+                "{} has a file {file} and is not evidence: choose another directory",
+                dir.display()
+            ))),
+            _ => Ok(Self { dir, complete: Vec::new() }),
+        }
+    }
+
+    /// Begins a file, which the caller gives to [`Bundle::keep`] once it is complete.
+    pub(super) fn open(&self, name: &str) -> Result<Part, Failure> {
+        create_private_dir(self.dir)?;
+        open_part(&self.dir.join(name), "")
+    }
+
+    pub(super) fn keep(&mut self, name: &'static str, file: Part) {
+        self.complete.push((name, file));
+    }
+
+    pub(super) fn add(&mut self, name: &'static str, content: &[u8]) -> Result<(), Failure> {
+        let mut file = self.open(name)?;
+        file.write(content)?;
+        self.keep(name, file);
+        Ok(())
+    }
+
+    pub(super) fn add_json(&mut self, name: &'static str, content: &impl Serialize) -> Result<(), Failure> {
+        self.add(name, &serde_json::to_vec_pretty(content).map_err(io::Error::from)?)
+    }
+
+    /// Replaces an older bundle. The warning comes first and goes last, so that a bundle that needs it is never without it.
+    pub(super) fn finish(&mut self, clock_warning: Option<&str>) -> Result<(), Failure> {
+        if let Some(warning) = clock_warning {
+            self.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
+        }
+        self.complete.iter_mut().rev().try_for_each(|(_, file)| file.finish())?;
+        for stale in all_files().filter(|file| self.complete.iter().all(|(name, _)| name != file)) {
+            let path = self.dir.join(stale);
+            match fs::remove_file(&path) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    return Err(unwritable(&path, &error));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,85 @@
+//! `--checkpoint`: the proofs that a bundle's checkpoints are of the same history as those that the auditor has kept.
+
+use std::{
+    collections::BTreeMap,
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
+use crate::{
+    cli::{Failure, patience::until_answered},
+    proof::{
+        checkpoint::Checkpoint,
+        consistency::verify_consistency,
+        note::{NOTE_BYTES_MAX, Note},
+    },
+    verify::{
+        ConsistencyAnswer,
+        evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof},
+    },
+};
+
+/// A checkpoint that the auditor has kept.
+pub(super) struct Earlier {
+    path: PathBuf,
+    pub(super) checkpoint: Checkpoint,
+}
+
+impl Earlier {
+    pub(super) fn read(path: &Path) -> Result<Self, Failure> {
+        let refuse = |why: String| {
+            Failure::Usage(format!(
+                "--checkpoint {}: {why}; give the file `checkpoint` of earlier evidence",
+                path.display()
+            ))
+        };
+        let mut bytes = Vec::new();
+        let read =
+            File::open(path).and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
+        read.map_err(|error| refuse(error.to_string()))?;
+        let (_, checkpoint) =
+            Note::parse(&bytes).and_then(open_checkpoint).map_err(|error| refuse(error.to_string()))?;
+        Ok(Self { path: path.to_owned(), checkpoint })
+    }
+}
+
+/// Adds the file of proofs, if there are earlier checkpoints. Returns how the ledger contradicts one of them, if it does: the
+/// bundle is written all the same, because it shows that.
+pub(super) async fn add_proofs(
+    export: &Export<'_>,
+    checkpoints: impl Iterator<Item = &Checkpoint>,
+    bundle: &mut Bundle<'_>,
+) -> Result<Option<String>, Failure> {
+    if export.earlier.is_empty() {
+        return Ok(None);
+    }
+    let Export { client, args, .. } = export;
+    let checkpoints: BTreeMap<_, _> = checkpoints.map(|checkpoint| (checkpoint.size(), checkpoint)).collect();
+    let end = until_answered(async || client.ledger_end(&args.filter()).await).await?.0;
+    let (mut proofs, mut contradiction) = (BTreeMap::new(), None);
+    for Earlier { path, checkpoint: earlier } in
+        export.earlier.iter().filter(|earlier| earlier.checkpoint.size() > 0)
+    {
+        let (name, size) = (path.display(), earlier.size());
+        if size > end {
+            contradiction = Some(format!("{name} is of {size} records, but the ledger has only {end}"));
+            continue;
+        }
+        for own in checkpoints.values().copied().filter(|own| own.size() > 0) {
+            let (older, newer) = if own.size() < size { (own, earlier) } else { (earlier, own) };
+            let (from, to, mut hashes) = (older.size(), newer.size(), Vec::new());
+            if from < to {
+                let answer = get(client, &format!("/api/v1/proofs/consistency?from={from}&to={to}")).await?;
+                hashes = ConsistencyAnswer::read(answer).map_err(invalid)?.hashes;
+                proofs.insert((from, to), ConsistencyProof { from, to, hashes: hashes.clone() });
+            }
+            if verify_consistency(from, to, older.root(), newer.root(), &hashes).is_err() {
+                contradiction = Some(format!("{name} is of another history than the ledger has"));
+            }
+        }
+    }
+    bundle.add_json(CONSISTENCY_FILE, &ConsistencyFile { proofs: proofs.into_values().collect() })?;
+    Ok(contradiction)
+}
