@@ -174,7 +174,9 @@ fn the_digests_of_a_real_node_are_true_in_its_directory_and_its_archive() {
     let site = Site::with(&[("LEDGER_DIGEST_SECS", "0")]);
     for _ in 0..2 {
         site.append("audit", "line\n".repeat(300).as_bytes());
-        site.node.call("POST", "/api/v1/proofs/streams/audit", &[], b"").is(200);
+        wait_until("the limit admits a digest", || {
+            site.node.call("POST", "/api/v1/proofs/streams/audit", &[], b"").status == 200
+        });
         site.append("audit", b"behind the mark\n");
         site.node.post("/api/v1/seal", &json!({})).is(200);
     }
