@@ -1,9 +1,5 @@
 //! Evidence bundles: a range of a stream or of the ledger, checked offline. `docs/evidence-format.md` describes the files.
-//! This file checks version 1, and `digests.rs` version 2.
-//!
-//! ```text
-//! key ─► checkpoint ─► range proof ─► leaves ─► which positions must have a line ─► each line
-//! ```
+//! `leaves.rs` checks version 1, and `digests.rs` version 2.
 //!
 //! Only the checkpoint is signed. The manifest is a claim that the leaves have to bear out, so a forger can at most
 //! replace it by another true claim, such as a shorter range. [`Proven`] says which claim holds.
@@ -11,26 +7,27 @@
 mod consistency;
 mod digests;
 mod findings;
+mod leaves;
 mod line;
 mod records;
 
 use std::{
     fmt,
     fs::File,
-    io::{BufRead, BufReader, ErrorKind, Read},
+    io::{BufReader, Read},
     ops::Range,
     path::Path,
 };
 
 use serde::{Deserialize, Serialize};
 
-use self::records::{Lines, RecordsCheck};
 pub use self::{
     consistency::{ConsistencyFile, ConsistencyProof, Ties},
     digests::{ProvenByDigests, verify_digests},
     findings::Findings,
     line::{LINE_BYTES_MAX, parse_line, text_fields, write_line, write_line_with_sender},
 };
+use self::{leaves::verify_leaves, records::Lines};
 use super::CHECKPOINT_FILE;
 use crate::{
     error::{Code, Error, Result},
@@ -39,12 +36,11 @@ use crate::{
         Hash,
         checkpoint::Checkpoint,
         key::VerifierKey,
-        leaf::{LEAF_BYTES, Leaf},
+        leaf::Leaf,
         note::{NOTE_BYTES_MAX, Note},
-        range::RangeCheck,
         stream::check::Place,
     },
-    types::{Op, TimestampMs},
+    types::TimestampMs,
     wire::time::Iso,
 };
 
@@ -244,97 +240,6 @@ fn read_manifest(
         manifest.keys.iter().map(|key| key.parse::<VerifierKey>().map_err(wrong_in(MANIFEST_FILE)));
     let own_keys = own_keys.collect::<Result<Vec<_>>>()?;
     Ok((manifest, stream, if keys.is_empty() { own_keys } else { keys.to_vec() }))
-}
-
-/// As [`verify`]. `visit` gets each leaf within the range, and whether it has a line.
-fn verify_leaves(dir: &Path, keys: &[VerifierKey], mut visit: impl FnMut(&Leaf, bool)) -> Result<Proven> {
-    let (manifest, stream, keys) = read_manifest(dir, VERSION, keys)?;
-    let note = Note::parse(&read_small(dir, CHECKPOINT_FILE)?).map_err(wrong_in(CHECKPOINT_FILE))?;
-    let (checkpoint, signers) = Checkpoint::open(&note, &keys).map_err(wrong_in(CHECKPOINT_FILE))?;
-    let signers = signers.iter().map(ToString::to_string).collect();
-
-    let mut lines = RecordsCheck::open(dir, stream.is_none())?;
-    let mut compared = Ok(());
-    let edges = check_leaves(open(dir, LEAVES_FILE)?, &manifest, &checkpoint, |leaf| {
-        let needs_line = stream
-            .as_ref()
-            .is_none_or(|stream| leaf.op == Op::Put && Hash::of(&stream.key(leaf.seq)) == leaf.key_commit);
-        if !needs_line {
-            visit(leaf, false);
-        } else if compared.is_ok() {
-            compared = lines.expect(leaf).map(|has_line| visit(leaf, has_line));
-        }
-    })?;
-    // A line is blamed only once the leaves are known to be right.
-    compared?;
-    let (records, internal_records) = lines.finish()?;
-    Ok(Proven { manifest, note, checkpoint, signers, edges, records, internal_records })
-}
-
-/// Checks that the leaves are in the tree and span the claimed range. `visit` gets those within the range.
-fn check_leaves(
-    mut file: impl BufRead,
-    manifest: &Manifest,
-    checkpoint: &Checkpoint,
-    mut visit: impl FnMut(&Leaf),
-) -> Result<Edges> {
-    let mut edges = Edges::default();
-    let Some(first) = read_leaf(&mut file)? else {
-        return if checkpoint.size() == 0 { Ok(edges) } else { Err(wrong(LEAVES_FILE, "the file is empty")) };
-    };
-    let mut range = RangeCheck::begin(checkpoint, first.seq.0, first.hash(), &manifest.first_proof)
-        .map_err(wrong_in(LEAVES_FILE))?;
-    let mut leaf = first;
-    loop {
-        let is_before = manifest.since.is_some_and(|since| !since.is_reached_by(&leaf));
-        if edges.after.is_some() || (is_before && edges.before.is_some()) {
-            return Err(wrong(
-                LEAVES_FILE,
-                format!("leaf {} is outside the range in {MANIFEST_FILE}", leaf.seq),
-            ));
-        } else if is_before {
-            edges.before = Some(leaf);
-        } else if manifest.until.is_some_and(|until| until.is_reached_by(&leaf)) {
-            edges.after = Some(leaf);
-        } else {
-            visit(&leaf);
-        }
-        let Some(next) = read_leaf(&mut file)? else { break };
-        if next.seq != leaf.seq.plus(1) || next.timestamp_ms < leaf.timestamp_ms {
-            return Err(wrong(
-                LEAVES_FILE,
-                format!("the leaf after {} is out of order by position or time", leaf.seq),
-            ));
-        }
-        range.push(next.hash());
-        leaf = next;
-    }
-    range.finish(&manifest.last_proof).map_err(wrong_in(LEAVES_FILE))?;
-    if edges.before.is_none() && first.seq.0 > 0 {
-        return Err(wrong(
-            MANIFEST_FILE,
-            format!("the range begins too early: leaves before {} are missing", first.seq),
-        ));
-    }
-    if edges.after.is_none() && leaf.seq.0 + 1 < checkpoint.size() {
-        return Err(wrong(
-            MANIFEST_FILE,
-            format!("the range ends too late: leaves after {} are missing", leaf.seq),
-        ));
-    }
-    Ok(Edges { last: Some(leaf), ..edges })
-}
-
-fn read_leaf(file: &mut impl BufRead) -> Result<Option<Leaf>> {
-    if file.fill_buf().map_err(|error| Error::io(LEAVES_FILE, &error))?.is_empty() {
-        return Ok(None);
-    }
-    let mut bytes = [0; LEAF_BYTES];
-    file.read_exact(&mut bytes).map_err(|error| match error.kind() {
-        ErrorKind::UnexpectedEof => wrong(LEAVES_FILE, "the last leaf is truncated"),
-        _ => Error::io(LEAVES_FILE, &error),
-    })?;
-    Leaf::decode(&bytes).map(Some).map_err(wrong_in(LEAVES_FILE))
 }
 
 fn open(dir: &Path, name: &str) -> Result<BufReader<File>> {

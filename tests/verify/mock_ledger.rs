@@ -69,6 +69,7 @@ impl Bound {
 
 #[derive(Clone)]
 pub struct Event {
+    pub stream: &'static str,
     pub seq: u64,
     pub ms: u64,
     pub value: String,
@@ -77,7 +78,7 @@ pub struct Event {
 
 impl Event {
     fn key(&self) -> String {
-        format!("{STREAM}/{:016x}", self.seq)
+        format!("{}/{:016x}", self.stream, self.seq)
     }
 
     pub fn leaf(&self) -> Leaf {
@@ -129,7 +130,13 @@ impl Ledger {
     }
 
     pub fn append(&mut self, ms: u64, sender: &str, value: &str) {
-        let event = Event { seq: self.size(), ms, value: value.to_owned(), sender: sender.to_owned() };
+        let event = Event {
+            stream: STREAM,
+            seq: self.size(),
+            ms,
+            value: value.to_owned(),
+            sender: sender.to_owned(),
+        };
         self.leaves.push(event.leaf());
         self.events.push(event);
     }

@@ -65,7 +65,8 @@ impl<'a> Trust<'a> {
         Some(signers.iter().filter(|signer| retired.contains(signer)).cloned().collect())
     }
 
-    /// A removed member still has its key, and can sign anything at any time. A witness would not cosign that.
+    /// A removed member still has its key, and can sign anything at any time. A witness cosigns only what
+    /// continues the history that it has seen, so a forgery would set it against the real ledger.
     pub fn check_current(&self, signers: &[String]) -> Result<(), Failure> {
         if self.quorum.is_some() || self.retired_among(signers).is_none_or(|retired| retired != signers) {
             return Ok(());
