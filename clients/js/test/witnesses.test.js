@@ -28,6 +28,8 @@ test('what is written and read is cosigned', async (t) => {
   const ledger = new Client(node.url, { verify: true, witnesses: [key], state });
   await ledger.append('audit', ['login']);
   assert.equal((await ledger.events('audit').next()).value.text, 'login');
+  const byDigest = new Client(node.url, { verify: true, digests: true, witnesses: [key], maxAgeMs: 600_000, state });
+  assert.equal((await byDigest.events('audit').next()).value.text, 'login');
   const { receipts } = await ledger.put('k', 'v');
   assert.equal((await ledger.get('k')).text, 'v');
   const quorum = new Quorum([WitnessKey.parse(key)]);
