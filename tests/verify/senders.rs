@@ -20,9 +20,9 @@ fn key_of(name: &str) -> String {
     format!("the-long-key-of-{name}")
 }
 
-fn spec(home: &Path, id: u64) -> Spec {
+fn spec(home: &Path) -> Spec {
     let keys = ["root", "shipper"].map(|name| format!("{name}:admin:{}", key_of(name))).join(",");
-    Spec::new(home, id).with(&[
+    Spec::new(home, 1).with(&[
         ("SECURITY_AUTH_ENABLED", "true"),
         ("SECURITY_AUTH_API_KEYS", &keys),
         ("STORAGE_ARCHIVE_DIR", home.join("archive").to_str().unwrap()),
@@ -49,7 +49,7 @@ fn scribe(node: &Node, arguments: &str, code: i32) -> String {
 }
 
 fn filled(home: &Path) -> Node {
-    let node = spec(home, 1).start_ready();
+    let node = spec(home).start_ready();
     let append = |name, body: &[u8]| call(&node, name, "POST", "/api/v1/events/audit", body).is(200);
     append("shipper", b"one\n\xff");
     append("root", b"three");
@@ -149,7 +149,7 @@ fn exports_watches_and_loki_name_the_sender() {
     check("a watch", &data.take(7).collect::<Vec<_>>(), 7);
 
     let headers = [("X-API-Key", &*key_of("root")), ("X-Loki-Response-Encoding-Flags", "categorize-labels")];
-    let path = "/loki/api/v1/query_range?query=%7Bstream%3D%22audit%22%7D&direction=forward";
+    let path = "/api/loki/api/v1/query_range?query=%7Bstream%3D%22audit%22%7D&direction=forward";
     let answer = node.call("GET", path, &headers, b"").is(200).json();
     assert_eq!(
         answer["data"]["result"][0]["values"][2][2]["structuredMetadata"],
@@ -167,9 +167,9 @@ fn events_whose_senders_are_lost_are_read_and_say_so() {
     let object = home.path().join("archive").join(object);
     let at = fs::read(&object).unwrap().windows(7).position(|bytes| bytes == b"shipper").unwrap();
     damage::flip(&object, at as u64, 0);
-    scribe(&node, "restore --from archive --data-dir node2 --skip-damaged --revoke-access", 3);
+    scribe(&node, "restore --from archive --data-dir restored --skip-damaged --revoke-access", 3);
 
-    let node = spec(home.path(), 2).start_ready();
+    let node = Spec { dir: home.path().join("restored"), ..spec(home.path()) }.start_ready();
     let mut events = lines(&get(&node, "/api/v1/records?stream=audit&format=ndjson").body);
     events.push(get(&node, "/api/v1/records/4").json());
     assert_eq!(events.len(), 7);
