@@ -359,6 +359,23 @@ def object_damaged(site: Site, watch: Watch) -> None:
     flip_bit(path)
 
 
+@causes("ScribeDigestsFail")
+def round_needs_archive_that_is_away(site: Site, watch: Watch) -> None:
+    node = site.single(TIERED)
+    node.call("POST", "/api/v1/events/audit", b"an event")
+    node.archive_segments(3)
+    wait_until("files have left", lambda: node.status()["archive"]["cold_segments"] >= 2)
+    watch.quiet()
+    node.stop()
+    site.archive.rename(site.dir / "away")
+    site.archive.touch()
+    node.settings["ledger.digest_secs"] = 1
+    node.launch()
+    watch.fires()
+    site.archive.unlink()
+    (site.dir / "away").rename(site.archive)
+
+
 @causes("ScribeArchiveFails")
 def archive_full(site: Site, watch: Watch) -> None:
     mount_disk(site.archive, 16)

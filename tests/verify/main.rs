@@ -3,6 +3,7 @@
 
 mod built;
 mod client_vectors;
+mod digests;
 mod directory;
 mod evidence;
 mod evidence_export;
