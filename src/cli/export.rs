@@ -198,10 +198,13 @@ pub(super) fn run<W: Write>(
     }
     let selection = args.selection()?;
     selection.check()?;
+    if args.query.is_some() {
+        args.question()?.warn();
+    }
     if export(args, &selection, asking, printer)? == 0 {
         printer.flush()?;
         let why = match args.is_records() || args.evidence.is_some() {
-            true => runtime()?.block_on(streams::explain_empty(&asking.client()?, &selection)),
+            true => runtime()?.block_on(streams::explain_empty(&asking.client()?, &selection, None))?,
             false => "no keys match".to_owned(),
         };
         bar::say(&format!("warning: {why}"));

@@ -33,7 +33,7 @@ Without --since and --limit, every match is printed. The exit code is 1 if nothi
 #[command(after_help = EXAMPLES)]
 pub(super) struct SearchArgs {
     /// Plain text, a LogQL log or metric query, or stages such as '| json | user="ann"'. Case counts.
-    #[arg(required_unless_present = "stream")]
+    #[arg(required_unless_present_any = ["stream", "since", "until", "follow", "limit"])]
     query: Option<String>,
     /// Search only this stream, instead of all that you may read.
     #[arg(long, value_name = "NAME")]
@@ -59,7 +59,7 @@ pub(super) struct SearchArgs {
     /// Print new matches as they arrive, from now or from --since on; resumes after a reconnect.
     #[arg(long, short = 'f', conflicts_with_all = ["until", "newest_first"])]
     follow: bool,
-    /// Print only the events, one on each line; a pipe gets their exact bytes.
+    /// Print only the events, each with a line break after it; a pipe gets their exact bytes.
     #[arg(long, visible_alias = "raw")]
     values: bool,
     /// Time between the samples of a metric query, such as 1h; by default the range in its brackets.
@@ -88,11 +88,12 @@ pub(super) async fn run<W: Write>(
         time_field: args.time_field.clone(),
     };
     selection.check()?;
+    question.warn();
     match &question.query {
         Query::Log(_) if args.step.is_some() => Err(Failure::Usage(
             "--step needs a metric query, such as count_over_time({stream=\"audit\"} [1h])".to_owned(),
         )),
-        Query::Log(_) => events::run(client, printer, &args, &question.logql, &selection).await,
+        Query::Log(_) => events::run(client, printer, &args, &question, &selection).await,
         Query::Metric(metric) => {
             counts::run(client, printer, &args, (&question.logql, metric), &selection).await
         }

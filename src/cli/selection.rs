@@ -24,6 +24,8 @@ static LOGQL: LazyLock<Option<Regex>> = LazyLock::new(|| {
 pub(super) struct Question {
     pub logql: String,
     pub query: Query,
+    /// Whether what was typed was taken as plain text.
+    is_text: bool,
 }
 
 impl Question {
@@ -39,7 +41,7 @@ impl Question {
                 None => Self::parse(typed.to_owned()).map_err(|failure| failure.and(&advice)),
             };
         }
-        if typed.trim_start().starts_with('|') {
+        if is_stage(typed.trim_start()) {
             let logql = format!("{} {typed}", selector(stream));
             return Self::parse(logql.clone())
                 .map_err(|failure| failure.and(&format!("the query is {logql}; {advice}")));
@@ -49,15 +51,33 @@ impl Question {
 
     /// The events that contain `text`.
     pub(super) fn of_text(text: &str, stream: Option<&StreamName>) -> Result<Self, Failure> {
-        Self::parse(match text {
-            "" => selector(stream),
-            text => format!("{} |= {}", selector(stream), quote(text)),
-        })
+        match text {
+            "" => Self::parse(selector(stream)),
+            text => {
+                Ok(Self { is_text: true, ..Self::parse(format!("{} |= {}", selector(stream), quote(text)))? })
+            }
+        }
     }
 
     fn parse(logql: String) -> Result<Self, Failure> {
         let query = Query::parse(&logql).map_err(|error| Failure::Usage(error.message().to_owned()))?;
-        Ok(Self { logql, query })
+        Ok(Self { logql, query, is_text: false })
+    }
+
+    /// Warns of a field that is always empty.
+    pub(super) fn warn(&self) {
+        self.query.warning().into_iter().for_each(|warning| bar::say(&format!("warning: {warning}")));
+    }
+
+    /// What else may be why nothing matches.
+    pub(super) fn advice_if_empty(&self, typed: &str) -> Option<String> {
+        if self.is_text && typed.contains(['=', '|', '~']) {
+            return Some(
+                "this was searched for as plain text; fields are filtered as in '| json | user=\"ann\"'"
+                    .to_owned(),
+            );
+        }
+        self.query.advice_if_empty()
     }
 
     pub(super) fn selector(&self) -> Option<Selector> {
@@ -66,6 +86,12 @@ impl Question {
             Query::Metric(metric) => metric.log().map(|log| log.selector().clone()),
         }
     }
+}
+
+/// Whether text begins as the stages of a log query do.
+fn is_stage(text: &str) -> bool {
+    let negated = text.strip_prefix("!=").or_else(|| text.strip_prefix("!~"));
+    text.starts_with('|') || negated.is_some_and(|rest| rest.trim_start().starts_with(['"', '`']))
 }
 
 fn selector(stream: Option<&StreamName>) -> String {
@@ -93,7 +119,7 @@ impl Selection {
             return Err(Failure::Usage("--since is after --until".to_owned()));
         }
         if self.time_field.is_some() && !self.has_time() {
-            let why = "--time-field needs a time in --since or --until; it does not change the order";
+            let why = "--time-field needs a time such as 2026-03-01 in --since or --until, where a number is a position; it does not change the order";
             return Err(Failure::Usage(why.to_owned()));
         }
         Ok(())
@@ -160,6 +186,7 @@ mod tests {
             assert_eq!(read(logql).as_deref(), Ok(logql));
         }
         assert_eq!(read("| json").as_deref(), Ok(r#"{stream=~".+"} | json"#));
+        assert_eq!(read(r#"!= "a""#).as_deref(), Ok(r#"{stream=~".+"} != "a""#));
         for broken in ["{stream=a}", r#"{stream:"a"}"#, r#"{job="a""#, r#"rate({stream="a"})"#, "| jsno"] {
             assert!(read(broken).unwrap_err().ends_with("use --text"), "{broken}");
         }

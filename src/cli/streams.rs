@@ -11,8 +11,9 @@ use super::{
     selection::Selection,
 };
 use crate::{
-    client::{Client, StreamInfo},
+    client::{Client, RecordFilter, StreamInfo},
     config::layers::nearest,
+    query::Selector,
 };
 
 /// An explanation is not worth a longer wait.
@@ -82,9 +83,26 @@ pub(super) async fn warn_if_missing(client: &Client, name: &str) {
     }
 }
 
-/// "no events match", with the cause where it is known.
-pub(super) async fn explain_empty(client: &Client, selection: &Selection) -> String {
-    let cause = cause_of_empty(client, selection).await;
+/// Fails for a stream that the caller may not read. A search takes such a stream for an empty one.
+pub(super) async fn check_grant(client: &Client, name: &str) -> Result<(), Failure> {
+    let Ok(stream) = name.parse() else { return Ok(()) };
+    let filter = RecordFilter { stream: Some(stream), ..RecordFilter::default() };
+    match tokio::time::timeout(EXPLAIN_WITHIN, client.ledger_end(&filter)).await {
+        Ok(Err(error)) if error.status() == Some(403) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// "no events match", with the cause where it is known, or else `advice`.
+pub(super) async fn explain_empty(
+    client: &Client,
+    selection: &Selection,
+    advice: Option<String>,
+) -> Result<String, Failure> {
+    if let Some(name) = selection.selector.as_ref().and_then(Selector::only_stream) {
+        check_grant(client, name).await?;
+    }
+    let cause = cause_of_empty(client, selection).await.or(advice);
     let what = if selection.selector.is_some() { "events" } else { "records" };
     let mut text = format!("no {what} match");
     text.extend(cause.map(|cause| format!(": {cause}")));
@@ -92,7 +110,7 @@ pub(super) async fn explain_empty(client: &Client, selection: &Selection) -> Str
         text += if text.ends_with('?') { " " } else { ". " };
         text += ARRIVAL;
     }
-    text
+    Ok(text)
 }
 
 /// Why nothing can match, if the list of streams tells.

@@ -10,6 +10,7 @@
 //! Only the matcher decides. [`Needs`] and [`Prefilter`] may pass too much, never too little. `read::search` finds the
 //! events and checks the grants.
 
+mod advice;
 mod counter;
 mod escapes;
 mod fields;

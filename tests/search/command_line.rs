@@ -159,7 +159,8 @@ fn a_tenant_searches_all_its_streams_and_no_others() {
     };
     assert_eq!(scribe(&["search", "secret", "--values", "--since", "1h"], 0), "secret of ours\n");
     assert_eq!(scribe(&["export", "--query", "secret", "--values", "--since", "1h"], 0), "secret of ours\n");
-    assert!(!scribe(&["search", "--stream", "their"], 1).contains("theirs"));
+    assert!(!scribe(&["search", "--stream", "their"], 5).contains("theirs"));
+    scribe(&["export", "--query", r#"{stream="theirs"}"#], 5);
     site.scribe(&["search", "secret"], 5);
 }
 
@@ -259,6 +260,9 @@ fn an_empty_result_is_explained() {
         }
     }
     assert_eq!(site.scribe(&["search", "b"], 1), (String::new(), "scribe: no events match\n".to_owned()));
+    site.says(&["search", r#"user="ann""#], 1, "searched for as plain text");
+    site.says(&["search", r#"| user!="ann""#], 0, "no | json or | logfmt comes before the field user");
+    site.says(&["search", r#"| json | tags="red""#], 1, "json skips arrays");
     for arguments in [["watch", "--stream", "audti"], ["watch", "--prefix", "audti/"]] {
         let said = take(&Running::start(&mut site.command(&arguments)).errors, 1);
         assert!(said.contains("no stream audti") && said.ends_with(" audit?\n"), "{said}");

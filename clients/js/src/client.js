@@ -390,7 +390,7 @@ export class Client {
   }
 
   /**
-   * As {@link Client.count}, at `since` (an hour ago) and then every `step` (1/250 of the range) up to `until` (now).
+   * As {@link Client.count}, at `since` (an hour ago) and then every `step` (1/250 of the range) until one covers `until` (now).
    *
    * @param {string} query
    * @param {{ since?: Time, until?: Time, step?: string }} [options] `step` is a duration such as `5m`.

@@ -6,7 +6,7 @@
 
 import { ScribeError } from './errors.js';
 import { readJson, withQuery } from './records.js';
-import { durationMs, formatTime } from './times.js';
+import { durationMs, formatTime, toMs } from './times.js';
 
 /** @import { Time } from './times.js' */
 
@@ -41,7 +41,14 @@ export async function readCounts(get, query, time) {
  */
 export async function readSeries(get, query, { since, until, step }) {
   if (step !== undefined && !durationMs(step)) throw new TypeError(`step is a duration like 30s or 1h, not ${step}`);
-  const result = await readResult(get, 'query_range', query, { start: formatTime(since), end: until === undefined ? undefined : formatTime(until), step });
+  const [start, length] = [formatTime(since), durationMs(step ?? '')];
+  let end = until === undefined ? undefined : formatTime(until);
+  if (length) {
+    // The last step may end later, or its events would be in no sample.
+    const [first, last] = [toMs(start), toMs(end ?? 'now')];
+    if (first < last) end = formatTime(new Date(first + Math.ceil((last - first) / length) * length));
+  }
+  const result = await readResult(get, 'query_range', query, { start, end, step });
   return result.map(({ metric, values }) => {
     if (!Array.isArray(values)) throw new ScribeError('the response has a series without values');
     return { labels: metric, samples: values.map(readSample) };

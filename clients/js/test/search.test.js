@@ -92,6 +92,7 @@ test('counts by group and over time', async (t) => {
   assert.deepEqual(await ledger.count(query, { time: '1h' }), []);
   const series = await ledger.countRange(`${query} > 1`, { since: later(-30), until: later(150), step: '1m' });
   assert.deepEqual(series, [{ labels: { verb: 'get' }, samples: [[later(30), 3]] }]);
+  assert.equal((await ledger.countRange(query, { since: '30s', step: '1m' })).length, 2, 'the last step is not left out');
   await assert.rejects(ledger.countRange(selector), /search\(\)/);
 });
 

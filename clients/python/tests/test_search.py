@@ -70,6 +70,7 @@ def test_counts_by_group_and_over_time(connect: Connect, node: Node, stream: str
     assert ledger.count(query, time="1h") == []
     (series,) = ledger.count_range(f"{query} > 1", since=arrival - half, until=arrival + 5 * half, step="1m")
     assert (series.labels, series.samples) == ({"verb": "get"}, [(arrival + half, 3)])
+    assert len(ledger.count_range(query, since="30s", step="1m")) == 2, "the last step is not left out"
     with pytest.raises(ValueError, match="search"):
         ledger.count_range(f'{{stream="{stream}"}}')
 

@@ -45,7 +45,11 @@ pub(super) async fn run<W: Write>(
             if until.is_some_and(|until| last > until) {
                 bar::say(&format!("warning: the last step ends after --until, at {}", Iso(last)));
             }
-            if step > window {
+            if step < window {
+                bar::say(
+                    "warning: --step is shorter than the range in brackets, so samples overlap and reach back before --since",
+                );
+            } else if step > window {
                 bar::say(
                     "warning: --step is longer than the range in brackets, so some events are in no sample",
                 );

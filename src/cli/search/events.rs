@@ -10,7 +10,7 @@ use crate::{
         Failure, bar,
         patience::until_answered,
         print::Printer,
-        selection::{Selection, warn_without_time},
+        selection::{Question, Selection, warn_without_time},
         streams,
     },
     client::{Client, ClientError, Search, SearchQuery},
@@ -42,10 +42,10 @@ pub(super) async fn run<W: Write>(
     client: &Client,
     printer: &mut Printer<W>,
     args: &SearchArgs,
-    logql: &str,
+    question: &Question,
     selection: &Selection,
 ) -> Result<(), Failure> {
-    let mut query = selection.search(logql);
+    let mut query = selection.search(&question.logql);
     query.newest_first = args.newest_first;
     let limit = args.limit.unwrap_or(usize::MAX);
     let mut run = Run { client, printer, args, left: limit, has_begun: false };
@@ -55,7 +55,8 @@ pub(super) async fn run<W: Write>(
     }
     let search = run.print_all(query).await?;
     if run.left == limit {
-        return Err(Failure::Failed(streams::explain_empty(client, selection).await));
+        let advice = question.advice_if_empty(args.query.as_deref().unwrap_or_default());
+        return Err(Failure::Failed(streams::explain_empty(client, selection, advice).await?));
     }
     if let Some(rest) = search.remaining().filter(|rest| !rest.is_empty()) {
         bar::say(&match args.newest_first {
@@ -121,6 +122,7 @@ impl<W: Write> Run<'_, W> {
             (query.from, self.has_begun) = (Some(end), true);
         }
         if let Some(name) = stream {
+            streams::check_grant(self.client, name).await?;
             streams::warn_if_missing(self.client, name).await;
         }
         let mut watched = stream.and_then(|name| name.parse().ok());

@@ -9,7 +9,7 @@ from typing import Any, Dict, List, Optional, Tuple
 from .errors import ScribeError
 from .records import read_json, with_query
 from .stream_reads import Call
-from .times import EPOCH, Duration, Time, duration_ms, format_time
+from .times import EPOCH, MILLISECOND, Duration, Time, duration_ms, format_time, parse_time
 from .transport import Request
 
 
@@ -43,7 +43,11 @@ async def read_series(
 ) -> List[Series]:
     """See :meth:`AsyncClient.count_range`."""
     every = None if step is None else f"{duration_ms(step)}ms"
-    start, end = format_time(since), format_time(until)
+    first, last = parse_time(since), parse_time("now" if until is None else until)
+    if step is not None and (length := duration_ms(step) * MILLISECOND) and first < last:
+        # The last step may end later, or its events would be in no sample.
+        last += (first - last) % length
+    start, end = format_time(first), format_time(None if until is None and step is None else last)
     result = await _result(
         call, with_query("/api/loki/api/v1/query_range", query=query, start=start, end=end, step=every)
     )

@@ -1,0 +1,82 @@
+//! What a valid query probably does not mean. Loki's clients send such queries on purpose, so only people are told.
+
+use super::{
+    Query,
+    log::{Format, LogQuery, STREAM, Stage, is_reserved},
+    metric::Operation,
+};
+
+impl Query {
+    fn log(&self) -> Option<&LogQuery> {
+        match self {
+            Self::Log(log) => Some(log),
+            Self::Metric(metric) => metric.log(),
+        }
+    }
+
+    /// Names a field that the query uses where it is always empty.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let log = self.log()?;
+        if let Some((name, _)) = log.selector.0.iter().find(|(name, _)| name != STREAM) {
+            return Some(format!(
+                "a selector has only the label stream, so {name} is empty: filter by it after | json"
+            ));
+        }
+        let unparsed: Vec<_> =
+            log.stages.iter().take_while(|stage| !matches!(stage, Stage::Extract(_))).collect();
+        let mut names: Vec<&str> = unparsed.iter().flat_map(|stage| filtered(stage)).collect();
+        if let Self::Metric(metric) = self
+            && unparsed.len() == log.stages.len()
+            && let Some(Operation::Sum { by } | Operation::Count { by }) = metric.operations.first()
+        {
+            names.extend(by.iter().map(String::as_str));
+        }
+        let name = names.into_iter().find(|name| !is_reserved(name.as_bytes()))?;
+        Some(format!("no | json or | logfmt comes before the field {name}, so it is empty in every event"))
+    }
+
+    /// What may have kept a filter on a field of JSON from matching.
+    #[must_use]
+    pub fn advice_if_empty(&self) -> Option<String> {
+        let stages = &self.log()?.stages;
+        let parsed = stages.iter().skip_while(|stage| !matches!(stage, Stage::Extract(Format::Json)));
+        let names: Vec<&str> = parsed.flat_map(filtered).collect();
+        Some(match names.iter().find(|name| is_reserved(name.as_bytes()) && !name.starts_with('_')) {
+            Some(name) => {
+                format!("{name} is the ledger's own label; an event's field of that name is {name}_extracted")
+            }
+            None => format!(
+                "| json skips arrays: if {} is one, filter by its text, as in | json a=\"tags\" | a=~\".*red.*\"",
+                names.first()?
+            ),
+        })
+    }
+}
+
+fn filtered(stage: &Stage) -> Vec<&str> {
+    if let Stage::Filter(filter) = stage { filter.names() } else { Vec::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_that_are_always_empty_are_named() {
+        let warning = |text: &str| Query::parse(text).unwrap().warning();
+        for text in [
+            r#"{stream="a",user!="ann"}"#,
+            r#"{stream="a"} | user!="ann" | json"#,
+            r#"topk(1, sum by (user) (count_over_time({stream="a"} [1d])))"#,
+        ] {
+            assert!(warning(text).unwrap().contains(" user"), "{text}");
+        }
+        for text in [
+            r#"{stream="a"} | sender="ann" | logfmt | user="ann""#,
+            r#"sum by (stream) (rate({stream="a"} [1d]))"#,
+        ] {
+            assert_eq!(warning(text), None, "{text}");
+        }
+    }
+}
