@@ -40,6 +40,7 @@ fn a_digest_is_asked_for_only_where_none_closes_the_range() {
     let large = stderr(&site.scribe("export --stream audit --evidence e", 0));
     assert!(large.contains("1.1 MB") && large.contains("--digests"), "{large}");
     assert!(!stderr(&site.scribe("export --stream audit --until 2 --evidence e", 0)).contains("--digests"));
+    site.scribe("export --stream audit --digests --since 99999 --evidence e", 2);
     assert_eq!(records(&site), 12_002);
 
     assert_eq!(export_and_verify(&site, "--digests --evidence e")["records"], 2);

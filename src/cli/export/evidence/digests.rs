@@ -62,7 +62,8 @@ pub(super) async fn fetch(
         every_secs: args.proof.every.map(|every| every.as_secs()),
         under: export.earlier.iter().map(|earlier| earlier.checkpoint.size()).max(),
     };
-    // Asked first also where a new digest is needed anyway, so that an export that is refused writes nothing to the ledger.
+    // The range and its proof are asked for first, so that an export that is refused writes no digest.
+    positions(args, client).await?;
     let is_closed = |proof: &Proof| query.until.is_some_and(|until| closes(&proof.last, until));
     let existing = ask(client, stream, query).await?.filter(is_closed);
     if existing.is_none() {
