@@ -55,6 +55,15 @@ def test_the_newest_value_is_proven_under_fresh_cosignatures(witnessed: Tuple[No
     assert record.text == "299"
 
 
+def test_a_stream_is_read_by_digests_under_fresh_cosignatures(witnessed: Tuple[Node, str], connect: Connect) -> None:
+    node, key = witnessed
+    values = [b"%d" % n for n in range(600)]
+    start = connect(node.url).append("audit", values).seq
+    ledger = connect(node.url, verify=True, digests=True, witnesses=[key], max_age=60)
+    events = ledger.events("audit", start=start + 1, end=start + 600, contains="9", page=100, closed=True)
+    assert [event.value for event in events] == [value for value in values if b"9" in value]
+
+
 def test_cosignatures_of_others_do_not_do(
     witnessed: Tuple[Node, str], connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
