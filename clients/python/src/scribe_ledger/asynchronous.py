@@ -382,7 +382,7 @@ class AsyncClient:
     async def count_range(
         self, query: str, *, since: Time = "1h", until: Optional[Time] = None, step: Optional[Duration] = None
     ) -> List[Series]:
-        """As :meth:`count`, at ``since`` and then every ``step`` (1/250 of the range) until one covers ``until`` (now)."""
+        """As :meth:`count`, at ``since`` and every ``step`` (1/250 of the range) until one covers ``until`` (now)."""
         return await read_series(self._call, query, since, until, step)
 
     async def _watch_records(
