@@ -23,7 +23,7 @@ use crate::{
         Proofs, Reader, Scan, Values,
         search::{Order, on_pool},
     },
-    tree::Signed,
+    tree::{CosignedCheckpoint, Signed},
     types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
 };
 
@@ -37,6 +37,9 @@ const DIGEST_BYTES: usize = 4 << 10;
 
 /// Pieces that are hashed, and receipts that are made, at once.
 const READS_AT_ONCE: usize = 4;
+
+/// Kept checkpoints among which a receipt's is chosen: a day of hourly rounds.
+const KEPT_TRIED_MAX: usize = 24;
 
 /// How long a proof waits for a checkpoint that covers a new digest.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -132,25 +135,37 @@ impl Reader {
         Ok(kept.and_then(|record| Some((Seq(Digest::size_in_key(&record.key)?), record.seq))))
     }
 
-    /// The oldest kept checkpoint that covers a digest.
-    fn kept_checkpoint(&self, digest: DigestAt) -> Result<Option<Signed>> {
-        let mut size = digest.size;
-        while let Some((round, seq)) = self.kept_checkpoint_from(size)? {
+    /// The checkpoint for a digest's receipt: the first kept one that covers it. If that lacks a witness, which was down
+    /// then, the first of the next ones that has the most; `current` is the best that witnesses have cosigned by now.
+    fn cosigned_checkpoint(
+        &self,
+        digest: DigestAt,
+        current: Option<&CosignedCheckpoint>,
+    ) -> Result<Option<Signed>> {
+        let (mut size, mut best) = (digest.size, None::<(usize, Signed)>);
+        let all = current.map_or(1, |current| current.by.len());
+        for _ in 0..KEPT_TRIED_MAX {
+            let Some((round, seq)) = self.kept_checkpoint_from(size)? else {
+                return Ok(current.map(|current| current.signed.clone()).or(best.map(|(_, signed)| signed)));
+            };
             size = round.plus(1);
             let Some(record) = self.record(seq)? else { continue };
             let note = Note::parse(&record.value)?;
             let checkpoint: Checkpoint = note.text().parse()?;
-            if digest.seq.0 < checkpoint.size() {
+            let witnesses =
+                note.signatures().iter().filter(|line| line.name() != checkpoint.origin()).count();
+            if digest.seq.0 < checkpoint.size() && best.as_ref().is_none_or(|(most, _)| *most < witnesses) {
                 let (size, root) = (Seq(checkpoint.size()), *checkpoint.root());
-                return Ok(Some(Signed {
-                    size,
-                    root,
-                    note: note.to_string(),
-                    cosigners: Default::default(),
-                }));
+                best = Some((
+                    witnesses,
+                    Signed { size, root, note: note.to_string(), cosigners: Default::default() },
+                ));
+                if witnesses >= all {
+                    break;
+                }
             }
         }
-        Ok(None)
+        Ok(best.map(|(_, signed)| signed))
     }
 }
 
@@ -314,12 +329,9 @@ impl Digests {
 
     /// A digest under the checkpoint that witnesses cosigned in its time; else under the best one that there is now.
     async fn proven_digest(&self, proofs: &Proofs, at: DigestAt) -> Result<ProvenDigest> {
-        let cosigned = || {
-            let covering =
-                proofs.cosigned().all().into_iter().filter(|cosigned| at.seq < cosigned.signed.size);
-            covering.max_by_key(|cosigned| cosigned.by.len()).map(|cosigned| cosigned.signed.clone())
-        };
-        let chosen = self.read(move |reader| reader.kept_checkpoint(at)).await?.or_else(cosigned);
+        let covering = proofs.cosigned().all().into_iter().filter(|cosigned| at.seq < cosigned.signed.size);
+        let current = covering.max_by_key(|cosigned| cosigned.by.len());
+        let chosen = self.read(move |reader| reader.cosigned_checkpoint(at, current.as_deref())).await?;
         // Also for a checkpoint that was chosen: this member's own tree has to reach it.
         let size = chosen.as_ref().map_or(at.seq.plus(1), |checkpoint| checkpoint.size);
         let Some(newest) = proofs.covering(size, CHECKPOINT_TIMEOUT).await else {
