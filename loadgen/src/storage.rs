@@ -51,16 +51,35 @@ impl StorageWatch {
     pub async fn finish(self, records: u64, stall: Duration) -> Result<Storage, String> {
         let client = credentials::client(&self.url)?.with_timeout(stall);
         let applied = settle(&client, stall).await.map_err(|why| format!("--storage: {why}"))?;
+        wait_for_filters(&client, stall).await.map_err(|error| format!("--storage: {error}"))?;
         let each = |dir: &Path| bytes_in(dir) as f64 / applied.max(1) as f64;
         let written = self.process.disk_bytes().ok_or("--storage: the node has ended")?;
+        // The archive gets the same filters a little later, so the node's stand in for them.
+        let (archive, filters) = (self.dir.join("archive"), each(&self.dir.join("search")));
+        let to_come = if archive.exists() { filters - each(&archive.join("search")) } else { 0.0 };
         Ok(Storage {
             segments: each(&self.dir.join("segments")),
-            index: each(&self.dir.join("index")),
-            archive: each(&self.dir.join("archive")),
+            index: each(&self.dir.join("index")) + filters,
+            archive: each(&archive) + to_come.max(0.0),
             data_dir: each(&self.dir),
             written: written.saturating_sub(self.written_bytes) as f64 / records.max(1) as f64,
         })
     }
+}
+
+/// Waits while the node builds search filters. A segment that is only in the archive may never get one.
+async fn wait_for_filters(client: &Client, stall: Duration) -> Result<(), ClientError> {
+    let (mut seen, mut since) = (0.0, Instant::now());
+    while since.elapsed() < stall {
+        let metrics = client.get_json("/metrics").await?;
+        match metrics.pointer("/search/unfiltered_segments").and_then(Json::as_f64).filter(|left| *left > 0.0)
+        {
+            None => break,
+            Some(left) if left != seen => (seen, since) = (left, Instant::now()),
+            Some(_) => tokio::time::sleep(LOOK_EVERY).await,
+        }
+    }
+    Ok(())
 }
 
 /// Seals, and waits for archive and index; gives the number of records.

@@ -19,8 +19,9 @@ impl Query {
     pub fn warning(&self) -> Option<String> {
         let log = self.log()?;
         if let Some((name, _)) = log.selector.0.iter().find(|(name, _)| name != STREAM) {
+            let stage = if is_reserved(name.as_bytes()) { "" } else { "| json " };
             return Some(format!(
-                "a selector has only the label stream, so {name} is empty: filter by it after | json"
+                "a selector has only the label stream, so {name} is empty: filter by {stage}| {name}=…"
             ));
         }
         let unparsed: Vec<_> =
@@ -40,6 +41,10 @@ impl Query {
     #[must_use]
     pub fn advice_if_empty(&self) -> Option<String> {
         let stages = &self.log()?.stages;
+        if self.log()?.uses_sender() {
+            let advice = "an API key's name ends in #ID, as in sender=~\"ann#.*\"; an event's own field is sender_extracted";
+            return Some(advice.to_owned());
+        }
         let parsed = stages.iter().skip_while(|stage| !matches!(stage, Stage::Extract(Format::Json)));
         let names: Vec<&str> = parsed.flat_map(filtered).collect();
         Some(match names.iter().find(|name| is_reserved(name.as_bytes()) && !name.starts_with('_')) {

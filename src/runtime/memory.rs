@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
         let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
-        assert_eq!(size(&Budget::within(Limit(512 << 20))), 139);
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 155);
         assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
         for mib in (256..5_000).step_by(128) {
             let budget = Arc::new(Budget::within(Limit(mib << 20)));

@@ -122,8 +122,9 @@ impl<'a> Times<'a> {
         match stretch.filter(|stretch| Duration::from_millis(stretch.ms) > within) {
             Some(Stretch { ms, from_ms }) => Err(Failure::Undecided(format!(
                 "cannot tell whether the events were rewritten: those from {} on were first witnessed at {}, {} s \
-                 later, and --within allows {} s. A witness was down, the digests were written afterwards, or the \
-                 export has too few of them (--every)",
+                 later, and --within allows {} s. A witness was down, the digests were written afterwards, the \
+                 export has too few of them (--every), or the stream is younger than the range: then export from its \
+                 first event on, and verify with --after and 64 zeros",
                 Iso(from_ms),
                 Iso(from_ms + ms),
                 ms.div_ceil(1_000),

@@ -41,8 +41,10 @@ impl Verdict<'_> {
         let mut lines = vec![
             format!("verified {}", claim(found)),
             format!(
-                "unchanged, in order and complete from position {} to before {}",
-                positions.start, positions.end
+                "unchanged, in order and complete from position {} to before {}{}",
+                positions.start,
+                positions.end,
+                if times.restored_ms().is_some() { ", but for what the restore lost" } else { "" }
             ),
         ];
         lines.extend(times.restored_ms().map(|ms| {
@@ -73,10 +75,12 @@ impl Verdict<'_> {
             ));
         }
         lines.extend(self.fixed.map(|fixed| {
-            format!(
-                "of the same history as the kept checkpoint, which fixes the first {fixed} of {} lines",
-                found.records
-            )
+            let covered = if fixed > 0 {
+                format!(", which covers the first {fixed} of {} lines", found.records)
+            } else {
+                String::new()
+            };
+            format!("of the same history as the kept checkpoint{covered}")
         }));
         lines.push(
             "times are times of arrival by the ledger's clock, which is trusted never to go back".to_owned(),

@@ -88,6 +88,7 @@ impl Digests {
             // An older receipt may be signed by the keys of an earlier epoch, which the auditor need not have.
             let is_known = |key| receipt.checkpoint.signatures().iter().any(|line| line.is_by(key));
             if number < given.len() && !keys.iter().any(is_known) {
+                Digest::decode(value.as_bytes()).map_err(wrong)?;
                 continue;
             }
             let opened = OpenedDigest::open(stream, value, receipt, keys).map_err(wrong)?;

@@ -177,7 +177,8 @@ def _refuse(flags: Namespace, verified: Optional[bool], problem: str) -> int:
 def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
     what = f"events of stream {verdict['stream']}" if verdict["stream"] else "records"
     yield f"verified {what}: {verdict['records']}"
-    yield f"unchanged, in order and complete from position {verdict['start']} to before {verdict['end']}"
+    lost = ", but for what the restore lost" if verdict["restored"] else ""
+    yield f"unchanged, in order and complete from position {verdict['start']} to before {verdict['end']}{lost}"
     for name, sentence in [
         ("complete_after", "complete after {}"),
         ("complete_before", "complete before {}"),
