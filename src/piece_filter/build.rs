@@ -6,7 +6,7 @@ use std::{mem, ops::Range};
 
 use super::{
     format::{self, ROWS_MIN},
-    pieces::{ROWS_MAX, drain_pieces, place},
+    pieces::{ROWS_MAX, drain_pieces, fold, place},
 };
 use crate::{query::unescape_line, types::Seq};
 
@@ -77,8 +77,9 @@ impl Spans {
         }
         self.batch.extend_from_slice(line);
         self.batch.push(0);
-        if memchr::memchr(b'\\', line).is_some() {
-            unescape_line(line, &mut self.unescaped);
+        let mut rest = line;
+        while let Some(words) = take_escaped_words(&mut rest) {
+            unescape_line(words, &mut self.unescaped);
             self.batch.extend_from_slice(&self.unescaped);
             self.batch.push(0);
         }
@@ -113,6 +114,18 @@ impl Spans {
             self.open_bytes = 0;
         }
     }
+}
+
+/// Takes the next words that touch an escape off the front of a line. Decoding changes no other word.
+fn take_escaped_words<'a>(line: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let mut end = memchr::memchr(b'\\', line)?;
+    let start = line[..end].iter().rposition(|byte| fold(*byte) == 0).map_or(0, |gap| gap + 1);
+    while let Some(&byte) = line.get(end).filter(|byte| **byte == b'\\' || fold(**byte) != 0) {
+        end += if byte == b'\\' { 2 } else { 1 };
+    }
+    let (taken, rest) = line.split_at(end.min(line.len()));
+    *line = rest;
+    Some(&taken[start..])
 }
 
 /// Makes the filter file of one segment.
