@@ -4,7 +4,10 @@
 use std::{
     collections::BTreeMap,
     ops::{Bound, Range, RangeBounds},
+    time::Duration,
 };
+
+use tokio::time::sleep;
 
 use super::Digests;
 use crate::{
@@ -27,6 +30,10 @@ use crate::{
 
 /// Streams that are in memory at a time. More take further passes over the same segments.
 pub(super) const PASS_STREAMS_MAX: usize = 65_536;
+
+/// How often, and how many times, a round looks whether a full segment is sealed.
+const SEAL_POLL: Duration = Duration::from_millis(100);
+const SEAL_POLLS_MAX: usize = 50;
 
 /// A stream's events in one segment, or in the part of it below a digest's size.
 #[derive(Clone, Debug)]
@@ -160,6 +167,14 @@ impl Digests {
         size: Seq,
         streams: Streams,
     ) -> Result<Vec<(StreamName, StreamPiece)>> {
+        // A round can wait: a segment that is full will be sealed soon, and then need not be hashed again.
+        let is_round = matches!(streams, Streams::After(_));
+        for _ in 0..SEAL_POLLS_MAX {
+            if !is_round || size < segment.end || self.searcher.reader().is_sealed(segment.start) {
+                break;
+            }
+            sleep(SEAL_POLL).await;
+        }
         if size < segment.end || !self.searcher.reader().is_sealed(segment.start) {
             return self.hash_pieces(segment.start..segment.end.min(size), streams).await;
         }
