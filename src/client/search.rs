@@ -2,12 +2,10 @@
 
 use std::ops::Range;
 
-use serde::Deserialize;
-use serde_json::value::RawValue;
-
 use super::{
     Answer, Client, ClientError, answers,
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
+    stream::RawPage,
 };
 use crate::{
     events::{Sender, SenderRuns},
@@ -72,16 +70,6 @@ pub struct Search {
     query: SearchQuery,
     remaining: Option<Range<Seq>>,
     senders: SenderRuns,
-    without_time: u64,
-}
-
-#[derive(Deserialize)]
-struct RawPage<'a> {
-    #[serde(borrow)]
-    records: Vec<&'a RawValue>,
-    next: u64,
-    end: u64,
-    #[serde(default)]
     without_time: u64,
 }
 

@@ -74,12 +74,15 @@ impl RawStream {
     }
 }
 
+/// A page of `/api/v1/records`.
 #[derive(Deserialize)]
-struct RawPage<'a> {
+pub(super) struct RawPage<'a> {
     #[serde(borrow)]
-    records: Vec<&'a RawValue>,
-    next: u64,
-    end: u64,
+    pub records: Vec<&'a RawValue>,
+    pub next: u64,
+    pub end: u64,
+    #[serde(default)]
+    pub without_time: u64,
 }
 
 impl Client {
