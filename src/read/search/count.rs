@@ -19,8 +19,13 @@ use crate::{
     types::Seq,
 };
 
-/// What a count reserves for its plan and the block that it reads.
+/// What a count reserves for its plan and the block that it reads, and for the result to begin with.
 const SCAN_BYTES: usize = 1 << 20;
+
+/// The reservation for a result of this size. Only the first one waits for room, so a usual result must not outgrow it.
+fn reserved_bytes(result_bytes: usize) -> usize {
+    SCAN_BYTES.max(SCAN_BYTES / 2 + result_bytes)
+}
 
 /// How much a query would have to read without filters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -185,8 +190,25 @@ impl Searcher {
                 Err(error) => self.recover(scan, &mut fetched, error).await?,
             }
             let bytes = scan.lock().sink.memory_bytes();
-            memory.cover(SCAN_BYTES + bytes).await?;
+            memory.cover(reserved_bytes(bytes)).await?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::memory::Budget;
+
+    /// Beside many other searches, a count was refused as soon as it had its first series.
+    #[tokio::test]
+    async fn a_small_count_goes_on_while_others_have_the_rest_of_the_memory() {
+        let budget = Arc::new(Budget::default());
+        let mut own = budget.reserve(Share::Searches, SCAN_BYTES).await.unwrap();
+        let _others =
+            budget.reserve(Share::Searches, budget.size(Share::Searches) - SCAN_BYTES).await.unwrap();
+        own.cover(reserved_bytes(100_000)).await.unwrap();
+        assert!(own.cover(reserved_bytes(SCAN_BYTES)).await.is_err());
     }
 }
