@@ -24,9 +24,13 @@ pub mod config;
 pub mod crypto;
 #[doc(hidden)]
 pub mod data_dir;
+#[doc(hidden)]
+pub mod duration;
 pub mod env;
 pub mod error;
 pub mod events;
+#[doc(hidden)]
+pub mod evidence;
 #[doc(hidden)]
 pub mod index;
 #[doc(hidden)]
@@ -43,6 +47,8 @@ pub mod metrics;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
+pub mod offline;
+#[doc(hidden)]
 pub mod piece_filter;
 #[doc(hidden)]
 pub mod pipeline;
@@ -58,6 +64,7 @@ pub mod runtime;
 #[doc(hidden)]
 pub mod sealed;
 pub mod segment;
+mod sender;
 #[doc(hidden)]
 pub mod server;
 #[cfg(feature = "simulation")]
@@ -67,8 +74,12 @@ pub mod simple;
 pub mod state;
 #[doc(hidden)]
 pub mod steps;
+mod stream_name;
+mod terminal;
 #[doc(hidden)]
 pub mod threads;
+#[doc(hidden)]
+pub mod time;
 pub mod tls;
 #[doc(hidden)]
 pub mod trace;

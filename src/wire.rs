@@ -13,11 +13,11 @@ pub mod escape;
 pub mod grpc;
 pub mod json;
 pub mod text;
-pub mod time;
 pub(crate) mod unescape;
 
 use hyper::header::HeaderName;
 
+pub use crate::time;
 use crate::types::Op;
 
 /// Position of the record an answer speaks of.

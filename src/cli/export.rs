@@ -42,13 +42,14 @@ use super::{
     print::{Format, Printer},
     runtime,
     selection::{Question, Selection},
-    streams, terminal,
+    streams,
 };
 use crate::{
     client::{Client, RecordFilter},
     config::value::parse_size,
-    events::StreamName,
     query::Query,
+    stream_name::StreamName,
+    terminal,
 };
 
 #[derive(Debug, Args)]

@@ -7,9 +7,12 @@ use std::io;
 
 use serde_json::{Value as Json, json};
 
-use crate::client::{
-    ClientError,
-    error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
+use crate::{
+    client::{
+        ClientError,
+        error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
+    },
+    evidence::Rejection,
 };
 
 /// What scripts go by.
@@ -51,6 +54,16 @@ impl From<ClientError> for Failure {
     }
 }
 
+impl From<Rejection> for Failure {
+    fn from(rejection: Rejection) -> Self {
+        match rejection {
+            Rejection::Wrong(why) => Self::Failed(why),
+            Rejection::Usage(why) => Self::Usage(why),
+            undecided => Self::Undecided(undecided.to_string()),
+        }
+    }
+}
+
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         match error.kind() {
@@ -84,6 +97,15 @@ impl Failure {
                 "{error}; give scribe a valid API key with --api-key-file FILE or SCRIBE_API_KEY"
             )),
             Self::Call(error) => Some(error.to_string()),
+        }
+    }
+
+    /// The failure as the result of a verification, if it is one that has not been printed.
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        match self {
+            Self::Failed(why) => Some(Rejection::Wrong(why.clone())),
+            Self::Undecided(why) => Some(Rejection::Undecided(why.clone())),
+            _ => None,
         }
     }
 

@@ -4,12 +4,9 @@ use super::{Failure, bar, patience::until_answered};
 use crate::{
     client::{Client, RecordFilter},
     env::real::real_env,
+    time::{APART_MS_MAX, LedgerTime, ahead_ms, apart_in_words},
     types::TimestampMs,
-    wire::time::{LedgerTime, ahead_ms, apart_in_words},
 };
-
-/// How far ledger time may be from this machine's clock, which nobody keeps in step with the ledger's.
-pub(super) const APART_MS_MAX: u64 = 5 * 60_000;
 
 /// Warns if ledger time differs from the server's clock or from this machine's, and returns how.
 ///
@@ -35,12 +32,6 @@ fn difference(time: LedgerTime, own_ms: TimestampMs) -> Option<String> {
         None => return None,
     };
     Some(format!("ledger time is {} {whose} clock", apart_in_words(apart)))
-}
-
-/// Says so if a record's time lies in this machine's future.
-pub(super) fn in_the_future(record_ms: TimestampMs) -> Option<String> {
-    let ahead = ahead_ms(record_ms, real_env().clock.now_ms());
-    (ahead > APART_MS_MAX.cast_signed()).then(|| format!("{} this machine's clock", apart_in_words(ahead)))
 }
 
 #[cfg(test)]

@@ -34,7 +34,6 @@ mod restore;
 mod search;
 mod selection;
 mod streams;
-mod terminal;
 mod verify;
 mod visitor;
 mod watch;
@@ -55,6 +54,7 @@ use self::{
 };
 use crate::{
     client::{Client, TlsFiles, find_api_key, is_https, split_url},
+    terminal,
     types::IDEMPOTENCY_KEY_BYTES_MAX,
 };
 

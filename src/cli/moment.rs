@@ -1,23 +1,19 @@
 //! Times as people write them, and what they mean in a ledger.
 //!
 //! Records have the leader's time, and it never goes back from one to the next: so a time stands for a position, which the
-//! server finds. Times are shown in UTC. A date alone is its midnight in UTC. A time of day without a zone is refused,
-//! because nobody can tell whose it is.
+//! server finds. Times are shown in UTC.
 
-use std::{fmt, str::FromStr, sync::LazyLock, time::Duration};
-
-use chrono::{DateTime, NaiveDateTime};
+use std::{fmt, str::FromStr};
 
 use super::{Failure, bar, ledger_time::warn_if_off, patience::within_rate_limit};
-pub(super) use crate::wire::time::Iso;
 use crate::{
     client::{Client, ClientError, RecordFilter, error::BAD_ANSWER},
-    config::value::parse_duration,
     env::real::real_env,
-    query,
+    evidence::Bound,
+    offline::parse_bound,
     types::{Seq, TimestampMs},
-    verify::evidence::Bound,
 };
+pub(super) use crate::{offline::started_ms, time::Iso};
 
 /// A place in the history of a ledger, as somebody has typed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,47 +28,9 @@ impl FromStr for Moment {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text.trim();
-        if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
-            return text
-                .parse()
-                .map(|seq| Self::Seq(Seq(seq)))
-                .map_err(|_| "no ledger is that long".to_owned());
-        }
-        let span = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")).unwrap_or(text);
-        if let Some(span) = if text == "now" { Some(Duration::ZERO) } else { parse_span(span) } {
-            let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
-            return Ok(Self::Time(started_ms().saturating_sub(span_ms)));
-        }
-        let accepted = "expected a position, such as 4711, or a time, such as 2026-03-01T12:00Z, 2026-03-01 (UTC), \
-                        now, or 1h30m for so long ago";
-        // A space between date and time is what most programs print.
-        let iso = text.to_ascii_uppercase().replacen(' ', "T", 1);
-        let iso = if iso.contains('T') { iso } else { iso + "T00:00Z" };
-        let time =
-            ["%FT%T%.f%#z", "%FT%R%#z"].iter().find_map(|form| DateTime::parse_from_str(&iso, form).ok());
-        if let Some(time) = time {
-            let ms = TimestampMs::try_from(time.timestamp_millis());
-            return ms.map(Self::Time).map_err(|_| "expected a time after 1970".to_owned());
-        }
-        let is_without_zone =
-            ["%FT%T%.f", "%FT%R"].iter().any(|form| NaiveDateTime::parse_from_str(&iso, form).is_ok());
-        Err(match is_without_zone {
-            true => format!("in which time zone? Write {iso}Z for UTC, or an offset, as in {iso}+01:00"),
-            false => accepted.to_owned(),
-        })
+        let (seq, time) = parse_bound(text)?.split();
+        Ok(time.map_or(Self::Seq(Seq(seq.unwrap_or_default())), Self::Time))
     }
-}
-
-/// The time that relative times count back from: the same for all options of a command.
-pub(super) fn started_ms() -> TimestampMs {
-    static STARTED_MS: LazyLock<TimestampMs> = LazyLock::new(|| real_env().clock.now_ms());
-    *STARTED_MS
-}
-
-/// A span as settings or LogQL write it: `1.5h`, `1h30m`, `2w`.
-pub(super) fn parse_span(text: &str) -> Option<Duration> {
-    parse_duration(text).or_else(|| query::parse_duration(text).map(Duration::from_nanos))
 }
 
 /// A moment with the text that it was read from. `Debug` shows the text, so that a command with a relative time is

@@ -33,11 +33,11 @@ use super::{
     Asking, Failure, lag,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
-    visitor::quorum_of,
 };
 use crate::{
     client::ClientError,
     env::{Env, real::real_env},
+    offline::quorum_of,
     proof::{
         Hash, ProofError,
         bundle::decode_entries,

@@ -24,13 +24,13 @@ pub use self::{
     monitored::{Hit, Monitored},
     verdict::Visited,
 };
-use super::{
-    moment::Iso,
-    terminal::{self, Guarded},
-};
+use super::moment::Iso;
+pub(super) use crate::terminal::printable;
 use crate::{
     client::{BatchWritten, Item, Version, Written},
-    events::{Sender, is_stream_prefix, own_prefix},
+    sender::Sender,
+    stream_name::{is_stream_prefix, own_prefix},
+    terminal::{self, Guarded},
     types::{Op, Record, Seq},
 };
 
@@ -317,31 +317,6 @@ fn insert_bytes(object: &mut Map<String, Json>, name: &str, bytes: &[u8]) {
         Ok(text) => object.insert(name.to_owned(), text.into()),
         Err(_) => object.insert(format!("{name}_b64"), STANDARD.encode(bytes).into()),
     };
-}
-
-/// Text as it is; control characters and bytes that are no text as `\n`, `\u{1b}`, `\xff`.
-pub(super) fn printable(bytes: &[u8], chars_max: usize) -> String {
-    let mut out = String::with_capacity(bytes.len().min(chars_max));
-    let mut chars = 0;
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            if chars == chars_max {
-                out.push('…');
-                return out;
-            }
-            chars += 1;
-            if character.is_control() { out.extend(character.escape_default()) } else { out.push(character) }
-        }
-        for byte in chunk.invalid() {
-            if chars == chars_max {
-                out.push('…');
-                return out;
-            }
-            chars += 1;
-            out.push_str(&format!("\\x{byte:02x}"));
-        }
-    }
-    out
 }
 
 /// As [`printable`], but newlines and tabs stay.

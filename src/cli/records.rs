@@ -19,12 +19,12 @@ use super::{
     positive,
     print::{Format, Printer, printable, printable_lines},
     prove::ProofArgs,
-    terminal,
 };
 use crate::{
     client::{BatchBody, Client, Frames, ReadOptions, ScanQuery, WriteOptions},
     read::Consistency,
     state::batch::Condition,
+    terminal,
     types::VALUE_BYTES_MAX,
 };
 

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::{
     Failure,
-    moment::{Moment, parse_span},
+    moment::Moment,
     patience::within_rate_limit,
     positive,
     print::Printer,
@@ -17,8 +17,9 @@ use super::{
 };
 use crate::{
     client::{Client, RecordFilter},
-    events::StreamName,
+    duration::parse_span,
     query::Query,
+    stream_name::StreamName,
 };
 
 const EXAMPLES: &str = r#"Examples:

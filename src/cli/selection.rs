@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     client::{Client, RecordFilter, SearchQuery},
-    events::StreamName,
     query::{Query, Selector, quote},
+    stream_name::StreamName,
 };
 
 /// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.

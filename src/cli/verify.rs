@@ -4,11 +4,8 @@
 
 mod archive;
 mod directory;
-mod evidence;
 mod heads;
-mod receipt;
 mod server;
-mod trust;
 
 use std::{
     fs,
@@ -17,25 +14,23 @@ use std::{
 };
 
 use clap::Args;
-use serde_json::{Value as Json, json};
 
-use self::trust::{Trust, cosigned};
 pub(super) use self::{
     archive::notes_within,
     directory::{cannot_tell, failure, keys_named_by, note},
 };
 use super::{
     Asking, Failure, bar, place,
-    print::{Format, Printer, printable},
-    visitor::quorum_of,
+    print::{Format, Printer},
 };
 use crate::{
+    evidence::{Directory, RECORDS_FILE, cosigned, is_bundle},
+    offline::{self, ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of},
     proof::{
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
         note::Note,
     },
-    verify::evidence::{RECORDS_FILE, is_bundle},
 };
 
 /// What scripts go by.
@@ -58,7 +53,7 @@ pub(super) struct VerifyArgs {
     #[arg(group = "files", conflicts_with_all = ["url", "state", "samples"])]
     dir: Option<PathBuf>,
     /// An archive to verify, without any node: a directory, or s3://bucket/prefix.
-    #[arg(long, value_name = "DIR|s3://…", group = "files", conflicts_with_all = ["dir", "url", "state", "samples"])]
+    #[arg(long, value_name = "DIR|s3://…", group = "files", conflicts_with_all = ["dir", "url", "state", "samples"], conflicts_with_all = ExpectedArgs::IDS)]
     archive: Option<String>,
     /// The epoch of the archive to verify; without it, the newest.
     #[arg(long, value_name = "N", requires = "archive")]
@@ -66,7 +61,7 @@ pub(super) struct VerifyArgs {
     #[command(flatten)]
     config: place::ConfigArgs,
     /// The server to verify; default --server.
-    #[arg(long, value_name = "URL")]
+    #[arg(long, value_name = "URL", conflicts_with_all = ExpectedArgs::IDS)]
     url: Option<String>,
     /// A signed checkpoint that the records of DIR or the archive, or evidence, have to agree with; may be given several times.
     /// Without --key, the keys are those that the ledger itself names.
@@ -86,10 +81,10 @@ pub(super) struct VerifyArgs {
     quorum: Option<usize>,
     /// Where the newest checkpoint of a server is remembered; default a file for each log in the user's
     /// configuration directory.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ExpectedArgs::IDS)]
     state: Option<PathBuf>,
     /// Number of random records of a server to verify, in addition to the newest.
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000))]
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000), conflicts_with_all = ExpectedArgs::IDS)]
     samples: u64,
     /// Also recompute every head of the key map in DIR or the archive, in a temporary directory.
     #[arg(long)]
@@ -98,7 +93,7 @@ pub(super) struct VerifyArgs {
     #[arg(long, value_name = "SEQ", requires = "key_map")]
     accept_head: Vec<u64>,
     #[command(flatten)]
-    expected: evidence::Expected,
+    expected: ExpectedArgs,
 }
 
 pub(super) fn run<W: Write>(
@@ -107,15 +102,11 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let quorum = quorum_of(&args.witness, args.quorum)?;
-    if let Some(path) = args.dir.as_deref().filter(|path| !path.exists()) {
-        return Err(Failure::Usage(format!(
-            "{} is not a directory or a file: it does not exist",
-            path.display()
-        )));
-    }
+    args.dir.as_deref().map_or(Ok(()), check_exists)?;
     let is_receipt = args.dir.as_deref().is_some_and(|path| !path.is_dir());
-    let is_evidence =
-        args.expected.is_given() || args.keys.is_some() || args.dir.as_deref().is_some_and(is_bundle);
+    let is_evidence = args.expected.is_given()
+        || args.keys.is_some()
+        || args.dir.as_deref().is_some_and(|dir| is_bundle(&Directory::new(dir)));
     if args.key_map {
         let files = args.dir.as_deref().or(args.archive.as_deref().map(Path::new));
         let Some(files) = files.filter(|_| !is_receipt && !is_evidence) else {
@@ -126,13 +117,16 @@ pub(super) fn run<W: Write>(
         };
         heads::check_place(files)?;
     }
-    let trust = Trust::new(&args.key, args.keys.as_ref(), quorum.as_ref())?;
+    let trust = trust_of(&args.key, args.keys.as_deref(), quorum.clone())?;
     if !is_receipt && !is_evidence && (args.dir.is_some() || args.archive.is_some()) {
         check_cosigned(&args.checkpoint, quorum.as_ref())?;
     }
     let outcome = match (&args.dir, &args.archive) {
-        (Some(file), _) if is_receipt => receipt::verify(file, args, &trust, printer),
-        (Some(dir), _) if is_evidence => evidence::verify(dir, args, &trust, printer),
+        (Some(path), _) if is_receipt || is_evidence => {
+            let request =
+                Request { path, trust: &trust, expected: &args.expected, checkpoints: &args.checkpoint };
+            verify_offline(&request, printer)
+        }
         (Some(dir), _) => {
             if dir.join(RECORDS_FILE).exists() {
                 bar::say(&format!("warning: {RECORDS_FILE} is not verified: there is no evidence beside it"));
@@ -154,30 +148,20 @@ pub(super) fn run<W: Write>(
     };
     if printer.format() == Format::Json {
         // A script reads the verdict from standard output, whichever it is.
-        match &outcome {
-            Err(Failure::Failed(problem)) => {
-                printer.document(&json!({ "verified": false, "problem": problem }))?;
-            }
-            Err(Failure::Undecided(problem)) => {
-                printer.document(&json!({ "verified": null, "problem": problem }))?;
-            }
-            _ => {}
+        let rejection = outcome.as_ref().err().and_then(Failure::rejection);
+        if let Some(document) = rejection.as_ref().and_then(document_of) {
+            printer.document(&document)?;
         }
     }
     outcome
 }
 
-/// Prints a headline with indented details, or `document` for scripts.
-fn print_verdict<W: Write>(
-    printer: &mut Printer<W>,
-    lines: &[String],
-    document: &Json,
-) -> Result<(), Failure> {
-    if printer.format() == Format::Json {
-        return Ok(printer.document(document)?);
+fn verify_offline<W: Write>(request: &Request<'_>, printer: &mut Printer<W>) -> Result<(), Failure> {
+    let report = offline::verify(request)?;
+    match printer.format() {
+        Format::Json => Ok(printer.document(&report.document)?),
+        Format::Table => Ok(printer.text(&report.text())?),
     }
-    let lines: Vec<_> = lines.iter().map(|line| printable(line.as_bytes(), usize::MAX)).collect();
-    Ok(printer.text(&(lines.join("\n  ") + "\n"))?)
 }
 
 /// That witnesses have cosigned the checkpoints that files are held against.
@@ -196,7 +180,7 @@ fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<()
         let note =
             Note::parse(&bytes).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
         let checked = cosigned(&note, quorum).and_then(|cosigned| cosigned.require(quorum));
-        checked.map_err(|failure| failure.and(&format!("the checkpoint is {}", path.display())))?;
+        checked.map_err(|why| Failure::from(why).and(&format!("the checkpoint is {}", path.display())))?;
     }
     Ok(())
 }

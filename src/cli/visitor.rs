@@ -18,11 +18,7 @@ use crate::{
     client::{Client, ClientError, error::BAD_ANSWER},
     env::{Env, real::real_env},
     error::Error,
-    proof::{
-        ProofError,
-        cosignature::{Quorum, WitnessKey},
-        key::VerifierKey,
-    },
+    proof::{ProofError, cosignature::Quorum, key::VerifierKey},
     verify::{
         ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
     },
@@ -157,12 +153,6 @@ impl<'a> Visitor<'a> {
         );
         Failure::Failed(format!("verification of {} failed: {why}; {kept}", self.url))
     }
-}
-
-/// The quorum of `--witness` and `--quorum`; none without witnesses.
-pub(super) fn quorum_of(witnesses: &[WitnessKey], count: Option<usize>) -> Result<Option<Quorum>, Failure> {
-    let quorum = (!witnesses.is_empty()).then(|| Quorum::new(witnesses.to_vec(), count));
-    quorum.transpose().map_err(|error| Failure::Usage(error.to_string()))
 }
 
 /// Replaces `known` with `verified` in the state file, which other verifiers share. A checkpoint that one of them has

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     client::{Client, ClientError, Watch},
-    events::StreamName,
+    stream_name::StreamName,
     types::{Op, Record},
 };
 

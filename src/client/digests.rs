@@ -5,7 +5,7 @@ use hyper::{HeaderMap, Method};
 use serde::Deserialize;
 
 use super::{Client, ClientError, PathWithQuery, answers};
-use crate::{events::StreamName, proof::stream::Digest, verify::evidence::Bound};
+use crate::{evidence::Bound, proof::stream::Digest, stream_name::StreamName};
 
 /// The range of a stream that is to be proven, and which older digests come with the proof.
 #[derive(Clone, Copy, Debug)]

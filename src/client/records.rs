@@ -11,10 +11,11 @@ use super::{
     error::{BAD_ANSWER, BROKEN, ClientError, TIMED_OUT},
 };
 use crate::{
-    events::StreamName,
+    evidence::{Bound, LINE_BYTES_MAX},
+    stream_name::StreamName,
+    time::LedgerTime,
     types::{Seq, TimestampMs},
-    verify::evidence::{Bound, LINE_BYTES_MAX},
-    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS, time::LedgerTime},
+    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
 };
 
 /// Most positions in one request. A filter that matches nothing keeps the server silent, so only the end of a request

@@ -8,9 +8,10 @@ use super::{
     stream::RawPage,
 };
 use crate::{
-    events::{Sender, SenderRuns},
+    sender::{Sender, SenderRuns},
+    time::Iso,
     types::{Record, Seq, TimestampMs},
-    wire::{SCRIBE_END, time::Iso},
+    wire::SCRIBE_END,
 };
 
 /// The server's own maximum.

@@ -14,9 +14,10 @@ use super::{
     matching, write_headers,
 };
 use crate::{
-    events::StreamName,
+    stream_name::StreamName,
+    time::parse_time,
     types::{Record, Seq, TimestampMs},
-    wire::{self, time::parse_time},
+    wire,
 };
 
 /// One page of a stream.

@@ -3,7 +3,7 @@
 //! Pure text in, plain values out; nothing here knows a key. Any text is safe to give: what is not
 //! understood is `None`.
 
-use std::time::Duration;
+pub use crate::duration::{format_duration, parse_duration, parse_duration_or_seconds};
 
 /// Units of a size, largest first within a family; powers of 1,024 come first so that they are
 /// preferred when a size is written out. A letter alone is one of them, as for Docker and the JVM.
@@ -27,10 +27,6 @@ const SIZE_UNITS: [(&str, u64); 17] = [
     ("Ki", 1 << 10),
 ];
 
-/// Units of a duration in microseconds, largest first.
-const DURATION_UNITS: [(&str, u64); 5] =
-    [("h", 3_600_000_000), ("m", 60_000_000), ("s", 1_000_000), ("ms", 1_000), ("us", 1)];
-
 /// A size in bytes: `4096`, `512KiB`, `64 MiB`, `64M`, `10MB`. Units are taken in any case.
 #[must_use]
 pub fn parse_size(text: &str) -> Option<u64> {
@@ -49,46 +45,6 @@ pub fn format_size(bytes: u64) -> String {
         Some((name, unit)) => format!("{}{name}", bytes / unit),
         None => bytes.to_string(),
     }
-}
-
-/// A duration: `200us`, `3ms`, `1.5s`, `5m`, `1h`, `30d`. Only zero may stand without a unit.
-#[must_use]
-pub fn parse_duration(text: &str) -> Option<Duration> {
-    let has_unit = text.trim_end().ends_with(char::is_alphabetic);
-    parse_duration_or_seconds(text).filter(|duration| has_unit || duration.is_zero())
-}
-
-/// Like [`parse_duration`], but a number without a unit is seconds. Whole numbers are exact.
-#[must_use]
-pub fn parse_duration_or_seconds(text: &str) -> Option<Duration> {
-    let text = text.trim();
-    let (number, unit) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
-    // Durations are never printed with the first three.
-    let micros: u64 = match unit {
-        "" => 1_000_000,
-        "µs" => 1,
-        "d" => 86_400_000_000,
-        _ => DURATION_UNITS.iter().find(|(name, _)| *name == unit)?.1,
-    };
-    let number = number.trim_end();
-    if let Ok(whole) = number.parse::<u64>() {
-        return whole.checked_mul(micros).map(Duration::from_micros);
-    }
-    let seconds = number.parse::<f64>().ok()? * micros as f64 / 1e6;
-    Duration::try_from_secs_f64(seconds).ok().filter(|duration| *duration <= Duration::from_micros(u64::MAX))
-}
-
-/// The shortest exact way to write a duration that [`parse_duration`] reads back; what is finer than a
-/// microsecond is cut off.
-#[must_use]
-pub fn format_duration(duration: Duration) -> String {
-    let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
-    if micros == 0 {
-        return "0s".into();
-    }
-    let (name, unit) =
-        DURATION_UNITS.iter().find(|(_, unit)| micros.is_multiple_of(*unit)).unwrap_or(&("us", 1));
-    format!("{}{name}", micros / unit)
 }
 
 /// What stands within quotes that reached us because no shell took them off: Docker's `--env-file` and the lists of
@@ -203,6 +159,8 @@ fn is_host(host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use proptest::prelude::*;
 
     use super::*;

@@ -8,11 +8,11 @@ use std::{
 use super::{Appended, Batch, Ledger, wait::wait};
 use crate::{
     error::Result,
-    events::StreamName,
     memory::Meter,
     pipeline::waiting_room::Patience,
     read::{Reader, Record, StreamSummary},
     state::batch::EventDraft,
+    stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 

@@ -25,6 +25,7 @@ use crate::{
     data_dir::{SmallFile, files::IDENTITY_FILE},
     env::{File, Io, OpenMode},
     error::{Code, Error, Result},
+    evidence::CHECKPOINT_FILE,
     segment::{
         BlockCache, Loss, Segment, SegmentSummary, file_name, is_unfinished, parse_name, partial_name,
         remove, unfinished,
@@ -32,7 +33,7 @@ use crate::{
     transfer::install::Incoming,
     tree::HighWater,
     types::{SegmentId, Seq},
-    verify::{CHECKPOINT_FILE, COPY_LOCK_FILE, COPY_VERSION_FILE, Listing},
+    verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing},
 };
 
 const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";

@@ -20,7 +20,6 @@ use super::NodeInfo;
 use crate::{
     access::Scope,
     error::{Code, Error, Result},
-    events::StreamName,
     memory::Meter,
     pipeline::ingest::Ingest,
     proof::stream::{Digest, StreamLink},
@@ -31,6 +30,7 @@ use crate::{
         search::{Filter, Order, Searcher},
     },
     state::batch::{Condition, Draft},
+    stream_name::StreamName,
     types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
 };
 

@@ -8,8 +8,8 @@ use super::NodeInfo;
 use crate::{
     env::Clock,
     raft::clocks::{Clocks, STEP_MS_MAX},
+    time::{Iso, LedgerTime, ahead_ms, apart_in_words},
     types::TimestampMs,
-    wire::time::{Iso, LedgerTime, ahead_ms, apart_in_words},
 };
 
 impl NodeInfo {

@@ -27,8 +27,8 @@ use tokio::time::Instant;
 use crate::{
     env::Clock,
     raft::clocks::{Clocks, STEP_MS_MAX},
+    time::ahead_ms,
     types::TimestampMs,
-    wire::time::ahead_ms,
 };
 
 /// One run's source of entry times.

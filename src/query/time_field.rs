@@ -49,5 +49,5 @@ fn epoch_ns(text: &str) -> Option<i128> {
         18..=20 => 1,
         _ => return None,
     };
-    Some(sign * super::parser::scaled(digits, unit_ns)?)
+    Some(sign * crate::duration::scaled(digits, unit_ns)?)
 }

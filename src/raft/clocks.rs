@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
     env::Clock,
+    time::{ahead_ms, apart_in_words},
     types::{NodeId, TimestampMs},
-    wire::time::{ahead_ms, apart_in_words},
 };
 
 /// The most that a reading of another's clock may be wrong by: half of the longest round trip.

@@ -14,10 +14,11 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::{Sender, SenderRuns, StreamName, is_event, seq_in_key},
     memory::Meter,
     segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys, lost},
+    sender::{Sender, SenderRuns},
     state::settings::LEVEL_EVENTS,
+    stream_name::{StreamName, is_event, seq_in_key},
     types::{Op, Record, Seq, TimestampMs},
 };
 

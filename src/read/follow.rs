@@ -17,9 +17,9 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::SenderRuns,
     memory::Meter,
     segment::{Caching, KeptBlocks, LentRecord},
+    sender::SenderRuns,
     types::{Record, Seq},
 };
 

@@ -8,9 +8,10 @@ use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch
 use crate::{
     access::{Act, Scope},
     error::{Error, Result},
-    events::{SenderRuns, StreamName},
     memory::Meter,
     segment::{Caching, KeptBlocks, LentRecord, Note},
+    sender::SenderRuns,
+    stream_name::StreamName,
     types::{Op, Seq, TimestampMs},
 };
 

@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::{StreamName, seq_in_key},
     memory::Meter,
     sealed::{Missing, may_have_keyed_events},
     segment::{Caching, Segment, StoredKeys},
     state::settings::LEVEL_EVENTS,
+    stream_name::{StreamName, seq_in_key},
     types::{Op, Seq, TimestampMs},
 };
 

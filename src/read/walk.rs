@@ -6,9 +6,10 @@ use std::ops::{ControlFlow, Range};
 use super::Reader;
 use crate::{
     error::Result,
-    events::{Sender, StreamName, is_event},
     memory::Meter,
     segment::{Caching, KeptBlocks, LentRecord, RecordWalk},
+    sender::Sender,
+    stream_name::{StreamName, is_event},
     types::{Op, Seq, is_hidden_key},
 };
 

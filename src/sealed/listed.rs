@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use crate::{
     env::Io,
     error::{Code, Error, Result},
-    events::seq_in_key,
     segment::{
         BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, file_name,
     },
+    stream_name::seq_in_key,
     types::{RESERVED_KEY_PREFIX, Seq},
 };
 

@@ -14,9 +14,9 @@ use bytes::{Buf, Bytes};
 
 use crate::{
     error::Result,
-    events::{NAME_BYTES_MAX, SEQ_DIGITS, seq_digits, seq_in_key},
     index::{self, Index, KeyRange, Newest, Row},
     segment::{Segment, StreamPart},
+    stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, seq_digits, seq_in_key},
     types::Seq,
 };
 

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::{StreamName, first_position_from, key_of, seq_in_key},
     index::{self, Index, IndexError, KeyRange},
     segment::{Segment, StreamPart, format::LEVEL_STREAMS},
+    stream_name::{StreamName, first_position_from, key_of, seq_in_key},
     types::{Seq, TimestampMs},
 };
 

@@ -5,8 +5,8 @@ use std::ops::Range;
 use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
 use crate::{
     error::Result,
-    events::key_of,
     proof::{Hash, sha256_pair::sha256_pair},
+    stream_name::key_of,
     types::Seq,
 };
 

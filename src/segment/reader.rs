@@ -38,9 +38,9 @@ use super::{
 use crate::{
     env::{File, Io, OpenMode},
     error::{Code, Error, Result},
-    events::key_of,
     memory::Meter,
     runtime::{HEAVY_BYTES, without_blocking_others},
+    stream_name::key_of,
     types::{Op, Record, SegmentId, Seq},
 };
 

@@ -14,8 +14,9 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::{SEQ_DIGITS, Sender, is_event, seq_digits},
     memory::Meter,
+    sender::Sender,
+    stream_name::{SEQ_DIGITS, is_event, seq_digits},
     types::{Op, Seq, TimestampMs},
 };
 

@@ -32,7 +32,7 @@ use super::{
 use crate::{
     env::{Appender, Io, OpenMode},
     error::{Code, Error, Result},
-    events::StreamName,
+    stream_name::StreamName,
     types::{KEY_BYTES_MAX, LogId, Op, TimestampMs, VALUE_BYTES_MAX},
 };
 

@@ -31,11 +31,11 @@ pub use self::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::seq_in_key,
     state::{
         entry::{self, KIND_BATCH},
         shares::Owner,
     },
+    stream_name::seq_in_key,
     types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, Seq, TimestampMs, VALUE_BYTES_MAX},
 };
 

@@ -14,9 +14,9 @@ use super::{
 };
 use crate::{
     env::{Io, OpenMode, read_small},
-    events::StreamName,
     index::KeyRange,
     sim::{SimIo, SimRng},
+    stream_name::StreamName,
     types::{Op, Seq},
 };
 

@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::seq_in_key,
     memory::Meter,
     sealed::Sealed,
     segment::{Caching, StoredKeys},
+    stream_name::seq_in_key,
     types::Seq,
 };
 

@@ -7,8 +7,8 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
 use super::{State, memtable::Memtable, records::Span, settings::Settings};
 use crate::{
-    events::{StreamName, own_prefix},
     segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS},
+    stream_name::{StreamName, own_prefix},
     types::{LogId, Op, SegmentId, Seq},
 };
 

@@ -579,7 +579,7 @@ proptest! {
     fn an_event_has_its_own_position_in_its_key(
         entries in prop::collection::vec(prop::collection::vec((0usize..3, prop::option::of(0u8..4)), 1..6), 1..4),
     ) {
-        let (state, stream) = (new_state(1), "s".parse::<crate::events::StreamName>().unwrap());
+        let (state, stream) = (new_state(1), "s".parse::<crate::stream_name::StreamName>().unwrap());
         let (mut seen, mut expected) = (std::collections::BTreeSet::new(), 0);
         for requests in entries {
             let mut batch = Batch::default();

@@ -10,14 +10,10 @@ use serde_json::Value as Json;
 use crate::{
     proof::{
         Hash, ProofError,
-        key::VerifierKey,
         leaf::{LEAF_BYTES, Leaf},
     },
     types::{Op, Seq, TimestampMs},
 };
-
-/// Most keys that a log is believed to have.
-const KEYS_MAX: usize = 1_000;
 
 /// `GET /api/v1/proofs/consistency?from=&to=`
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -124,22 +120,6 @@ impl RecordAnswer {
     }
 }
 
-/// The verifier keys of `GET /api/v1/keys`: an array of vkeys, alone or under `keys`.
-///
-/// # Errors
-/// [`ProofError::Malformed`] for anything else, and for a key that is not one.
-pub fn keys(document: Json) -> Result<Vec<VerifierKey>, ProofError> {
-    let listed = match document {
-        Json::Object(mut fields) => fields.remove("keys").unwrap_or(Json::Null),
-        other => other,
-    };
-    let keys: Vec<String> = read("a list of keys", listed)?;
-    if keys.len() > KEYS_MAX {
-        return Err(ProofError::Malformed(format!("a log has at most {KEYS_MAX} keys, not {}", keys.len())));
-    }
-    keys.iter().map(|key| key.parse()).collect()
-}
-
 fn read<T: for<'a> Deserialize<'a>>(what: &str, document: Json) -> Result<T, ProofError> {
     serde_json::from_value(document)
         .map_err(|error| ProofError::Malformed(format!("the answer is not {what}: {error}")))
@@ -167,7 +147,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::proof::key::Signer;
 
     #[test]
     fn a_record_is_read_whichever_way_its_bytes_are_given() {
@@ -220,17 +199,6 @@ mod tests {
         assert_eq!(answer(&hex).unwrap().leaf, leaf);
         for bad in ["", "0", "zz", &hex[1..], &hex[2..], &hex.to_uppercase(), &format!("{hex}00")] {
             assert!(answer(bad).is_err(), "{bad}");
-        }
-    }
-
-    #[test]
-    fn keys_are_listed_alone_or_by_name() {
-        let key = Signer::from_seed("log", &[1; 32]).unwrap().verifier_key().clone();
-        let text = key.to_string();
-        assert_eq!(keys(json!([text])).unwrap(), std::slice::from_ref(&key));
-        assert_eq!(keys(json!({"keys":[text, text]})).unwrap(), [key.clone(), key]);
-        for bad in [json!({}), json!("x"), json!(["x"]), json!([1]), json!(vec![text; KEYS_MAX + 1])] {
-            assert!(keys(bad).is_err());
         }
     }
 }

@@ -23,9 +23,9 @@ use super::Keeper;
 use crate::{
     archive::Entry,
     error::{Code, Error, Result},
-    events::StreamName,
     proof::stream::{Digest, link_hash},
     segment::Segment,
+    stream_name::StreamName,
     types::{DIGEST_KEY_PREFIX, Record, TimestampMs},
 };
 

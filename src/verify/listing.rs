@@ -14,15 +14,13 @@ use crate::{
     data_dir::files::{CATALOG_FILE, IDENTITY_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR, WAL_DIR},
     env::{Io, OpenMode},
     error::{Code, Error, Result},
+    evidence::CHECKPOINT_FILE,
     segment::{BlockCache, Segment, file_name, is_unfinished, parse_name, parse_stub_name, stub_name},
     types::SegmentId,
 };
 
 /// Names that only a data directory has.
 const DATA_DIR_NAMES: [&str; 5] = [IDENTITY_FILE, LOCK_FILE, WAL_DIR, SEGMENTS_DIR, RESTORING_FILE];
-
-/// A signed checkpoint beside the segments of a copy.
-pub const CHECKPOINT_FILE: &str = "checkpoint";
 
 /// Locked in a copy while it is brought up to date.
 pub const COPY_LOCK_FILE: &str = "copy.lock";

@@ -21,7 +21,7 @@
 //! Takes files through the seam of `env`, or a server's answers as bytes, and gives a verdict that names the first
 //! thing that is wrong. This module changes nothing in a directory that it checks, takes no lock and runs no stage. Of
 //! the project it uses `proof` (hashes, proofs, signatures), `segment` (the file format), `archive` (objects and their
-//! names), `key_map` (runs of key hashes), `env` (the disk), and the spellings of `events` and `wire`, and nothing that a server runs:
+//! names), `key_map` (runs of key hashes), `env` (the disk), and `evidence` and `stream_name`, and nothing that a server runs:
 //! `tests/architecture.rs` sees to it.
 
 mod answers;
@@ -29,7 +29,6 @@ mod archive;
 mod chain;
 pub(crate) mod digests;
 mod directory;
-pub(crate) mod evidence;
 pub(crate) mod heads;
 mod in_turn;
 mod links;
@@ -39,14 +38,17 @@ mod remembered;
 mod roots;
 mod visit;
 
-pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer, keys};
+pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer};
 pub use archive::{Archived, Keeper, LookOnly};
 pub use chain::Chain;
 pub use directory::{CheckedNote, LeftBehind, Note, Plan, Progress, Report};
-pub use listing::{CHECKPOINT_FILE, COPY_LOCK_FILE, Listing, WalFiles};
+pub use listing::{COPY_LOCK_FILE, Listing, WalFiles};
 pub use monitor::{Followed, Tiles, Wanting};
 pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_evidence_of};
 pub use visit::{CosignedCheckpoint, Distrust, Visit};
 
-pub use crate::data_dir::files::RESTORING_FILE;
+pub use crate::{
+    data_dir::files::RESTORING_FILE,
+    evidence::{self, CHECKPOINT_FILE, keys},
+};
 pub(crate) use listing::COPY_VERSION_FILE;

@@ -13,7 +13,6 @@ use crate::{
         response::problem::Problem,
     },
     error::Code,
-    events::seq_in_key,
     pipeline::message::Written,
     read::Consistency,
     state::{
@@ -21,6 +20,7 @@ use crate::{
         settings::LEVEL_TXN,
         txn::{Action, Guard, Txn, Write},
     },
+    stream_name::seq_in_key,
     types::{Op, Seq},
 };
 

@@ -18,8 +18,9 @@ use crate::{
             json,
         },
     },
-    events::{StreamName, bulk::Item},
+    events::bulk::Item,
     metrics::EventCounts,
+    stream_name::StreamName,
 };
 
 pub const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");

@@ -21,9 +21,10 @@ use crate::{
         response::problem::Problem,
     },
     error::{Code, Error, Result},
-    events::{StreamName, otlp},
+    events::otlp,
     pipeline::waiting_room::WAIT_MAX,
     runtime::without_blocking_others,
+    stream_name::StreamName,
 };
 
 pub const OTLP_EXPORT: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";

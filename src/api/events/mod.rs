@@ -37,8 +37,8 @@ use crate::{
         response::{json, problem::Problem},
     },
     error::Code,
-    events::StreamName,
     metrics::Operation,
+    stream_name::StreamName,
 };
 
 /// `POST` and `PUT /api/v1/events/{stream}`, with any suffix, and `POST` to a [`fixed`] path.

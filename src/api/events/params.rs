@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use hyper::Uri;
 use parking_lot::Mutex;
 
-use crate::{api::ops::append::Dedup, events::StreamName};
+use crate::{api::ops::append::Dedup, stream_name::StreamName};
 
 /// The most warnings about unknown values that a process logs.
 const WARNINGS_MAX: usize = 100;

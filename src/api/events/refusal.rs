@@ -29,8 +29,8 @@ use crate::{
         grpc::{Dialect, status::Failure},
         response::problem::Slug,
     },
-    events::NAME_BYTES_MAX,
     metrics::EventTotals,
+    stream_name::NAME_BYTES_MAX,
     wire::IDEMPOTENCY_KEY,
 };
 

@@ -13,7 +13,7 @@ use crate::{
         request::query::Query,
         response::json,
     },
-    wire::time::Iso,
+    time::Iso,
 };
 
 /// `GET /api/v1/events`

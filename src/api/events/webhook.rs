@@ -7,7 +7,7 @@ use hyper::{
 };
 
 use super::protocol::Target;
-use crate::{api::app::Reply, events::StreamName};
+use crate::{api::app::Reply, stream_name::StreamName};
 
 /// `OPTIONS /api/v1/events/{stream}`. The handshake may come without an API key and grants nothing: each delivery needs one.
 ///

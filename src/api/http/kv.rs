@@ -35,11 +35,11 @@ use crate::{
         },
     },
     error::Code,
-    events::SenderRuns,
     metrics::Operation,
     proof::leaf::{leaf, leaf_hash},
     read::Record,
     runtime::without_blocking_others,
+    sender::SenderRuns,
     state::batch::Draft,
     types::Op,
 };

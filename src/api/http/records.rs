@@ -28,10 +28,10 @@ use crate::{
         },
     },
     error::Code,
-    events::SenderRuns,
     metrics::Operation,
     read::Record,
     runtime::without_blocking_others,
+    sender::SenderRuns,
     types::{Op, Seq},
     wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
 };

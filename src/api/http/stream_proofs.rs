@@ -14,8 +14,8 @@ use crate::{
         response::{json, problem::Problem},
     },
     error::{Code, Result},
-    events::StreamName,
     metrics::Operation,
+    stream_name::StreamName,
     types::Seq,
 };
 

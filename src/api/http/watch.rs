@@ -42,9 +42,9 @@ use crate::{
         },
     },
     error::Code,
-    events::SenderRuns,
     read::{Record, Stretch},
     runtime::without_blocking_others,
+    sender::SenderRuns,
     types::{Op, Seq},
 };
 

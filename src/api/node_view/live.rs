@@ -18,8 +18,8 @@ use crate::{
     node::NodeInfo,
     pipeline::map::Progress,
     raft::Member,
+    time::LedgerTime,
     types::{NodeId, Seq},
-    wire::time::LedgerTime,
     witness::Standing,
 };
 

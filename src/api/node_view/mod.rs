@@ -11,8 +11,8 @@ use crate::{
     error::{Code, Error},
     metrics::MetricsSnapshot,
     node::{NoWrites, Reason},
+    time::LedgerTime,
     types::{NodeId, Seq},
-    wire::time::LedgerTime,
 };
 
 /// One member of the cluster.

@@ -8,12 +8,13 @@ use crate::{
     access::{Act, Scope},
     api::{app::App, request::headers::WriteOptions, response::problem::Problem},
     error::{Code, Error, Result},
-    events::{SEQ_DIGITS, StreamName, split::Emit},
+    events::split::Emit,
     memory::{Reservation, Share},
     metrics::EventCounts,
     pipeline::waiting_room::{Patience, Seat},
     runtime::{entry_work, without_blocking_others},
     state::batch::{EventDraft, OpHead},
+    stream_name::{SEQ_DIGITS, StreamName},
 };
 
 /// A request up to this size is copied, so that it can be submitted again if the pipeline refuses it.

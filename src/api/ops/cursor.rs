@@ -18,9 +18,10 @@ use crate::{
     access::{ReadKind, Scope},
     api::{app::App, response::problem::Problem},
     error::Code,
-    events::{SenderRuns, StreamName},
     memory::{Meter, Share},
     read::{Caching, Consistency, KeptBlocks, LentRecord, Record, Stretch, Wanted},
+    sender::SenderRuns,
+    stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 

@@ -13,9 +13,9 @@ use crate::{
     access::Scope,
     api::{app::App, response::problem::Problem},
     error::{Code, Error},
-    events::SenderRuns,
     memory::Meter,
     read::{Consistency, Record},
+    sender::SenderRuns,
     types::{Op, Seq},
 };
 

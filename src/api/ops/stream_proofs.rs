@@ -9,7 +9,6 @@ use crate::{
     access::Scope,
     api::app::App,
     error::{Code, Error, Result},
-    events::StreamName,
     memory::{Share, attach},
     node::ask_for_digest,
     proof::stream::Digest,
@@ -18,6 +17,7 @@ use crate::{
         digests::{Digests, ProofRequest, prove_stream},
         search::on_pool,
     },
+    stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 

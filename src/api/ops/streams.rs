@@ -7,9 +7,9 @@ use crate::{
     access::{ReadKind, Scope},
     api::app::App,
     error::Result,
-    events::StreamName,
     memory::Meter,
     read::{Consistency, StreamSummary},
+    stream_name::StreamName,
 };
 
 /// The most streams of a page, whatever limit is asked for.

@@ -10,11 +10,11 @@ use hyper::http::request::Parts;
 use crate::{
     api::response::json,
     error::{Code, Error, Result},
-    events::StreamName,
     read::Consistency,
     state::batch::check_key,
+    stream_name::StreamName,
+    time::{parse_time, parse_time_ns},
     types::{Seq, TimestampMs, is_reserved_segment},
-    wire::time::{parse_time, parse_time_ns},
 };
 
 /// Decodes `%XX`. Everything else, `+` included, stands for itself.

@@ -14,7 +14,7 @@ use parquet::{
 };
 
 use super::job::Job;
-use crate::{events::Sender, types::Record, verify::evidence::text_fields};
+use crate::{evidence::text_fields, sender::Sender, types::Record};
 
 const COLUMNS: &str = "
     required int64 seq;

@@ -1,4 +1,4 @@
-//! `scribe export --evidence`: fetches a bundle, then checks it as the auditor will (`crate::verify::evidence`).
+//! `scribe export --evidence`: fetches a bundle, then checks it as the auditor will (`crate::evidence`).
 //!
 //! Version 1 (`leaves`) proves a range by the leaves of all its positions, version 2 (`digests`) by the stream's digests.
 
@@ -34,12 +34,9 @@ use crate::{
     },
     client::{Client, ClientError},
     config::value::parse_duration_or_seconds,
+    evidence::{self, Bound, CHECKPOINT_FILE, MANIFEST_FILE, Manifest},
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
-    verify::{
-        CHECKPOINT_FILE,
-        evidence::{self, Bound, MANIFEST_FILE, Manifest},
-        keys,
-    },
+    verify::keys,
 };
 
 #[derive(Debug, Args)]
@@ -177,12 +174,13 @@ impl Export<'_> {
 }
 
 fn check(dir: &Path, args: &ExportArgs) -> crate::error::Result<Checked> {
+    let bundle = evidence::Directory::new(dir);
     if args.proof.digests {
         let evidence::ProvenByDigests { manifest, records, signers, is_closed, begins, ends, .. } =
-            evidence::verify_digests(dir, &[])?;
+            evidence::verify_digests(&bundle, &[])?;
         return Ok(Checked { manifest, records, signers, is_closed, begins: Some(begins), ends: Some(ends) });
     }
-    let proven = evidence::verify(dir, &[])?;
+    let proven = evidence::verify_leaves(&bundle, &[], |_, _| {})?;
     let is_closed = proven.manifest.until.is_none_or(|until| proven.covers_until(until));
     let evidence::Proven { manifest, records, signers, .. } = proven;
     Ok(Checked { manifest, records, signers, is_closed, begins: None, ends: None })

@@ -8,10 +8,11 @@ use serde::de::IgnoredAny;
 use super::format::{FileFormat, Layout};
 use crate::{
     cli::{Failure, print::printable},
-    events::Sender,
+    evidence::{text_fields, write_line},
+    sender::Sender,
+    time::LastIso,
     types::Record,
-    verify::evidence::{text_fields, write_line},
-    wire::{escape::write_csv, json::write_string, text::MARK, time::LastIso},
+    wire::{escape::write_csv, json::write_string, text::MARK},
 };
 
 /// Renders records, and counts what a reader of the file could misread.

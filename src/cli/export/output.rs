@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     cli::{Failure, bar},
-    events::Sender,
+    sender::Sender,
     types::{Op, Record},
 };
 

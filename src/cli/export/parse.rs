@@ -9,10 +9,11 @@ use serde::Deserialize;
 
 use crate::{
     cli::Failure,
-    events::{Sender, SenderRuns},
+    evidence::parse_line,
+    sender::{Sender, SenderRuns},
+    time::parse_time,
     types::{Op, Record, Seq, TimestampMs},
-    verify::evidence::parse_line,
-    wire::{time::parse_time, unescape::unescape},
+    wire::unescape::unescape,
 };
 
 /// The lines of a batch, each with its newline.
@@ -126,7 +127,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::verify::evidence::write_line;
+    use crate::evidence::write_line;
 
     fn any_record() -> impl Strategy<Value = Record> {
         let field =

@@ -9,9 +9,9 @@ use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_rec
 use crate::{
     cli::{Failure, patience::until_answered, runtime},
     client::{Client, ScanQuery},
-    events::SenderRuns,
+    evidence::Bound,
+    sender::SenderRuns,
     types::{Op, RESERVED_KEY_PREFIX, Record},
-    verify::evidence::Bound,
 };
 
 /// The server's own maximum.

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     cli::{Failure, home, input},
-    events::{StreamName, split::Options},
+    events::split::Options,
+    stream_name::StreamName,
 };
 
 #[derive(Clone, Debug, Args)]

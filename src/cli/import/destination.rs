@@ -9,7 +9,7 @@ use crate::{
         patience::{until_answered, until_written},
     },
     client::{BatchBody, BatchWritten, Client, ClientError, EventPage, Version},
-    events::StreamName,
+    stream_name::StreamName,
     types::{Op, Seq},
 };
 

@@ -17,11 +17,10 @@ use crate::{
         moment::{Iso, Moment},
         patience::within_rate_limit,
         records::ConsistencyArg,
-        visitor::{
-            LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict, quorum_of,
-        },
+        visitor::{LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict},
     },
     client::{Client, ClientError, Version, error::BAD_ANSWER},
+    offline::quorum_of,
     proof::{
         Hash,
         checkpoint::Checkpoint,

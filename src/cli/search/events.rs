@@ -14,8 +14,8 @@ use crate::{
         streams,
     },
     client::{Client, ClientError, Search, SearchQuery},
-    events::StreamName,
     query::Selector,
+    stream_name::StreamName,
     types::{Record, Seq},
 };
 

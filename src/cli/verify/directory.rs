@@ -15,7 +15,8 @@ use crate::{
     },
     data_dir::files::ARCHIVE_DIR,
     env::real::RealIo,
-    error::{Code, Error},
+    error::Error,
+    evidence::Rejection,
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
     state::boundary::Boundary,
     verify::{Note, Plan, Progress, Report, digests::DigestCheck},
@@ -142,10 +143,5 @@ pub(in crate::cli) fn note(path: &Path, keys: &[VerifierKey]) -> Result<Note, Fa
 }
 
 pub(in crate::cli) fn failure(error: Error) -> Failure {
-    match error.code() {
-        Code::Malformed => Failure::Usage(error.to_string()),
-        // Such an error says nothing about the ledger.
-        Code::Io | Code::Unavailable => Failure::Undecided(format!("cannot tell: {error}")),
-        _ => Failure::Failed(error.to_string()),
-    }
+    Rejection::from(error).into()
 }

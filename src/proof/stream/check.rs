@@ -16,8 +16,8 @@ use std::{cmp::Reverse, ops::Range};
 pub use self::digests::{Digests, OpenedDigest};
 use super::{Neighbour, PAGE_EVENTS, Pages, SENDER_BYTES_MAX, StreamLink, StreamProof, link_hash, root_of};
 use crate::{
-    events::StreamName,
     proof::{Hash, ProofError, leaf::Leaf},
+    stream_name::StreamName,
     types::{Op, TimestampMs},
 };
 

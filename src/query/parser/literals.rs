@@ -1,4 +1,4 @@
-//! Strings and durations, as Go and Loki write them.
+//! Strings, as Go and Loki write them.
 
 use std::fmt::Write;
 
@@ -44,47 +44,4 @@ pub(super) fn push_escape(text: &str, out: &mut Vec<u8>) -> Option<usize> {
     };
     out.push(byte);
     Some(len)
-}
-
-/// A duration in nanoseconds: `5m`, `1h30m`, `1.5s`. The units are `ns`, `us`, `µs`, `ms`, `s`, `m`, `h`, `d`, `w` and `y`.
-#[must_use]
-pub fn parse_duration(text: &str) -> Option<u64> {
-    const SECOND: i128 = 1_000_000_000;
-    const DAY: i128 = 86_400 * SECOND;
-    if text == "0" {
-        return Some(0);
-    }
-    let is_numeric = |character: char| character.is_ascii_digit() || character == '.';
-    let (mut rest, mut total) = (text, 0_u64);
-    loop {
-        let (number, after) = rest.split_at(rest.find(|character| !is_numeric(character))?);
-        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
-        let unit_ns = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => SECOND,
-            "m" => 60 * SECOND,
-            "h" => 3_600 * SECOND,
-            "d" => DAY,
-            "w" => 7 * DAY,
-            "y" => 365 * DAY,
-            _ => return None,
-        };
-        total = total.checked_add(scaled(number, unit_ns)?.try_into().ok()?)?;
-        if after.is_empty() {
-            return Some(total);
-        }
-        rest = after;
-    }
-}
-
-/// A decimal number without a sign, times a unit, rounded down. A float would lose nanoseconds.
-pub(in crate::query) fn scaled(number: &str, unit: i128) -> Option<i128> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digit = |character: char| character.to_digit(10).map(i128::from);
-    let whole_units =
-        whole.chars().try_fold(0_i128, |sum, next| sum.checked_mul(10)?.checked_add(digit(next)?))?;
-    let part = fraction.chars().try_rfold(0, |sum, next| Some((sum + digit(next)? * unit) / 10))?;
-    whole_units.checked_mul(unit)?.checked_add(part).filter(|_| whole.len() + fraction.len() > 0)
 }

@@ -17,14 +17,14 @@ mod metric;
 use std::fmt::Display;
 
 use self::lexer::{Kind, Token};
-pub(super) use self::literals::scaled;
-pub use self::literals::{parse_duration, quote};
+pub use self::literals::quote;
 use super::{
     Query,
     fields::NAME_BYTES_MAX,
     log::{Comparison, LogQuery, Number},
     refusal,
 };
+pub use crate::duration::parse_logql_ns as parse_duration;
 use crate::error::{Error, Result};
 
 /// The longest query.

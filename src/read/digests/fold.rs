@@ -10,10 +10,10 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::StreamName,
     memory::Meter,
     proof::stream::{Digest, StreamLink, link_hash},
     read::Reader,
+    stream_name::StreamName,
     types::Seq,
 };
 

@@ -4,10 +4,10 @@ use std::ops::Range;
 
 use crate::{
     error::{Code, Error, Result},
-    events::StreamName,
     memory::Meter,
     proof::stream::Digest,
     read::{Reader, Scan, Values},
+    stream_name::StreamName,
     types::Seq,
 };
 

@@ -12,7 +12,6 @@ use tokio::time::sleep;
 use super::Digests;
 use crate::{
     error::{Code, Error, Result},
-    events::StreamName,
     proof::{
         Hash,
         leaf::Leaf,
@@ -25,6 +24,7 @@ use crate::{
         search::{Filter, Hit, Order, on_pool},
     },
     segment::{Caching, PieceHashes, StreamPart},
+    stream_name::StreamName,
     types::{Record, Seq, TimestampMs},
 };
 

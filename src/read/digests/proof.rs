@@ -12,7 +12,6 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::StreamName,
     memory::Meter,
     proof::{
         Hash,
@@ -24,6 +23,7 @@ use crate::{
         Proofs, Reader, Scan, Values,
         search::{Order, on_pool},
     },
+    stream_name::StreamName,
     tree::{CosignedCheckpoint, Signed},
     types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
 };

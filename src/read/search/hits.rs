@@ -21,10 +21,10 @@ use super::{
 };
 use crate::{
     error::Result,
-    events::{SEQ_DIGITS, seq_digits},
     memory::{LARGE_VALUE_BYTES, Share, attach},
     piece_filter::Plan,
     query::{Event, LogQuery, Matcher, TimeField},
+    stream_name::{SEQ_DIGITS, seq_digits},
     types::{Op, Record, Seq},
 };
 

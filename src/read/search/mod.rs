@@ -30,9 +30,9 @@ pub use self::{
 use super::Reader;
 use crate::{
     access::{Act, Scope},
-    events::StreamName,
     memory::Budget,
     query::Selector,
+    stream_name::StreamName,
     transfer::repair::Repairs,
     types::Seq,
 };

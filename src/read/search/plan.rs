@@ -10,10 +10,10 @@ use bytes::Bytes;
 use super::{Order, Source, overlap, segment_plan::SegmentPlan};
 use crate::{
     error::Result,
-    events::StreamName,
     piece_filter::{Candidates, Lookup, Plan},
     sealed::{ListedSegment, Sealed, may_have_keyed_events},
     segment::BlockRuns,
+    stream_name::StreamName,
     types::{ColdBlock, SegmentId, Seq, is_hidden_key},
 };
 

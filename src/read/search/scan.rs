@@ -22,12 +22,12 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::{is_stream_prefix, own_prefix},
     memory::Meter,
     query::{Event, Prefilter},
     read::{Reader, Wanted, detached},
     sealed::ListedSegment,
     segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
+    stream_name::{is_stream_prefix, own_prefix},
     types::{ColdBlock, Op, Record, Seq, TimestampMs},
 };
 

@@ -10,11 +10,11 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::{SEQ_DIGITS, StreamName},
     piece_filter::Candidates,
     read::events::{lost_records, positions},
     sealed::Sealed,
     segment::{Caching, Segment, StreamPart},
+    stream_name::{SEQ_DIGITS, StreamName},
     types::Seq,
 };
 

@@ -16,9 +16,9 @@ use super::{
     streams,
 };
 use crate::{
-    events::{is_stream_prefix, own_prefix},
     proof::{Hash, stream::Pages},
     segment::{INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, SUBTREE_LEAVES, contents::Kind},
+    stream_name::{is_stream_prefix, own_prefix},
     types::{Op, Seq, TimestampMs},
 };
 

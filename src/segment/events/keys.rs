@@ -8,8 +8,8 @@ use std::{
 use super::{KeptBlocks, StreamPart};
 use crate::{
     error::{Error, Result},
-    events::{SEQ_DIGITS, first_position_from, key_of, seq_in_key},
     segment::{Caching, KeyEntry, Segment, StoredKeys, Version},
+    stream_name::{SEQ_DIGITS, first_position_from, key_of, seq_in_key},
     types::{Op, Seq},
 };
 

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::{KeptBlocks, Run};
 use crate::{
     error::Result,
-    events::{is_stream_prefix, own_prefix, seq_in_key},
     memory::Meter,
     segment::{
         Caching, Segment,
         record_block::{RecordBlockView, Row, ValuePlace},
     },
+    stream_name::{is_stream_prefix, own_prefix, seq_in_key},
     threads::budget,
     types::{Op, Seq},
 };

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    events::{Sender, SenderRuns},
     segment::{
         Caching, Segment,
         cache::{BlockKey, Part, WalkPermit},
@@ -18,6 +17,7 @@ use crate::{
         directory::ByRecord,
         lost,
     },
+    sender::{Sender, SenderRuns},
     types::{ColdBlock, Seq},
 };
 

@@ -13,7 +13,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 
 use crate::{
-    events::is_stream_prefix,
+    stream_name::is_stream_prefix,
     types::{Seq, TimestampMs},
 };
 

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use crate::{
     env::{Io, OpenMode, read_small},
     error::Code,
-    events::StreamName,
     proof::{Hash, growth::Growth, leaf::Leaf},
     segment::*,
     sim::{SimIo, SimRng},
+    stream_name::StreamName,
     types::{LogId, LogIndex, Op, Record, SegmentId, Seq},
 };
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::{BatchView, Draft};
 use crate::{
     error::Result,
-    events::{SEQ_DIGITS, StreamName, seq_digits},
+    stream_name::{SEQ_DIGITS, StreamName, seq_digits},
     types::Seq,
 };
 

@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    events::SEQ_DIGITS,
     state::{entry::KIND_BATCH, prefetch::prefetch, shares::Owner},
+    stream_name::SEQ_DIGITS,
     types::{Op, Seq, TimestampMs},
 };
 

@@ -7,7 +7,6 @@ use std::{
 
 use crate::{
     error::Result,
-    events::{StreamName, own_prefix},
     proof::{
         Hash,
         leaf::Leaf,
@@ -15,6 +14,7 @@ use crate::{
         stream::{Pages, root_of},
     },
     segment::{Caching, LentRecord, RecordWalk, Segment},
+    stream_name::{StreamName, own_prefix},
     types::{ASKED_KEY, DIGEST_KEY_PREFIX, Op, ROUND_KEY, Record, Seq, TimestampMs},
 };
 

@@ -36,11 +36,12 @@ use crate::{
         },
     },
     error::{Code, Error},
-    events::{Sender, SenderRuns},
     memory::{Budget, Reservation, Share},
     read::{LentRecord, Record, detached},
+    sender::{Sender, SenderRuns},
+    time::LastIso,
     types::{Op, Seq, TimestampMs},
-    wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string, time::LastIso},
+    wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
 };
 
 /// Bytes of lines that are written in one turn on a blocking thread.

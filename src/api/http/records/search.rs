@@ -13,12 +13,12 @@ use crate::{
         response::problem::Problem,
     },
     error::{Code, Error, Result},
-    events::{Sender, SenderRuns},
     query::{LogQuery, Selector, TimeField, quote},
     read::{
         Record,
         search::{Filter, Hit, Hits, Order},
     },
+    sender::{Sender, SenderRuns},
     types::Seq,
 };
 

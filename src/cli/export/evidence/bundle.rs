@@ -12,7 +12,7 @@ use crate::{
             part::Part,
         },
     },
-    verify::evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE},
+    evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE},
 };
 
 pub(super) struct Bundle<'a> {
@@ -29,10 +29,9 @@ impl<'a> Bundle<'a> {
     /// Refuses a directory in which a file of something else would be replaced. A backup, for one, has a checkpoint.
     pub(super) fn new(dir: &'a Path) -> Result<Self, Failure> {
         match all_files().find(|file| dir.join(file).exists()) {
-            Some(file) if !evidence::is_bundle(dir) => Err(Failure::Usage(format!(
-                "{} has a file {file} and is not evidence: choose another directory",
-                dir.display()
-            ))),
+            Some(file) if !evidence::is_bundle(&evidence::Directory::new(dir)) => Err(Failure::Usage(
+                format!("{} has a file {file} and is not evidence: choose another directory", dir.display()),
+            )),
             _ => Ok(Self { dir, complete: Vec::new() }),
         }
     }

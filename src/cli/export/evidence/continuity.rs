@@ -10,15 +10,13 @@ use std::{
 use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
 use crate::{
     cli::{Failure, patience::until_answered},
+    evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof},
     proof::{
         checkpoint::Checkpoint,
         consistency::verify_consistency,
         note::{NOTE_BYTES_MAX, Note},
     },
-    verify::{
-        ConsistencyAnswer,
-        evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof},
-    },
+    verify::ConsistencyAnswer,
 };
 
 /// A checkpoint that the auditor has kept.

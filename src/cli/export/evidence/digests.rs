@@ -13,14 +13,15 @@ use crate::{
     },
     client::{Client, ClientError, ProofQuery},
     error::Code,
-    events::{Sender, StreamName},
+    evidence::{Bound, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, write_line_with_sender},
     proof::{
         checkpoint::Checkpoint,
         note::Note,
         receipt::Receipt,
-        stream::{Digest, StreamProof},
+        stream::{Digest, StreamProof, check::Place},
     },
-    verify::evidence::{Bound, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, write_line_with_sender},
+    sender::Sender,
+    stream_name::StreamName,
 };
 
 /// An answer of the server.
@@ -42,11 +43,8 @@ impl Proof {
     }
 }
 
-const fn closes(digest: &Digest, until: Bound) -> bool {
-    match until {
-        Bound::Seq(seq) => digest.size >= seq,
-        Bound::TimeMs(time) => digest.time_ms >= time,
-    }
+fn closes(digest: &Digest, until: Bound) -> bool {
+    Place { seq: digest.size, ms: digest.time_ms }.reaches(until.into())
 }
 
 pub(super) async fn fetch(

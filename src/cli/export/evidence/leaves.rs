@@ -18,6 +18,7 @@ use crate::{
         patience::until_answered,
     },
     client::{Client, ClientError, error::TIMED_OUT},
+    evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, write_line},
     proof::{
         Hash,
         bundle::decode_entries,
@@ -26,10 +27,7 @@ use crate::{
         note::Note,
         tile::{TILE_WIDTH, Tile, TilePath},
     },
-    verify::{
-        InclusionAnswer, RecordAnswer,
-        evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, write_line},
-    },
+    verify::{InclusionAnswer, RecordAnswer},
 };
 
 const TILES_IN_FLIGHT: usize = 8;

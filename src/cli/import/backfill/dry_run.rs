@@ -11,10 +11,12 @@ use super::{
     scan::Scan,
     warnings::Warnings,
 };
-use crate::cli::{
-    Failure,
-    import::ImportArgs,
-    print::{Format, Printer, printable},
+use crate::{
+    cli::{
+        Failure,
+        import::ImportArgs,
+        print::{Format, Printer, printable},
+    },
     terminal,
 };
 

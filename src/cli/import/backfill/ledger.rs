@@ -12,7 +12,7 @@ use super::{
 use crate::{
     cli::{Failure, patience::until_answered},
     client::{Client, ClientError, RecordFilter},
-    events::StreamName,
+    stream_name::StreamName,
     types::Seq,
 };
 

@@ -56,7 +56,7 @@ use crate::{
         runtime, runtime_beside,
     },
     client::Client,
-    events::StreamName,
+    stream_name::StreamName,
 };
 
 const LOCK_RETRY: Duration = Duration::from_millis(100);

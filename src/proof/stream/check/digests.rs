@@ -2,7 +2,6 @@
 
 use super::Place;
 use crate::{
-    events::StreamName,
     proof::{
         ProofError,
         checkpoint::Checkpoint,
@@ -12,6 +11,7 @@ use crate::{
         receipt::{Receipt, Verified},
         stream::{Digest, ProvenDigest},
     },
+    stream_name::StreamName,
 };
 
 /// A digest whose receipt holds.

@@ -1,22 +1,38 @@
 //! The verdict on evidence that holds: what is proven and what is not, in words and as JSON.
 
-use std::{cmp::Reverse, collections::BTreeMap, fs, io::Write, path::Path};
+use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 
 use serde_json::{Value as Json, json};
 
-use super::times::Times;
-use crate::{
-    cli::{Failure, print::Printer, verify::print_verdict},
-    types::TimestampMs,
-    verify::evidence::{CONSISTENCY_FILE, FILES, Findings, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE},
-    wire::time::Iso,
+use super::{
+    Bundle, CONSISTENCY_FILE, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, findings::Findings, times::Times,
 };
+use crate::{proof::Hash, time::Iso, types::TimestampMs};
 
 /// Most senders that are listed in words. JSON has all.
 const SENDERS_SHOWN_MAX: usize = 20;
 
-pub(super) struct Verdict<'a> {
-    pub dir: &'a Path,
+/// What verified evidence proves, and what it does not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// Number of records in the bundle.
+    pub records: u64,
+    /// The positions of which no record is left out.
+    pub positions: Range<u64>,
+    /// In version 2, the hash with which the next range begins: see [`Expected::after`](super::Expected::after).
+    pub ends: Option<Hash>,
+    /// What the evidence does not prove, a phrase for each gap.
+    pub not_covered: Vec<String>,
+    /// The whole verdict in words: a headline, then details. A line may hold control characters of a file's name.
+    pub lines: Vec<String>,
+    /// The whole verdict as `scribe verify --format json` prints it.
+    pub document: Json,
+}
+
+/// All that a verdict is made of.
+pub(super) struct Grounds<'a> {
+    pub bundle: &'a dyn Bundle,
     pub found: &'a Findings,
     pub times: &'a Times<'a>,
     /// The signers that are retired; `None` if that is not known.
@@ -27,12 +43,19 @@ pub(super) struct Verdict<'a> {
     pub is_continued: bool,
 }
 
-impl Verdict<'_> {
-    pub fn print<W: Write>(&self, printer: &mut Printer<W>) -> Result<(), Failure> {
+impl Grounds<'_> {
+    pub fn verdict(&self) -> Verdict {
         let not_covered = self.not_covered();
         let mut lines = self.lines();
         lines.extend(not_covered.iter().map(|what| format!("not covered: {what}")));
-        print_verdict(printer, &lines, &self.document(&not_covered))
+        Verdict {
+            records: self.found.records,
+            positions: self.found.positions.clone(),
+            ends: self.found.chained.as_ref().map(|chained| chained.ends),
+            document: self.document(&not_covered),
+            not_covered,
+            lines,
+        }
     }
 
     fn lines(&self) -> Vec<String> {
@@ -152,11 +175,10 @@ impl Verdict<'_> {
         if found.internal_records > 0 {
             gaps.push(format!("the values of {} internal records (API keys, audit)", found.internal_records));
         }
-        let names = fs::read_dir(self.dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-        let mut others: Vec<_> =
-            names.filter(|name| !name.to_str().is_some_and(|name| self.is_checked(name))).collect();
+        let mut others = self.bundle.names();
+        others.retain(|name| !self.is_checked(name));
         others.sort();
-        gaps.extend(others.iter().map(|name| format!("the file {}", name.display())));
+        gaps.extend(others.iter().map(|name| format!("the file {name}")));
         gaps
     }
 

@@ -3,23 +3,20 @@
 //! The operator can give a record any time, but not a cosignature. So the age of the cosignatures bounds how long the
 //! operator had to change the events.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
-use super::{Expected, verdict::claim};
+use super::{
+    Bound, Bundle, Expected, Rejection,
+    findings::Findings,
+    format::clock_warning,
+    trust::{Cosigned, cosigned},
+    verdict::claim,
+};
 use crate::{
-    cli::{
-        Failure,
-        ledger_time::{APART_MS_MAX, in_the_future},
-        print::printable,
-        verify::{
-            failure,
-            trust::{Cosigned, cosigned},
-        },
-    },
     proof::cosignature::Quorum,
+    terminal::printable,
+    time::{APART_MS_MAX, Iso, ahead_ms, apart_in_words},
     types::TimestampMs,
-    verify::evidence::{self, Bound, Findings},
-    wire::time::{Iso, ahead_ms, apart_in_words},
 };
 
 const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
@@ -45,10 +42,7 @@ pub(super) struct Stretch {
 }
 
 const fn time_of(bound: Bound) -> Option<TimestampMs> {
-    match bound {
-        Bound::TimeMs(ms) => Some(ms),
-        Bound::Seq(_) => None,
-    }
+    bound.split().1
 }
 
 impl<'a> Times<'a> {
@@ -57,10 +51,10 @@ impl<'a> Times<'a> {
         found: &'a Findings,
         expected: &'a Expected,
         quorum: Option<&'a Quorum>,
-    ) -> Result<Self, Failure> {
+        now_ms: TimestampMs,
+    ) -> Result<Self, Rejection> {
         // The auditor's --since counts too, or a forger would claim a range of positions and drop its first events.
-        let since_ms =
-            [found.manifest.since, expected.since()].into_iter().flatten().filter_map(time_of).min();
+        let since_ms = [found.manifest.since, expected.since].into_iter().flatten().filter_map(time_of).min();
         let mut times = Self {
             found,
             expected,
@@ -86,7 +80,7 @@ impl<'a> Times<'a> {
                 witnessed_ms.filter(|witnessed_ms| leaf.ms.saturating_sub(*witnessed_ms) > APART_MS_MAX);
             let early =
                 early.map(|at_ms| format!("{} its cosignature", apart_in_words(ahead_ms(leaf.ms, at_ms))));
-            if let Some(ahead) = in_the_future(leaf.ms).or(early) {
+            if let Some(ahead) = in_the_future(leaf.ms, now_ms).or(early) {
                 times.ahead = Some(format!("the time of record {} is {ahead}", leaf.seq));
             }
         }
@@ -101,26 +95,28 @@ impl<'a> Times<'a> {
     }
 
     /// Fails where cosignatures are missing or late, or a clock was wrong.
-    pub fn check(&self, dir: &Path) -> Result<(), Failure> {
+    pub fn check(&self, bundle: &dyn Bundle) -> Result<(), Rejection> {
         let Self { found, expected, .. } = self;
         self.cosigned.require(self.quorum)?;
         let stretch = self.stretch.filter(|_| found.chained.is_some());
-        let bounds = [found.manifest.since, found.manifest.until, expected.since(), expected.until()];
+        let bounds = [found.manifest.since, found.manifest.until, expected.since, expected.until];
         if bounds.into_iter().flatten().any(|bound| time_of(bound).is_some()) {
-            if let Some(why) = self.wrong_clock(dir)? {
-                return Err(Failure::Undecided(format!(
+            if let Some(why) = self.wrong_clock(bundle)? {
+                return Err(Rejection::Undecided(format!(
                     "cannot tell whether the evidence is complete for its range of time: {why}. It holds {} by ledger \
                      time, unchanged and in order, but records that arrived then may have other times. Export and \
                      verify a range of positions instead",
                     claim(found)
                 )));
             }
-        } else if let (Some(_), Some(why)) = (stretch, self.wrong_clock(dir)?) {
-            return Err(Failure::Undecided(format!("cannot tell how soon the events were witnessed: {why}")));
+        } else if let (Some(_), Some(why)) = (stretch, self.wrong_clock(bundle)?) {
+            return Err(Rejection::Undecided(format!(
+                "cannot tell how soon the events were witnessed: {why}"
+            )));
         }
         let within = expected.within.unwrap_or(WITHIN_DEFAULT);
         match stretch.filter(|stretch| Duration::from_millis(stretch.ms) > within) {
-            Some(Stretch { ms, from_ms }) => Err(Failure::Undecided(format!(
+            Some(Stretch { ms, from_ms }) => Err(Rejection::Undecided(format!(
                 "cannot tell whether the events were rewritten: those from {} on were first witnessed at {}, {} s \
                  later, and --within allows {} s. A witness was down, the digests were written afterwards, the \
                  export has too few of them (--every), or the stream is younger than the range: then export from its \
@@ -134,10 +130,16 @@ impl<'a> Times<'a> {
         }
     }
 
-    fn wrong_clock(&self, dir: &Path) -> Result<Option<String>, Failure> {
-        let warning = evidence::clock_warning(dir).map_err(failure)?;
+    fn wrong_clock(&self, bundle: &dyn Bundle) -> Result<Option<String>, Rejection> {
+        let warning = clock_warning(bundle)?;
         let noted =
             warning.map(|warning| format!("its export noted that {}", printable(warning.as_bytes(), 200)));
         Ok(self.ahead.clone().or(noted))
     }
+}
+
+/// Says so if a record's time lies in this machine's future.
+fn in_the_future(record_ms: TimestampMs, now_ms: TimestampMs) -> Option<String> {
+    let ahead = ahead_ms(record_ms, now_ms);
+    (ahead > APART_MS_MAX.cast_signed()).then(|| format!("{} this machine's clock", apart_in_words(ahead)))
 }

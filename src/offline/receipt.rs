@@ -1,56 +1,47 @@
-//! `scribe verify FILE` for the receipt of a write.
-
-use std::{io::Write, path::Path};
+//! The verdict on the receipt of a write.
 
 use serde_json::{Value as Json, json};
 
-use super::{
-    VerifyArgs, print_verdict,
-    trust::{self, Trust},
-};
+use super::{Report, Request, read};
 use crate::{
-    cli::{Failure, print::Printer},
+    evidence::{Rejection, cosigned},
     proof::{
         ProofError,
         checkpoint::Checkpoint,
         receipt::{HEADER, Receipt, Verified},
     },
+    time::Iso,
     types::Op,
-    wire::time::Iso,
 };
 
-pub(super) fn verify<W: Write>(
-    path: &Path,
-    args: &VerifyArgs,
-    trust: &Trust<'_>,
-    printer: &mut Printer<W>,
-) -> Result<(), Failure> {
+pub(super) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
+    let Request { path, trust, expected, checkpoints } = *request;
     let name = path.display();
-    let bytes = trust::read(path)?;
+    let bytes = read(path)?;
     let text = String::from_utf8_lossy(&bytes);
     // The JSON routes return the receipt in a field.
     let response: Json = serde_json::from_str(&text).unwrap_or_default();
     let text = response["receipt"].as_str().unwrap_or(&text);
     let Some(rest) = text.strip_prefix(HEADER) else {
-        return Err(Failure::Usage(format!(
+        return Err(Rejection::Usage(format!(
             "{name} is not a directory, nor a receipt. If it is a zip or tar file of evidence, unpack it and give the directory"
         )));
     };
-    if trust.keys.is_empty() || args.expected.is_given() || !args.checkpoint.is_empty() {
-        return Err(Failure::Usage(format!(
+    if trust.keys.is_empty() || expected.is_given() || !checkpoints.is_empty() {
+        return Err(Rejection::Usage(format!(
             "{name} is a receipt: it needs --key or --keys, and takes no --checkpoint, stream or range"
         )));
     }
     if rest.starts_with("\r\n") {
-        return Err(Failure::Undecided(format!(
+        return Err(Rejection::Undecided(format!(
             "cannot tell: the lines of {name} end in CRLF: get an exact copy, or convert it back with dos2unix"
         )));
     }
-    let wrong = |error: ProofError| Failure::Failed(format!("{name}: {error}"));
+    let wrong = |error: ProofError| Rejection::Wrong(format!("{name}: {error}"));
     let receipt: Receipt = text.parse().map_err(wrong)?;
     let Verified { leaf, checkpoint } = receipt.verify(&trust.keys).map_err(wrong)?;
-    let cosigned = trust::cosigned(&receipt.checkpoint, trust.quorum)?;
-    cosigned.require(trust.quorum)?;
+    let cosigned = cosigned(&receipt.checkpoint, trust.quorum.as_ref())?;
+    cosigned.require(trust.quorum.as_ref())?;
     let (_, signers) = Checkpoint::open(&receipt.checkpoint, &trust.keys).map_err(wrong)?;
     trust.check_current(&signers.iter().map(ToString::to_string).collect::<Vec<_>>())?;
     let (cosigners, witnessed) = (cosigned.names, cosigned.at_ms.map(|ms| Iso(ms).to_string()));
@@ -85,5 +76,5 @@ pub(super) fn verify<W: Write>(
         "cosigners": cosigners,
         "witnessed": witnessed,
     });
-    print_verdict(printer, &lines, &document)
+    Ok(Report { lines, document })
 }

@@ -1,37 +1,19 @@
-//! Evidence bundles: a range of a stream or of the ledger, checked offline. `docs/evidence-format.md` describes the files.
-//! `leaves.rs` checks version 1, and `digests.rs` version 2.
+//! The files of a bundle, its manifest, and how they are read. `docs/evidence-format.md` specifies them.
 //!
 //! Only the checkpoint is signed. The manifest is a claim that the leaves have to bear out, so a forger can at most
 //! replace it by another true claim, such as a shorter range. [`Proven`] says which claim holds.
 
-mod consistency;
-mod digests;
-mod findings;
-mod leaves;
-mod line;
-mod records;
-
 use std::{
     fmt,
-    fs::File,
-    io::{BufReader, Read},
+    io::{BufRead, Read},
     ops::Range,
-    path::Path,
 };
 
 use serde::{Deserialize, Serialize};
 
-pub use self::{
-    consistency::{ConsistencyFile, ConsistencyProof, Ties},
-    digests::{ProvenByDigests, verify_digests},
-    findings::Findings,
-    line::{LINE_BYTES_MAX, parse_line, text_fields, write_line, write_line_with_sender},
-};
-use self::{leaves::verify_leaves, records::Lines};
-use super::CHECKPOINT_FILE;
+use super::{Bundle, records::Lines};
 use crate::{
     error::{Code, Error, Result},
-    events::StreamName,
     proof::{
         Hash,
         checkpoint::Checkpoint,
@@ -40,10 +22,13 @@ use crate::{
         note::{NOTE_BYTES_MAX, Note},
         stream::check::Place,
     },
+    stream_name::StreamName,
+    time::Iso,
     types::TimestampMs,
-    wire::time::Iso,
 };
 
+/// The signed checkpoint, in a bundle and beside the segments of a backup.
+pub const CHECKPOINT_FILE: &str = "checkpoint";
 /// Holds the [`Manifest`].
 pub const MANIFEST_FILE: &str = "evidence.json";
 /// One canonical line for each record.
@@ -57,7 +42,7 @@ pub const INTERNAL_FILE: &str = "internal-keys.txt";
 pub const CLOCK_WARNING_FILE: &str = "clock-warning.txt";
 /// In version 2: the server's answer, a [`StreamProof`](crate::proof::stream::StreamProof).
 pub const PROOF_FILE: &str = "proof.json";
-/// Only in a bundle that was exported against a kept checkpoint: a [`ConsistencyFile`].
+/// Only in a bundle that was exported against a kept checkpoint: a [`ConsistencyFile`](super::ConsistencyFile).
 pub const CONSISTENCY_FILE: &str = "consistency.json";
 /// The files that are checked in every bundle of version 1.
 pub const FILES: [&str; 5] = [MANIFEST_FILE, RECORDS_FILE, LEAVES_FILE, INTERNAL_FILE, CHECKPOINT_FILE];
@@ -67,11 +52,12 @@ pub const VERSION: u32 = 1;
 pub const VERSION_DIGESTS: u32 = 2;
 
 /// Largest proof that is read: the page hashes of more than a billion events.
-const PROOF_BYTES_MAX: usize = 256 << 20;
+pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
 
 /// One end of a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[non_exhaustive]
 pub enum Bound {
     /// A position.
     Seq(u64),
@@ -80,7 +66,16 @@ pub enum Bound {
 }
 
 impl Bound {
-    const fn is_reached_by(self, leaf: &Leaf) -> bool {
+    /// The position, or else the time.
+    #[must_use]
+    pub const fn split(self) -> (Option<u64>, Option<TimestampMs>) {
+        match self {
+            Self::Seq(seq) => (Some(seq), None),
+            Self::TimeMs(time) => (None, Some(time)),
+        }
+    }
+
+    pub(super) const fn is_reached_by(self, leaf: &Leaf) -> bool {
         match self {
             Self::Seq(seq) => leaf.seq.0 >= seq,
             Self::TimeMs(time) => leaf.timestamp_ms >= time,
@@ -172,28 +167,29 @@ impl Proven {
     }
 }
 
-/// Whether `dir` is meant as a bundle, complete or not.
-pub fn is_bundle(dir: &Path) -> bool {
-    [MANIFEST_FILE, LEAVES_FILE, PROOF_FILE].iter().any(|file| dir.join(file).exists())
+/// Whether these files are meant as a bundle, complete or not.
+pub fn is_bundle(bundle: &dyn Bundle) -> bool {
+    [MANIFEST_FILE, LEAVES_FILE, PROOF_FILE].iter().any(|file| bundle.has(file))
 }
 
 /// The version that a bundle names, unless this program cannot judge the bundle.
 ///
 /// # Errors
-/// [`Code::Unavailable`] for a later version and for converted line endings, which are no tampering; else as [`verify`].
-pub fn readable_version(dir: &Path) -> Result<u32> {
+/// [`Code::Unavailable`] for a later version and for converted line endings, which are no tampering; else as
+/// [`verify_leaves`](super::verify_leaves).
+pub(super) fn readable_version(bundle: &dyn Bundle) -> Result<u32> {
     #[derive(Deserialize)]
     struct Versioned {
         version: u64,
     }
     let Versioned { version } =
-        serde_json::from_slice(&read_small(dir, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
+        serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
     let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_DIGESTS) else {
         let what = format!("{MANIFEST_FILE}: unknown version {version}: try a newer scribe");
         return Err(Error::new(Code::Unavailable, what));
     };
     for file in [CHECKPOINT_FILE, RECORDS_FILE] {
-        if dir.join(file).is_file() && Lines::open(dir, file)?.text.ends_with(b"\r\n") {
+        if !matches!(bundle.open(file), Ok(None)) && Lines::open(bundle, file)?.text.ends_with(b"\r\n") {
             let what = format!(
                 "the lines of {file} end in CRLF, as after a transfer in text mode or a checkout on Windows: get an \
                  exact copy, or convert the text files back with dos2unix"
@@ -207,30 +203,22 @@ pub fn readable_version(dir: &Path) -> Result<u32> {
 /// What the bundle's [`CLOCK_WARNING_FILE`] says, if it has one.
 ///
 /// # Errors
-/// As [`verify`].
-pub fn clock_warning(dir: &Path) -> Result<Option<String>> {
-    if !dir.join(CLOCK_WARNING_FILE).exists() {
+/// As [`verify_leaves`](super::verify_leaves).
+pub(super) fn clock_warning(bundle: &dyn Bundle) -> Result<Option<String>> {
+    if !bundle.has(CLOCK_WARNING_FILE) {
         return Ok(None);
     }
-    Ok(Some(String::from_utf8_lossy(&read_small(dir, CLOCK_WARNING_FILE)?).trim().to_owned()))
-}
-
-/// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the longest line.
-///
-/// # Errors
-/// [`Code::Corrupt`] names the first thing that is wrong; [`Code::Io`] says nothing about the bundle.
-pub fn verify(dir: &Path, keys: &[VerifierKey]) -> Result<Proven> {
-    verify_leaves(dir, keys, |_, _| {})
+    Ok(Some(String::from_utf8_lossy(&read_small(bundle, CLOCK_WARNING_FILE)?).trim().to_owned()))
 }
 
 /// The manifest, its stream, and the keys to check with.
-fn read_manifest(
-    dir: &Path,
+pub(super) fn read_manifest(
+    bundle: &dyn Bundle,
     version: u32,
     keys: &[VerifierKey],
 ) -> Result<(Manifest, Option<StreamName>, Vec<VerifierKey>)> {
     let manifest: Manifest =
-        serde_json::from_slice(&read_small(dir, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
+        serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
     if manifest.version != version {
         return Err(wrong(MANIFEST_FILE, format!("version {}, not {version}", manifest.version)));
     }
@@ -242,33 +230,28 @@ fn read_manifest(
     Ok((manifest, stream, if keys.is_empty() { own_keys } else { keys.to_vec() }))
 }
 
-fn open(dir: &Path, name: &str) -> Result<BufReader<File>> {
-    let path = dir.join(name);
-    // Opening a named pipe would block.
-    if !path.is_file() {
-        return Err(wrong(name, "missing, or not a regular file"));
-    }
-    let file = File::open(path).map_err(|error| Error::io(name, &error))?;
-    Ok(BufReader::with_capacity(1 << 18, file))
+pub(super) fn open<'a>(bundle: &'a dyn Bundle, name: &str) -> Result<Box<dyn BufRead + 'a>> {
+    let file = bundle.open(name).map_err(|error| Error::io(name, &error))?;
+    file.ok_or_else(|| wrong(name, "missing, or not a regular file"))
 }
 
-fn read_small(dir: &Path, name: &str) -> Result<Vec<u8>> {
-    read_whole(dir, name, NOTE_BYTES_MAX)
+pub(super) fn read_small(bundle: &dyn Bundle, name: &str) -> Result<Vec<u8>> {
+    read_whole(bundle, name, NOTE_BYTES_MAX)
 }
 
-fn read_whole(dir: &Path, name: &str, bytes_max: usize) -> Result<Vec<u8>> {
+pub(super) fn read_whole(bundle: &dyn Bundle, name: &str, bytes_max: usize) -> Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    let read = open(dir, name)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
+    let read = open(bundle, name)?.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
     if read.map_err(|error| Error::io(name, &error))? > bytes_max {
         return Err(wrong(name, format!("larger than {bytes_max} bytes")));
     }
     Ok(bytes)
 }
 
-fn wrong(file: &str, what: impl fmt::Display) -> Error {
+pub(super) fn wrong(file: &str, what: impl fmt::Display) -> Error {
     Error::new(Code::Corrupt, format!("{file}: {what}"))
 }
 
-fn wrong_in<E: fmt::Display>(file: &'static str) -> impl Fn(E) -> Error {
+pub(super) fn wrong_in<E: fmt::Display>(file: &'static str) -> impl Fn(E) -> Error {
     move |error| wrong(file, error)
 }

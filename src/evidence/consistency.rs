@@ -1,10 +1,13 @@
 //! Ties a bundle's checkpoints to checkpoints that the auditor has kept.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CONSISTENCY_FILE, PROOF_BYTES_MAX, read_whole, wrong_in};
+use super::{
+    Bundle, CONSISTENCY_FILE,
+    format::{PROOF_BYTES_MAX, read_whole, wrong_in},
+};
 use crate::{
     error::Result,
     proof::{Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency},
@@ -36,11 +39,11 @@ impl Ties {
     /// Reads the proofs of a bundle, which need not have any.
     ///
     /// # Errors
-    /// As [`verify`](super::verify).
-    pub fn read(dir: &Path) -> Result<Self> {
+    /// As [`verify_leaves`](super::verify_leaves).
+    pub fn read(bundle: &dyn Bundle) -> Result<Self> {
         let mut file = ConsistencyFile::default();
-        if dir.join(CONSISTENCY_FILE).exists() {
-            let bytes = read_whole(dir, CONSISTENCY_FILE, PROOF_BYTES_MAX)?;
+        if bundle.has(CONSISTENCY_FILE) {
+            let bytes = read_whole(bundle, CONSISTENCY_FILE, PROOF_BYTES_MAX)?;
             file = serde_json::from_slice(&bytes).map_err(wrong_in(CONSISTENCY_FILE))?;
         }
         // Of two proofs for the same sizes, the first counts.

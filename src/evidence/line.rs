@@ -7,8 +7,8 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    time::{Iso, parse_time},
     types::{Op, Record, Seq, VALUE_BYTES_MAX},
-    wire::time::{Iso, parse_time},
 };
 
 /// Longest line: in JSON, a byte takes six at most.

@@ -6,6 +6,9 @@ use chrono::{DateTime, SecondsFormat};
 
 use crate::types::TimestampMs;
 
+/// How far ledger time may be from this machine's clock, which nobody keeps in step with the ledger's.
+pub const APART_MS_MAX: u64 = 5 * 60_000;
+
 /// The first whole millisecond at or after an RFC 3339 time; 0 for a time before 1970.
 #[must_use]
 pub fn parse_time(text: &str) -> Option<TimestampMs> {

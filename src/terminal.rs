@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
-/// The codes of `Looks::paint`, without their escape character.
+/// The codes of the command line's colours, without their escape character.
 const COLOURS: [&str; 5] = ["[0m", "[1m", "[31m", "[32m", "[33m"];
 
 /// Standard output. On a terminal, everything that is written passes [`escape`], except for the program's own colours.
 #[derive(Debug)]
-pub(super) struct Guarded<W> {
+pub struct Guarded<W> {
     pub out: W,
     pub is_terminal: bool,
 }
@@ -27,8 +27,35 @@ impl<W: Write> Write for Guarded<W> {
 
 /// Text for a terminal. Control characters other than newline and tab, and bidirectional controls, become `\u001b`,
 /// which means the same within JSON. Bytes that are not UTF-8 become `\xff`.
-pub(super) fn escape(bytes: &[u8]) -> String {
+#[must_use]
+pub fn escape(bytes: &[u8]) -> String {
     escape_except(bytes, &[])
+}
+
+/// Text as it is; control characters and bytes that are no text as `\n`, `\u{1b}`, `\xff`.
+#[must_use]
+pub fn printable(bytes: &[u8], chars_max: usize) -> String {
+    let mut out = String::with_capacity(bytes.len().min(chars_max));
+    let mut chars = 0;
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if chars == chars_max {
+                out.push('…');
+                return out;
+            }
+            chars += 1;
+            if character.is_control() { out.extend(character.escape_default()) } else { out.push(character) }
+        }
+        for byte in chunk.invalid() {
+            if chars == chars_max {
+                out.push('…');
+                return out;
+            }
+            chars += 1;
+            out.push_str(&format!("\\x{byte:02x}"));
+        }
+    }
+    out
 }
 
 fn escape_except(bytes: &[u8], codes: &[&str]) -> String {

@@ -1,17 +1,15 @@
 //! Bundles of version 2: reads their files and feeds the checks of `proof::stream::check`.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use super::{
-    MANIFEST_FILE, Manifest, PROOF_BYTES_MAX, PROOF_FILE, VERSION_DIGESTS,
+    Bundle, CHECKPOINT_FILE, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS,
+    format::{PROOF_BYTES_MAX, read_manifest, read_small, read_whole, wrong, wrong_in},
     line::{parse_line_with_sender, write_line_with_sender},
-    read_manifest, read_small, read_whole,
     records::Lines,
-    wrong, wrong_in,
 };
 use crate::{
     error::Result,
-    events::StreamName,
     proof::{
         Hash,
         key::VerifierKey,
@@ -21,8 +19,8 @@ use crate::{
             check::{Digests, EventsCheck, Place, ProvenRange},
         },
     },
+    stream_name::StreamName,
     types::Op,
-    verify::{CHECKPOINT_FILE, evidence::RECORDS_FILE},
 };
 
 /// What a bundle of version 2 proves.
@@ -52,18 +50,18 @@ pub struct ProvenByDigests {
 /// and the longest line.
 ///
 /// # Errors
-/// As [`verify`](super::verify).
-pub fn verify_digests(dir: &Path, keys: &[VerifierKey]) -> Result<ProvenByDigests> {
-    let (manifest, stream, keys) = read_manifest(dir, VERSION_DIGESTS, keys)?;
+/// As [`verify_leaves`](super::verify_leaves).
+pub fn verify_digests(bundle: &dyn Bundle, keys: &[VerifierKey]) -> Result<ProvenByDigests> {
+    let (manifest, stream, keys) = read_manifest(bundle, VERSION_DIGESTS, keys)?;
     let Some(stream) = stream.filter(|_| manifest.first_proof.is_empty() && manifest.last_proof.is_empty())
     else {
         return Err(wrong(MANIFEST_FILE, "version 2 names a stream, and has no inclusion proofs here"));
     };
-    let proof: StreamProof = serde_json::from_slice(&read_whole(dir, PROOF_FILE, PROOF_BYTES_MAX)?)
+    let proof: StreamProof = serde_json::from_slice(&read_whole(bundle, PROOF_FILE, PROOF_BYTES_MAX)?)
         .map_err(wrong_in(PROOF_FILE))?;
     let digests = Digests::open(&stream, &proof.digests, &keys).map_err(wrong_in(PROOF_FILE))?;
     // The auditor keeps this file for next time.
-    if read_small(dir, CHECKPOINT_FILE)? != digests.last.note.to_string().as_bytes() {
+    if read_small(bundle, CHECKPOINT_FILE)? != digests.last.note.to_string().as_bytes() {
         return Err(wrong(
             CHECKPOINT_FILE,
             format!("not the checkpoint of the last receipt in {PROOF_FILE}"),
@@ -73,7 +71,7 @@ pub fn verify_digests(dir: &Path, keys: &[VerifierKey]) -> Result<ProvenByDigest
     let (since, until) = (manifest.since.map(Place::from), manifest.until.map(Place::from));
     let mut check =
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
-    let mut lines = Lines::open(dir, RECORDS_FILE)?;
+    let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
     while !lines.text.is_empty() {
         let (leaf, sender) = event(&lines, &stream, &mut canonical)?;
@@ -98,7 +96,7 @@ pub fn verify_digests(dir: &Path, keys: &[VerifierKey]) -> Result<ProvenByDigest
 }
 
 /// The leaf and the sender of the current line.
-fn event(lines: &Lines, stream: &StreamName, canonical: &mut Vec<u8>) -> Result<(Leaf, String)> {
+fn event(lines: &Lines<'_>, stream: &StreamName, canonical: &mut Vec<u8>) -> Result<(Leaf, String)> {
     let (record, sender) = parse_line_with_sender(&lines.text)
         .map_err(|why| lines.wrong(&format!("added or changed, not an event: {why}")))?;
     let seq = record.seq;

@@ -1,14 +1,14 @@
 //! Compares the lines of a bundle with its leaves, and names the first line that is wrong.
 
-use std::{
-    fs::File,
-    io::{BufRead, BufReader, Read},
-    path::Path,
-};
+use std::io::{BufRead, Read};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 
-use super::{INTERNAL_FILE, LINE_BYTES_MAX, RECORDS_FILE, open, parse_line, write_line, wrong};
+use super::{
+    Bundle, INTERNAL_FILE, LINE_BYTES_MAX, RECORDS_FILE,
+    format::{open, wrong},
+    parse_line, write_line,
+};
 use crate::{
     error::{Error, Result},
     proof::{Hash, leaf::Leaf},
@@ -16,17 +16,17 @@ use crate::{
 };
 
 /// A file that is read line by line.
-pub(super) struct Lines {
+pub(super) struct Lines<'a> {
     name: &'static str,
-    reader: BufReader<File>,
+    reader: Box<dyn BufRead + 'a>,
     /// The current line with its newline; empty at the end of the file.
     pub(super) text: Vec<u8>,
     number: u64,
 }
 
-impl Lines {
-    pub(super) fn open(dir: &Path, name: &'static str) -> Result<Self> {
-        let mut lines = Self { name, reader: open(dir, name)?, text: Vec::new(), number: 0 };
+impl<'a> Lines<'a> {
+    pub(super) fn open(bundle: &'a dyn Bundle, name: &'static str) -> Result<Self> {
+        let mut lines = Self { name, reader: open(bundle, name)?, text: Vec::new(), number: 0 };
         lines.advance()?;
         Ok(lines)
     }
@@ -47,17 +47,17 @@ impl Lines {
     }
 }
 
-pub(super) struct RecordsCheck {
-    records: Lines,
+pub(super) struct RecordsCheck<'a> {
+    records: Lines<'a>,
     /// Only in a bundle of the whole ledger.
-    internal: Option<Lines>,
+    internal: Option<Lines<'a>>,
     canonical: Vec<u8>,
 }
 
-impl RecordsCheck {
-    pub(super) fn open(dir: &Path, has_internal: bool) -> Result<Self> {
-        let internal = has_internal.then(|| Lines::open(dir, INTERNAL_FILE)).transpose()?;
-        Ok(Self { records: Lines::open(dir, RECORDS_FILE)?, internal, canonical: Vec::new() })
+impl<'a> RecordsCheck<'a> {
+    pub(super) fn open(bundle: &'a dyn Bundle, has_internal: bool) -> Result<Self> {
+        let internal = has_internal.then(|| Lines::open(bundle, INTERNAL_FILE)).transpose()?;
+        Ok(Self { records: Lines::open(bundle, RECORDS_FILE)?, internal, canonical: Vec::new() })
     }
 
     /// Checks that the next line is the record of `leaf`. Returns `false` for an internal record, which has no line.

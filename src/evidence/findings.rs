@@ -3,10 +3,9 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
-    path::Path,
 };
 
-use super::{Bound, Manifest, ProvenByDigests, verify_digests, verify_leaves};
+use super::{Bound, Bundle, Manifest, ProvenByDigests, verify_digests, verify_leaves};
 use crate::{
     error::Result,
     proof::{
@@ -89,12 +88,12 @@ impl Findings {
     /// Checks a bundle of version 1.
     ///
     /// # Errors
-    /// As [`verify`](super::verify).
-    pub fn of_leaves(dir: &Path, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
+    /// As [`verify_leaves`](super::verify_leaves).
+    pub fn of_leaves(bundle: &dyn Bundle, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
         let epochs: BTreeSet<Hash> = (2..=EPOCH_MAX).map(|epoch| Hash::of(&Link::key(epoch))).collect();
         let is_restore = |leaf: &Leaf| leaf.op == Op::Put && epochs.contains(&leaf.key_commit);
         let (mut first, mut first_line, mut restore, mut fixed) = (None, None, None, 0);
-        let proven = verify_leaves(dir, keys, |leaf, has_line| {
+        let proven = verify_leaves(bundle, keys, |leaf, has_line| {
             first = first.or(Some(*leaf));
             if has_line {
                 first_line = first_line.or(Some(*leaf));
@@ -137,9 +136,9 @@ impl Findings {
     ///
     /// # Errors
     /// As [`verify_digests`].
-    pub fn of_digests(dir: &Path, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
+    pub fn of_digests(bundle: &dyn Bundle, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
         let ProvenByDigests { manifest, signers, records, begins, ends, senders, range, digests, .. } =
-            verify_digests(dir, keys)?;
+            verify_digests(bundle, keys)?;
         let kept = digests.all().filter(|opened| opened.leaf.seq.0 < kept_size);
         let fixed = kept.map(|opened| opened.count().min(range.counts.end) - range.counts.start).max();
         let digest = &digests.last.digest;

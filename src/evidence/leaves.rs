@@ -4,14 +4,12 @@
 //! key ─► checkpoint ─► range proof ─► leaves ─► which positions must have a line ─► each line
 //! ```
 
-use std::{
-    io::{BufRead, ErrorKind},
-    path::Path,
-};
+use std::io::{BufRead, ErrorKind};
 
 use super::{
-    Edges, LEAVES_FILE, MANIFEST_FILE, Manifest, Proven, VERSION, open, read_manifest, read_small,
-    records::RecordsCheck, wrong, wrong_in,
+    Bundle, CHECKPOINT_FILE, Edges, LEAVES_FILE, MANIFEST_FILE, Manifest, Proven, VERSION,
+    format::{open, read_manifest, read_small, wrong, wrong_in},
+    records::RecordsCheck,
 };
 use crate::{
     error::{Error, Result},
@@ -24,23 +22,27 @@ use crate::{
         range::RangeCheck,
     },
     types::Op,
-    verify::CHECKPOINT_FILE,
 };
 
-/// As [`verify`](super::verify). `visit` gets each leaf within the range, and whether it has a line.
-pub(super) fn verify_leaves(
-    dir: &Path,
+/// Checks a bundle against `keys`, or against its own if there are none. `visit` gets each leaf within the range, and
+/// whether it has a line. Memory is that of the longest line.
+///
+/// # Errors
+/// [`Code::Corrupt`](crate::error::Code::Corrupt) names the first thing that is wrong; an I/O error says nothing about
+/// the bundle.
+pub fn verify_leaves(
+    bundle: &dyn Bundle,
     keys: &[VerifierKey],
     mut visit: impl FnMut(&Leaf, bool),
 ) -> Result<Proven> {
-    let (manifest, stream, keys) = read_manifest(dir, VERSION, keys)?;
-    let note = Note::parse(&read_small(dir, CHECKPOINT_FILE)?).map_err(wrong_in(CHECKPOINT_FILE))?;
+    let (manifest, stream, keys) = read_manifest(bundle, VERSION, keys)?;
+    let note = Note::parse(&read_small(bundle, CHECKPOINT_FILE)?).map_err(wrong_in(CHECKPOINT_FILE))?;
     let (checkpoint, signers) = Checkpoint::open(&note, &keys).map_err(wrong_in(CHECKPOINT_FILE))?;
     let signers = signers.iter().map(ToString::to_string).collect();
 
-    let mut lines = RecordsCheck::open(dir, stream.is_none())?;
+    let mut lines = RecordsCheck::open(bundle, stream.is_none())?;
     let mut compared = Ok(());
-    let edges = check_leaves(open(dir, LEAVES_FILE)?, &manifest, &checkpoint, |leaf| {
+    let edges = check_leaves(open(bundle, LEAVES_FILE)?, &manifest, &checkpoint, |leaf| {
         let needs_line = stream
             .as_ref()
             .is_none_or(|stream| leaf.op == Op::Put && Hash::of(&stream.key(leaf.seq)) == leaf.key_commit);

@@ -1,0 +1,117 @@
+//! Evidence bundles: a range of a stream or of the ledger, checked offline. [`verify`] gives the whole verdict.
+//!
+//! ```text
+//! Bundle ─► leaves (version 1) ──┬─► Findings ─► expected ─► trust ─► times ─► Verdict
+//!           digests (version 2) ─┘   what the    stream,     whose    clocks,
+//!                                    files prove range       keys     witnesses
+//! ```
+//!
+//! ```no_run
+//! use scribe_ledger::verify::evidence::{self, Bound, Directory, Expected, Trust};
+//!
+//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # let now_ms = 0;
+//! let mut trust = Trust::default();
+//! trust.add_saved_keys(&std::fs::read("keys.json")?)?;
+//! let mut expected = Expected::default();
+//! expected.stream = Some("audit".parse()?);
+//! (expected.since, expected.until) = (Some(Bound::Seq(0)), Some(Bound::Seq(1_000)));
+//! let verdict = evidence::verify(&Directory::new("march"), &trust, &expected, now_ms)?;
+//! println!("{} events; not covered: {:?}", verdict.records, verdict.not_covered);
+//! # Ok(())
+//! # }
+//! ```
+
+mod bundle;
+mod consistency;
+mod digests;
+mod directory;
+mod expected;
+mod findings;
+mod format;
+mod leaves;
+mod line;
+mod records;
+mod rejection;
+mod times;
+mod trust;
+mod verdict;
+
+pub use self::{
+    bundle::Bundle,
+    directory::Directory,
+    expected::{Expected, KeptCheckpoint},
+    format::Bound,
+    rejection::Rejection,
+    trust::{Trust, keys},
+    verdict::Verdict,
+};
+// For the programs that write and read bundles; these may change in any release.
+#[doc(hidden)]
+pub use self::{
+    consistency::{ConsistencyFile, ConsistencyProof},
+    digests::{ProvenByDigests, verify_digests},
+    format::{
+        CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Edges, FILES, INTERNAL_FILE, LEAVES_FILE,
+        MANIFEST_FILE, Manifest, PROOF_FILE, Proven, RECORDS_FILE, VERSION, VERSION_DIGESTS, is_bundle,
+    },
+    leaves::verify_leaves,
+    line::{LINE_BYTES_MAX, parse_line, text_fields, write_line, write_line_with_sender},
+    trust::{Cosigned, cosigned},
+};
+use self::{
+    findings::Findings,
+    times::Times,
+    verdict::{Grounds, claim},
+};
+use crate::types::TimestampMs;
+
+/// Checks that `bundle` is unchanged, complete and what the auditor expects. `now_ms` is the auditor's clock, in
+/// milliseconds since 1970. Reads nothing but `bundle`, and holds one record in memory at a time.
+///
+/// Everything that can show the evidence wrong runs before anything that can only leave it undecided, so that a forger
+/// cannot hide a contradiction behind a doubt.
+///
+/// # Errors
+/// The first reason not to believe the evidence.
+pub fn verify(
+    bundle: &dyn Bundle,
+    trust: &Trust,
+    expected: &Expected,
+    now_ms: TimestampMs,
+) -> Result<Verdict, Rejection> {
+    let found = match format::readable_version(bundle)? {
+        VERSION_DIGESTS => Findings::of_digests(bundle, &trust.keys, expected.kept_size())?,
+        _ if expected.needs_digests() => {
+            return Err(Rejection::Usage(
+                "--after and --within need evidence of version 2: ask for an export with --digests"
+                    .to_owned(),
+            ));
+        }
+        _ => Findings::of_leaves(bundle, &trust.keys, expected.kept_size())?,
+    };
+    let times = Times::of(&found, expected, trust.quorum.as_ref(), now_ms)?;
+    expected.check_same(&found)?;
+    expected.check_kept(bundle, &found)?;
+
+    expected.check_covered(&found)?;
+    if trust.keys.is_empty() {
+        return Err(Rejection::Undecided(format!(
+            "cannot tell who made this evidence: its {} agree with a checkpoint signed by {}, but only the evidence \
+             itself names that key. Get the ledger's keys from a source you trust, and pass them with --key or --keys",
+            claim(&found),
+            found.signers.join(", ")
+        )));
+    }
+    trust.check_current(&found.signers)?;
+    times.check(bundle)?;
+    let grounds = Grounds {
+        bundle,
+        found: &found,
+        times: &times,
+        retired: trust.retired_among(&found.signers),
+        fixed: (!expected.checkpoints.is_empty()).then_some(found.fixed),
+        is_continued: expected.after.is_some(),
+    };
+    Ok(grounds.verdict())
+}

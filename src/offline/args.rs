@@ -1,0 +1,61 @@
+//! The flags that say what evidence has to cover.
+
+use std::time::Duration;
+
+use clap::Args;
+
+use super::moment::parse_bound;
+use crate::{
+    duration::parse_span,
+    evidence::{Bound, Expected},
+    proof::Hash,
+    stream_name::StreamName,
+};
+
+/// What the evidence has to cover.
+#[derive(Debug, Args)]
+pub struct ExpectedArgs {
+    /// The stream that the evidence in DIR has to be of.
+    #[arg(long, value_name = "NAME", requires = "dir")]
+    stream: Option<StreamName>,
+    /// The evidence has to be complete from this time or position on, inclusive.
+    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir")]
+    since: Option<Bound>,
+    /// The evidence has to be complete up to this time or position, exclusive.
+    #[arg(long, value_name = "TIME|SEQ", value_parser = parse_bound, requires = "dir")]
+    until: Option<Bound>,
+    /// The evidence has to continue the one whose verdict ends with this hash. Needs evidence by digests.
+    #[arg(long, value_name = "HASH", requires = "dir")]
+    after: Option<Hash>,
+    /// Longest time that events may have gone without a cosigned digest; default 2d. Needs evidence by digests.
+    #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"])]
+    within: Option<Duration>,
+}
+
+fn span(text: &str) -> Result<Duration, &'static str> {
+    let seconds = || text.parse().ok().map(Duration::from_secs);
+    seconds().or_else(|| parse_span(text)).ok_or("expected a duration, such as 8h or 2d")
+}
+
+impl ExpectedArgs {
+    /// The ids of these flags.
+    pub const IDS: [&str; 5] = ["stream", "since", "until", "after", "within"];
+
+    /// Whether any of them was given.
+    #[must_use]
+    pub const fn is_given(&self) -> bool {
+        self.stream.is_some()
+            || self.since.is_some()
+            || self.until.is_some()
+            || self.after.is_some()
+            || self.within.is_some()
+    }
+
+    pub(super) fn expected(&self) -> Expected {
+        let mut expected = Expected::default();
+        expected.stream = self.stream.clone();
+        (expected.since, expected.until) = (self.since, self.until);
+        (expected.after, expected.within) = (self.after, self.within);
+        expected
+    }
+}

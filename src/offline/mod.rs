@@ -1,0 +1,144 @@
+//! The command line of offline verification, which `scribe-verify` and `scribe verify` share: flags, the files that they
+//! name, and what is printed. Whether evidence holds is decided by [`evidence::verify`].
+
+mod args;
+mod moment;
+mod receipt;
+
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use serde_json::{Value as Json, json};
+
+pub use self::{
+    args::ExpectedArgs,
+    moment::{parse_bound, started_ms},
+};
+use crate::{
+    evidence::{self, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
+    proof::{
+        cosignature::{Quorum, WitnessKey},
+        key::VerifierKey,
+    },
+    terminal::printable,
+};
+
+/// More than a ledger's keys, a checkpoint or a receipt can take.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// What is to be verified, and against what.
+#[derive(Clone, Copy, Debug)]
+pub struct Request<'a> {
+    /// The directory of a bundle, or a file with a receipt.
+    pub path: &'a Path,
+    /// Whose signatures count.
+    pub trust: &'a Trust,
+    /// What a bundle has to cover.
+    pub expected: &'a ExpectedArgs,
+    /// Files with checkpoints that the auditor has kept.
+    pub checkpoints: &'a [PathBuf],
+}
+
+/// What is printed for something that was verified.
+#[derive(Debug)]
+pub struct Report {
+    lines: Vec<String>,
+    /// For scripts.
+    pub document: Json,
+}
+
+impl Report {
+    /// For people: a headline with indented details.
+    #[must_use]
+    pub fn text(&self) -> String {
+        let lines: Vec<_> = self.lines.iter().map(|line| printable(line.as_bytes(), usize::MAX)).collect();
+        lines.join("\n  ") + "\n"
+    }
+}
+
+/// What is printed for scripts if something was not verified; nothing after a usage error.
+#[must_use]
+pub fn document_of(rejection: &Rejection) -> Option<Json> {
+    match rejection {
+        Rejection::Usage(_) => None,
+        Rejection::Wrong(problem) => Some(json!({ "verified": false, "problem": problem })),
+        _ => Some(json!({ "verified": null, "problem": rejection.to_string() })),
+    }
+}
+
+/// Verifies a bundle or a receipt.
+///
+/// # Errors
+/// As [`evidence::verify`], and [`Rejection::Usage`] for a file that is not what its flag takes.
+pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
+    if !request.path.is_dir() {
+        return receipt::verify(request);
+    }
+    let bundle = Directory::new(request.path);
+    if !evidence::is_bundle(&bundle) {
+        return Err(Rejection::Usage(format!(
+            "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote",
+            request.path.display()
+        )));
+    }
+    let mut expected = request.expected.expected();
+    for path in request.checkpoints {
+        let name = path.display();
+        let kept = KeptCheckpoint::parse(name.to_string(), &read(path)?)
+            .map_err(|error| Rejection::Usage(format!("{name} is not a saved checkpoint: {error}")))?;
+        expected.checkpoints.push(kept);
+    }
+    let verdict = evidence::verify(&bundle, request.trust, &expected, started_ms())?;
+    Ok(Report { lines: verdict.lines, document: verdict.document })
+}
+
+/// Refuses a path at which there is nothing.
+///
+/// # Errors
+/// [`Rejection::Usage`].
+pub fn check_exists(path: &Path) -> Result<(), Rejection> {
+    if path.exists() {
+        return Ok(());
+    }
+    Err(Rejection::Usage(format!("{} is not a directory or a file: it does not exist", path.display())))
+}
+
+/// The quorum of `--witness` and `--quorum`; none without witnesses.
+///
+/// # Errors
+/// [`Rejection::Usage`] for a count that the witnesses cannot reach.
+pub fn quorum_of(witnesses: &[WitnessKey], count: Option<usize>) -> Result<Option<Quorum>, Rejection> {
+    let quorum = (!witnesses.is_empty()).then(|| Quorum::new(witnesses.to_vec(), count));
+    quorum.transpose().map_err(|error| Rejection::Usage(error.to_string()))
+}
+
+/// What `--key`, `--keys` and the quorum stand for.
+///
+/// # Errors
+/// [`Rejection::Usage`] if `saved` is not an answer of `/api/v1/keys`.
+pub fn trust_of(
+    keys: &[VerifierKey],
+    saved: Option<&Path>,
+    quorum: Option<Quorum>,
+) -> Result<Trust, Rejection> {
+    let mut trust = Trust::default();
+    (trust.keys, trust.quorum) = (keys.to_vec(), quorum);
+    if let Some(path) = saved {
+        trust.add_saved_keys(&read(path)?).map_err(|error| {
+            Rejection::Usage(format!("{} is not a saved answer of /api/v1/keys: {error}", path.display()))
+        })?;
+    }
+    Ok(trust)
+}
+
+/// Reads a file that the user has named.
+fn read(path: &Path) -> Result<Vec<u8>, Rejection> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
+        .map_err(|error| Rejection::Usage(format!("reading {}: {error}", path.display())))?;
+    Ok(bytes)
+}
