@@ -31,6 +31,7 @@ pub mod error;
 pub mod events;
 #[doc(hidden)]
 pub mod evidence;
+mod feature_level;
 #[doc(hidden)]
 pub mod index;
 #[doc(hidden)]
@@ -48,6 +49,7 @@ pub mod metrics;
 pub mod node;
 #[doc(hidden)]
 pub mod offline;
+mod options;
 #[doc(hidden)]
 pub mod piece_filter;
 #[doc(hidden)]

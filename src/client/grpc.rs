@@ -15,8 +15,7 @@ use super::{
     WriteOptions, Written, answers, error::BAD_ANSWER, matching,
 };
 use crate::{
-    read::Consistency,
-    state::batch::Condition,
+    options::{Condition, Consistency},
     types::{Op, Record, Seq},
     wire::grpc::{
         MEDIA_TYPE, Message, PREFIX_BYTES, SCRIBE_PROBLEM, SCRIBE_STATUS, frame,

@@ -8,7 +8,7 @@ use super::{
     error::{BAD_ANSWER, MAYBE_WRITTEN},
 };
 use crate::{
-    state::batch::Condition,
+    options::Condition,
     types::{Record, Seq},
 };
 

@@ -67,8 +67,7 @@ use self::{
 };
 pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
-    read::Consistency,
-    state::batch::Condition,
+    options::{Condition, Consistency},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
 };

@@ -99,6 +99,7 @@ use self::{
     types::{Entry, LogId, Payload, Vote},
     unheard::Unheard,
 };
+pub use crate::options::Consistency;
 use crate::{
     config,
     env::{Env, Network},
@@ -109,18 +110,6 @@ use crate::{
     types::NodeId,
     wal::Wal,
 };
-
-/// How fresh a read has to be.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Consistency {
-    /// Sees every write that was answered before the read began, on any node.
-    #[default]
-    Linearizable,
-    /// Linearizable as long as clocks run at the same speed: the leader's lease instead of a round trip.
-    Lease,
-    /// Whatever this node has applied.
-    Stale,
-}
 
 /// Why a proposal has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -38,12 +38,6 @@ impl fmt::Display for Proposal {
     }
 }
 
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "from seq {}, {} skips", self.first_seq, self.skipped.len())
-    }
-}
-
 /// The types openraft is generic over.
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct TypeConfig {}

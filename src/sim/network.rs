@@ -31,7 +31,7 @@ use tokio::{
 use super::SimRng;
 use crate::{
     env::{ANYBODY, Lane, Network, PeerHandler},
-    state::settings::FEATURE_LEVEL,
+    feature_level::FEATURE_LEVEL,
     types::NodeId,
 };
 

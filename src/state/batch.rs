@@ -21,7 +21,7 @@ mod senders;
 mod view;
 
 use bytes::Bytes;
-use rkyv::{Archive, Deserialize, Serialize};
+use rkyv::{Archive, Serialize};
 use smallvec::SmallVec;
 
 use self::senders::SenderTable;
@@ -29,6 +29,7 @@ pub use self::{
     events::EventDraft,
     view::{BatchView, OpView},
 };
+pub use crate::options::{ArchivedCondition, Condition};
 use crate::{
     error::{Code, Error, Result},
     state::{
@@ -36,30 +37,8 @@ use crate::{
         shares::Owner,
     },
     stream_name::seq_in_key,
-    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, Seq, TimestampMs, VALUE_BYTES_MAX},
+    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, TimestampMs, VALUE_BYTES_MAX},
 };
-
-/// What must be true of the key's newest version, at apply, for a write to happen.
-#[derive(Archive, Serialize, Deserialize, Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Condition {
-    /// `If-None-Match: *`: never written, or deleted.
-    Absent,
-    /// `If-Match: *`: written and not deleted.
-    Present,
-    /// `If-Match: "SEQ"`: its newest version is exactly this one, and not a tombstone.
-    At(u64),
-}
-
-impl Condition {
-    /// Whether it holds for a key whose live version is at `newest`.
-    pub(super) fn holds(self, newest: Option<Seq>) -> bool {
-        match self {
-            Self::Absent => newest.is_none(),
-            Self::Present => newest.is_some(),
-            Self::At(seq) => newest == Some(Seq(seq)),
-        }
-    }
-}
 
 /// One operation's row. Everything else about it is found from here.
 #[derive(Archive, Serialize, Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,13 +165,13 @@ impl Draft {
     }
 
     /// Appends a put of one of the ledger's own keys, which clients cannot write.
-    pub(crate) fn put_reserved(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
+    pub fn put_reserved(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         check_key(key)?;
         self.push_checked(Op::Put, key, value)
     }
 
     /// Appends a delete of one of the ledger's own keys.
-    pub(crate) fn delete_reserved(&mut self, key: &[u8]) -> Result<()> {
+    pub fn delete_reserved(&mut self, key: &[u8]) -> Result<()> {
         check_key(key)?;
         self.push_checked(Op::Delete, key, &[])
     }
@@ -365,7 +344,7 @@ pub fn check_key(key: &[u8]) -> Result<()> {
 }
 
 /// Whether a client may write this key. What the ledger writes itself, anybody may read.
-pub(crate) fn check_client_key(key: &[u8]) -> Result<()> {
+pub fn check_client_key(key: &[u8]) -> Result<()> {
     check_key(key)?;
     if key.starts_with(RESERVED_KEY_PREFIX) {
         return Err(Error::new(Code::InvalidKey, "keys that begin with \\0scribe\\0 belong to the ledger"));

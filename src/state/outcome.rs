@@ -1,5 +1,7 @@
 //! What applying an entry did: the same on every replica, told to the client by the one that proposed it.
 
+use std::fmt;
+
 use bytes::BufMut;
 
 use crate::types::Seq;
@@ -66,6 +68,12 @@ pub enum Answer {
 
 /// What one request of a batch is told.
 pub type RequestOutcome = Result<Answer, Why>;
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "from seq {}, {} skips", self.first_seq, self.skipped.len())
+    }
+}
 
 impl Outcome {
     /// What each request of the batch is told, and whether that is an old answer given again. Requests

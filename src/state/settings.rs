@@ -4,23 +4,11 @@
 use bytes::Bytes;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
+pub use crate::feature_level::FEATURE_LEVEL;
 use crate::{
     error::{Code, Error, Result},
     state::entry::{self, KIND_SETTINGS},
 };
-
-/// The newest set of entry kinds and file formats that this build understands.
-///
-/// | level | since then |
-/// |--:|---|
-/// | 1 | |
-/// | 2 | [`KIND_SEALED`](entry::KIND_SEALED), [`KIND_SIGNER`](entry::KIND_SIGNER) and [`KIND_ARCHIVED`](entry::KIND_ARCHIVED), and in segments' boundaries how far they are attested and archived and who signs |
-/// | 3 | [`KIND_FORWARDED`](entry::KIND_FORWARDED), and in segments' boundaries what became of those lately |
-/// | 4 | members talk by TLS only: [`LEVEL_MEMBER_TLS`] |
-/// | 5 | [transactions](super::txn) in batches, notes and leases in segments: [`LEVEL_TXN`] |
-/// | 6 | events in batches, whose keys apply completes: [`LEVEL_EVENTS`]; [`LEVEL_SHARES`]; [`LEVEL_CONTENTION`] |
-/// | 7 | segments of version 2: [`LEVEL_STREAMS`](crate::segment::format::LEVEL_STREAMS) |
-pub const FEATURE_LEVEL: u32 = 7;
 
 /// From this level on a ledger takes events.
 pub const LEVEL_EVENTS: u32 = 6;

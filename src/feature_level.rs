@@ -1,0 +1,14 @@
+//! The number by which members of different versions agree on what may be written.
+
+/// The newest set of entry kinds and file formats that this build understands.
+///
+/// | level | since then |
+/// |--:|---|
+/// | 1 | |
+/// | 2 | `KIND_SEALED`, `KIND_SIGNER` and `KIND_ARCHIVED`, and in segments' boundaries how far they are attested and archived and who signs |
+/// | 3 | `KIND_FORWARDED`, and in segments' boundaries what became of those lately |
+/// | 4 | members talk by TLS only: `LEVEL_MEMBER_TLS` |
+/// | 5 | transactions in batches, notes and leases in segments: `LEVEL_TXN` |
+/// | 6 | events in batches, whose keys apply completes: `LEVEL_EVENTS`; `LEVEL_SHARES`; `LEVEL_CONTENTION` |
+/// | 7 | segments of version 2: `LEVEL_STREAMS` |
+pub const FEATURE_LEVEL: u32 = 7;
