@@ -25,6 +25,8 @@ pub mod crypto;
 #[doc(hidden)]
 pub mod data_dir;
 #[doc(hidden)]
+pub mod decode;
+#[doc(hidden)]
 pub mod duration;
 pub mod env;
 pub mod error;

@@ -50,8 +50,8 @@ pub use self::{
         KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions, StageStatus, Status,
         TreeStatus,
     },
-    request::decode,
 };
+pub use crate::decode;
 
 #[cfg(test)]
 mod tests {

@@ -11,12 +11,10 @@ use super::{
 use crate::{
     api::{
         ops::append::Append,
-        request::{
-            body::{RequestBody, too_large},
-            decode::coding::{Coding, Decoder},
-        },
+        request::body::{RequestBody, too_large},
         response::problem::Problem,
     },
+    decode::coding::{Coding, Decoder},
     error::{Code, Error, Result},
     events::{
         bulk::{Bulk, Item},

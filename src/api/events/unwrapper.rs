@@ -10,13 +10,8 @@ use futures_util::future::BoxFuture;
 
 use super::{body::Events, protocol::Protocol};
 use crate::{
-    api::{
-        request::{
-            body::too_large,
-            decode::coding::{Coding, Decoder},
-        },
-        response::problem::Problem,
-    },
+    api::{request::body::too_large, response::problem::Problem},
+    decode::coding::{Coding, Decoder},
     error::Result,
     events::container::{
         DEPTH_MAX, Kind, declared, recognise, recognise_strictly,

@@ -13,11 +13,8 @@ use prost::{
 
 use super::{Result, known, malformed};
 use crate::{
-    api::request::{body::grown, decode::frames::Frames},
-    error::Error,
-    runtime::without_blocking_others,
-    state::batch::Draft,
-    wire::grpc::scribe as pb,
+    api::request::body::grown, decode::frames::Frames, error::Error, runtime::without_blocking_others,
+    state::batch::Draft, wire::grpc::scribe as pb,
 };
 
 /// The number of the field `frames`.

@@ -22,12 +22,10 @@ use super::{Result, malformed};
 use crate::{
     api::{
         app::{App, backend::Permit},
-        request::{
-            body::{RequestBody, grown},
-            decode::coding::{Coding, Decoder},
-        },
+        request::body::{RequestBody, grown},
         response::problem::Problem,
     },
+    decode::coding::{Coding, Decoder},
     error::Code,
     wire::grpc::{Message, PREFIX_BYTES},
 };

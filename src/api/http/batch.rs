@@ -19,15 +19,15 @@ use crate::{
         ops::write::{self, Done},
         request::{
             body::{RequestBody, too_large},
-            decode::{
-                coding::{Coding, Decoder, PIECE_BYTES},
-                frames::Frames,
-                ndjson::Ndjson,
-            },
             headers::WriteOptions,
             query::Query,
         },
         response::{json, problem::Problem},
+    },
+    decode::{
+        coding::{Coding, Decoder, PIECE_BYTES},
+        frames::Frames,
+        ndjson::Ndjson,
     },
     error::{Code, Result as CrateResult},
     memory::Share,

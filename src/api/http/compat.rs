@@ -17,13 +17,14 @@ use crate::{
     api::{
         app::{App, Reply},
         ops::{keys::find, write},
-        request::{fields::Fields, headers::WriteOptions, query::Query},
+        request::{headers::WriteOptions, query::Query},
         response::{
             document::{self, Next, is_utf8},
             json,
             problem::Problem,
         },
     },
+    decode::fields::Fields,
     error::Code,
     metrics::Operation,
     runtime::without_blocking_others,
@@ -176,7 +177,7 @@ pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Rep
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::request::decode::testing::seen;
+    use crate::decode::testing::seen;
 
     #[test]
     fn writes_have_two_shapes() {

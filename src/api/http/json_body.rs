@@ -11,12 +11,10 @@ use tokio::sync::Semaphore;
 use crate::{
     api::{
         app::{App, backend::Permit},
-        request::{
-            body::{RequestBody, identity_only},
-            fields::is_object,
-        },
+        request::body::{RequestBody, identity_only},
         response::problem::Problem,
     },
+    decode::fields::is_object,
     error::Code,
     runtime::{HEAVY_BYTES, without_blocking_others},
     types::VALUE_BYTES_MAX,

@@ -24,7 +24,6 @@ use crate::{
         },
         request::{
             body::RequestBody,
-            fields::Fields,
             headers::WriteOptions,
             query::{Query, key_in_path},
         },
@@ -34,6 +33,7 @@ use crate::{
             problem::Problem,
         },
     },
+    decode::fields::Fields,
     error::Code,
     metrics::Operation,
     proof::leaf::{leaf, leaf_hash},
@@ -228,7 +228,7 @@ fn record_reply(record: Record, senders: SenderRuns) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::request::decode::testing::seen;
+    use crate::decode::testing::seen;
 
     #[test]
     fn put_bodies() {

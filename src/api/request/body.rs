@@ -14,7 +14,6 @@ use hyper::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::decode::coding::Coding;
 use crate::{
     api::{
         response::problem::Problem,
@@ -23,6 +22,7 @@ use crate::{
             slow::CLIENT,
         },
     },
+    decode::coding::Coding,
     error::Code,
     steps::waiting,
     wire::grpc::MEDIA_TYPE,

@@ -2,7 +2,5 @@
 
 pub mod admin_body;
 pub mod body;
-pub mod decode;
-pub mod fields;
 pub mod headers;
 pub mod query;

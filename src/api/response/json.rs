@@ -13,13 +13,8 @@ use hyper::{
 use serde::Serialize;
 
 use super::problem::Problem;
-use crate::{error::Code, types::Op};
-
-/// Padding may be left out; nothing else is forgiven.
-const LENIENT: GeneralPurpose = GeneralPurpose::new(
-    &alphabet::STANDARD,
-    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
-);
+pub use crate::decode::fields::from_base64;
+use crate::{decode::fields::LENIENT, error::Code, types::Op};
 
 /// For parts that are not the last.
 const UNPADDED: GeneralPurpose = GeneralPurpose::new(
@@ -32,12 +27,6 @@ const LENIENT_URL: GeneralPurpose = GeneralPurpose::new(
     &alphabet::URL_SAFE,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-
-/// Standard base64, with or without padding.
-#[must_use]
-pub fn from_base64(text: &[u8]) -> Option<Vec<u8>> {
-    LENIENT.decode(text).ok()
-}
 
 /// Base64 characters decoded at a time, a multiple of 4.
 const DECODED_CHARS: usize = 16 << 10;

@@ -12,7 +12,7 @@ use super::{
     header_row,
 };
 use crate::{
-    api::decode::lines::LineError,
+    decode::lines::LineError,
     error::{Code, Error, Result},
     state::batch::Draft,
     wire::text::{Encoding, ToUtf8, without_mark},

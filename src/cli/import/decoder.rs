@@ -9,7 +9,7 @@ use super::{
     csv::{Csv, malformed},
 };
 use crate::{
-    api::decode::{
+    decode::{
         lines::Lines,
         ndjson::{Ndjson, json_error},
     },

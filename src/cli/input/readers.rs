@@ -6,7 +6,7 @@ use bytes::Bytes;
 use flate2::bufread::GzDecoder;
 
 use crate::{
-    api::decode::coding::{Coding, Decoder},
+    decode::coding::{Coding, Decoder},
     error::Error,
     events::container::{Kind, tar},
 };

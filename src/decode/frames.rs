@@ -167,7 +167,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::request::decode::testing::{cut_into_pieces, same_outcome, seen},
+        decode::testing::{cut_into_pieces, same_outcome, seen},
         wire::push_frame,
     };
 

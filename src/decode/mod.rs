@@ -8,6 +8,7 @@
 
 pub mod coding;
 mod deflate;
+pub mod fields;
 pub mod frames;
 mod gzip;
 pub mod lines;

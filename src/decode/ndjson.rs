@@ -10,7 +10,7 @@ use super::{
     usual_put::UsualPut,
 };
 use crate::{
-    api::request::fields::{Fields, is_object},
+    decode::fields::{Fields, is_object},
     error::{Error, Result},
     state::batch::Draft,
 };
@@ -98,7 +98,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        api::request::decode::testing::{cut_into_pieces, same_outcome, seen},
+        decode::testing::{cut_into_pieces, same_outcome, seen},
         error::Code,
         types::Op,
     };

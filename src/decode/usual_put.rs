@@ -77,7 +77,7 @@ mod tests {
     use proptest::{prelude::*, sample::Index};
 
     use super::*;
-    use crate::api::request::fields::Fields;
+    use crate::decode::fields::Fields;
 
     fn parsed(line: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
         let mut fields = Fields::of_line(line).ok()?;

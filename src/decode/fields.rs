@@ -5,13 +5,26 @@
 
 use std::{borrow::Cow, fmt};
 
+use base64::{
+    Engine, alphabet,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+};
 use serde::{Deserialize, Deserializer, de};
 use serde_json::value::RawValue;
 
-use crate::{
-    api::response::json::from_base64,
-    error::{Code, Error, Result},
-};
+use crate::error::{Code, Error, Result};
+
+/// Padding may be left out; nothing else is forgiven.
+pub const LENIENT: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// Standard base64, with or without padding.
+#[must_use]
+pub fn from_base64(text: &[u8]) -> Option<Vec<u8>> {
+    LENIENT.decode(text).ok()
+}
 
 /// Text borrowed where it has no escapes. (`Option<Cow<str>>` would always copy: serde borrows only a `Cow`
 /// that is not wrapped.)

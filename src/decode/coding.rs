@@ -255,7 +255,7 @@ mod tests {
     use proptest::{prelude::*, sample::Index};
 
     use super::*;
-    use crate::api::request::decode::testing::cut_into_pieces;
+    use crate::decode::testing::cut_into_pieces;
 
     const CODINGS: [Coding; 4] = [Coding::Identity, Coding::Gzip, Coding::Zstd, Coding::Lz4];
 
