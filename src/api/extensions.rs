@@ -1,10 +1,14 @@
 //! What connections tell handlers, and handlers tell connections, as extensions of requests and responses.
 
-use std::sync::Arc;
+use std::{convert::Infallible, sync::Arc};
 
-use hyper::HeaderMap;
+use axum::extract::FromRequestParts;
+use hyper::{
+    HeaderMap,
+    http::{Extensions, request::Parts},
+};
 
-use crate::access::key::KeyHash;
+use crate::access::{Public, Scope, key::KeyHash};
 
 /// What the connection says about a request's sender; the guard finds it among the request's extensions.
 #[derive(Clone, Debug)]
@@ -13,6 +17,22 @@ pub(crate) enum Vouched {
     Monitor,
     /// The sender has a verified certificate with these names.
     Certificate(Arc<[KeyHash]>),
+}
+
+/// Who has made a request that came through the router. Where that was not noted, it is a stranger.
+pub(crate) fn scope_of(extensions: &Extensions) -> Scope {
+    extensions.get().cloned().unwrap_or(Scope::Stranger { public: Public::default(), wrong: None })
+}
+
+/// Gives a handler the caller's scope.
+pub(crate) struct Scoped(pub Scope);
+
+impl<S: Sync> FromRequestParts<S> for Scoped {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self(scope_of(&parts.extensions)))
+    }
 }
 
 /// Which setting a socket is bound for.

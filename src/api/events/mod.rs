@@ -29,6 +29,7 @@ use crate::{
     access::{Act, Scope},
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::append::Append,
         request::{
             body::{RequestBody, refuse_form},
@@ -45,7 +46,7 @@ use crate::{
 ///
 /// # Errors
 /// The problem that [`refusal`] translates.
-pub async fn post(State(app): State<Arc<App>>, scope: Scope, request: Request) -> Reply {
+pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request) -> Reply {
     let (parts, body) = request.into_parts();
     let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
     let appended = app.timed(Operation::Batch, async {

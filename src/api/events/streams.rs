@@ -6,9 +6,9 @@ use axum::extract::State;
 use hyper::http::request::Parts;
 
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{page::page_limit, streams::list},
         request::query::Query,
         response::json,
@@ -20,7 +20,7 @@ use crate::{
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["after", "limit", "consistency"])?;
     let limit = page_limit(query.number("limit")?)?;
     let (streams, next) = list(&app, scope, query.stream("after")?, limit, query.consistency()?).await?;

@@ -12,9 +12,10 @@ use serde_json::{Value, json as json_value};
 
 use super::administer::read;
 use crate::{
-    access::{KeyRecord, Scope, key::KeyId},
+    access::{KeyRecord, key::KeyId},
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::access::{Created, create_key, grants_of, parse_id, revoke_key, rotate_key},
         request::{admin_body::Object, query::no_query},
         response::json,
@@ -28,7 +29,7 @@ use crate::{
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn me(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn me(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     no_query(&parts)?;
     json::ok(
         &json_value!({ "authentication": app.guard.asks(), "name": scope.name(), "grants": grants_of(&scope) }),
@@ -50,7 +51,7 @@ pub async fn list(State(app): State<Arc<App>>, parts: Parts) -> Reply {
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn create(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn create(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     no_query(&parts)?;
     let fields =
         read(&app, &parts, body, |body| Object::read(body, &["name", "grants", "expires_in_secs"])).await?;
@@ -67,7 +68,7 @@ pub async fn create(State(app): State<Arc<App>>, scope: Scope, parts: Parts, bod
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn rotate(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn rotate(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     no_query(&parts)?;
     let parse = |body: &[u8]| match body.trim_ascii().is_empty() {
         true => Ok(None),
@@ -81,7 +82,7 @@ pub async fn rotate(State(app): State<Arc<App>>, scope: Scope, parts: Parts, bod
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn revoke(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn revoke(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     no_query(&parts)?;
     let id = id_in_path(&parts)?;
     let admin_warning = app.guard.is_last_admin(id).await?.then(|| match app.guard.policy().needs_first_admin() {

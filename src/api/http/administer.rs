@@ -16,6 +16,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::members::{Added, BYTES_MAX, add_member, change, check_role, make_leader, remove_member},
         request::{
             admin_body::{self, Object, parse_id},
@@ -34,7 +35,7 @@ use crate::{
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn add_node(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn add_node(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     no_query(&parts)?;
     let parse = |body: &[u8]| {
         let fields = Object::read(body, &["node_id", "address", "learner"])?;
@@ -49,7 +50,12 @@ pub async fn add_node(State(app): State<Arc<App>>, scope: Scope, parts: Parts, b
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn add_learner(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn add_learner(
+    State(app): State<Arc<App>>,
+    Scoped(scope): Scoped,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let parse = |body: &[u8]| {
         let fields = Object::read(body, &["node_id", "rpc_addr", "api_addr"])?;
@@ -75,7 +81,7 @@ async fn add(app: &App, scope: &Scope, id: NodeId, address: &str, stays_learner:
 /// The problem to answer with.
 pub async fn remove_node(
     State(app): State<Arc<App>>,
-    scope: Scope,
+    Scoped(scope): Scoped,
     Path(id): Path<String>,
     parts: Parts,
 ) -> Reply {
@@ -93,7 +99,12 @@ pub async fn remove_node(
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn transfer_leader(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn transfer_leader(
+    State(app): State<Arc<App>>,
+    Scoped(scope): Scoped,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let id = read(&app, &parts, body, |body| Object::read(body, &["to"])?.id("to")).await?;
     let changed = make_leader(&app, &scope, id).await?;
@@ -104,7 +115,12 @@ pub async fn transfer_leader(State(app): State<Arc<App>>, scope: Scope, parts: P
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn change_membership(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn change_membership(
+    State(app): State<Arc<App>>,
+    Scoped(scope): Scoped,
+    parts: Parts,
+    body: Body,
+) -> Reply {
     no_query(&parts)?;
     let voters = read(&app, &parts, body, admin_body::ids).await?;
     let first = voters.first().copied().unwrap_or_default();

@@ -6,9 +6,9 @@ use axum::extract::State;
 use hyper::{StatusCode, http::request::Parts};
 
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::audit::{Wanted, read_events},
         request::query::Query,
         response::json,
@@ -23,7 +23,7 @@ const PAGE_MEMORY_BYTES: usize = 1 << 20;
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["since_ms", "who", "event", "cursor", "consistency"])?;
     let wanted = Wanted {
         since_ms: query.number("since_ms")?.unwrap_or(0),

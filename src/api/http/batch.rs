@@ -16,6 +16,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply, backend::Permit},
+        extensions::Scoped,
         ops::write::{self, Done},
         request::{
             body::{RequestBody, too_large},
@@ -170,7 +171,7 @@ async fn decode(
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn post(State(app): State<Arc<App>>, scope: Scope, request: Request<Body>) -> Reply {
+pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request<Body>) -> Reply {
     app.timed(Operation::Batch, run(&app, &scope, request)).await
 }
 

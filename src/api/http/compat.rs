@@ -16,6 +16,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{keys::find, write},
         request::{headers::WriteOptions, query::Query},
         response::{
@@ -119,7 +120,7 @@ async fn write_parsed(
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn put(State(app): State<Arc<App>>, scope: Scope, request: Request<Body>) -> Reply {
+pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request<Body>) -> Reply {
     write_parsed(&app, &scope, request, |bytes, room| set(parse_fields(bytes)?, room)).await
 }
 
@@ -127,7 +128,7 @@ pub async fn put(State(app): State<Arc<App>>, scope: Scope, request: Request<Bod
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn write(State(app): State<Arc<App>>, scope: Scope, request: Request<Body>) -> Reply {
+pub async fn write(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request<Body>) -> Reply {
     write_parsed(&app, &scope, request, parse_write).await
 }
 
@@ -135,7 +136,7 @@ pub async fn write(State(app): State<Arc<App>>, scope: Scope, request: Request<B
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn read(State(app): State<Arc<App>>, scope: Scope, request: Request<Body>) -> Reply {
+pub async fn read(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request<Body>) -> Reply {
     let (parts, body) = request.into_parts();
     let read = async {
         let parse = |bytes: &[u8], _: Reserve<'_>| only_key(parse_fields(bytes)?);
@@ -168,7 +169,7 @@ pub async fn read(State(app): State<Arc<App>>, scope: Scope, request: Request<Bo
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let part = parts.uri.path().strip_prefix("/get/").unwrap_or_default();
     let get = keys::get(&app, &scope, &parts.method, &parts.uri, &parts.headers, part);
     app.timed(Operation::Get, get).await

@@ -7,9 +7,9 @@ use hyper::http::request::Parts;
 
 use super::kv::key_part;
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{
             keys::history,
             page::{PAGE_BYTES_MAX, PageSize, page_limit},
@@ -29,7 +29,7 @@ use crate::{
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let key = key_in_path(key_part(parts.uri.path(), "/history"))?.into_owned();
         let query = Query::parse(parts.uri.query(), &["limit", "before", "keys_only", "consistency"])?;

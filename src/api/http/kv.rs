@@ -15,9 +15,10 @@ use super::{
     written,
 };
 use crate::{
-    access::{Act, Scope},
+    access::Act,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{
             keys::{find, sent_record_at},
             write,
@@ -95,7 +96,7 @@ pub(crate) fn key_part<'a>(path: &'a str, suffix: &str) -> &'a str {
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn put(State(app): State<Arc<App>>, scope: Scope, request: Request<Body>) -> Reply {
+pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request<Body>) -> Reply {
     let (parts, body) = request.into_parts();
     let put = async {
         let key = key_in_path(key_part(parts.uri.path(), ""));
@@ -123,7 +124,7 @@ pub async fn put(State(app): State<Arc<App>>, scope: Scope, request: Request<Bod
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn delete(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn delete(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let delete = async {
         let key = key_in_path(key_part(parts.uri.path(), ""))?;
         Query::parse(parts.uri.query(), &[])?;
@@ -136,7 +137,7 @@ pub async fn delete(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> 
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let get = async {
         let key = key_in_path(key_part(parts.uri.path(), ""))?;
         let query = Query::parse(parts.uri.query(), &["consistency", "at"])?;
@@ -182,7 +183,7 @@ pub(crate) fn write_item_end(out: &mut Vec<u8>, record: &Record) {
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn record(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn record(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let seq = seq_in_path(&parts, "/api/v1/records/")?;
         let query = Query::parse(parts.uri.query(), &["consistency"])?;

@@ -16,6 +16,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{
             cursor::{Cursor, Selection},
             page::{PAGE_BYTES_MAX, page_limit},
@@ -44,7 +45,7 @@ const RANGE_PARAMETERS: [&str; 5] = ["to", "since", "until", "stream", "format"]
 ///
 /// # Errors
 /// 400 for a position beyond the end, and the barrier's refusals.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     app.timed(Operation::Record, run(&app, scope, &parts)).await
 }
 

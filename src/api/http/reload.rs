@@ -6,21 +6,19 @@ use axum::{body::Body, extract::State};
 use hyper::http::request::Parts;
 
 use super::administer::{json_or_nothing, read};
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, Reply},
-        ops::status::reload,
-        request::query::no_query,
-        response::json,
-    },
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::status::reload,
+    request::query::no_query,
+    response::json,
 };
 
 /// `POST /api/v1/config/reload`
 ///
 /// # Errors
 /// 400 with what a start would say of the configuration; nothing has changed then.
-pub async fn post(State(app): State<Arc<App>>, scope: Scope, parts: Parts, body: Body) -> Reply {
+pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     no_query(&parts)?;
     read(&app, &parts, body, json_or_nothing).await?;
     json::ok(&reload(&app, &scope).await?)

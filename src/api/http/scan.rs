@@ -11,6 +11,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{
             page::{PAGE_BYTES_MAX, page_limit},
             scan::{read_page, write_cursor},
@@ -43,7 +44,7 @@ const PARAMETERS: [&str; 11] = [
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     app.timed(Operation::Scan, run(&app, scope, &parts)).await
 }
 

@@ -24,9 +24,10 @@ use hyper::{
 };
 
 use crate::{
-    access::{Need, ReadKind, Scope},
+    access::{Need, ReadKind},
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::blocking::{blocking, on_thread},
         request::{
             headers::{Part, range_of},
@@ -55,7 +56,7 @@ const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000
 /// # Errors
 /// 404 for a segment that is not sealed here; 416 for a range outside of it; 503 where its records are in the archive,
 /// and that does not give them.
-pub async fn get(State(app): State<Arc<App>>, mut scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: Parts) -> Reply {
     let skips_damage = Query::parse(parts.uri.query(), &["skip_damaged"])?.flag("skip_damaged")?;
     let id = id_in_path(&parts, "/file")?;
     let proofs = app.backend.proofs()?.clone();

@@ -14,9 +14,10 @@ use serde_json::json as json_value;
 
 use super::server_metrics::measured;
 use crate::{
-    access::{Need, Scope},
+    access::Need,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::status::status_of,
         request::query::{Query, no_query},
         response::{json, problem::Problem},
@@ -55,7 +56,7 @@ pub async fn livez() -> Reply {
 ///
 /// # Errors
 /// 503 with the reason.
-pub async fn readyz(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let verbose = Query::parse(parts.uri.query(), &["verbose"])?.flag("verbose")?;
     let verbose = verbose && scope.admit(Need::Metrics).is_ok();
     app.node.healthy().map_err(unavailable)?;

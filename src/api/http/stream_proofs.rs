@@ -6,9 +6,9 @@ use axum::extract::State;
 use hyper::{StatusCode, http::request::Parts};
 
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::stream_proofs::{Asked, ask, prove},
         request::query::{Query, no_query, percent_decode},
         response::{json, problem::Problem},
@@ -30,7 +30,7 @@ fn stream(parts: &Parts) -> Result<StreamName> {
 ///
 /// # Errors
 /// 403 for a stream that the caller may not read; 429 for a second digest within a second; the refusals of a write.
-pub async fn post(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let write = async {
         no_query(&parts)?;
         let (seq, digest) = ask(&app, scope, &stream(&parts)?).await?;
@@ -43,7 +43,7 @@ pub async fn post(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Re
 ///
 /// # Errors
 /// 403 for a stream that the caller may not read; 404 without a digest; 409 for a range that begins before digests do.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let query = Query::parse(
             parts.uri.query(),

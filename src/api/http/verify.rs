@@ -8,9 +8,10 @@ use serde_json::{Value, json as json_value};
 
 use super::proofs::hexes;
 use crate::{
-    access::{Act, Scope},
+    access::Act,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::{
             keys::newest,
             proofs::{CONTRADICTION, Proven, not_covered, prove},
@@ -26,7 +27,7 @@ use crate::{
 ///
 /// # Errors
 /// 404 for a key that was never written, and the barrier's refusals.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let key = key_in_path(parts.uri.path().strip_prefix("/verify/").unwrap_or_default())?.into_owned();
         scope.allow(Act::Read, &key)?;

@@ -32,7 +32,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
-        extensions::Endless,
+        extensions::{Endless, Scoped},
         ops::watch::{PrefixWait, start_of, stretch},
         request::query::{Query, parse_digits},
         response::{
@@ -57,7 +57,7 @@ const COMMENT_EVERY: Duration = Duration::from_secs(4);
 ///
 /// # Errors
 /// 400 for a position beyond the end, and the barrier's refusals.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["from", "prefix", "prefix_b64", "consistency"])?;
     let prefix = query.text_or_b64("prefix")?.unwrap_or_default();
     scope.allow_below(&prefix)?;

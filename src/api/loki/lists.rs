@@ -13,6 +13,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::streams::list,
     },
     error::Result,
@@ -35,7 +36,7 @@ pub async fn labels(State(app): State<Arc<App>>, _: Params) -> Reply {
 /// 400 for a wrong selector or too many streams, and the barrier's refusals.
 pub async fn values(
     State(app): State<Arc<App>>,
-    scope: Scope,
+    Scoped(scope): Scoped,
     name: Result<Path<String>, PathRejection>,
     params: Params,
 ) -> Reply {
@@ -50,7 +51,7 @@ pub async fn values(
 ///
 /// # Errors
 /// As [`values`].
-pub async fn series(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+pub async fn series(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     let texts: Vec<_> = params.all("match[]").chain(params.all("match")).collect();
     if texts.len() > SELECTORS_MAX {
         return Err(

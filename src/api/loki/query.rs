@@ -17,6 +17,7 @@ use crate::{
     access::Scope,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::search::open,
         response::json,
     },
@@ -29,7 +30,7 @@ use crate::{
 ///
 /// # Errors
 /// 400 for a query that is not supported or whose answer is too large, and the barrier's refusals.
-pub async fn range(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
         match Query::parse(params.query()?)? {
             Query::Log(query) => find(&app, scope, query, &params).await,
@@ -50,7 +51,7 @@ pub async fn range(State(app): State<Arc<App>>, scope: Scope, params: Params) ->
 ///
 /// # Errors
 /// As [`range`], and 400 for a log query.
-pub async fn instant(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
         let Query::Metric(query) = Query::parse(params.query()?)? else {
             return Err(
@@ -68,7 +69,7 @@ pub async fn instant(State(app): State<Arc<App>>, scope: Scope, params: Params) 
 ///
 /// # Errors
 /// As [`range`].
-pub async fn stats(State(app): State<Arc<App>>, scope: Scope, params: Params) -> Reply {
+pub async fn stats(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
         let selector = selector_of(params.query()?)?;
         let range = params.event_range(now_ns(&app)?)?;

@@ -23,6 +23,7 @@ use crate::{
     access::{Need, Scope},
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::search::open,
     },
     error::{Code, Error, Result},
@@ -48,7 +49,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 ///
 /// # Errors
 /// 403 for a page of another origin; 400 without a handshake or a log query; the barrier's refusals.
-pub async fn get(State(app): State<Arc<App>>, scope: Scope, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     app.guard.admit_websocket(&parts.uri, &parts.headers)?;
     let mut response = handshake::accept(&parts)?;
     let params = Params::parse(parts.uri.query().unwrap_or_default(), &parts.headers)?;

@@ -1,18 +1,20 @@
 //! Puts a handler behind the grant that its route needs, and hands it the caller's scope.
 
-use std::{convert::Infallible, future::Future, pin::Pin, sync::Arc};
+use std::{future::Future, pin::Pin, sync::Arc};
 
 use axum::{
-    extract::{FromRequestParts, Request},
+    extract::Request,
     handler::Handler,
     response::{IntoResponse, Response},
 };
 use futures_util::future::Either;
-use hyper::http::{Extensions, request::Parts};
 
 use crate::{
-    access::{Need, Public, Scope},
-    api::{app::App, guard::refusal, request::body::RequestBody, response::problem::Problem},
+    access::Need,
+    api::{
+        app::App, extensions::scope_of, guard::refusal, request::body::RequestBody,
+        response::problem::Problem,
+    },
 };
 
 /// A handler behind the need of its route.
@@ -44,17 +46,4 @@ where
 pub(crate) async fn refuse(app: &App, request: Request, problem: Problem) -> Response {
     let (parts, body) = request.into_parts();
     RequestBody::new(body, &parts.headers, app.limits.read_timeout()).refuse(problem).await.into_response()
-}
-
-/// Who has made a request that came through the router. Where that was not noted, it is a stranger.
-fn scope_of(extensions: &Extensions) -> Scope {
-    extensions.get().cloned().unwrap_or(Scope::Stranger { public: Public::default(), wrong: None })
-}
-
-impl FromRequestParts<Arc<App>> for Scope {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &Arc<App>) -> Result<Self, Infallible> {
-        Ok(scope_of(&parts.extensions))
-    }
 }

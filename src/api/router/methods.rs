@@ -16,6 +16,7 @@ use crate::{
             gateway,
         },
         events::fixed::{OTLP_EXPORT, otlp_export},
+        extensions::Scoped,
         grpc::{
             Call, Dialect, HEALTH_CHECK, Result, access, bulk, cluster, deadline, events, health, kv, ledger,
             messages::{Messages, Room, SMALL_BYTES_MAX, decode},
@@ -226,7 +227,7 @@ pub(in crate::api) fn rows() -> Vec<Row> {
         row(reflection::V1_ALPHA).post(Need::Nothing, reflection::answer),
     ];
     for method in METHODS.iter().chain([&OTLP_LOGS]) {
-        let handler = move |State(app): State<Arc<App>>, scope: Scope, request: Request| async move {
+        let handler = move |State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request| async move {
             app.backend.live()?;
             match method.operation {
                 Some(operation) => app.timed(operation, method.call(&app, scope, request)).await,

@@ -25,10 +25,12 @@ use super::{
     row::{Row, row},
 };
 use crate::{
-    access::{Need, Scope},
+    access::Need,
     api::{
         app::App,
-        etcd, events, grpc,
+        etcd, events,
+        extensions::Scoped,
+        grpc,
         guard::refusal,
         http::{
             access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
@@ -204,7 +206,7 @@ fn decoded_len(text: &str) -> usize {
 
 /// Axum knows the methods and adds `Allow` afterwards; [`finish`] then writes the problem. What the client is still
 /// sending is taken first: else the connection would end under its next request.
-async fn wrong_method(State(app): State<Arc<App>>, scope: Scope, request: AxumRequest) -> Response {
+async fn wrong_method(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: AxumRequest) -> Response {
     if let Err(error) = scope.admit(Need::Identity) {
         let problem = refusal(error, request.headers());
         return refuse(&app, request, problem).await;
@@ -239,7 +241,7 @@ pub(crate) fn finish(response: Response) -> Response {
 const NOT_BUILT: [&str; 2] = ["/docs", "/v3/"];
 
 /// A client without credentials gets 401, and so does not learn which paths exist.
-async fn unknown(State(app): State<Arc<App>>, scope: Scope, request: AxumRequest) -> Response {
+async fn unknown(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: AxumRequest) -> Response {
     let problem = match scope.admit(Need::Identity) {
         Ok(()) => match request.extensions().get() {
             Some(dialect) => call::unknown_method(*dialect, request.uri().path()),
