@@ -352,7 +352,7 @@ const CLEAR_OPS_MAX: usize = 4_096;
 impl Drop for Ledger {
     fn drop(&mut self) {
         if let Err(error) = self.stop() {
-            tracing::warn!(%error, path = %self.path.display(), "the ledger did not shut down cleanly");
+            crate::warn!(%error, path = %self.path.display(), "the ledger did not shut down cleanly");
         }
     }
 }

@@ -40,6 +40,8 @@ pub mod index;
 pub mod key_map;
 pub mod ledger;
 #[doc(hidden)]
+pub mod log_target;
+#[doc(hidden)]
 pub mod logging;
 #[doc(hidden)]
 pub mod membership;

@@ -121,7 +121,7 @@ impl Shared {
             }
             let lost = self.lost.load(Relaxed);
             if lost > told {
-                tracing::warn!(lines = lost - told, "lines of this log could not be written and are lost");
+                crate::warn!(lines = lost - told, "lines of this log could not be written and are lost");
                 told = lost;
             }
         }
@@ -186,7 +186,7 @@ pub fn init(config: &LoggingConfig, writer: &LogWriter) -> Result<LogFilter> {
             std::backtrace::BacktraceStatus::Captured => format!("\n{backtrace}"),
             _ => String::new(),
         };
-        tracing::error!("thread {:?} {panic}{backtrace}", thread.name().unwrap_or("?"));
+        crate::error!("thread {:?} {panic}{backtrace}", thread.name().unwrap_or("?"));
         writer.flush_within(PANIC_PATIENCE);
     }));
     Ok(LogFilter(handle))

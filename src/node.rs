@@ -214,19 +214,19 @@ impl Node {
         self.info.repairs.stop();
         self.info.remote_blocks.stop();
         self.catch_up.stop().await;
-        tracing::debug!("stopping: what was admitted is finished");
+        crate::debug!("stopping: what was admitted is finished");
         // What waits for a disk that is full or dead may wait for ever; after this it is answered as unknown.
         let stage = match tokio::time::timeout(self.shutdown_timeout, self.pipeline.stop()).await {
             Ok(stage) => stage,
             Err(_) => {
-                tracing::warn!("some writes were not finished within limits.shutdown_timeout");
+                crate::warn!("some writes were not finished within limits.shutdown_timeout");
                 None
             }
         };
-        tracing::debug!("stopping: leadership goes to another member, if there is one");
+        crate::debug!("stopping: leadership goes to another member, if there is one");
         self.info.consensus.hand_over(HAND_OVER_PATIENCE).await;
         self.info.consensus.stop().await;
-        tracing::debug!("stopping: what is applied is proven, and the log is closed");
+        crate::debug!("stopping: what is applied is proven, and the log is closed");
         let background = self.background.stop().await;
         let (size, root) = self.info.tree.head();
         if size == self.info.applied() {

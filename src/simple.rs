@@ -85,7 +85,7 @@ impl SimpleScribeLedger {
     #[must_use]
     pub fn len(&self) -> usize {
         let count = self.0.len().unwrap_or_else(|error| {
-            tracing::error!(%error, "the keys cannot be counted");
+            crate::error!(%error, "the keys cannot be counted");
             0
         });
         usize::try_from(count).unwrap_or(usize::MAX)

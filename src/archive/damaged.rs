@@ -89,7 +89,7 @@ impl DamagedObjects {
         let file = SmallFile::new(&**io, data_dir, DAMAGED_OBJECTS_FILE);
         let lines: String = self.confirmed().iter().map(|id| format!("{}\n", id.0)).collect();
         if let Err(error) = if lines.is_empty() { file.remove() } else { file.replace(lines.as_bytes()) } {
-            tracing::warn!(%error, "the list of damaged objects was not saved");
+            crate::warn!(%error, "the list of damaged objects was not saved");
         }
     }
 }

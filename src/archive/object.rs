@@ -211,7 +211,7 @@ pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
 pub(crate) async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
     match read().await {
         Err(error) if error.code() == Code::Corrupt => {
-            tracing::debug!(%error, "reading it again");
+            crate::debug!(%error, "reading it again");
             read().await
         }
         result => result,

@@ -179,7 +179,7 @@ impl Archive {
                     backoff.reset();
                     look_at = Instant::now() + self.options.retry_max;
                     if self.deps.progress.note_ok() != Condition::Ok {
-                        tracing::info!(archive = self.deps.store.place(), "archive is reachable");
+                        crate::info!(archive = self.deps.store.place(), "archive is reachable");
                     }
                 }
                 Err(error) => {
@@ -307,7 +307,7 @@ impl Archive {
     /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
-        tracing::warn!(archive, "another store has replaced the archive");
+        crate::warn!(archive, "another store has replaced the archive");
         self.store = None;
         self.read_at = None;
     }
@@ -346,19 +346,19 @@ impl Archive {
         match carried {
             0 => {}
             segments if has_archived => {
-                tracing::info!(
+                crate::info!(
                     archive,
                     segments,
                     "the archive lacks the first entries of this epoch; copying them again from the previous epoch"
                 );
             }
             segments => {
-                tracing::info!(archive, segments, "the archive continues from the previous epoch");
+                crate::info!(archive, segments, "the archive continues from the previous epoch");
             }
         }
         if !has_gap && has_archived && tip.next.0 < archived.end {
             let (from, end) = (tip.next.0, archived.end);
-            tracing::info!(
+            crate::info!(
                 archive,
                 from,
                 end,
@@ -428,7 +428,7 @@ impl Archive {
                     // What is behind it is read now.
                     self.read_at = None;
                 }
-                tracing::debug!(%id, object = %object.name(), bytes = object.bytes, "a segment is archived");
+                crate::debug!(%id, object = %object.name(), bytes = object.bytes, "a segment is archived");
             }
             Added::OtherStore => self.other_store(),
         }
@@ -462,22 +462,22 @@ impl Archive {
     fn fail(&self, step: Step, error: &Error) {
         let ArchiveDeps { state, progress, store, .. } = &self.deps;
         if state.sealed().start_repair(error) {
-            tracing::warn!(%error, "a segment that is to be archived is damaged: the archive waits for its repair");
+            crate::warn!(%error, "a segment that is to be archived is damaged: the archive waits for its repair");
             return;
         }
         let (before, why) = progress.note_failure(error);
         let failure = Failure::of(error);
         if before == Condition::Failing(failure) && why.as_deref() == Some(error.message()) {
-            tracing::debug!(%error, ?step, "the archive has failed again");
+            crate::debug!(%error, ?step, "the archive has failed again");
             return;
         }
         let archive = store.place();
         match failure {
             Failure::Away | Failure::Full => {
-                tracing::warn!(%error, archive, "the archive is behind; retrying without blocking writes");
+                crate::warn!(%error, archive, "the archive is behind; retrying without blocking writes");
             }
             Failure::Refused | Failure::Broken => {
-                tracing::error!(
+                crate::error!(
                     %error,
                     archive,
                     "archiving is blocked by this error; retrying without blocking writes"
@@ -489,6 +489,6 @@ impl Archive {
 
 fn warn(archive: &str, warnings: &[String]) {
     for warning in warnings {
-        tracing::warn!(archive, "{warning}");
+        crate::warn!(archive, "{warning}");
     }
 }

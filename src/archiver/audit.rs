@@ -59,7 +59,7 @@ impl Audit {
             None => {}
             Some(error) => {
                 if self.failed.is_none() {
-                    tracing::warn!(archive, %error, "cannot check the archive's objects; retrying");
+                    crate::warn!(archive, %error, "cannot check the archive's objects; retrying");
                 }
                 self.failed = Some(error);
             }
@@ -72,9 +72,9 @@ impl Audit {
         let message = |error: &Error| error.message().to_owned();
         match &self.wrong_checkpoint {
             Some(error) if before.as_ref().map(message) != Some(message(error)) => {
-                tracing::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
+                crate::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
             }
-            None if before.is_some() => tracing::info!(archive, "the archive's newest checkpoint is whole"),
+            None if before.is_some() => crate::info!(archive, "the archive's newest checkpoint is whole"),
             _ => {}
         }
     }

@@ -94,7 +94,7 @@ impl ArchiveExecutor {
             // What is left of it is its return.
             let _ = thread.join();
         } else {
-            tracing::warn!("timed out waiting for the archive; stopping anyway");
+            crate::warn!("timed out waiting for the archive; stopping anyway");
         }
     }
 }

@@ -80,22 +80,22 @@ impl Mend {
         match found {
             Ok(Found::Whole) => {
                 if self.damaged.forget(id) {
-                    tracing::info!(archive, segment = %id, "an object of the archive is there again");
+                    crate::info!(archive, segment = %id, "an object of the archive is there again");
                 }
                 return true;
             }
             Ok(Found::Uploaded) => {
                 self.damaged.forget(id);
-                tracing::warn!(archive, segment = %id, "the archive had lost an object; uploaded it again");
+                crate::warn!(archive, segment = %id, "the archive had lost an object; uploaded it again");
                 return true;
             }
             Ok(Found::Damaged(error)) => {
                 if self.damaged.confirm(id, &error) {
-                    tracing::error!(archive, %error, "the archive lacks an object; writes are not affected");
+                    crate::error!(archive, %error, "the archive lacks an object; writes are not affected");
                 }
             }
             // The archive stage reports a store that is away.
-            Err(error) => tracing::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
+            Err(error) => crate::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
         }
         false
     }

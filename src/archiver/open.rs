@@ -118,7 +118,7 @@ impl Archiver {
             Ok(opened) => opened,
             Err(error) => {
                 let (place, error) = (place(config), Error::from(error));
-                tracing::error!(%error, archive = place, "archiving is blocked by this error");
+                crate::error!(%error, archive = place, "archiving is blocked by this error");
                 let progress = Progress::of(place, damaged);
                 progress.note_failure(&error);
                 return Ok(Self::off(progress));
@@ -272,7 +272,7 @@ fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreE
     let options = S3Options::of(config.storage.s3.clone(), extra, variable)?;
     if let Some(name) = options.proxy(variable) {
         let archive = place(config);
-        tracing::info!(
+        crate::info!(
             archive,
             "the archive is reached through the proxy of {name}, unless NO_PROXY names its host"
         );

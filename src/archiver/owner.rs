@@ -32,7 +32,7 @@ impl OwnerCheck {
             let known = self.progress.other_ledger();
             match self.executor.run(look(self.store.clone(), self.ledger)).await {
                 Ok(Owner::Other(why)) if known.is_none() => {
-                    tracing::error!("{why}");
+                    crate::error!("{why}");
                     self.progress.note_owner(Owner::Other(why));
                 }
                 Ok(Owner::This) => break self.progress.note_owner(Owner::This),

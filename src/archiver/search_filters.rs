@@ -76,7 +76,7 @@ impl FilterCopies {
                 }
                 Err(error) => {
                     // The archive stage reports a store that fails.
-                    tracing::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
+                    crate::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
                     backoff.wait().await;
                 }
             }
@@ -254,7 +254,7 @@ pub(super) fn build_before_eviction(sealed: &Sealed, room: &Room, segment: &Arc<
         Ok::<_, Error>(())
     };
     if let Err(error) = build() {
-        tracing::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
+        crate::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
     }
 }
 

@@ -224,7 +224,7 @@ impl Tier {
             executor.run(search_filters::evict_pages(sealed, manifest, room.clone(), segment)).await;
         if let (Err(error), None) = (&evicted, self.filters_failed_at) {
             let archive = store.place();
-            tracing::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
+            crate::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
         }
         self.filters_failed_at = evicted.is_err().then(Instant::now);
         evicted == Ok(true)
@@ -306,7 +306,7 @@ impl Tier {
         let freed = freed?;
         self.last_logged = None;
         progress.note_evicted();
-        tracing::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
+        crate::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
         Ok(())
     }
 
@@ -314,7 +314,7 @@ impl Tier {
     fn log_once(&mut self, error: &Error) {
         if self.last_logged.as_deref() != Some(error.message()) {
             let archive = self.deps.store.place();
-            tracing::warn!(%error, archive, "cannot evict segments, although local files exceed storage.tiering.local_bytes_max");
+            crate::warn!(%error, archive, "cannot evict segments, although local files exceed storage.tiering.local_bytes_max");
             self.last_logged = Some(error.message().to_owned());
         }
     }

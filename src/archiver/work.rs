@@ -160,7 +160,7 @@ pub(super) async fn read(
         memory::release_now();
     }
     if let Some(Gap { missing, there }) = &gap {
-        tracing::warn!(
+        crate::warn!(
             archive,
             "the archive has lost {missing}, and {there} is there: its segment is to be entered again"
         );
@@ -178,7 +178,7 @@ pub(super) async fn keep_checkpoint(
     is_same(&**manifest.store(), known).await?;
     if manifest.keep_checkpoint(end, &checkpoints).await? {
         let archive = manifest.store().place();
-        tracing::info!(
+        crate::info!(
             archive,
             records = end.0,
             "uploaded the missing checkpoint for the archive's last segment"
@@ -205,7 +205,7 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
         match fork {
             Ok(fork) if fork.leaves_records() => {
                 let (from, to) = (fork.shared.0, fork.end.0 - 1);
-                tracing::warn!(
+                crate::warn!(
                     archive,
                     epoch,
                     records = to - from + 1,
@@ -215,7 +215,7 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
                 );
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(
+            Err(error) => crate::warn!(
                 archive,
                 epoch,
                 %error,

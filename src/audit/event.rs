@@ -135,8 +135,9 @@ impl Event {
     pub(super) fn log(&self) {
         // Text logs escape all fields but this one.
         let message = self.message.as_ref().map(|message| message.replace(char::is_control, " "));
-        tracing::info!(
+        tracing::event!(
             target: TARGET,
+            tracing::Level::INFO,
             event = self.event.name(),
             user = self.user.as_deref(),
             address = self.address.map(tracing::field::display),

@@ -96,7 +96,7 @@ fn main() -> ExitCode {
         let Some(settings) = settings else { return Ok(()) };
         let log_filter = logging::init(&settings.config.logging, &log)?;
         for note in &settings.notes {
-            tracing::warn!("configuration: {note}");
+            tracing::event!(tracing::Level::WARN, "configuration: {note}");
         }
         if Limit(settings.extra.memory_limit).is_small() {
             allocator::keep_no_reserves();

@@ -117,7 +117,7 @@ async fn serve(keeper: Arc<Keeper>, args: &WitnessArgs, asking: &Asking) -> Resu
         let ledger = PinnedLedger::open(real_env(), &args.dir, asking.client_of(url)?, origin, &keeper);
         follow.push(follow_keys(&keeper, url, ledger.map_err(|error| failure(&error))?));
     }
-    tracing::info!(target: logging::READY, addr = %bound, key = %keeper.key(), "the witness is ready");
+    tracing::event!(target: logging::READY, tracing::Level::INFO, addr = %bound, key = %keeper.key(), "the witness is ready");
     let stop = async {
         tokio::select! {
             _ = terminate.recv() => {}
@@ -143,7 +143,7 @@ async fn follow_keys(keeper: &Keeper, url: &str, mut ledger: PinnedLedger) {
     loop {
         let error = ledger.refresh(keeper).await.err().map(|error| error.to_string());
         if error.is_some() && error != logged {
-            tracing::warn!(url, error = error.as_deref(), "no keys are accepted from this node; retrying");
+            crate::warn!(url, error = error.as_deref(), "no keys are accepted from this node; retrying");
         }
         logged = error;
         sleep(if logged.is_none() { ASK_EVERY } else { ASK_AGAIN_AFTER }).await;

@@ -79,7 +79,7 @@ pub async fn attest_what_is_sealed(
         if agreed.is_empty() {
             if is_disputed(positions.voters.len(), &told) && disputed.replace(first) != Some(first) {
                 disputes.fetch_add(1, Relaxed);
-                tracing::error!(
+                crate::error!(
                     segment = %first,
                     "no quorum has sealed this segment alike: the members' copies have diverged"
                 );
@@ -87,7 +87,7 @@ pub async fn attest_what_is_sealed(
             continue;
         }
         if let Err(error) = propose(&consensus, &Attestation::new(first, agreed)).await {
-            tracing::debug!(%error, segment = %first, "it could not be said what a quorum has sealed");
+            crate::debug!(%error, segment = %first, "it could not be said what a quorum has sealed");
         }
     }
 }
@@ -114,7 +114,7 @@ async fn ask(network: &dyn Network, id: NodeId, voter: &Member, from: SegmentId)
         return Vec::new();
     };
     decode_fingerprints(&answer).unwrap_or_else(|error| {
-        tracing::warn!(%error, member = id, "a member does not say what it has sealed");
+        crate::warn!(%error, member = id, "a member does not say what it has sealed");
         Vec::new()
     })
 }

@@ -72,7 +72,7 @@ impl Progress {
             }
             Ok(Verdict::Disputed) => {
                 if !std::mem::replace(&mut self.is_disputed, true) {
-                    tracing::error!(
+                    crate::error!(
                         member = id,
                         size = %signed.size,
                         "another member's tree differs, and it does not sign this one's checkpoint: one of the \
@@ -82,7 +82,7 @@ impl Progress {
                 REST_MAX
             }
             Err(error) => {
-                tracing::debug!(%error, member = id, "a member does not sign a checkpoint");
+                crate::debug!(%error, member = id, "a member does not sign a checkpoint");
                 self.failures = self.failures.saturating_add(1);
                 (ASK_EVERY * (1 << self.failures.min(10))).min(REST_MAX)
             }

@@ -88,7 +88,7 @@ impl Cosigner {
         }
         cosigner.disputes.fetch_add(1, Relaxed);
         if cosigner.disputed.lock().insert(from) {
-            tracing::error!(
+            crate::error!(
                 member = from,
                 %size,
                 here = %here,
@@ -119,7 +119,7 @@ impl Cosigner {
             return Ok(true);
         }
         if key.name() != here.signer.name() {
-            tracing::warn!(
+            crate::warn!(
                 member = from,
                 theirs = key.name(),
                 ours = here.signer.name(),

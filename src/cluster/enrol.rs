@@ -46,7 +46,7 @@ pub async fn enrol_own_key(
             return;
         }
         if signers.len() >= SIGNERS_MAX {
-            tracing::warn!(key = %key, "the ledger knows no more keys: verifiers have to be told of this one");
+            crate::warn!(key = %key, "the ledger knows no more keys: verifiers have to be told of this one");
             return;
         }
         drop(signers);
@@ -67,7 +67,7 @@ pub async fn enrol_own_key(
                 None => Ok(false),
             };
             if let Err(error) = asked {
-                tracing::warn!(%error, key = %key, "this member's key is not known to the others");
+                crate::warn!(%error, key = %key, "this member's key is not known to the others");
             }
         }
         // Where it was proposed, it is applied here soon.

@@ -44,9 +44,9 @@ pub async fn raise_feature_level(
         }
         match propose(&consensus, Settings { feature_level: level, ..settings }).await {
             Ok(()) => {
-                tracing::info!(level, "feature level enabled: all members support it")
+                crate::info!(level, "feature level enabled: all members support it")
             }
-            Err(error) => tracing::debug!(%error, level, "the feature level was not raised"),
+            Err(error) => crate::debug!(%error, level, "the feature level was not raised"),
         }
     }
 }

@@ -35,7 +35,7 @@ impl Config {
 fn without_extra(settings: Settings, caller: &str) -> Config {
     for key in all_keys().filter(|key| settings.value_of(key) != key.value_in(&settings.config)) {
         let (name, origin) = (key.name, settings.origin(key.name));
-        tracing::warn!("{name} ({origin}) is ignored: {caller} cannot return it; use Settings::load");
+        crate::warn!("{name} ({origin}) is ignored: {caller} cannot return it; use Settings::load");
     }
     settings.config
 }

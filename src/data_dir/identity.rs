@@ -98,7 +98,7 @@ pub fn open(env: &Env, data_dir: &Path, node_id: NodeId, claim: Claim, fresh: Fr
         if check(&identity, data_dir, node_id, claim)? == Ownership::Adopted {
             identity.embedded = false;
             write(env, data_dir, &identity)?;
-            tracing::info!(data_dir = %data_dir.display(), "an embedded ledger is this node's from now on");
+            crate::info!(data_dir = %data_dir.display(), "an embedded ledger is this node's from now on");
         }
         return Ok(identity);
     }

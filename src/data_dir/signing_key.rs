@@ -55,7 +55,7 @@ fn draw(env: &Env, file: SmallFile<'_>) -> Result<[u8; 32]> {
     let words: [[u8; 8]; 4] = std::array::from_fn(|_| env.rng.next_u64().to_le_bytes());
     let seed: [u8; 32] = std::array::from_fn(|n| words[n / 8][n % 8]);
     let path = file.path();
-    tracing::info!(path = %path.display(), "generated a new signing key; update any verifiers that pin an older one");
+    crate::info!(path = %path.display(), "generated a new signing key; update any verifiers that pin an older one");
     file.replace_secret(format!("{HEADER}{}\n", BASE64_STANDARD.encode(seed)).as_bytes())?;
     Ok(seed)
 }

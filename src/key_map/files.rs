@@ -77,7 +77,7 @@ impl Files {
             (footer_of(range.start, &tiles) == footer).then_some(tiles)
         });
         if tiles.is_none() {
-            tracing::warn!(file = %file.path.display(), "a file of the key map is damaged; rebuilding it");
+            crate::warn!(file = %file.path.display(), "a file of the key map is damaged; rebuilding it");
         }
         Ok(tiles.map(|tiles| Run::new(range, Store::File(file), tiles)))
     }

@@ -399,12 +399,7 @@ impl Admin {
                  address (network.raft_tcp_port, network.advertise_raft_addr)"
             ))));
         }
-        tracing::info!(
-            old,
-            new = id,
-            address,
-            "another node answers in place of a member: the member leaves"
-        );
+        crate::info!(old, new = id, address, "another node answers in place of a member: the member leaves");
         self.consensus.change(Change::Remove(BTreeSet::from([old]))).await.map_err(Ok)
     }
 }
@@ -433,8 +428,8 @@ pub async fn promote_who_caught_up(consensus: Consensus) {
             continue;
         }
         match consensus.change(Change::Promote(ready.clone())).await {
-            Ok(()) => tracing::debug!(?ready, "members that have caught up vote from now on"),
-            Err(why) => tracing::debug!(?why, ?ready, "members were not made voters, it is tried again"),
+            Ok(()) => crate::debug!(?ready, "members that have caught up vote from now on"),
+            Err(why) => crate::debug!(?why, ?ready, "members were not made voters, it is tried again"),
         }
     }
 }

@@ -226,7 +226,7 @@ impl ControlServer {
                     told = (*id < from).then_some(ControlReply::Refused { retry: true, why });
                 }
                 (None, None) if may_make_way => {
-                    tracing::info!(cluster_id, "a cluster adopts this node");
+                    crate::info!(cluster_id, "a cluster adopts this node");
                     standing.engaged = Some(Intent::Joins(cluster_id.into()));
                     return true;
                 }

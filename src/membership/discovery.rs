@@ -226,8 +226,8 @@ async fn look_up(hosts: Vec<(String, u16)>, stays_here: bool, call: watch::Sende
             match timeout(LOOKUP_TIME_MAX, tokio::net::lookup_host((host.as_str(), *port))).await {
                 Ok(Ok(addresses)) => found[at] = addresses.collect(),
                 // What it was before may still be right.
-                Ok(Err(error)) => tracing::debug!(host, %error, "discovery: a name is not found"),
-                Err(_) => tracing::debug!(host, "discovery: looking a name up takes too long"),
+                Ok(Err(error)) => crate::debug!(host, %error, "discovery: a name is not found"),
+                Err(_) => crate::debug!(host, "discovery: looking a name up takes too long"),
             }
             tell(&found);
         }
@@ -268,7 +268,7 @@ impl Running {
                     match received {
                         Ok((length, from)) => self.receive(&buffer[..length], from),
                         Err(error) => {
-                            tracing::debug!(%error, "discovery: receiving failed");
+                            crate::debug!(%error, "discovery: receiving failed");
                             sleep(PAUSE_AFTER_ERROR).await;
                         }
                     }
@@ -295,7 +295,7 @@ impl Running {
             Announcement { presence, timestamp_ms: self.clock.now_ms(), sequence: self.sequence };
         let Some(datagram) = announcement.encode(&AnnouncementKey::of(&self.secrets.own())) else {
             if self.said.is_new("unsound".into()) {
-                tracing::warn!(?announcement.presence, "discovery: this cannot be announced");
+                crate::warn!(?announcement.presence, "discovery: this cannot be announced");
             }
             return;
         };
@@ -305,7 +305,7 @@ impl Running {
                 let target = SocketAddr::new(host.ip(), port);
                 let Err(error) = self.socket.send_to(&datagram, target).await else { continue };
                 if self.said.is_new(format!("unsent {host}")) {
-                    tracing::info!(to = %host.ip(), %error, "discovery: announcements cannot be sent there");
+                    crate::info!(to = %host.ip(), %error, "discovery: announcements cannot be sent there");
                 }
                 break;
             }
@@ -341,7 +341,7 @@ impl Running {
         match (ignored, twice) {
             (Some(why), _) => self.log_ignored(from, &why),
             (None, Some(raft_addr)) if self.said.is_new(format!("twice {node_id}")) => {
-                tracing::warn!(node_id, %from, raft_addr, "discovery: two processes announce one node id");
+                crate::warn!(node_id, %from, raft_addr, "discovery: two processes announce one node id");
             }
             (None, _) => {}
         }
@@ -360,7 +360,7 @@ impl Running {
             _ => &mut self.said,
         };
         if said.is_new(format!("{from} {reason}")) {
-            tracing::warn!(%from, %why, "discovery: an announcement is ignored (logged only once)");
+            crate::warn!(%from, %why, "discovery: an announcement is ignored (logged only once)");
         }
     }
 

@@ -291,7 +291,7 @@ impl Membership {
         claim_to_join(&self.env, &self.config, &cluster_id, incarnation)?;
         self.belongs(&cluster_id, false);
         let bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: Some(incarnation) };
-        tracing::info!(cluster_id, "joining a cluster");
+        crate::info!(cluster_id, "joining a cluster");
         let members: Vec<(NodeId, String)> = match members.is_empty() {
             true => {
                 self.config.cluster.peers.iter().map(|peer| (crate::env::ANYBODY, peer.clone())).collect()
@@ -344,7 +344,7 @@ impl Membership {
 
     /// Has the cluster take the member out that this directory was.
     async fn leave_as(&self, old: NodeId, note: &StartNote) -> Result<()> {
-        tracing::info!(
+        crate::info!(
             old,
             new = self.config.node.id,
             "rejoining with a new node ID; removing the old ID first"
@@ -428,7 +428,7 @@ impl Membership {
     pub fn make_way(&self, is_unused: bool) -> Result<()> {
         let Some(cluster_id) = self.control.joins() else { return Ok(()) };
         if !is_unused {
-            tracing::warn!(
+            crate::warn!(
                 cluster_id,
                 "a client has written meanwhile: the node keeps its ledger, and is not adopted"
             );
@@ -496,7 +496,7 @@ impl Asker {
                     Err(unanswered) => unanswered.error.message().to_owned(),
                 };
                 if why != said {
-                    tracing::info!(why, "waiting for the cluster");
+                    crate::info!(why, "waiting for the cluster");
                     note.set(format!("it waits for the cluster: {why}"));
                     said = why;
                 }
@@ -510,7 +510,7 @@ impl Asker {
 /// A ledger of its own is what a node founds that was told of nobody else, and three such nodes are three ledgers.
 fn log_standalone(Report { id, addresses, .. }: &Report) {
     let address = &addresses.raft_addr;
-    tracing::info!(
+    crate::info!(
         "running as a single-node cluster. To join an existing cluster, send one of its nodes: POST \
                 /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; to bootstrap a new one, \
                 start all nodes with the same --peers and cluster.bootstrap_expect"
@@ -558,7 +558,7 @@ async fn bind(config: &Config) -> Result<TcpListener> {
             let listener = TcpListener::bind((config.network.raft_listen_addr.as_str(), 0)).await;
             let listener = listener.map_err(failed)?;
             let port = listener.local_addr().map_or(0, |bound: SocketAddr| bound.port());
-            tracing::warn!(wanted, port, "the Raft port is in use; using another port");
+            crate::warn!(wanted, port, "the Raft port is in use; using another port");
             Ok(listener)
         }
         result => result.map_err(failed),

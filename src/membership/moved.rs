@@ -114,7 +114,7 @@ pub async fn update_own_address(
             sleep(LOOK).await;
             continue;
         }
-        tracing::info!(
+        crate::info!(
             raft_addr = addresses.raft_addr,
             http_addr = addresses.http_addr,
             "this member has moved"

@@ -83,7 +83,7 @@ impl PeerSurvey {
                 Decision::Wait(why) => {
                     let why = why + &self.why_silent();
                     if why != said {
-                        tracing::info!(why, "waiting for other nodes");
+                        crate::info!(why, "waiting for other nodes");
                         note.set(format!("it waits for other nodes: {why}"));
                         said = why;
                     }

@@ -123,7 +123,7 @@ impl Backup {
         let path = self.to.join(file_name(id));
         let segment = match Segment::open(&*self.io, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                tracing::warn!(%error, "what the copy has is damaged: it is copied again");
+                crate::warn!(%error, "what the copy has is damaged: it is copied again");
                 remove(&*self.io, &path)?;
                 return Ok(false);
             }

@@ -123,7 +123,7 @@ fn check_first_start(
         ));
     }
     if had_begun {
-        tracing::warn!(
+        crate::warn!(
             data_dir = %data_dir.display(),
             "the directory belongs to a node that has run, but holds no log: if it had records, they are gone"
         );

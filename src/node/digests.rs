@@ -158,9 +158,9 @@ impl Rounds {
             wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
             match error {
                 Some(error) if !was_failing => {
-                    tracing::warn!(%error, "a round of digests waits; writes go on")
+                    crate::warn!(%error, "a round of digests waits; writes go on")
                 }
-                None if was_failing => tracing::info!("rounds of digests go on"),
+                None if was_failing => crate::info!("rounds of digests go on"),
                 _ => {}
             }
         }

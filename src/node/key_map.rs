@@ -68,7 +68,7 @@ async fn follow_heads(node: NodeInfo, mapping: Arc<Mapping>, recovery: Recovery)
         if mapping.set_heads_error(read.as_ref().err())
             && let Err(error) = &read
         {
-            tracing::warn!(%error, "the heads of the key map cannot be read; key proofs wait, writes go on");
+            crate::warn!(%error, "the heads of the key map cannot be read; key proofs wait, writes go on");
         }
         let Ok(heads) = read else {
             sleep(READ_RETRY).await;
@@ -102,7 +102,7 @@ async fn write_heads(node: NodeInfo, mut proposals: watch::Receiver<Option<Propo
     while proposals.changed().await.is_ok() {
         let Some(proposal) = *proposals.borrow_and_update() else { continue };
         if let Err(error) = write_head(&node, proposal).await {
-            tracing::debug!(%error, "a head of the key map was not written");
+            crate::debug!(%error, "a head of the key map was not written");
         }
     }
 }

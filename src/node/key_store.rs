@@ -339,7 +339,7 @@ impl KeyStore {
 fn load_page(state: &State, scan: &Scan) -> Result<Page> {
     let page = state.scan(scan)?;
     if let Err(error) = state.sealed().keep_cold_access_records(&page.records) {
-        tracing::warn!(%error, "the next start needs the archive to load the ledger's API keys");
+        crate::warn!(%error, "the next start needs the archive to load the ledger's API keys");
     }
     Ok(page)
 }

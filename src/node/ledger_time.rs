@@ -55,7 +55,7 @@ impl NodeInfo {
 pub(super) fn warn_of_long_gap(clocks: &Clocks, last_ms: TimestampMs) {
     let now_ms = clocks.now_ms();
     if last_ms > 0 && now_ms.saturating_sub(last_ms) > STEP_MS_MAX {
-        tracing::warn!(
+        crate::warn!(
             clock = %Iso(now_ms),
             last_record = %Iso(last_ms),
             "the clock is {} the ledger's last record. If the clock is wrong, stop the node and set the clock before \

@@ -297,7 +297,7 @@ impl Restore {
         let open = if as_stub { Segment::from_stub } else { Segment::from_file };
         match open(file, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                tracing::warn!(%error, "what was in place is damaged: it is written again");
+                crate::warn!(%error, "what was in place is damaged: it is written again");
                 Ok(None)
             }
             opened => opened.map(Some),

@@ -60,9 +60,9 @@ pub async fn watch_storage(node: NodeInfo, disk: WatchedDisk, unsealed_bytes_max
         if node.consensus.set_stall(why.clone().map(|why| Stall { is_log, why })) {
             match why {
                 Some(why) => {
-                    tracing::error!(why, "storage is stalled: this node is unhealthy; check its disk")
+                    crate::error!(why, "storage is stalled: this node is unhealthy; check its disk")
                 }
-                None => tracing::info!("storage works again"),
+                None => crate::info!("storage works again"),
             }
         }
     }

@@ -172,7 +172,7 @@ async fn attempt(
     let watched = Env { io: Arc::new(disk.clone()), ..env.clone() };
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses, disk };
     let files = check_files(&watched, config, &start.identity, start.archive(), options.wal.clone()).await?;
-    tracing::debug!("starting: segments and log are read, and nothing is missing");
+    crate::debug!("starting: segments and log are read, and nothing is missing");
     let storage = start.open_storage(files)?;
     let consensus = start.join_consensus(&storage).await?;
     // From here on the node goes by the time of the majority, should its own clock be far off.
@@ -186,7 +186,7 @@ async fn attempt(
         Waited::NoLeader => false,
         Waited::FetchedSegments(why) => {
             unwind(storage, joined, archiver).await?;
-            tracing::info!(why, "retrying startup");
+            crate::info!(why, "retrying startup");
             return Ok(None);
         }
     };
@@ -440,7 +440,7 @@ impl Start<'_> {
             }));
         }
         if !is_recovered {
-            tracing::warn!("no leader: serving only stale reads until a quorum is available");
+            crate::warn!("no leader: serving only stale reads until a quorum is available");
         }
         Ok(())
     }
@@ -458,7 +458,7 @@ impl Start<'_> {
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
             // The feature level follows the members by itself.
-            Some(in_force) if Settings { feature_level, ..in_force } != settings => tracing::warn!(
+            Some(in_force) if Settings { feature_level, ..in_force } != settings => crate::warn!(
                 ?in_force,
                 configured = ?settings,
                 "the ledger keeps the cluster settings it was founded with; this node's configuration differs"
@@ -480,7 +480,7 @@ impl Start<'_> {
             {
                 match consensus.commit(settings.encode()?).await {
                     Ok(_) => break,
-                    Err(refusal) => tracing::debug!(?refusal, "the cluster settings are proposed again"),
+                    Err(refusal) => crate::debug!(?refusal, "the cluster settings are proposed again"),
                 }
             }
             tokio::time::sleep(SETTINGS_RETRY).await;

@@ -175,9 +175,9 @@ pub(super) async fn log_changes(node: NodeInfo) {
         told = reason;
         match now {
             Some(NoWrites { reason, why }) => {
-                tracing::warn!(reason = reason.slug(), why, "rejecting writes");
+                crate::warn!(reason = reason.slug(), why, "rejecting writes");
             }
-            None => tracing::info!("accepting writes again"),
+            None => crate::info!("accepting writes again"),
         }
     }
 }

@@ -96,20 +96,20 @@ impl EntryClock {
     fn go_on(&self, last: &mut Option<Stamp>, stamp: Stamp) -> TimestampMs {
         let entry_ms = stamp.time_us / 1_000;
         if stamp.step_ms > self.skew_ms_max {
-            tracing::warn!(
+            crate::warn!(
                 step_ms = stamp.step_ms,
                 entry_ms,
                 "the clock has jumped ahead, and ledger time follows it"
             );
         }
         match (last.is_none_or(|last| last.follows_wall), stamp.follows_wall) {
-            (true, false) => tracing::warn!(
+            (true, false) => crate::warn!(
                 clock_ms = self.wall.now_ms(),
                 entry_ms,
                 "{}",
                 self.wall.offset_trouble(stamp.offset_ms)
             ),
-            (false, true) => tracing::info!("ledger time follows the clock again"),
+            (false, true) => crate::info!("ledger time follows the clock again"),
             _ => {}
         }
         *last = Some(stamp);

@@ -75,16 +75,16 @@ pub async fn hand_over_to_better(consensus: Consensus, room: DiskSpace, forward:
         let Some(heir) = find_heir(&consensus, &forward, mine).await else {
             let others = consensus.positions().voters.len() > 1;
             if others && !std::mem::replace(&mut told, true) {
-                tracing::warn!(why, "no healthier voter to transfer leadership to; retrying");
+                crate::warn!(why, "no healthier voter to transfer leadership to; retrying");
             }
             continue;
         };
-        tracing::info!(heir, why, "transferring leadership to a healthier member");
+        crate::info!(heir, why, "transferring leadership to a healthier member");
         // A stalled member may not learn that its heir has taken over.
         if let Err(error) = consensus.transfer_leadership(heir, PATIENCE).await
             && !is_stalled
         {
-            tracing::warn!(%error, heir, "leadership transfer failed; retrying");
+            crate::warn!(%error, heir, "leadership transfer failed; retrying");
         }
     }
 }

@@ -64,7 +64,7 @@ impl Replicate {
         let Inner { consensus, state, clock, settled, gauge, .. } = &*self.0;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
-        tracing::debug!(bytes, requests = waiting.len(), "an entry is on its way");
+        crate::debug!(bytes, requests = waiting.len(), "an entry is on its way");
         let leads = consensus.can_commit();
         // The leader sets the time.
         let time = if leads { clock.stamp(state.last_time_ms()) } else { 0 };

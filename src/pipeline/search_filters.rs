@@ -49,7 +49,7 @@ impl BuildFilters {
 
     fn note_failure(&mut self, id: SegmentId, error: &Error) {
         if self.logged.insert((error.code() != Code::DiskFull).then_some(id)) {
-            tracing::warn!(segment = %id, %error, "a search filter cannot be built now; searches scan the segment");
+            crate::warn!(segment = %id, %error, "a search filter cannot be built now; searches scan the segment");
             let _ = self.sealed.start_repair(error);
         }
     }

@@ -250,7 +250,7 @@ fn piece<W: Worker>(worker: &mut Retrying<W>) -> std::result::Result<Next, Strin
     match worker.worker.work() {
         Ok(next) => Ok(next),
         Err(error) if (worker.start_repair)(&error) => {
-            tracing::warn!(%error, stage = W::NAME, "a pipeline stage found corrupt data; waiting for repair");
+            crate::warn!(%error, stage = W::NAME, "a pipeline stage found corrupt data; waiting for repair");
             Ok(Next::In(REPAIR_RETRY))
         }
         Err(error) => Err(format!("stage {}: {error}", W::NAME)),

@@ -108,8 +108,8 @@ impl Clocks {
         let wrong = self.own_trouble();
         let told = std::mem::replace(&mut self.known.lock().told, wrong.is_some());
         match (told, wrong) {
-            (false, Some(why)) => tracing::warn!("{why}"),
-            (true, None) => tracing::info!("clock skew is back within the limit"),
+            (false, Some(why)) => crate::warn!("{why}"),
+            (true, None) => crate::info!("clock skew is back within the limit"),
             _ => {}
         }
     }

@@ -47,7 +47,7 @@ pub async fn replace_who_is_gone(consensus: Consensus, network: Arc<dyn Network>
         let was_connected = connected.is_some_and(|(id, level)| id == leader && level >= SHORT_LEASE_LEVEL);
         if its_turn.is_some() && level.is_none() && was_connected {
             if tried.0 != heard {
-                tracing::info!(leader, "lost connection to the leader; starting an election");
+                crate::info!(leader, "lost connection to the leader; starting an election");
                 tried = (heard, 0);
             }
             if tried.1 < TRIES_MAX {

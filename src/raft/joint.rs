@@ -65,10 +65,10 @@ impl Consensus {
         let conditions = still_leads.into_iter().chain([unchanged]);
         match self.raft.change_membership_if(nobody, false, conditions).await {
             Ok(_) => {
-                tracing::info!("a change of the voters was finished, whose leader had been lost half-way")
+                crate::info!("a change of the voters was finished, whose leader had been lost half-way")
             }
             Err(error) => {
-                tracing::debug!(%error, "a change of the voters was not finished, it is tried again")
+                crate::debug!(%error, "a change of the voters was not finished, it is tried again")
             }
         }
     }

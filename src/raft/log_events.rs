@@ -74,7 +74,7 @@ impl Consensus {
         if before != Some((leader, term)) {
             self.leader_changes.fetch_add(before.is_some().into(), Relaxed);
             let who = if leader == self.me { "elected leader" } else { "following the leader" };
-            tracing::info!(leader, term, "{who}");
+            crate::info!(leader, term, "{who}");
         }
         true
     }
@@ -97,7 +97,7 @@ impl Consensus {
         if let Some(old) = told.as_ref().filter(|old| **old != group) {
             let Step { added, promoted, removed } = Step::between(old, &group);
             let voters: Vec<_> = group.voters.iter().collect();
-            tracing::info!(?added, ?promoted, ?removed, ?voters, "cluster membership changed");
+            crate::info!(?added, ?promoted, ?removed, ?voters, "cluster membership changed");
         }
         *told = Some(group);
         true

@@ -194,7 +194,7 @@ impl Consensus {
         };
         let Some((heir, _)) = others.max_by_key(fitness) else { return };
         if let Err(error) = self.transfer_leadership(heir, patience).await {
-            tracing::warn!(%error, heir, "leadership transfer failed; the remaining members will elect a leader");
+            crate::warn!(%error, heir, "leadership transfer failed; the remaining members will elect a leader");
         }
     }
 }

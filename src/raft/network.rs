@@ -212,7 +212,7 @@ fn check_kept(
                 lost.index
             );
             if acks.is_first_loss(id) {
-                tracing::error!("{why}");
+                crate::error!("{why}");
             }
             return Err(Unreachable::from_string(why).into());
         }

@@ -135,7 +135,7 @@ impl Inner {
                 };
             }
             Err(error) => {
-                tracing::warn!(%error, "keys could not be counted");
+                crate::warn!(%error, "keys could not be counted");
                 schedule.next = Some(Instant::now() + RETRY);
                 drop(schedule);
                 // The next count may find it repaired.

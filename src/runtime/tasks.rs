@@ -147,7 +147,7 @@ impl Tasks {
 
     /// What every task passes when it begins.
     fn begin(&self, name: &str) {
-        tracing::trace!(task = name, "begins");
+        crate::trace!(task = name, "begins");
         #[cfg(feature = "simulation")]
         if let Some((planted, waits)) = &self.0.planted {
             assert!(planted != name || !waits.swap(false, Relaxed), "planted");

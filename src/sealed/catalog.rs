@@ -187,7 +187,7 @@ impl Catalog {
         let mut end = self.end.lock();
         let Ok(file) = self.io.open(&self.path, OpenMode::Buffered) else { return };
         *end = write(&*file, *end).unwrap_or_else(|error| {
-            tracing::debug!(%error, path = %self.path.display(), "the catalog was not written; the next start rebuilds it");
+            crate::debug!(%error, path = %self.path.display(), "the catalog was not written; the next start rebuilds it");
             None
         });
     }

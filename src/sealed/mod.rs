@@ -329,7 +329,7 @@ impl Sealed {
         let is_intact = matches!(error, IndexError::Refused { .. });
         self.is_index_damaged.fetch_or(!is_intact, Ordering::AcqRel);
         if !self.doubted.swap(true, Ordering::AcqRel) && self.outage.note(error.to_string()) {
-            tracing::warn!(%error, "the index does not answer; segments do in its place, more slowly, until it works again");
+            crate::warn!(%error, "the index does not answer; segments do in its place, more slowly, until it works again");
         }
     }
 

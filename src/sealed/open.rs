@@ -291,7 +291,7 @@ fn open_index(
     let why = match Index::open(path, options) {
         Ok(index) if covers(&index, segments) => {
             if index.position().is_none() && !segments.is_empty() {
-                tracing::info!(path = %path.display(), "the index is empty: it is built from the segments");
+                crate::info!(path = %path.display(), "the index is empty: it is built from the segments");
             }
             return Ok((index, None));
         }
@@ -299,7 +299,7 @@ fn open_index(
         Err(error @ IndexError::Damaged { .. }) => error.to_string(),
         Err(error) => return Err(error.into()),
     };
-    tracing::warn!(path = %path.display(), why, "rebuilding the index from the segments");
+    crate::warn!(path = %path.display(), why, "rebuilding the index from the segments");
     match Index::rebuild_from_scratch(path, options) {
         Ok(index) => Ok((index, None)),
         Err(error @ IndexError::Damaged { .. }) => Ok((Index::in_memory(options), Some(error))),

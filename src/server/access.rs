@@ -89,7 +89,7 @@ impl Upkeep {
                 self.name_open_members();
                 let failure = self.provide_keys().await.err();
                 if let Some(error) = failure.as_ref().filter(|error| Some(error.code()) != last_failure) {
-                    tracing::warn!(
+                    crate::warn!(
                         why = error.message(),
                         "the ledger's API keys are not ready; keys from the configuration still work"
                     );
@@ -109,7 +109,7 @@ impl Upkeep {
             .filter(|id| node.authenticates(*id) == Some(false))
             .collect();
         if !open.is_empty() && open != self.open_members {
-            tracing::warn!(
+            crate::warn!(
                 members = ?open,
                 "some members ask for no credentials, which opens the whole ledger: set security.auth.enabled on them"
             );
@@ -140,7 +140,7 @@ impl Upkeep {
         let (key, file) = (&*key, SmallFile::new(&*self.io, &self.data_dir, ADMIN_KEY_FILE));
         let save = || block_in_place(|| file.replace_secret(format!("{}\n", key.secret).as_bytes()));
         if self.store.create_first_admin(key, save).await? {
-            tracing::warn!(path = %file.path().display(), "generated the initial admin API key; move its file to a safe place");
+            crate::warn!(path = %file.path().display(), "generated the initial admin API key; move its file to a safe place");
             self.guard
                 .audit()
                 .record(Event::new(AuditEvent::KeyChange, "create").on(key.id).saying("the first admin"));

@@ -57,7 +57,7 @@ pub(super) async fn run(
     audit.flush();
     audit.record(system("stop"));
     if timeout(STOP_PATIENCE, writer.write_waiting()).await.is_err() || writer.pending.is_some() {
-        tracing::warn!("the last audit events could not be written to the ledger: they are in this log only");
+        crate::warn!("the last audit events could not be written to the ledger: they are in this log only");
     }
 }
 
@@ -134,7 +134,7 @@ impl Writer<'_> {
             let Some(events) = &self.pending else { return };
             match self.put(events).await {
                 Err(error) if error.code() != Code::PreconditionFailed => {
-                    return tracing::debug!(%error, "audit events wait for the ledger");
+                    return crate::debug!(%error, "audit events wait for the ledger");
                 }
                 _ => self.pending = None,
             }

@@ -66,7 +66,7 @@ async fn serve(
 ) -> Result<()> {
     let config = &settings.config;
     if let Some(fitted) = settings.fitted_defaults() {
-        tracing::info!("{fitted}");
+        crate::info!("{fitted}");
     }
     log_connection_limit(config.limits.max_connections as u64);
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
@@ -74,7 +74,7 @@ async fn serve(
     env.tasks.let_run("tls-files", tls.clone().follow_files());
     let guard = Guard::of(settings, env.clock.clone())?;
     if let Some(warning) = guard.warning() {
-        tracing::warn!("{warning}");
+        crate::warn!("{warning}");
     }
     let limits = Limits::from(config.limits.clone());
     let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
@@ -107,7 +107,7 @@ fn log_connection_limit(wanted: u64) {
     let all = descriptors_max();
     let for_clients = all.saturating_sub(reserved_descriptors(all));
     if for_clients < wanted {
-        tracing::info!(
+        crate::info!(
             "the open file limit of {all} (ulimit -n, LimitNOFILE=) allows fewer than {for_clients} client connections, \
              below limits.max_connections = {wanted}"
         );

@@ -80,7 +80,7 @@ impl Reloader {
         let outcome = block_in_place(|| self.try_reload(by));
         match &outcome {
             Ok(Reloaded { changed, after_restart, overridden, fixed_by_ledger }) => {
-                tracing::info!(
+                crate::info!(
                     ?changed,
                     ?after_restart,
                     ?overridden,
@@ -120,7 +120,7 @@ impl Reloader {
         }
         self.settings = next;
         for note in fresh.notes.into_iter().chain(self.guard.warning()) {
-            tracing::warn!("configuration: {note}");
+            crate::warn!("configuration: {note}");
         }
         Ok(report)
     }
@@ -150,7 +150,7 @@ impl Reloader {
         }
         self.audit_changes(None, &changed, &self.settings);
         self.guard.commit(policy);
-        tracing::info!(?changed, "credential files changed and were reloaded");
+        crate::info!(?changed, "credential files changed and were reloaded");
         Polled::Unchanged
     }
 
@@ -178,7 +178,7 @@ impl Reloader {
     }
 
     fn report_failure(&self, by: Option<&str>, error: &Error) {
-        tracing::error!(why = error.message(), "reload failed; keeping the previous settings and API keys");
+        crate::error!(why = error.message(), "reload failed; keeping the previous settings and API keys");
         // Without the reason: it may quote a mistyped line, and the ledger would keep that for ever.
         self.guard.audit().record(Event::new(AuditEvent::ConfigChange, "reload").by(by).failed());
     }

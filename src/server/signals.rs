@@ -50,6 +50,6 @@ impl Shutdown {
 /// Takes a signal that would end the process, for as long as that lasts.
 async fn outlive(mut signal: Signal) {
     while signal.recv().await.is_some() {
-        tracing::info!("a signal has come that may ask for a new log: log lines go to standard error");
+        crate::info!("a signal has come that may ask for a new log: log lines go to standard error");
     }
 }

@@ -64,7 +64,7 @@ impl Supervisor<'_> {
         loop {
             let Some((server, node, membership)) = self.start(membership).await? else {
                 // As after a crash: whatever the start was doing, the next one does it again.
-                tracing::info!("stopped while starting");
+                crate::info!("stopped while starting");
                 return Ok(());
             };
             let next = self.serve(server, &node, membership).await;
@@ -74,7 +74,7 @@ impl Supervisor<'_> {
             let next = next?;
             stopped?;
             if matches!(next, Next::Exit) {
-                tracing::info!("stopped");
+                crate::info!("stopped");
                 return Ok(());
             }
             released(in_use).await;
@@ -144,9 +144,9 @@ impl Supervisor<'_> {
         };
         readiness.stop().await;
         match &next {
-            Err(why) => tracing::error!(why = why.message(), "fatal error; shutting down"),
-            Ok(Next::Restart(why)) => tracing::info!(why, "restarting the node"),
-            Ok(Next::Exit) => tracing::info!("stopping: graceful shutdown, draining in-flight requests"),
+            Err(why) => crate::error!(why = why.message(), "fatal error; shutting down"),
+            Ok(Next::Restart(why)) => crate::info!(why, "restarting the node"),
+            Ok(Next::Exit) => crate::info!("stopping: graceful shutdown, draining in-flight requests"),
         }
         if !matches!(next, Ok(Next::Restart(_))) {
             service_manager::notify(service_manager::State::Stopping);
@@ -155,7 +155,7 @@ impl Supervisor<'_> {
         drop(hour);
         membership.detach().await;
         if !server.close().await {
-            tracing::warn!("some requests were cut off after limits.shutdown_timeout");
+            crate::warn!("some requests were cut off after limits.shutdown_timeout");
         }
         access.detach().await;
         if let Some(exporting) = exporting {
@@ -168,13 +168,14 @@ impl Supervisor<'_> {
         let config = self.config;
         let data_dir = config.node.data_dir.as_path();
         if is_in_memory(data_dir) {
-            tracing::warn!(
+            crate::warn!(
                 data_dir = %data_dir.display(),
                 "the data directory is on a memory file system: all of the ledger is gone when the machine stops"
             );
         }
-        tracing::info!(
+        tracing::event!(
             target: logging::READY,
+            tracing::Level::INFO,
             node_id = info.identity.node_id,
             named = (!config.node.name.0.is_empty()).then_some(&*config.node.name.0),
             cluster_id = info.identity.cluster_id,

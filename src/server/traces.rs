@@ -133,9 +133,9 @@ impl Exporter {
             };
             match &posted {
                 Err(why) if works => {
-                    tracing::warn!(why, "traces are dropped: check the collector at tracing.endpoint")
+                    crate::warn!(why, "traces are dropped: check the collector at tracing.endpoint")
                 }
-                Ok(()) if !works => tracing::info!("traces reach the collector again"),
+                Ok(()) if !works => crate::info!("traces reach the collector again"),
                 _ => {}
             }
             works = posted.is_ok();

@@ -66,7 +66,7 @@ impl NodeTls {
         let settings = &config.security.tls;
         let server = settings.enabled.then(|| ServerTls::load(settings)).transpose()?;
         if let Some(warning) = weak_secret(config) {
-            tracing::warn!("{warning}");
+            crate::warn!("{warning}");
         }
         Ok(Self {
             server: server.inspect(log_loaded).map(|server| watch::Sender::new(Arc::new(server))),
@@ -116,10 +116,10 @@ impl NodeTls {
         let secrets = prepared.secrets.accepted();
         if secrets != self.secrets.accepted() {
             self.secrets.replace(&secrets);
-            tracing::info!(accepted = secrets.len(), "the cluster's secrets have changed");
+            crate::info!(accepted = secrets.len(), "the cluster's secrets have changed");
         }
         if let Some(warning) = prepared.warning {
-            tracing::warn!("{warning}");
+            crate::warn!("{warning}");
         }
     }
 
@@ -143,7 +143,7 @@ impl NodeTls {
             let next = next.await.and_then(|next| next);
             let error = next.as_ref().err().map(|error| error.message().to_owned());
             if let Some(why) = error.as_ref().filter(|_| error != last_error) {
-                tracing::warn!("the TLS files have changed, and the previous ones stay in use: {why}");
+                crate::warn!("the TLS files have changed, and the previous ones stay in use: {why}");
             }
             self.failures.are_files_unusable.store(error.is_some(), Relaxed);
             last_error = error;
@@ -185,7 +185,7 @@ impl NodeTls {
         logged.retain(|_, at| at.elapsed() < LOGGED_FOR);
         if logged.len() < LOGGED_MAX {
             logged.entry((client, why)).or_insert_with_key(|(_, why)| {
-                tracing::warn!(%client, "a TLS handshake failed: {why}");
+                crate::warn!(%client, "a TLS handshake failed: {why}");
                 Instant::now()
             });
         }
@@ -206,12 +206,12 @@ impl NodeTls {
 
 fn log_loaded(server: &ServerTls) {
     let (subject, expires) = (&server.leaf.subject, date(server.leaf.not_after));
-    tracing::info!(subject, expires, "TLS certificates are loaded");
+    crate::info!(subject, expires, "TLS certificates are loaded");
     log_warnings(server);
 }
 
 fn log_warnings(server: &ServerTls) {
     for warning in server.warnings(now_secs()) {
-        tracing::warn!("{warning}");
+        crate::warn!("{warning}");
     }
 }

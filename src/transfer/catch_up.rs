@@ -62,7 +62,7 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
         let Ahead { leader: id, boundary, .. } = &leader;
         if said.is_news(&format!("begins behind {id}")) {
             let entry = boundary.index.0;
-            tracing::info!(leader = id, entry, "too far behind the leader's log: fetching segments");
+            crate::info!(leader = id, entry, "too far behind the leader's log: fetching segments");
         }
         let mut installed = 0;
         let fetched = tokio::select! {
@@ -73,7 +73,7 @@ async fn run(fetcher: Fetcher, mut ahead: TooFarAhead, wish: watch::Sender<Optio
         if let Err(error) = fetched
             && said.is_news(error.message())
         {
-            tracing::warn!(%error, installed, leader = id, "fetching segments failed; retrying");
+            crate::warn!(%error, installed, leader = id, "fetching segments failed; retrying");
         }
         if installed > 0 {
             wish.send_replace(Some(format!("it begins again behind {installed} segments of member {id}")));

@@ -217,7 +217,7 @@ impl Fetcher {
                     }
                 }
                 chain.follow(&summary, &self.sealed.dir().join(file_name(id)))?;
-                tracing::info!(%id, end = %chain.end_seq, bytes, %from, "a segment was fetched");
+                crate::info!(%id, end = %chain.end_seq, bytes, %from, "a segment was fetched");
             }
         }
     }
@@ -260,7 +260,7 @@ impl Fetcher {
             }
         }
         need.check(free, &way_out)?;
-        tracing::info!(
+        crate::info!(
             segments = listed.len(),
             bytes = need.bytes,
             free,
@@ -311,18 +311,18 @@ impl Fetcher {
                 Err(error) if error.code() == Code::DiskFull => return Err(error),
                 Err(error) if error.code() == Code::NotFound => {
                     *archive = None;
-                    tracing::debug!(%error, "the leader is asked for segments");
+                    crate::debug!(%error, "the leader is asked for segments");
                 }
                 Err(error) if error.code() == Code::Conflict => {
-                    tracing::debug!(%error, "the leader is asked for it")
+                    crate::debug!(%error, "the leader is asked for it")
                 }
                 Err(error) if error.code() == Code::Corrupt => {
-                    tracing::warn!(%error, "an object of the archive is damaged: the leader is asked for its segment");
+                    crate::warn!(%error, "an object of the archive is damaged: the leader is asked for its segment");
                     damage = Some(error);
                 }
                 Err(error) => {
                     let place = from.place();
-                    tracing::warn!(%error, archive = place, "the archive gives no segments: the leader is asked for them");
+                    crate::warn!(%error, archive = place, "the archive gives no segments: the leader is asked for them");
                     *archive = archive.filter(|_| wants_stub);
                 }
             }

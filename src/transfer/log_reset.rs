@@ -71,7 +71,7 @@ impl LogReset {
             return Ok(());
         }
         let Some(newest) = newest.filter(|newest| !wal.has_reached(*newest)) else { return Ok(()) };
-        tracing::info!(entry = newest.index.0, "the log continues after the fetched segments");
+        crate::info!(entry = newest.index.0, "the log continues after the fetched segments");
         let failed = |e| Error::io("setting the write-ahead log to go on behind fetched segments", &e);
         // The segments take the log's place: from now on their names have to last.
         self.io.sync_dir(segments_dir).map_err(failed)?;
@@ -99,7 +99,7 @@ impl LogReset {
         let Some(bytes) = self.marker().read()? else { return Ok(None) };
         let announced = decode(&bytes);
         if announced.is_none() {
-            tracing::warn!(path = %self.marker().path().display(), "the file is damaged: it is taken for none");
+            crate::warn!(path = %self.marker().path().display(), "the file is damaged: it is taken for none");
         }
         Ok(announced)
     }

@@ -292,7 +292,7 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
             }
             match (&result, state.repairs.get_mut(&id)) {
                 (Err(error), Some((_, failed))) => {
-                    tracing::error!(segment = %id, %error, "a damaged segment could not be repaired");
+                    crate::error!(segment = %id, %error, "a damaged segment could not be repaired");
                     *failed = Some(Instant::now());
                 }
                 _ => drop(state.repairs.remove(&id)),
@@ -314,14 +314,14 @@ impl Inner {
             .ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
         let wanted = segment.summary();
         if of == Damage::OfObject && segment.stub().is_some() {
-            tracing::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
+            crate::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
         } else {
             let verified =
                 without_blocking_others(wanted.file_bytes as usize, || segment.open()?.verify(|_| ()));
             // A whole segment needs nothing: another repair replaced its file while the reader had the old one open, or
             // the read error was transient.
             let Err(damage) = verified else { return Ok(()) };
-            tracing::warn!(segment = %id, %damage, "a sealed segment is damaged; repairing from a peer or the archive");
+            crate::warn!(segment = %id, %damage, "a sealed segment is damaged; repairing from a peer or the archive");
         }
         let mut said = Vec::new();
         for source in sources {
@@ -329,7 +329,7 @@ impl Inner {
                 Ok(()) => {
                     self.repaired.fetch_add(1, Relaxed);
                     let (from, bytes) = (source.name(), wanted.file_bytes);
-                    tracing::info!(segment = %id, from, bytes, "a damaged segment was repaired");
+                    crate::info!(segment = %id, from, bytes, "a damaged segment was repaired");
                     return Ok(());
                 }
                 Err(error) => said.push(format!("{}: {error}", source.name())),

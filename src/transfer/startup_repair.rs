@@ -119,7 +119,7 @@ impl StartupRepair<'_> {
     /// # Errors
     /// [`Code::Corrupt`] with the damage, why it is not repaired, and what the operator can do.
     pub async fn segment(&self, id: SegmentId, damage: &Error) -> Result<()> {
-        tracing::warn!(segment = %id, %damage, "a sealed segment cannot be opened; repairing from a peer or the archive");
+        crate::warn!(segment = %id, %damage, "a sealed segment cannot be opened; repairing from a peer or the archive");
         let members = self.members();
         let mut failures = BTreeMap::new();
         for round in 0..ROUNDS {
@@ -163,7 +163,7 @@ impl StartupRepair<'_> {
     }
 
     fn log_repaired(&self, id: SegmentId, from: &str) -> Result<()> {
-        tracing::info!(segment = %id, from, "a damaged segment was repaired");
+        crate::info!(segment = %id, from, "a damaged segment was repaired");
         Ok(())
     }
 

@@ -51,7 +51,7 @@ impl HighWater {
         let high_water = Self::decode(&bytes);
         if high_water.is_none() {
             // A crash may leave it so where names and contents are not kept in order.
-            tracing::warn!(path = %file.path().display(), "the high-water mark file is damaged; skipping the check for lost records on this start");
+            crate::warn!(path = %file.path().display(), "the high-water mark file is damaged; skipping the check for lost records on this start");
         }
         Ok(high_water)
     }
@@ -115,13 +115,13 @@ impl HighWaterMark {
             SmallFile::new(&*self.io, &self.data_dir, HIGH_WATER_FILE).replace_lazily(&high_water.encode());
         match &written {
             Ok(()) if self.failures.goes_on.swap(false, Relaxed) => {
-                tracing::info!("high-water mark writes have recovered");
+                crate::info!("high-water mark writes have recovered");
             }
             Ok(()) => {}
             Err(error) => {
                 self.failures.count.fetch_add(1, Relaxed);
                 if !self.failures.goes_on.swap(true, Relaxed) {
-                    tracing::warn!(
+                    crate::warn!(
                         %error,
                         "cannot write the high-water mark, so a restart could not detect a truncated WAL; retrying"
                     );

@@ -148,7 +148,7 @@ impl LogFiles {
         match open.and_then(|open| open.set_len(used)) {
             Ok(()) => file.bytes = used,
             // The file only costs space.
-            Err(error) => tracing::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
+            Err(error) => crate::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
         }
         self.note_disk();
     }
@@ -179,13 +179,13 @@ impl LogFiles {
             };
             if let Err(error) = freed {
                 // The file stays until the next start, which finds it purged again.
-                tracing::warn!(path = %file.path.display(), %error, "freeing a log file failed");
+                crate::warn!(path = %file.path.display(), %error, "freeing a log file failed");
             }
             self.files.pop_front();
         }
         if let Err(error) = self.dir.remove_spares(&unwanted) {
             // The next start removes them, or uses them.
-            tracing::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
+            crate::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
         }
         self.note_disk();
     }

@@ -241,7 +241,7 @@ fn without_direct(dir: &Path, io: WalIo) -> Result<OpenMode> {
         let what = format!("wal.io is direct, and the file system of {dir} has no direct I/O; use auto");
         return Err(Error::new(Code::InvalidConfig, what));
     }
-    tracing::info!(%dir, "no direct I/O on this file system: the log is written through the page cache");
+    crate::info!(%dir, "no direct I/O on this file system: the log is written through the page cache");
     Ok(OpenMode::Buffered)
 }
 

@@ -103,7 +103,7 @@ pub(super) fn choose(
     match started {
         Ok(sink) => sink,
         Err(why) => {
-            tracing::warn!(%why, instead = files.name(), "io_uring cannot be used here (wal.io)");
+            crate::warn!(%why, instead = files.name(), "io_uring cannot be used here (wal.io)");
             Box::new(files)
         }
     }

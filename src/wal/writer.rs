@@ -302,7 +302,7 @@ impl Writer {
 
     /// Nothing is written after this; the first reason is the one that is given.
     fn poison(&mut self, why: &str) {
-        tracing::error!(%why, "WAL write failed; fix the disk and restart the node");
+        crate::error!(%why, "WAL write failed; fix the disk and restart the node");
         self.shared.poison_with(why);
         self.put_back();
     }

@@ -200,7 +200,7 @@ impl Asked {
         let witness = self.key().name();
         let Err(trouble) = outcome else {
             if known.failures_in_turn >= SAID_AFTER_FAILURES {
-                tracing::info!(witness, "the witness cosigns checkpoints again");
+                crate::info!(witness, "the witness cosigns checkpoints again");
             }
             (known.trouble, known.failures_in_turn) = (None, 0);
             return 0;
@@ -210,13 +210,13 @@ impl Asked {
         let why = &trouble.why;
         // A split history is no hiccup: it is said at once, and once.
         if trouble.kind == Kind::Disputed && !was_disputed {
-            tracing::error!(
+            crate::error!(
                 witness,
                 why,
                 "the witness has seen another history of this ledger, and does not cosign this one"
             );
         } else if trouble.kind != Kind::Disputed && known.failures_in_turn + 1 == SAID_AFTER_FAILURES {
-            tracing::warn!(witness, why, "the witness does not cosign checkpoints; nothing waits for it");
+            crate::warn!(witness, why, "the witness does not cosign checkpoints; nothing waits for it");
         }
         known.trouble = Some(trouble);
         known.failures_in_turn = known.failures_in_turn.saturating_add(1);

@@ -113,7 +113,7 @@ impl Keeper {
         for key in keys {
             let of_log = known.entry(key.name().to_owned()).or_default();
             if !of_log.contains(&key) {
-                tracing::info!(log = key.name(), %key, "trusting a verifier key for this log");
+                crate::info!(log = key.name(), %key, "trusting a verifier key for this log");
                 of_log.push(key);
             }
         }
@@ -175,7 +175,7 @@ impl Keeper {
         }
 
         let failed = |error: Error| {
-            tracing::error!(log = origin, %error, "a checkpoint is not cosigned");
+            crate::error!(log = origin, %error, "a checkpoint is not cosigned");
             refused(500, &error.message())
         };
         let log = self.log(origin).map_err(failed)?;
@@ -188,7 +188,7 @@ impl Keeper {
         }
         if size == newest.size && *checkpoint.root() != newest.root {
             self.keep(origin, "two-histories", &newest, &note);
-            tracing::error!(
+            crate::error!(
                 log = origin,
                 size,
                 "the log has signed two histories: both checkpoints are kept beside its newest one"
@@ -199,7 +199,7 @@ impl Keeper {
             verify_consistency(newest.size, size, &newest.root, checkpoint.root(), &submission.proof);
         if let Err(error) = proven {
             self.keep(origin, "unproven", &newest, &note);
-            tracing::warn!(log = origin, %error, "a checkpoint does not go on from the last one, and is not cosigned");
+            crate::warn!(log = origin, %error, "a checkpoint does not go on from the last one, and is not cosigned");
             return Err(refused(422, &error));
         }
 
@@ -276,7 +276,7 @@ impl Keeper {
         }
         let both = format!("{}\n{other}", newest.note.as_deref().unwrap_or_default());
         if let Err(error) = replace_small(&*self.env.io, &*self.env.rng, &path, both.as_bytes()) {
-            tracing::error!(%error, path = %path.display(), "what a log has signed could not be kept");
+            crate::error!(%error, path = %path.display(), "what a log has signed could not be kept");
         }
     }
 }

@@ -212,7 +212,7 @@ impl Queue {
             Result::<()>::Ok(())
         };
         if !matches!(timeout(LEAVE_PATIENCE, leave).await, Ok(Ok(()))) {
-            tracing::debug!("the key of a contender that gave up stays until its lease ends");
+            crate::debug!("the key of a contender that gave up stays until its lease ends");
         }
     }
 }

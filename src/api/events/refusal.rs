@@ -174,7 +174,7 @@ impl RefusalLog {
         let count = kinds.get(kind).map_or(0, |repeats| repeats.count + 1);
         kinds.insert(kind, Repeats { count, last_stream: stream.to_owned(), last_client: client });
         if count == 0 {
-            tracing::warn!(stream, %client, kind, reason, "events were refused");
+            crate::warn!(stream, %client, kind, reason, "events were refused");
             tokio::spawn(self.clone().log_repeats(kind));
         }
     }
@@ -185,7 +185,7 @@ impl RefusalLog {
             let mut kinds = self.0.lock();
             let Some(repeats) = kinds.remove(kind).filter(|repeats| repeats.count > 0) else { return };
             let Repeats { count, last_stream, last_client } = &repeats;
-            tracing::warn!(kind, count, last_stream, %last_client, "more event requests were refused in the last minute");
+            crate::warn!(kind, count, last_stream, %last_client, "more event requests were refused in the last minute");
             kinds.insert(kind, Repeats { count: 0, ..repeats });
         }
     }

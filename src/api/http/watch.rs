@@ -156,7 +156,7 @@ impl Watch {
         if matches!(self.scope, Scope::Unverified(_)) {
             return None;
         }
-        tracing::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
+        crate::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
         Some(format!("event: error\ndata: {}\n\n", why.document()).into())
     }
 

@@ -107,7 +107,7 @@ pub(crate) async fn serve_with_handover(
                 true => "too many connections are open",
                 false => {
                     short_of_descriptors.call_once(|| {
-                        tracing::warn!(
+                        crate::warn!(
                             "{OUT_OF_DESCRIPTORS}: clients are turned away until files or connections close"
                         );
                     });
@@ -159,7 +159,7 @@ pub(crate) async fn serve_with_handover(
     // Each connection holds a receiver; none is left when all are done.
     let finished = timeout(limits.shutdown_timeout(), stopper.closed()).await.is_ok();
     if !finished {
-        tracing::warn!(
+        crate::warn!(
             connections = metrics.connections.open.load(Relaxed),
             "requests were still under way when the time to stop was over; their connections are closed"
         );
@@ -173,7 +173,7 @@ async fn after_failed_accept(error: &io::Error) {
         // The client gave up between its connect and our accept.
         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted => {}
         _ => {
-            tracing::warn!(%error, "accepting a connection failed; trying again shortly");
+            crate::warn!(%error, "accepting a connection failed; trying again shortly");
             sleep(ACCEPT_PAUSE).await;
         }
     }

@@ -119,7 +119,7 @@ impl Tail {
                     sleep(RENEW_INTERVAL).await;
                 }
                 Err(error) => {
-                    tracing::warn!(next = self.next.0, reason = error.message(), "a tail failed");
+                    crate::warn!(next = self.next.0, reason = error.message(), "a tail failed");
                     return Err(error);
                 }
             }

@@ -59,7 +59,7 @@ impl Server {
         // That a node is not ready is an answer to whoever asks for it, not an error.
         let is_probe = route::is_probe(request.method(), request.uri().path());
         let began = Instant::now();
-        let told = tracing::enabled!(tracing::Level::DEBUG)
+        let told = tracing::enabled!(target: crate::log_target!(), tracing::Level::DEBUG)
             .then(|| format!("{} {}", request.method(), request.uri().path()));
         let sender = Sender::of(&request);
         let is_key = !query::is_reserved(request.uri().path())
@@ -86,14 +86,14 @@ impl Server {
         let mut response = match answered {
             Ok(response) => response,
             Err(_) => {
-                tracing::error!("a request handler panicked; the request was answered 500");
+                crate::error!("a request handler panicked; the request was answered 500");
                 Problem::new(Code::Internal, "internal error: a request handler panicked; see the node's log")
                     .into_response()
             }
         };
         let (status, took) = (response.status().as_u16(), began.elapsed());
         if let Some(request) = told {
-            tracing::debug!(status, ?took, "{request}");
+            crate::debug!(status, ?took, "{request}");
         }
         if self.slow.is_on() {
             self.slow.note(asked, status, took, &steps);

@@ -71,7 +71,7 @@ impl Manifest {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
                     Err(error) if error.code() == Code::Corrupt => {
-                        tracing::warn!(%error, "a checkpoint of the epoch before is not taken over");
+                        crate::warn!(%error, "a checkpoint of the epoch before is not taken over");
                     }
                     carried => carried?,
                 }
@@ -100,7 +100,7 @@ impl Manifest {
                 Err(error) => return Err(error.into()),
             };
             if !is_there && has_file(object.segment) {
-                tracing::warn!(
+                crate::warn!(
                     object = %object.name(),
                     archive = self.store.place(),
                     "the archive has lost an object: its segment, and those behind it, are archived again"

@@ -43,7 +43,7 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
         let (stream, remote) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::debug!(%error, "a member's connection could not be accepted");
+                crate::debug!(%error, "a member's connection could not be accepted");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -76,7 +76,7 @@ async fn hear(shared: Arc<Shared>, socket: TcpStream, remote: SocketAddr) {
         Err(Failure::NotAdmitted(them, why)) => {
             shared.peers.refused(Some(them), remote.ip(), None, &there(&why));
         }
-        Err(Failure::Broken(error)) => tracing::debug!(%remote, %error, "inbound peer handshake failed"),
+        Err(Failure::Broken(error)) => crate::debug!(%remote, %error, "inbound peer handshake failed"),
     }
 }
 
@@ -138,7 +138,7 @@ async fn answer_peer(shared: Arc<Shared>, mut stream: Stream, Caller { peer, lan
         }
     };
     let Err(error) = lost;
-    tracing::debug!(peer = peer.node_id, ?lane, %error, "a peer's connection has ended");
+    crate::debug!(peer = peer.node_id, ?lane, %error, "a peer's connection has ended");
     drop((stream, seat, counted));
     // What has begun goes on, though nobody will hear of it: handlers need not expect to be given up halfway.
     while requests.running.next().await.is_some() {}

@@ -147,7 +147,7 @@ impl Line {
         // A peer whose absence was logged is logged when it is back.
         if connected.is_ok() && self.lane == Lane::Urgent && failures > 0 {
             let again = if self.was_connected.load(Relaxed) { " again" } else { "" };
-            tracing::info!("{} is connected{again}", self.name());
+            crate::info!("{} is connected{again}", self.name());
         }
         let (failures, was_reached, why) = loop {
             let mut session = match connected {
@@ -174,8 +174,8 @@ impl Line {
         };
         match (self.lane, failures) {
             // Once for all lanes, and once for all tries.
-            (Lane::Urgent, 1) => tracing::info!("{why}"),
-            (lane, _) => tracing::debug!(?lane, "{why}"),
+            (Lane::Urgent, 1) => crate::info!("{why}"),
+            (lane, _) => crate::debug!(?lane, "{why}"),
         }
         let until = Instant::now() + backoff(&shared.bounds, failures, shared.rng.next_u64());
         *self.phase.lock() = Phase::Down { until, failures, was_reached, why: why.clone() };
@@ -201,7 +201,7 @@ impl Line {
             let (socket, remote) = reach().await?;
             match timeout(bounds.handshake_max, members::connect(socket)).await {
                 Ok(Ok(stream)) => return Ok((stream, remote)),
-                Ok(Err(error)) => tracing::debug!(%error, "{} does not answer TLS", self.name()),
+                Ok(Err(error)) => crate::debug!(%error, "{} does not answer TLS", self.name()),
                 Err(_) => return Err(format!("no handshake within {:?}", bounds.handshake_max).into()),
             }
         }

@@ -182,7 +182,7 @@ impl Transport {
     pub fn require_tls(&self) {
         if self.0.speaks_tls() && !self.0.requires_tls.swap(true, Relaxed) {
             self.0.inbound.keep(|peer| peer.feature_level >= LEVEL_MEMBER_TLS);
-            tracing::info!("peer connections now require TLS");
+            crate::info!("peer connections now require TLS");
         }
     }
 

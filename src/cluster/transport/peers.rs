@@ -159,7 +159,7 @@ impl Peers {
         }
         if self.logged.lock().is_new(ip, why) {
             let address = dialed.map_or_else(|| ip.to_string(), |(_, address)| address.to_owned());
-            tracing::warn!(%address, "no connection between members: {why}");
+            crate::warn!(%address, "no connection between members: {why}");
         }
     }
 

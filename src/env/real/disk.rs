@@ -187,7 +187,7 @@ impl Io for RealIo {
                 return Err(error);
             }
             if !IS_SAID.swap(true, Relaxed) {
-                tracing::warn!(
+                crate::warn!(
                     dir = %dir.display(),
                     %error,
                     "the file system makes no names durable on request, as shared folders of virtual machines do not: a \

@@ -161,7 +161,7 @@ impl MapKeys {
         self.verdict = match self.verdict {
             _ if own == head => Verdict::Agreed,
             Verdict::Agreed => {
-                tracing::warn!(%seq, "the key map differs from a head of the ledger; building the map anew");
+                crate::warn!(%seq, "the key map differs from a head of the ledger; building the map anew");
                 self.deps.mapping.withdraw();
                 self.verdict = Verdict::Rebuilding(own);
                 *map = self.open(0)?;
@@ -169,7 +169,7 @@ impl MapKeys {
             }
             Verdict::Rebuilding(first) => {
                 let is_repeatable = first == own;
-                tracing::error!(
+                crate::error!(
                     %seq,
                     is_repeatable,
                     "the rebuilt key map differs from a head of the ledger; key proofs are refused until a head matches"
@@ -211,7 +211,7 @@ impl MapKeys {
             Some((since, wait)) if since.elapsed() < BACKOFF_RESET => min(2 * wait, BACKOFF_MAX),
             _ => BACKOFF_MIN,
         };
-        tracing::warn!(%error, ?wait, "the key map has failed and is opened again; writes go on");
+        crate::warn!(%error, ?wait, "the key map has failed and is opened again; writes go on");
         self.backoff = Some((Instant::now(), wait));
         // A snapshot stays true on a full disk, and goes on to serve the records that it has.
         if error.code() != Code::DiskFull {

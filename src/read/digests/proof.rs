@@ -259,7 +259,7 @@ impl Digests {
         if self.fold_stream(stream, earlier, from..size, keep).await? != last.link {
             let what =
                 format!("the stored events of stream {stream} do not lead to its digest of size {size}");
-            tracing::error!("{what}");
+            crate::error!("{what}");
             return Err(Error::new(
                 Code::Corrupt,
                 format!("{what}: run scribe verify on this node's directory"),

@@ -184,7 +184,7 @@ impl ColdCache {
             }
             Err(error) if !self.has_warned.swap(true, Relaxed) => {
                 let error = Error::io(format!("writing {}", self.path.display()), &error);
-                tracing::warn!(%error, "cannot cache blocks from the archive; each read downloads them again");
+                crate::warn!(%error, "cannot cache blocks from the archive; each read downloads them again");
             }
             Err(_) => {}
         }

@@ -512,7 +512,7 @@ impl Inner {
             describe: describe.clone(),
             is_silence,
         }) {
-            tracing::warn!("{describe}; further errors are not logged until a download succeeds");
+            crate::warn!("{describe}; further errors are not logged until a download succeeds");
         }
         Error::new(Code::Unavailable, describe).retry_after(REST)
     }

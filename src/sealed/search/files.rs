@@ -111,7 +111,7 @@ impl SearchFilters {
         });
         if let Some(error) = found.as_ref().err().filter(|error| error.kind() == ErrorKind::InvalidData) {
             let path = self.path(id);
-            tracing::warn!(path = %path.display(), %error, "a search filter is discarded; no record is affected");
+            crate::warn!(path = %path.display(), %error, "a search filter is discarded; no record is affected");
             let _ = self.io.remove(&path);
         }
         self.set(id, found.unwrap_or(Stored::Missing))

@@ -96,7 +96,7 @@ impl<K: Keeper> Walk<'_, K> {
         if let Some(segment) = self.keeper.at_hand(entry)?.filter(|segment| !segment.is_salvaged()) {
             match self.verify(entry, &segment) {
                 Err(error) if error.code() == Code::Corrupt => {
-                    tracing::warn!(%error, "what was in place is damaged: it is fetched again");
+                    crate::warn!(%error, "what was in place is damaged: it is fetched again");
                 }
                 outcome => return outcome,
             }

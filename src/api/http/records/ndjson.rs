@@ -175,7 +175,7 @@ impl Transfer {
             if let Err(problem) = self.read().await
                 && problem.slug() != Code::Overloaded.slug()
             {
-                tracing::warn!(
+                crate::warn!(
                     next = self.source.left().start.0,
                     reason = problem.detail(),
                     "an export of records failed"
