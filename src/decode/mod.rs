@@ -27,20 +27,18 @@ fn malformed(message: impl Into<String>) -> Error {
     Error::new(Code::Malformed, message)
 }
 
-#[cfg(test)]
-pub(crate) mod testing {
+#[cfg(any(test, feature = "simulation"))]
+pub mod testing {
     //! What the decoders' tests share: cutting a body, and looking into a draft.
 
-    use proptest::sample::Index;
-
     use crate::{
-        error::Result,
         state::batch::{Batch, BatchView, Draft},
         types::Op,
     };
 
     /// The same bytes in several pieces, some perhaps empty.
-    pub(crate) fn cut_into_pieces<'a>(whole: &'a [u8], cuts: &[Index]) -> Vec<&'a [u8]> {
+    #[cfg(test)]
+    pub(crate) fn cut_into_pieces<'a>(whole: &'a [u8], cuts: &[proptest::sample::Index]) -> Vec<&'a [u8]> {
         let mut cuts: Vec<usize> = cuts.iter().map(|cut| cut.index(whole.len() + 1)).collect();
         cuts.sort_unstable();
         cuts.push(whole.len());
@@ -49,7 +47,7 @@ pub(crate) mod testing {
     }
 
     /// The operations of a draft, read back the way apply reads them.
-    pub(crate) fn seen(draft: Draft) -> Vec<(Op, Vec<u8>, Vec<u8>)> {
+    pub fn seen(draft: Draft) -> Vec<(Op, Vec<u8>, Vec<u8>)> {
         let mut batch = Batch::default();
         batch.append(draft);
         let view = BatchView::open(batch.encode(0).unwrap()).unwrap();
@@ -57,7 +55,8 @@ pub(crate) mod testing {
     }
 
     /// Two ways of reading one body agree: the same operations, or the same error.
-    pub(crate) fn same_outcome(one: Result<Draft>, other: Result<Draft>) {
+    #[cfg(test)]
+    pub(crate) fn same_outcome(one: crate::error::Result<Draft>, other: crate::error::Result<Draft>) {
         assert_eq!(one.map(seen), other.map(seen));
     }
 }

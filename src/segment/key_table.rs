@@ -184,7 +184,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(support::sim::seed_count(256) as u32))]
+        #![proptest_config(ProptestConfig::with_cases(crate::sim::seed_count(256) as u32))]
 
         #[test]
         fn every_version_of_every_key_is_found(keys in any_keys(), other in prop::collection::vec(0u8..2, 1..4)) {

@@ -115,7 +115,7 @@ fn read_all(path: &Path) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(support::sim::seed_count(256) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(crate::sim::seed_count(256) as u32))]
 
     #[test]
     fn a_forged_segment_is_read_without_a_panic(

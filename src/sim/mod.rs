@@ -20,9 +20,11 @@ use crate::{
 
 pub mod disk;
 pub mod network;
+mod seeds;
 
 pub use disk::{Failure, Fault, Op, Refusal, SimIo};
 pub use network::SimNetwork;
+pub use seeds::{fault_points, seed_count, seed_range};
 
 /// A seeded source of randomness: the SplitMix64 sequence (Steele, Lea and Flood, 2014).
 ///

@@ -178,7 +178,7 @@ impl Ledger {
 
 #[test]
 fn every_read_agrees_with_the_list_of_records() {
-    for seed in 0..support::sim::seed_count(200) {
+    for seed in crate::sim::seed_range(200) {
         let mut ledger = Ledger::new(seed, [1, 4, 30][seed as usize % 3], 6);
         let upgrade = ledger.rng.below(10);
         for step in 0..30 {

@@ -24,7 +24,7 @@ use scribe_ledger::{
     sim::{Failure, Fault, Op as DiskOp, SimIo},
     types::{LogId, LogIndex, Op, SegmentId, Seq},
 };
-use support::{careless::Careless, sim::seed_count, way::Behind};
+use support::{careless::Careless, sim::seed_range, way::Behind};
 
 const DIR: &str = "/segments";
 const ID: SegmentId = SegmentId(0);
@@ -113,14 +113,14 @@ fn history(
 }
 
 /// The first history that goes wrong.
-fn hunt(seeds: u64, wrap: &dyn Fn(SimIo) -> Arc<dyn Io>) -> Option<String> {
+fn hunt(seeds: std::ops::Range<u64>, wrap: &dyn Fn(SimIo) -> Arc<dyn Io>) -> Option<String> {
     let sim = SimIo::new(0);
     let right = write(&(Arc::new(sim.clone()) as Arc<dyn Io>)).unwrap();
     let ops = sim.ops();
     assert!(ops > 6, "{ops} operations");
     for nth in 0..=ops {
         for failure in [Failure::NotDone, Failure::Done, Failure::NoSpace, Failure::Crash] {
-            for seed in 0..seeds {
+            for seed in seeds.clone() {
                 let fault = Fault { op: DiskOp::Any, nth, failure };
                 if let Err(what) = history(seed, fault, wrap, &right) {
                     return Some(format!("seed {seed}, operation {nth} {failure:?}: {what}"));
@@ -133,13 +133,13 @@ fn hunt(seeds: u64, wrap: &dyn Fn(SimIo) -> Arc<dyn Io>) -> Option<String> {
 
 #[test]
 fn a_segment_is_there_whole_or_not_there() {
-    assert_eq!(hunt(seed_count(12), &|sim| Arc::new(sim)), None);
+    assert_eq!(hunt(seed_range(12), &|sim| Arc::new(sim)), None);
 }
 
 #[test]
 fn planted_bugs_are_caught() {
     for (syncs_files, syncs_names) in [(false, true), (true, false)] {
-        let found = hunt(4, &|sim| Arc::new(Behind::new(Careless { sim, syncs_files, syncs_names })));
+        let found = hunt(0..4, &|sim| Arc::new(Behind::new(Careless { sim, syncs_files, syncs_names })));
         assert!(
             found.is_some(),
             "files synced {syncs_files}, names synced {syncs_names}: nothing went wrong"

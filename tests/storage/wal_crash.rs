@@ -535,8 +535,9 @@ fn histories_survive() {
     let seeds = match number("WAL_SEED") {
         Some(seed) => seed..seed + 1,
         None => {
-            let first = number("WAL_SEED_FIRST").unwrap_or(0);
-            first..first + number("WAL_RUNS").unwrap_or(support::sim::seed_count(10_000))
+            let seeds = support::sim::seed_range(10_000);
+            let first = number("WAL_SEED_FIRST").unwrap_or(seeds.start);
+            first..first + number("WAL_RUNS").unwrap_or(seeds.end - seeds.start)
         }
     };
     for seed in seeds {

@@ -115,7 +115,7 @@ fn storms_lose_nothing_and_confuse_nobody() {
 #[test]
 fn rare_troubles_lose_nothing_either() {
     for scenario in Scenario::RARE {
-        for seed in 0..support::sim::seed_count(RARE_SEEDS) {
+        for seed in support::sim::seed_range(RARE_SEEDS) {
             play(seed, Planted::default(), scenario)
                 .unwrap_or_else(|why| panic!("{scenario:?}, seed {seed}: {why}"));
         }

@@ -5,21 +5,9 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-/// How many of `all` seeds to play: a twentieth, or with `ALL_SEEDS=1`, as in `scripts/verify`, all of them.
-pub fn seed_count(all: u64) -> u64 {
-    if plays_all() { all } else { all.div_ceil(20) }
-}
+pub use scribe_ledger::sim::{fault_points, seed_count, seed_range};
 
-/// The steps at which a slow test injects its fault: every third, or with `ALL_SEEDS=1` all of them.
-pub fn fault_points(all: Range<u64>) -> impl Iterator<Item = u64> {
-    all.step_by(if plays_all() { 1 } else { 3 })
-}
-
-fn plays_all() -> bool {
-    std::env::var_os("ALL_SEEDS").is_some()
-}
-
-/// `SIM_SEED` alone, with the log that `RUST_LOG` asks for; or `SIM_SEEDS`, by default [`seed_count`], from `SIM_SEED_FIRST` on.
+/// `SIM_SEED` alone, with the log that `RUST_LOG` asks for; or [`seed_range`], whose length `SIM_SEEDS` overrides.
 pub fn seeds(count: u64) -> Range<u64> {
     let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     if let Some(seed) = number("SIM_SEED") {
@@ -28,8 +16,8 @@ pub fn seeds(count: u64) -> Range<u64> {
         let _ = tracing_subscriber::fmt().without_time().with_env_filter(filter).try_init();
         return seed..seed + 1;
     }
-    let first = number("SIM_SEED_FIRST").unwrap_or(0);
-    first..first + number("SIM_SEEDS").unwrap_or(seed_count(count))
+    let seeds = seed_range(count);
+    number("SIM_SEEDS").map_or(seeds.clone(), |count| seeds.start..seeds.start + count)
 }
 
 /// Plays each of [`seeds`], and says how to repeat the first that panics.
