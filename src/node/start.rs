@@ -18,6 +18,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
@@ -134,7 +135,26 @@ impl Node {
         bootstrap: Bootstrap,
         options: impl Into<StartOptions>,
     ) -> Result<Self> {
-        let (options, began, mut is_retry) = (options.into(), Instant::now(), false);
+        Self::start_boxed(env, config, bootstrap, options.into()).await
+    }
+
+    /// An `async fn` is compiled again in each crate that awaits it, with all that it awaits. A boxed future is not.
+    fn start_boxed(
+        env: Env,
+        config: &Config,
+        bootstrap: Bootstrap,
+        options: StartOptions,
+    ) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(Self::start_with(env, config, bootstrap, options))
+    }
+
+    async fn start_with(
+        env: Env,
+        config: &Config,
+        bootstrap: Bootstrap,
+        options: StartOptions,
+    ) -> Result<Self> {
+        let (began, mut is_retry) = (Instant::now(), false);
         loop {
             match attempt(&env, config, &bootstrap, &options, began).await {
                 Ok(Some(node)) => return Ok(node),

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::{
     net::TcpStream,
     sync::watch,
@@ -75,8 +76,13 @@ impl Drop for Counted {
 
 /// Serves until `stop` resolves, then finishes the requests under way, for at most
 /// `limits.shutdown_timeout`. Returns whether all of them were finished in time.
-pub async fn serve(app: App, listeners: impl Into<Listeners>, stop: impl Future<Output = ()>) -> bool {
-    serve_with_handover(Arc::new(Handover::new(app)), listeners.into(), stop).await
+pub async fn serve(app: App, listeners: impl Into<Listeners>, stop: impl Future<Output = ()> + Send) -> bool {
+    serve_boxed(app, listeners.into(), Box::pin(stop)).await
+}
+
+/// Boxed, so that the server is compiled here and not again in each crate that awaits it.
+fn serve_boxed(app: App, listeners: Listeners, stop: BoxFuture<'_, ()>) -> BoxFuture<'_, bool> {
+    Box::pin(serve_with_handover(Arc::new(Handover::new(app)), listeners, stop))
 }
 
 /// As [`serve`], for a node that is still starting.
