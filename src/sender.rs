@@ -32,7 +32,7 @@ impl<'a> Sender<'a> {
 
     /// Appends the last member of a record's JSON object, with its comma; nothing without a sender.
     #[inline]
-    pub(crate) fn write_field(self, out: &mut Vec<u8>) {
+    pub fn write_field(self, out: &mut Vec<u8>) {
         match self {
             Self::None => {}
             Self::Name(name) => {

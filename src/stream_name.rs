@@ -57,7 +57,7 @@ impl StreamName {
     }
 
     /// The stream with this name and slash.
-    pub(crate) fn of_prefix(prefix: &[u8]) -> Option<Self> {
+    pub fn of_prefix(prefix: &[u8]) -> Option<Self> {
         str::from_utf8(prefix)
             .ok()
             .filter(|_| is_stream_prefix(prefix))
@@ -71,30 +71,30 @@ fn is_name(name: &[u8]) -> bool {
 }
 
 /// Whether these bytes are a stream's name and a slash.
-pub(crate) fn is_stream_prefix(prefix: &[u8]) -> bool {
+pub fn is_stream_prefix(prefix: &[u8]) -> bool {
     prefix.strip_suffix(b"/").is_some_and(is_name)
 }
 
 /// The key of the event at a position, in the stream with this prefix.
-pub(crate) fn key_of(prefix: &[u8], seq: Seq) -> Vec<u8> {
+pub fn key_of(prefix: &[u8], seq: Seq) -> Vec<u8> {
     [prefix, &seq_digits(seq)].concat()
 }
 
 /// What stands before the digits of a key that ends in a slash and this position. It may be no stream's prefix.
 #[inline]
-pub(crate) fn own_prefix(key: &[u8], seq: Seq) -> Option<&[u8]> {
+pub fn own_prefix(key: &[u8], seq: Seq) -> Option<&[u8]> {
     let (prefix @ [.., b'/'], digits) = key.split_last_chunk::<SEQ_DIGITS>()? else { return None };
     (*digits == seq_digits(seq)).then_some(prefix)
 }
 
 /// Whether a record is an event: a put whose key names a stream and its own position.
 #[inline]
-pub(crate) fn is_event(op: Op, key: &[u8], seq: Seq) -> bool {
+pub fn is_event(op: Op, key: &[u8], seq: Seq) -> bool {
     op == Op::Put && own_prefix(key, seq).is_some_and(is_stream_prefix)
 }
 
 /// The first position whose key in the stream with this prefix is not below `start`; `u64::MAX` if there is none.
-pub(crate) fn first_position_from(prefix: &[u8], start: &[u8]) -> Seq {
+pub fn first_position_from(prefix: &[u8], start: &[u8]) -> Seq {
     let Some(rest) = start.strip_prefix(prefix) else {
         return Seq(if start < prefix { 0 } else { u64::MAX });
     };

@@ -50,7 +50,8 @@ pub fn is_hidden_key(key: &[u8]) -> bool {
 /// For a key that scans and the count of keys leave out, the first key behind all of its kind. Watches leave out only the
 /// [hidden](is_hidden_key) ones: released clients refuse any other gap.
 #[inline]
-pub(crate) fn end_of_unlisted(key: &[u8]) -> Option<&'static [u8]> {
+#[doc(hidden)]
+pub fn end_of_unlisted(key: &[u8]) -> Option<&'static [u8]> {
     match key {
         [1..=u8::MAX, ..] => None,
         _ if is_hidden_key(key) || key == ASKED_KEY => Some(HIDDEN_KEYS_END),

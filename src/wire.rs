@@ -13,7 +13,7 @@ pub mod escape;
 pub mod grpc;
 pub mod json;
 pub mod text;
-pub(crate) mod unescape;
+pub mod unescape;
 
 use hyper::header::HeaderName;
 

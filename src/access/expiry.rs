@@ -10,7 +10,7 @@ const SHORT_LIFETIME_SECS_MAX: u64 = 86_400;
 
 /// When the next key expires that has no successor: no key with the same name and grants that lasts longer, as a rotation
 /// makes one. Keys that have expired, and those made for a day or less, do not count.
-pub(crate) fn next_expiry_ms<'a>(
+pub fn next_expiry_ms<'a>(
     keys: impl Iterator<Item = &'a KeyRecord>,
     now_ms: TimestampMs,
 ) -> Option<TimestampMs> {

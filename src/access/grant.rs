@@ -240,7 +240,7 @@ impl Grants {
     }
 
     /// The prefix of the `append` grant, if there is exactly one such grant and it has a prefix.
-    pub(crate) fn only_append_prefix(&self) -> Option<&[u8]> {
+    pub fn only_append_prefix(&self) -> Option<&[u8]> {
         let mut appends = self.0.iter().filter(|grant| grant.right == Append);
         appends.next().filter(|_| appends.next().is_none())?.prefix.as_deref()
     }

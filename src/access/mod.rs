@@ -10,7 +10,7 @@
 //! credentials from a request is `api/guard/`'s, storing keys `node/key_store.rs`'s.
 
 pub mod certificate_name;
-pub(crate) mod expiry;
+pub mod expiry;
 mod grant;
 mod identity;
 mod jwk;

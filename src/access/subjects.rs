@@ -13,7 +13,7 @@ pub(super) fn is_subject(text: &str) -> bool {
 
 /// The items of `security.auth.subjects`.
 #[derive(Debug, Default)]
-pub(crate) struct Subjects(BTreeMap<String, String>);
+pub struct Subjects(BTreeMap<String, String>);
 
 impl Subjects {
     /// Adds `SUBJECT:GRANTS`. A subject may have colons, grants have none.

@@ -75,7 +75,7 @@ impl TokenVerifier {
     }
 
     /// Gives these subjects grants in addition to their roles.
-    pub(crate) fn with_subjects(mut self, subjects: Subjects) -> Self {
+    pub fn with_subjects(mut self, subjects: Subjects) -> Self {
         for signer in &mut self.signers {
             signer.fingerprint = key::hash(format!("{:?}{subjects:?}", signer.fingerprint).as_bytes());
         }

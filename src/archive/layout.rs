@@ -68,15 +68,15 @@ pub fn segments(epoch: Epoch) -> String {
 }
 
 /// Where search filters are. They belong to no epoch, because a segment's digest decides all of its filter's bytes.
-pub(crate) const SEARCH_FILTERS: &str = "search";
+pub const SEARCH_FILTERS: &str = "search";
 
 /// The search filter of the segment with this digest.
-pub(crate) fn search_filter(id: SegmentId, digest: &[u8; 32]) -> Name {
+pub fn search_filter(id: SegmentId, digest: &[u8; 32]) -> Name {
     Name::within(SEARCH_FILTERS, &format!("{:020}-{}.v{}", id.0, hex::encode(digest), piece_filter::VERSION))
 }
 
 /// The segment and digest of the search filter with this name; `None` for any other name or version.
-pub(crate) fn parse_search_filter(name: &Name) -> Option<(SegmentId, [u8; 32])> {
+pub fn parse_search_filter(name: &Name) -> Option<(SegmentId, [u8; 32])> {
     let (id, digest) = name.last().split_once('.')?.0.split_once('-')?;
     let (id, digest) = (SegmentId(id.parse().ok()?), *blake3::Hash::from_hex(digest).ok()?.as_bytes());
     (search_filter(id, &digest) == *name).then_some((id, digest))

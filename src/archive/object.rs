@@ -359,7 +359,7 @@ impl Cold {
     }
 
     /// See [`Segment::keyless_events`].
-    pub(crate) const fn keyless_events(&self) -> u32 {
+    pub const fn keyless_events(&self) -> u32 {
         self.keyless
     }
 

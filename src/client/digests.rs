@@ -9,7 +9,8 @@ use crate::{evidence::Bound, proof::stream::Digest, stream_name::StreamName};
 
 /// The range of a stream that is to be proven, and which older digests come with the proof.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ProofQuery {
+#[doc(hidden)]
+pub struct ProofQuery {
     pub since: Option<Bound>,
     pub until: Option<Bound>,
     pub every_secs: Option<u64>,
@@ -23,7 +24,8 @@ fn path_of(stream: &StreamName) -> String {
 
 impl Client {
     /// Has the ledger write a digest of all that the stream has now.
-    pub(crate) async fn write_digest(&self, stream: &StreamName) -> Result<Digest, ClientError> {
+    #[doc(hidden)]
+    pub async fn write_digest(&self, stream: &StreamName) -> Result<Digest, ClientError> {
         #[derive(Deserialize)]
         struct Written {
             digest: Digest,
@@ -33,11 +35,8 @@ impl Client {
     }
 
     /// The JSON of a [`StreamProof`](crate::proof::stream::StreamProof), as the server has sent it.
-    pub(crate) async fn stream_proof(
-        &self,
-        stream: &StreamName,
-        query: ProofQuery,
-    ) -> Result<Bytes, ClientError> {
+    #[doc(hidden)]
+    pub async fn stream_proof(&self, stream: &StreamName, query: ProofQuery) -> Result<Bytes, ClientError> {
         let mut path = PathWithQuery::new(&path_of(stream));
         path.add_bounds(query.since, query.until);
         for (name, number) in [("every", query.every_secs), ("under", query.under)] {

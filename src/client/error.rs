@@ -34,7 +34,8 @@ pub struct ClientError {
 
 impl ClientError {
     /// An error without an answer; `slug` is one of this module's constants.
-    pub(crate) fn local(slug: &'static str, detail: impl Into<String>) -> Self {
+    #[doc(hidden)]
+    pub fn local(slug: &'static str, detail: impl Into<String>) -> Self {
         Self { status: None, slug: slug.to_owned(), detail: detail.into(), retry_after: None }
     }
 
@@ -88,7 +89,8 @@ impl ClientError {
     }
 
     /// This failure of a retried write, given that an earlier attempt may have been written.
-    pub(crate) fn after_lost_answer(mut self) -> Self {
+    #[doc(hidden)]
+    pub fn after_lost_answer(mut self) -> Self {
         // The ledger decides these two after it has looked up the idempotency key, so they hold for all attempts.
         if self.is_outcome_unknown() || matches!(self.status, Some(412 | 422)) {
             return self;
@@ -99,7 +101,8 @@ impl ClientError {
     }
 
     /// Appends advice to the error.
-    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+    #[doc(hidden)]
+    pub fn with_advice(mut self, advice: &str) -> Self {
         self.detail = format!("{}; {advice}", self.detail);
         self
     }

@@ -41,7 +41,8 @@ impl Client {
 }
 
 /// The path of a page of the list of heads.
-pub(crate) fn heads_path(from: u64, limit: usize) -> String {
+#[doc(hidden)]
+pub fn heads_path(from: u64, limit: usize) -> String {
     let mut path = PathWithQuery::new("/api/v1/proofs/heads");
     path.add("from", from.to_string().as_bytes());
     path.add("limit", limit.to_string().as_bytes());
@@ -49,7 +50,8 @@ pub(crate) fn heads_path(from: u64, limit: usize) -> String {
 }
 
 /// Parses a page of the list of heads.
-pub(crate) fn read_heads(body: &[u8]) -> Result<Vec<HeadAt>, ClientError> {
+#[doc(hidden)]
+pub fn read_heads(body: &[u8]) -> Result<Vec<HeadAt>, ClientError> {
     #[derive(Deserialize)]
     struct Page {
         heads: Vec<HeadAt>,

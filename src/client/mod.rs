@@ -21,7 +21,8 @@ mod count;
 mod credentials;
 mod digests;
 pub mod error;
-pub(crate) mod etcd;
+#[doc(hidden)]
+pub mod etcd;
 mod exchange;
 mod failover;
 mod grpc;
@@ -55,7 +56,8 @@ pub use self::{
     stream::{EventPage, StreamInfo},
     watch::Watch,
 };
-pub(crate) use self::{
+#[doc(hidden)]
+pub use self::{
     digests::ProofQuery,
     key_proofs::{heads_path, read_heads},
     records::RecordFilter,
@@ -141,7 +143,8 @@ pub struct Client {
 }
 
 /// The result of [`Client::fetch_or_redirect`].
-pub(crate) enum Fetched {
+#[doc(hidden)]
+pub enum Fetched {
     Body(Bytes),
     /// The `Location` header.
     Redirect(String),
@@ -561,7 +564,8 @@ impl Client {
     }
 
     /// [`Client::post`] with headers.
-    pub(crate) async fn post_with(
+    #[doc(hidden)]
+    pub async fn post_with(
         &self,
         path: &str,
         headers: HeaderMap,
@@ -572,7 +576,8 @@ impl Client {
     }
 
     /// A GET with headers; gives whatever the server answers.
-    pub(crate) async fn get_with(
+    #[doc(hidden)]
+    pub async fn get_with(
         &self,
         path: &str,
         headers: HeaderMap,
@@ -591,11 +596,8 @@ impl Client {
     }
 
     /// As [`Client::fetch`], but a redirect is no error.
-    pub(crate) async fn fetch_or_redirect(
-        &self,
-        path: &str,
-        bytes_max: usize,
-    ) -> Result<Fetched, ClientError> {
+    #[doc(hidden)]
+    pub async fn fetch_or_redirect(&self, path: &str, bytes_max: usize) -> Result<Fetched, ClientError> {
         let (parts, body) = self.ask(Method::GET, path, HeaderMap::new(), Bytes::new(), bytes_max).await?;
         match parts.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()) {
             Some(location) if parts.status.is_redirection() => Ok(Fetched::Redirect(location.to_owned())),

@@ -30,7 +30,8 @@ const NEVER_MS: TimestampMs = 7_258_118_400_000;
 
 /// Which records of a range are wanted.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct RecordFilter {
+#[doc(hidden)]
+pub struct RecordFilter {
     pub stream: Option<StreamName>,
     pub prefix: Vec<u8>,
     /// Also matches with JSON escapes decoded.
@@ -41,7 +42,8 @@ pub(crate) struct RecordFilter {
 
 /// A transfer of records, begun by [`Client::record_lines`].
 #[derive(Debug)]
-pub(crate) struct RecordLines<'a> {
+#[doc(hidden)]
+pub struct RecordLines<'a> {
     client: &'a Client,
     filter: &'a RecordFilter,
     remaining: Range<u64>,
@@ -56,7 +58,8 @@ pub(crate) struct RecordLines<'a> {
 
 impl Client {
     /// The positions from `since` (inclusive) to `until` (exclusive). `filter` only has to be within the caller's grants.
-    pub(crate) async fn record_range(
+    #[doc(hidden)]
+    pub async fn record_range(
         &self,
         filter: &RecordFilter,
         since: Option<Bound>,
@@ -71,7 +74,8 @@ impl Client {
     }
 
     /// One past the last record. `filter` only has to be within the caller's grants.
-    pub(crate) async fn ledger_end(&self, filter: &RecordFilter) -> Result<Seq, ClientError> {
+    #[doc(hidden)]
+    pub async fn ledger_end(&self, filter: &RecordFilter) -> Result<Seq, ClientError> {
         // An empty range, so that the server reads no records.
         match self.record_range(filter, Some(Bound::TimeMs(NEVER_MS)), None).await {
             Err(error) if filter.is_search && error.lacks_record_ranges() => {
@@ -82,7 +86,8 @@ impl Client {
     }
 
     /// The time that a record would get now; `None` from an older server. `filter` only has to be within the caller's grants.
-    pub(crate) async fn ledger_time(&self, filter: &RecordFilter) -> Result<Option<LedgerTime>, ClientError> {
+    #[doc(hidden)]
+    pub async fn ledger_time(&self, filter: &RecordFilter) -> Result<Option<LedgerTime>, ClientError> {
         // An empty range, so that the server reads no records.
         let path = self.records_path(filter, Some(Bound::Seq(0)), Some(Bound::Seq(0)));
         let response = match self.open_at_any(&path.text).await {
@@ -95,7 +100,8 @@ impl Client {
     }
 
     /// The records at the positions of `range` that pass `filter`.
-    pub(crate) fn record_lines<'a>(&'a self, filter: &'a RecordFilter, range: Range<u64>) -> RecordLines<'a> {
+    #[doc(hidden)]
+    pub fn record_lines<'a>(&'a self, filter: &'a RecordFilter, range: Range<u64>) -> RecordLines<'a> {
         RecordLines {
             client: self,
             filter,
@@ -173,20 +179,23 @@ impl PathWithQuery {
 
 impl ClientError {
     /// Whether the server is of a release that cannot read records by time or as NDJSON.
-    pub(crate) fn lacks_record_ranges(&self) -> bool {
+    #[doc(hidden)]
+    pub fn lacks_record_ranges(&self) -> bool {
         self.status() == Some(400) && self.detail().starts_with("unknown query parameter")
     }
 }
 
 impl RecordLines<'_> {
     /// The positions that have not been read yet.
-    pub(crate) fn remaining(&self) -> Range<u64> {
+    #[doc(hidden)]
+    pub fn remaining(&self) -> Range<u64> {
         self.remaining.clone()
     }
 
     /// Zero or more whole lines, or `None` at the end. After an error, the next call resumes behind the last line, at
     /// another server if there is one.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
+    #[doc(hidden)]
+    pub async fn next(&mut self) -> Result<Option<Bytes>, ClientError> {
         if self.remaining.is_empty() {
             return Ok(None);
         }

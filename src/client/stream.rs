@@ -113,7 +113,8 @@ impl Client {
     }
 
     /// The cluster's id, which an API key that may only append can learn, too; `None` from an older server.
-    pub(crate) async fn cluster_id(&self, stream: &StreamName) -> Result<Option<String>, ClientError> {
+    #[doc(hidden)]
+    pub async fn cluster_id(&self, stream: &StreamName) -> Result<Option<String>, ClientError> {
         let path = format!("/api/v1/events/{stream}");
         let answer = self.send(Method::GET, &path, HeaderMap::new(), Bytes::new()).await?;
         Ok(answer.header(&wire::SCRIBE_CLUSTER_ID).map(str::to_owned))

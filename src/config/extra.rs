@@ -40,11 +40,13 @@ pub enum Compression {
 }
 
 impl ExtraConfig {
-    pub(crate) const fn limit(&self) -> Limit {
+    #[doc(hidden)]
+    pub const fn limit(&self) -> Limit {
         Limit(self.memory_limit)
     }
 
-    pub(crate) fn subjects(&self) -> Result<Subjects> {
+    #[doc(hidden)]
+    pub fn subjects(&self) -> Result<Subjects> {
         let mut subjects = Subjects::default();
         for item in &self.auth_subjects {
             subjects.add(item).map_err(|why| invalid(format!("security.auth.subjects, {item:?}: {why}")))?;

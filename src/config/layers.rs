@@ -369,7 +369,8 @@ pub(super) fn nearest_variable(variable: &str) -> Option<String> {
 const LIKENESS_MIN: f64 = 0.5;
 
 /// The candidate most like a text, if one is like it at all.
-pub(crate) fn nearest<'a>(text: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+#[doc(hidden)]
+pub fn nearest<'a>(text: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     candidates
         .map(|candidate| (candidate, strsim::normalized_damerau_levenshtein(text, candidate)))
         .filter(|(_, likeness)| *likeness >= LIKENESS_MIN)
@@ -393,7 +394,8 @@ pub struct Settings {
     /// Keys whose value in the file has given way to another.
     pub(super) overridden: Vec<&'static str>,
     /// The memory limit, in bytes, that the settings were loaded within.
-    pub(crate) memory_limit: Option<u64>,
+    #[doc(hidden)]
+    pub memory_limit: Option<u64>,
     /// Keys whose default follows that limit.
     pub(super) fitted: Vec<&'static str>,
 }

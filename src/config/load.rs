@@ -92,7 +92,8 @@ impl S3Config {
     }
 
     /// As [`S3Config::load`]; settings of other sections have their defaults.
-    pub(crate) fn load_settings(
+    #[doc(hidden)]
+    pub fn load_settings(
         file: Option<&Path>,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Settings> {
@@ -107,10 +108,8 @@ impl S3Config {
 
 impl TieringConfig {
     /// `[storage.tiering]` as a node with this file and environment has it, for a restore.
-    pub(crate) fn load(
-        file: Option<&Path>,
-        environment: impl Iterator<Item = (String, String)>,
-    ) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn load(file: Option<&Path>, environment: impl Iterator<Item = (String, String)>) -> Result<Self> {
         let environment = environment_layer(environment.filter(|(name, _)| is_of_tiering(name)))?;
         let file = match file {
             Some(file) => file_part_layer(&paths::resolve(file)?, "storage.tiering")?,

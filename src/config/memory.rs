@@ -34,7 +34,8 @@ const DEFAULTS_BELOW: [(u64, [u64; KEYS.len()]); 5] = [
 
 impl Config {
     /// The most memory that a node takes under writes, with full caches, in a ledger with segments of this size.
-    pub(crate) fn memory_needed(&self, segment_bytes: u64) -> u64 {
+    #[doc(hidden)]
+    pub fn memory_needed(&self, segment_bytes: u64) -> u64 {
         // A request is there twice while it is decoded or logged, and so are the segments being sealed and archived.
         let passing = 2 * self.pipeline.ingest_bytes_max as u64 + 2 * segment_bytes;
         (self.memory_kept(segment_bytes) + passing + BASE_BYTES).max(NEEDED_MIN)
@@ -106,7 +107,8 @@ impl Settings {
     }
 
     /// The settings that follow the memory limit, with their values, in one line; `None` if none does.
-    pub(crate) fn fitted_defaults(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn fitted_defaults(&self) -> Option<String> {
         let limit = self.limit().filter(|_| !self.fitted.is_empty())?;
         let keys = super::schema::all_keys().filter(|key| self.fitted.contains(&key.name));
         let values: Vec<String> =

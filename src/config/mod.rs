@@ -511,7 +511,8 @@ impl NetworkConfig {
     }
 
     /// The second port, unless `advertise_http_addr` shows that clients come through a mapping to other port numbers.
-    pub(crate) fn grpc_port_advertised(&self) -> Option<u16> {
+    #[doc(hidden)]
+    pub fn grpc_port_advertised(&self) -> Option<u16> {
         let advertised = value::parse_host(&self.advertise_http_addr).and_then(|(_, port)| port);
         let is_mapped = advertised.is_some_and(|port| port != self.client_port);
         (self.grpc_bind().is_some() && !is_mapped).then_some(self.grpc_port)

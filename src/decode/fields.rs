@@ -29,7 +29,7 @@ pub fn from_base64(text: &[u8]) -> Option<Vec<u8>> {
 /// Text borrowed where it has no escapes. (`Option<Cow<str>>` would always copy: serde borrows only a `Cow`
 /// that is not wrapped.)
 #[derive(Debug)]
-pub(crate) struct Text<'a>(pub Cow<'a, str>);
+pub struct Text<'a>(pub Cow<'a, str>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -56,7 +56,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Text<'a> {
 /// What an operation says of itself. `null` is as if the field were not there.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Fields<'a, V = Text<'a>> {
+pub struct Fields<'a, V = Text<'a>> {
     #[serde(borrow, default)]
     pub op: Option<Text<'a>>,
     #[serde(borrow, default)]
@@ -71,7 +71,7 @@ pub(crate) struct Fields<'a, V = Text<'a>> {
 }
 
 /// serde would take an array for an object whose fields stand in order.
-pub(crate) fn is_object(json: &[u8]) -> bool {
+pub fn is_object(json: &[u8]) -> bool {
     json.trim_ascii_start().first() == Some(&b'{')
 }
 

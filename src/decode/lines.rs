@@ -18,6 +18,14 @@ pub struct LineError {
     pub error: Error,
 }
 
+impl LineError {
+    /// What is wrong with the line of this number.
+    #[must_use]
+    pub const fn new(line: u64, error: Error) -> Self {
+        Self { line, error }
+    }
+}
+
 impl From<LineError> for Error {
     fn from(LineError { line, error }: LineError) -> Self {
         at(format_args!("line {line}"), &error)
@@ -25,7 +33,7 @@ impl From<LineError> for Error {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Lines {
+pub struct Lines {
     text: ToUtf8,
     /// Holds a piece that did not come as UTF-8.
     converted: Vec<u8>,
@@ -37,16 +45,12 @@ pub(crate) struct Lines {
 
 impl Lines {
     /// Bytes of a line whose end has not come.
-    pub(crate) fn held_bytes(&self) -> usize {
+    pub fn held_bytes(&self) -> usize {
         self.carry.len()
     }
 
     /// Calls `read` with each line that ends in this piece.
-    pub(crate) fn push(
-        &mut self,
-        piece: &[u8],
-        mut read: impl FnMut(&[u8]) -> Result<()>,
-    ) -> Result<(), LineError> {
+    pub fn push(&mut self, piece: &[u8], mut read: impl FnMut(&[u8]) -> Result<()>) -> Result<(), LineError> {
         let mut rest = self.text.push(piece, &mut self.converted);
         while let Some(end) = memchr::memchr(b'\n', rest) {
             self.line += 1;
@@ -63,7 +67,7 @@ impl Lines {
     }
 
     /// Ends the text; the last line needs no newline.
-    pub(crate) fn finish(mut self, read: impl FnOnce(&[u8]) -> Result<()>) -> Result<(), LineError> {
+    pub fn finish(mut self, read: impl FnOnce(&[u8]) -> Result<()>) -> Result<(), LineError> {
         self.carry.extend(self.text.finish());
         read_line(self.line + 1, &self.carry, read)
     }

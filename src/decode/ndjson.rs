@@ -79,7 +79,7 @@ fn not_an_object(line: &[u8]) -> Error {
 }
 
 /// serde_json's message without its line number: there is one line, and ours is the number that counts.
-pub(crate) fn json_error(line: &[u8], error: &serde_json::Error) -> Error {
+pub fn json_error(line: &[u8], error: &serde_json::Error) -> Error {
     if let Err(error) = std::str::from_utf8(line) {
         let column = error.valid_up_to() + 1;
         return malformed(format!("column {column}: this is no UTF-8 text: save the file as UTF-8"));

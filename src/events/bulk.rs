@@ -4,7 +4,7 @@ use super::json::members;
 
 /// The action of one item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub enum Action {
     Index,
     Create,
     Update,
@@ -32,14 +32,14 @@ impl Action {
 
 /// One item of the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Item {
+pub struct Item {
     pub action: Action,
     pub is_stored: bool,
 }
 
 /// Tells documents from actions, line by line.
 #[derive(Debug, Default)]
-pub(crate) struct Bulk {
+pub struct Bulk {
     pub items: Vec<Item>,
     /// The last item's document has not come yet.
     is_open: bool,

@@ -10,7 +10,7 @@ use crate::wire::json::write_string;
 
 /// The event of a request with a `ce-id` header. JSON data keeps its bytes. Attributes are sorted, so that a retry gives the
 /// same event.
-pub(crate) fn structured(headers: &HeaderMap, data: &[u8]) -> Vec<u8> {
+pub fn structured(headers: &HeaderMap, data: &[u8]) -> Vec<u8> {
     let mut attributes = Map::new();
     for (name, value) in headers {
         if let Some(name) =

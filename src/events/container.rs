@@ -4,7 +4,8 @@
 mod binary;
 pub mod tar;
 #[cfg(test)]
-pub(crate) mod testing;
+#[expect(dead_code, reason = "tests of other crates include this file, and use the rest")]
+mod testing;
 
 /// The most compressions and archives around one text. A compressed file can contain itself.
 pub const DEPTH_MAX: usize = 6;

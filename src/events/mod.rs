@@ -4,9 +4,9 @@
 
 pub mod bulk;
 pub mod cloud_event;
-pub(crate) mod container;
+pub mod container;
 pub mod json;
-pub(crate) mod loki;
+pub mod loki;
 pub mod otlp;
 mod protobuf;
 pub mod split;

@@ -134,22 +134,22 @@ impl Splitter {
     }
 
     /// Takes the next piece without splitting it.
-    pub(crate) fn hold(&mut self, piece: &[u8]) {
+    pub fn hold(&mut self, piece: &[u8]) {
         self.input.push(piece);
     }
 
     /// Whether enough has come to try again.
-    pub(crate) fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         self.held_bytes() >= self.retry_len
     }
 
     /// Shows the events that [`Splitter::split`] would give.
-    pub(crate) fn preview(&self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
+    pub fn preview(&self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
         self.state.clone().split(self.input.text(is_end), &self.options, emit).map(drop)
     }
 
     /// Gives out the complete events; at the end of the input, all that is held.
-    pub(crate) fn split(&mut self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
+    pub fn split(&mut self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
         if is_end {
             self.input.end();
         }

@@ -109,7 +109,7 @@ impl Run {
             {
                 let mut siblings = inclusion_proof(&tree, page as u64, tree.size())?;
                 siblings.extend_from_slice(&above);
-                proofs.push(PageProof { index: (first + page) as u64, rows: rows.to_vec(), siblings });
+                proofs.push(PageProof::new((first + page) as u64, rows.to_vec(), siblings));
             }
         }
         Ok(proofs)

@@ -71,7 +71,7 @@ impl Snapshot {
                 )?,
                 None => Vec::new(),
             };
-            Ok(RunProof { root: run.root(), pages })
+            Ok(RunProof::new(run.root(), pages))
         });
         Ok((start, runs.collect::<Result<_>>()?))
     }

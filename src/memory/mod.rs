@@ -95,9 +95,9 @@ pub struct Budget {
     connections: connections::Totals,
     values: values::InUse,
     /// Reads at a time. Each has a thread, and up to a stripe of events that is not reserved.
-    pub(crate) read_turns: Arc<Semaphore>,
+    pub read_turns: Arc<Semaphore>,
     /// Pages of many records that are read at a time. They are reserved only once they are read.
-    pub(crate) long_page_turns: Semaphore,
+    pub long_page_turns: Semaphore,
 }
 
 /// One share, for the metrics.

@@ -273,7 +273,7 @@ impl Rounds {
         for some in streams.chunks(BATCH_DIGESTS) {
             let mut draft = Draft::new();
             for stream in digests.without_digest(some.to_vec(), Seq(template.size)).await? {
-                let digest = Digest { stream: stream.to_string(), link: links[&stream], ..template.clone() };
+                let digest = template.of_stream(stream.to_string(), links[&stream]);
                 draft.put_reserved(&digest.key(), digest.encode().as_bytes())?;
             }
             if !self.node.consensus.can_commit() {

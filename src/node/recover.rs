@@ -200,7 +200,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
     }
 
     /// With the node's settings that are not in [`Config`].
-    pub(crate) fn with_extra(self, extra: ExtraConfig) -> Self {
+    pub fn with_extra(self, extra: ExtraConfig) -> Self {
         Self { extra, ..self }
     }
 

@@ -76,9 +76,9 @@ impl Seal {
     #[must_use]
     pub fn compressing(self, compression: Compression) -> Self {
         let packing = match compression {
-            Compression::Fast => Packing::Fast,
             Compression::Best => Packing::Best,
             Compression::Off => Packing::None,
+            _ => Packing::Fast,
         };
         Self { packing, ..self }
     }

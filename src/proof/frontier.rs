@@ -102,7 +102,8 @@ impl Frontier {
     }
 
     /// The peaks, largest first.
-    pub(crate) fn peaks(&self) -> &[Hash] {
+    #[doc(hidden)]
+    pub fn peaks(&self) -> &[Hash] {
         &self.peaks
     }
 

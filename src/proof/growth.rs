@@ -70,7 +70,8 @@ impl Growth {
     }
 
     /// As [`Growth::append`] for each leaf; whole tiles are hashed faster.
-    pub(crate) fn extend(&mut self, leaves: &[Hash], mut closed: impl FnMut(u8, Hash)) {
+    #[doc(hidden)]
+    pub fn extend(&mut self, leaves: &[Hash], mut closed: impl FnMut(u8, Hash)) {
         let to_next_tile = (self.size().wrapping_neg() % WIDTH) as usize;
         let (before, rest) = leaves.split_at(to_next_tile.min(leaves.len()));
         let (tiles, after) = rest.as_chunks::<{ WIDTH as usize }>();
@@ -84,7 +85,8 @@ impl Growth {
     }
 
     /// Adds a level-0 tile by its root, in place of the leaves of it that the tree has already.
-    pub(crate) fn append_tile(&mut self, root: Hash, closed: impl FnMut(u8, Hash)) {
+    #[doc(hidden)]
+    pub fn append_tile(&mut self, root: Hash, closed: impl FnMut(u8, Hash)) {
         if let Some(leaves) = self.edges.first_mut() {
             *leaves = Frontier::default();
         }

@@ -16,8 +16,9 @@
 //! from [`Claim::records`]. That shows what the head says. Only whoever recomputes a head knows that it is true.
 
 mod check;
-#[cfg(test)]
-pub(crate) mod model;
+#[cfg(any(test, feature = "simulation"))]
+#[doc(hidden)]
+pub mod model;
 #[cfg(test)]
 mod tests;
 
@@ -38,43 +39,54 @@ pub const HEAD_STEP: u64 = 256;
 /// Most records of a key that a server puts into one proof.
 pub const LIMIT_MAX: usize = 1_000;
 
-pub(crate) const ROW_BYTES: usize = 16;
-pub(crate) const PAGE_ROWS: usize = 32;
-pub(crate) const PAGE_BYTES: usize = PAGE_ROWS * ROW_BYTES;
+#[doc(hidden)]
+pub const ROW_BYTES: usize = 16;
+#[doc(hidden)]
+pub const PAGE_ROWS: usize = 32;
+#[doc(hidden)]
+pub const PAGE_BYTES: usize = PAGE_ROWS * ROW_BYTES;
 
 /// The largest position that a row can hold.
 const POSITION_MAX: u64 = (1 << 48) - 1;
 
 /// Records in a run that is not merged from others.
-pub(crate) const SMALL_RUN: u64 = 1 << 15;
+#[doc(hidden)]
+pub const SMALL_RUN: u64 = 1 << 15;
 
 /// Records in merged runs, the largest first. Each is made of eight of the next size.
-pub(crate) const MERGED_RUNS: [u64; 4] = [1 << 27, 1 << 24, 1 << 21, 1 << 18];
+#[doc(hidden)]
+pub const MERGED_RUNS: [u64; 4] = [1 << 27, 1 << 24, 1 << 21, 1 << 18];
 
 /// A record in the map. Rows order as their bytes do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Row(u128);
+#[doc(hidden)]
+pub struct Row(u128);
 
 impl Row {
-    pub(crate) fn new(key_hash: &Hash, position: u64) -> Self {
+    #[doc(hidden)]
+    pub fn new(key_hash: &Hash, position: u64) -> Self {
         let start = u128::from_be_bytes(std::array::from_fn(|at| key_hash.0[at]));
         Self(start & !u128::from(POSITION_MAX) | u128::from(position.min(POSITION_MAX)))
     }
 
-    pub(crate) const fn position(self) -> u64 {
+    #[doc(hidden)]
+    pub const fn position(self) -> u64 {
         self.0 as u64 & POSITION_MAX
     }
 
-    pub(crate) const fn to_bytes(self) -> [u8; ROW_BYTES] {
+    #[doc(hidden)]
+    pub const fn to_bytes(self) -> [u8; ROW_BYTES] {
         self.0.to_be_bytes()
     }
 
-    pub(crate) const fn from_bytes(bytes: [u8; ROW_BYTES]) -> Self {
+    #[doc(hidden)]
+    pub const fn from_bytes(bytes: [u8; ROW_BYTES]) -> Self {
         Self(u128::from_be_bytes(bytes))
     }
 
     /// The whole rows in these bytes.
-    pub(crate) fn all_in(bytes: &[u8]) -> impl Iterator<Item = Self> {
+    #[doc(hidden)]
+    pub fn all_in(bytes: &[u8]) -> impl Iterator<Item = Self> {
         bytes.as_chunks().0.iter().copied().map(Self::from_bytes)
     }
 }
@@ -201,6 +213,14 @@ pub struct RunProof {
     pub pages: Vec<PageProof>,
 }
 
+impl RunProof {
+    /// The proof for the run with this root.
+    #[must_use]
+    pub const fn new(root: Hash, pages: Vec<PageProof>) -> Self {
+        Self { root, pages }
+    }
+}
+
 /// A page, and that it is in its run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -214,8 +234,17 @@ pub struct PageProof {
     pub siblings: Vec<Hash>,
 }
 
+impl PageProof {
+    /// The proof for the page at `index` of its run.
+    #[must_use]
+    pub const fn new(index: u64, rows: Vec<u8>, siblings: Vec<Hash>) -> Self {
+        Self { index, rows, siblings }
+    }
+}
+
 /// The positions that two ranges share.
-pub(crate) fn overlap(one: &Range<u64>, other: &Range<u64>) -> Range<u64> {
+#[doc(hidden)]
+pub fn overlap(one: &Range<u64>, other: &Range<u64>) -> Range<u64> {
     one.start.max(other.start)..one.end.min(other.end)
 }
 

@@ -125,7 +125,8 @@ pub fn leaf_hash(leaf: &[u8; LEAF_BYTES]) -> Hash {
 }
 
 /// The hashes of two leaves, in little more than the time of one.
-pub(crate) fn leaf_hash_pair(leaves: &[Leaf; 2]) -> [Hash; 2] {
+#[doc(hidden)]
+pub fn leaf_hash_pair(leaves: &[Leaf; 2]) -> [Hash; 2] {
     sha256_pair([&leaf_message(&leaves[0].encode()), &leaf_message(&leaves[1].encode())])
 }
 

@@ -34,10 +34,12 @@ pub mod link;
 pub mod memory;
 pub mod merkle_map;
 pub mod note;
-pub(crate) mod range;
+#[doc(hidden)]
+pub mod range;
 pub mod receipt;
 mod sha256;
-pub(crate) mod sha256_pair;
+#[doc(hidden)]
+pub mod sha256_pair;
 pub mod stream;
 pub mod submission;
 #[cfg(test)]

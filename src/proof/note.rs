@@ -109,7 +109,8 @@ impl Note {
     }
 
     /// Drops all signatures but these, of which there has to be one.
-    pub(crate) fn retain(&mut self, keep: impl Fn(&NoteSignature) -> bool) {
+    #[doc(hidden)]
+    pub fn retain(&mut self, keep: impl Fn(&NoteSignature) -> bool) {
         self.signatures.retain(keep);
     }
 

@@ -13,7 +13,8 @@ use super::{
 
 /// Checks a range leaf by leaf, in constant memory. Nothing is proven until [`RangeCheck::finish`] succeeds.
 #[derive(Debug)]
-pub(crate) struct RangeCheck<'a> {
+#[doc(hidden)]
+pub struct RangeCheck<'a> {
     checkpoint: &'a Checkpoint,
     /// Of the leaves before `last`.
     frontier: Frontier,
@@ -22,7 +23,8 @@ pub(crate) struct RangeCheck<'a> {
 
 impl<'a> RangeCheck<'a> {
     /// Begins with the hash of leaf `index` and its inclusion proof.
-    pub(crate) fn begin(
+    #[doc(hidden)]
+    pub fn begin(
         checkpoint: &'a Checkpoint,
         index: u64,
         first: Hash,
@@ -32,12 +34,14 @@ impl<'a> RangeCheck<'a> {
     }
 
     /// Adds the hash of the next leaf.
-    pub(crate) fn push(&mut self, leaf_hash: Hash) {
+    #[doc(hidden)]
+    pub fn push(&mut self, leaf_hash: Hash) {
         self.frontier.append(std::mem::replace(&mut self.last, leaf_hash));
     }
 
     /// Ends with the inclusion proof of the last leaf.
-    pub(crate) fn finish(self, proof: &[Hash]) -> Result<(), ProofError> {
+    #[doc(hidden)]
+    pub fn finish(self, proof: &[Hash]) -> Result<(), ProofError> {
         if frontier_before(self.checkpoint, self.frontier.size(), &self.last, proof)? != self.frontier {
             return Err(ProofError::refused("the leaves do not lead to the signed root"));
         }

@@ -26,7 +26,8 @@ use super::{
     note::Note,
 };
 
-pub(crate) const HEADER: &str = "c2sp.org/tlog-proof@v1";
+#[doc(hidden)]
+pub const HEADER: &str = "c2sp.org/tlog-proof@v1";
 const EXTRA: &str = "extra ";
 const INDEX: &str = "index ";
 

@@ -83,7 +83,7 @@ impl Reader {
     }
 
     /// As [`Reader::newest`], charging large values to `meter`.
-    pub(crate) fn newest_with(&self, key: &[u8], meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn newest_with(&self, key: &[u8], meter: Meter<'_>) -> Result<Option<Record>> {
         self.state.newest_with(key, meter)
     }
 
@@ -96,7 +96,7 @@ impl Reader {
     }
 
     /// As [`Reader::as_of`], charging large values to `meter`.
-    pub(crate) fn as_of_with(&self, key: &[u8], at: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn as_of_with(&self, key: &[u8], at: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         self.state.as_of_with(key, at, Values::Read, meter)
     }
 
@@ -115,7 +115,7 @@ impl Reader {
     }
 
     /// As [`Reader::history`], charging large values to `meter`.
-    pub(crate) fn history_with(
+    pub fn history_with(
         &self,
         key: &[u8],
         before: Option<Seq>,
@@ -135,7 +135,7 @@ impl Reader {
     }
 
     /// As [`Reader::record`], charging large values to `meter`.
-    pub(crate) fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         self.state.record_with(seq, meter)
     }
 
@@ -156,7 +156,7 @@ impl Reader {
     }
 
     /// As [`Reader::scan`], charging large values to `meter`.
-    pub(crate) fn scan_with(&self, scan: &Scan, meter: Meter<'_>) -> Result<Page> {
+    pub fn scan_with(&self, scan: &Scan, meter: Meter<'_>) -> Result<Page> {
         self.state.scan_with(scan, Values::Read, meter)
     }
 }

@@ -40,12 +40,12 @@ pub fn range_prefix<'a>(start: &'a [u8], end: Option<&[u8]>) -> &'a [u8] {
 }
 
 impl ScopedReader {
-    pub(crate) fn new(reader: Reader, scope: Scope) -> Self {
+    pub fn new(reader: Reader, scope: Scope) -> Self {
         Self { reader, scope, values: Values::Read }
     }
 
     /// A reader whose `as_of`, `scan` and `before_write` read values or skip them.
-    pub(crate) fn with(&self, values: Values) -> Self {
+    pub fn with(&self, values: Values) -> Self {
         Self { values, ..self.clone() }
     }
 
@@ -53,48 +53,48 @@ impl ScopedReader {
         self.scope.allow(act, range_prefix(&range.start, range.end.as_deref()))
     }
 
-    pub(crate) fn as_of(&self, key: &[u8], at: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn as_of(&self, key: &[u8], at: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         self.scope.allow(Act::Read, key)?;
         self.reader.state.as_of_with(key, at, self.values, meter)
     }
 
-    pub(crate) fn scan(&self, scan: &Scan, meter: Meter<'_>) -> Result<Page> {
+    pub fn scan(&self, scan: &Scan, meter: Meter<'_>) -> Result<Page> {
         self.scope.allow_below(&scan.prefix)?;
         self.reader.state.scan_with(scan, self.values, meter)
     }
 
-    pub(crate) fn record(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn record(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         let record = self.reader.record_with(seq, meter)?;
         record.iter().try_for_each(|record| self.scope.allow(Act::Read, &record.key))?;
         Ok(record)
     }
 
-    pub(crate) fn sender_of(&self, record: &Record) -> Result<SenderRuns> {
+    pub fn sender_of(&self, record: &Record) -> Result<SenderRuns> {
         self.scope.allow(Act::Read, &record.key)?;
         self.reader.sender_of(record)
     }
 
-    pub(crate) fn lineage(&self, put: &Record) -> Result<Lineage> {
+    pub fn lineage(&self, put: &Record) -> Result<Lineage> {
         self.scope.allow(Act::Read, &put.key)?;
         self.reader.lineage(put)
     }
 
-    pub(crate) fn replaced_by(&self, record: &Record) -> Result<Option<Seq>> {
+    pub fn replaced_by(&self, record: &Record) -> Result<Option<Seq>> {
         self.scope.allow(Act::Read, &record.key)?;
         self.reader.replaced_by(record)
     }
 
-    pub(crate) fn count_some(&self, range: &RangeAt) -> Result<(u64, Option<Bytes>)> {
+    pub fn count_some(&self, range: &RangeAt) -> Result<(u64, Option<Bytes>)> {
         self.allow(Act::Read, range)?;
         self.reader.count_some(range)
     }
 
-    pub(crate) fn events(&self, stream: &StreamName, range: Range<Seq>, meter: Meter<'_>) -> Result<Stretch> {
+    pub fn events(&self, stream: &StreamName, range: Range<Seq>, meter: Meter<'_>) -> Result<Stretch> {
         self.scope.allow_below(stream.prefix())?;
         self.reader.events(stream, range, meter)
     }
 
-    pub(crate) fn walk(
+    pub fn walk(
         &self,
         wanted: Wanted<'_>,
         range: Range<Seq>,
@@ -108,7 +108,7 @@ impl ScopedReader {
     }
 
     /// Leaves out the streams that the caller may not read.
-    pub(crate) fn streams(
+    pub fn streams(
         &self,
         after: Option<&StreamName>,
         limit: usize,
@@ -121,7 +121,7 @@ impl ScopedReader {
 /// What a write reads for its own sake. The grant for the write suffices, so only an [`Act::Read`] may be shown to the caller.
 impl ScopedReader {
     /// The put that gives a key its value at `position`.
-    pub(crate) fn before_write(
+    pub fn before_write(
         &self,
         act: Act,
         key: &[u8],
@@ -137,18 +137,18 @@ impl ScopedReader {
             .filter(|record| record.op == Op::Put))
     }
 
-    pub(crate) fn list_to_delete(&self, range: &RangeAt) -> Result<(Vec<Vec<u8>>, Option<Bytes>)> {
+    pub fn list_to_delete(&self, range: &RangeAt) -> Result<(Vec<Vec<u8>>, Option<Bytes>)> {
         self.allow(Act::Delete, range)?;
         self.reader.list_some(range)
     }
 
     /// The key of the record at `seq`, if that is a tombstone which the caller could have written.
-    pub(crate) fn deleted_key(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Bytes>> {
+    pub fn deleted_key(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Bytes>> {
         let tombstone = self.reader.record_with(seq, meter)?.filter(|record| record.op == Op::Delete);
         Ok(tombstone.map(|record| record.key).filter(|key| self.scope.allows(Act::Delete, key)))
     }
 
-    pub(crate) fn leased_keys(&self, act: Act, id: i64) -> Result<Vec<Bytes>> {
+    pub fn leased_keys(&self, act: Act, id: i64) -> Result<Vec<Bytes>> {
         let keys = self.reader.leased_keys(id);
         keys.iter().try_for_each(|key| self.scope.allow(act, key))?;
         Ok(keys)
@@ -157,19 +157,19 @@ impl ScopedReader {
 
 /// What tells nothing about keys.
 impl ScopedReader {
-    pub(crate) fn note(&self, seq: Seq) -> Result<Note> {
+    pub fn note(&self, seq: Seq) -> Result<Note> {
         self.reader.note(seq)
     }
 
-    pub(crate) fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
+    pub fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
         self.reader.with_cold_senders(seq, error)
     }
 
-    pub(crate) fn first_since(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Seq> {
+    pub fn first_since(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Seq> {
         self.reader.first_since(time, range, meter)
     }
 
-    pub(crate) fn remember_count(&self, range: RangeAt, count: u64) {
+    pub fn remember_count(&self, range: RangeAt, count: u64) {
         self.reader.remember_count(range, count);
     }
 }

@@ -74,7 +74,7 @@ pub use codec::Packing;
 #[doc(hidden)]
 pub use events::EventLines;
 pub use events::{AllKeys, EventKeys, KeptBlocks, Keys, StreamPart};
-pub(crate) use events::{BlockRuns, EventBlock, EventRun, PieceHashes, StripeSenders};
+pub use events::{BlockRuns, EventBlock, EventRun, PieceHashes, StripeSenders};
 pub use filter::KeyHash;
 pub use format::SegmentHead;
 pub use names::{

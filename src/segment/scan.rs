@@ -40,7 +40,7 @@ impl<'a> Records<'a> {
     }
 
     /// Charges large values to `meter`.
-    pub(crate) const fn metered(mut self, meter: Meter<'a>) -> Self {
+    pub const fn metered(mut self, meter: Meter<'a>) -> Self {
         self.events.meter = meter;
         self
     }

@@ -87,7 +87,7 @@ impl<'a> RecordWalk<'a> {
     }
 
     /// Charges large values to `meter`.
-    pub(crate) const fn metered(&mut self, meter: Meter<'a>) -> &mut Self {
+    pub const fn metered(&mut self, meter: Meter<'a>) -> &mut Self {
         self.meter = meter;
         self
     }

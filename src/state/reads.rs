@@ -29,7 +29,7 @@ impl State {
     }
 
     /// As [`State::newest`], charging large values to `meter`.
-    pub(crate) fn newest_with(&self, key: &[u8], meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn newest_with(&self, key: &[u8], meter: Meter<'_>) -> Result<Option<Record>> {
         let position = self.applied();
         self.view.load().version_below(&self.sealed, key, position, meter)
     }
@@ -58,7 +58,7 @@ impl State {
     }
 
     /// As [`State::history`], charging large values to `meter`.
-    pub(crate) fn history_with(
+    pub fn history_with(
         &self,
         key: &[u8],
         before: Option<Seq>,
@@ -121,7 +121,7 @@ impl State {
     }
 
     /// As [`State::record`], charging large values to `meter`.
-    pub(crate) fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+    pub fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         if seq >= self.applied() {
             return Ok(None);
         }

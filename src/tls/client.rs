@@ -76,7 +76,7 @@ pub struct ClientTls {
 
 impl ClientTls {
     /// Accepts every server. Only for callers that authenticate the peer by other means or believe nothing it says.
-    pub(crate) fn unverified() -> Self {
+    pub fn unverified() -> Self {
         Self { trust: Arc::new(Trust::Anybody), identity: None }
     }
 

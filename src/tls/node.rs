@@ -163,7 +163,7 @@ impl NodeTls {
     }
 
     /// Waits until a client whose `chain` has passed a handshake with `admitted_by` would not pass another.
-    pub(crate) async fn distrusts(&self, admitted_by: Arc<ServerTls>, chain: &[CertificateDer<'_>]) {
+    pub async fn distrusts(&self, admitted_by: Arc<ServerTls>, chain: &[CertificateDer<'_>]) {
         let Some(mut changes) = self.server.as_ref().map(watch::Sender::subscribe) else { return };
         if !Arc::ptr_eq(&changes.borrow(), &admitted_by) {
             changes.mark_changed();
@@ -178,7 +178,7 @@ impl NodeTls {
     }
 
     /// Counts a handshake that failed and logs why, unless the client just went away.
-    pub(crate) fn handshake_failed(&self, client: IpAddr, error: &io::Error) {
+    pub fn handshake_failed(&self, client: IpAddr, error: &io::Error) {
         let Some(why) = explain_to_server(error) else { return };
         self.failures.count.fetch_add(1, Relaxed);
         let mut logged = self.failures.logged.lock();

@@ -110,7 +110,7 @@ pub struct ServerTls {
     pub leaf: CertificateInfo,
     /// One for each file that expires.
     pub expiries: Vec<Expiry>,
-    pub(crate) config: Arc<ServerConfig>,
+    pub config: Arc<ServerConfig>,
     identity: Arc<CertifiedKey>,
     verifier: Option<Arc<dyn ClientCertVerifier>>,
     files: Files,
@@ -176,7 +176,7 @@ impl ServerTls {
     }
 
     /// An unverifying client that shows the node's own certificate.
-    pub(crate) fn as_client(&self) -> ClientTls {
+    pub fn as_client(&self) -> ClientTls {
         let mut client = ClientTls::unverified();
         client.identity = Some(Arc::clone(&self.identity));
         client

@@ -96,7 +96,7 @@ impl Stream {
     }
 
     /// Asks the system itself, because the runtime may not have heard yet.
-    pub(crate) fn socket_has_unread(socket: &TcpStream) -> bool {
+    pub fn socket_has_unread(socket: &TcpStream) -> bool {
         let same = socket.as_fd().try_clone_to_owned().map(std::net::TcpStream::from);
         same.and_then(|same| same.peek(&mut [0])).is_ok_and(|len| len > 0)
     }

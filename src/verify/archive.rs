@@ -134,11 +134,8 @@ impl Archived {
     }
 
     /// As [`Archived::open_epoch`]. With `skips_damage`, what is left of a damaged object takes its place.
-    pub(crate) async fn open_with(
-        store: Arc<dyn Store>,
-        epoch: Option<Epoch>,
-        skips_damage: bool,
-    ) -> Result<Self> {
+    #[doc(hidden)]
+    pub async fn open_with(store: Arc<dyn Store>, epoch: Option<Epoch>, skips_damage: bool) -> Result<Self> {
         // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
         read_twice(|| Self::open_once(store.clone(), epoch, skips_damage)).await
     }
@@ -291,7 +288,8 @@ impl Archived {
     }
 
     /// As [`Archived::verify`], and gives what is lost. The report does not vouch for the records of salvaged segments.
-    pub(crate) fn verify_remains(
+    #[doc(hidden)]
+    pub fn verify_remains(
         &self,
         runtime: &Handle,
         notes: &[Note],
@@ -350,7 +348,8 @@ impl Archived {
     }
 
     /// Fetches the segment with this number. Its bytes are those that its entry names.
-    pub(crate) fn segment(&self, runtime: &Handle, number: u64) -> Result<Segment> {
+    #[doc(hidden)]
+    pub fn segment(&self, runtime: &Handle, number: u64) -> Result<Segment> {
         let entry = self.entry(number)?;
         let file = runtime.block_on(fetched::fetch(&*self.store, &entry.object))?;
         Segment::from_file(file, &self.path(entry), Arc::clone(&self.cache))

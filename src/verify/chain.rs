@@ -62,7 +62,8 @@ impl Chain {
     }
 
     /// The chain behind segments that are known to follow each other.
-    pub(crate) fn behind<'a>(segments: impl IntoIterator<Item = &'a SegmentSummary>) -> Self {
+    #[doc(hidden)]
+    pub fn behind<'a>(segments: impl IntoIterator<Item = &'a SegmentSummary>) -> Self {
         let mut chain = Self::new();
         segments.into_iter().for_each(|segment| chain.pass(segment));
         chain

@@ -31,7 +31,8 @@ use crate::{
 
 /// The digests that a check has passed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct DigestTally {
+#[doc(hidden)]
+pub struct DigestTally {
     /// How many were computed again, and are true.
     pub checked: u64,
     /// How many could not be.
@@ -42,7 +43,8 @@ pub(crate) struct DigestTally {
 
 /// Takes all segments of a ledger, in any order and from any thread.
 #[derive(Default)]
-pub(crate) struct DigestCheck(Mutex<Queue>);
+#[doc(hidden)]
+pub struct DigestCheck(Mutex<Queue>);
 
 #[derive(Default)]
 struct Queue {
@@ -69,7 +71,8 @@ impl DigestCheck {
     }
 
     /// Adds the verdict on the digests to that on the records. Damage is told first, then a false digest, then any doubt.
-    pub(crate) fn finish<T>(self, verified: Result<T>) -> Result<(T, DigestTally)> {
+    #[doc(hidden)]
+    pub fn finish<T>(self, verified: Result<T>) -> Result<(T, DigestTally)> {
         let Queue { ledger, fault, .. } = self.0.into_inner();
         match (verified, fault) {
             (Err(error), _) if error.code() == Code::Corrupt => Err(error),

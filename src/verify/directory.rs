@@ -269,7 +269,8 @@ impl Plan {
     }
 
     /// What its salvaged segments lack.
-    pub(crate) fn losses(&self) -> &[Loss] {
+    #[doc(hidden)]
+    pub fn losses(&self) -> &[Loss] {
         &self.losses
     }
 
@@ -317,7 +318,8 @@ impl Plan {
     }
 
     /// As [`Plan::verify`], and gives what salvaged segments lack. The report does not vouch for their records.
-    pub(crate) fn verify_remains(
+    #[doc(hidden)]
+    pub fn verify_remains(
         &self,
         notes: &[Note],
         threads: usize,
@@ -327,7 +329,8 @@ impl Plan {
     }
 
     /// As [`Plan::verify`], and gives each verified segment to `digests`.
-    pub(crate) fn verify_with(
+    #[doc(hidden)]
+    pub fn verify_with(
         &self,
         notes: &[Note],
         threads: usize,

@@ -45,7 +45,8 @@ const UNFILED_MAX: u64 = 1 << 19;
 
 /// The heads that a check has passed.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Tally {
+#[doc(hidden)]
+pub struct Tally {
     /// How many were computed again, and are true.
     pub checked: u64,
     /// The newest of those.
@@ -56,7 +57,8 @@ pub(crate) struct Tally {
 
 /// Why a check cannot go on.
 #[derive(Debug)]
-pub(crate) enum Fault {
+#[doc(hidden)]
+pub enum Fault {
     /// A sentence that names the head and what is wrong with it.
     FalseHead(String),
     /// A file cannot be read or written, which says nothing about the heads.
@@ -82,7 +84,8 @@ struct Progress {
 }
 
 /// Takes every leaf of a ledger in order, and judges the heads among them. Of no use after an error.
-pub(crate) struct HeadCheck {
+#[doc(hidden)]
+pub struct HeadCheck {
     files: Files,
     progress: Progress,
     backlog: Backlog,
@@ -95,7 +98,8 @@ pub(crate) struct HeadCheck {
 
 impl HeadCheck {
     /// Begins at the first record, in place of any check that `dir` holds. The heads at `accepted` pass unchecked.
-    pub(crate) fn begin(env: &Env, dir: &Path, accepted: &[u64]) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn begin(env: &Env, dir: &Path, accepted: &[u64]) -> Result<Self> {
         Files::new(env, dir).remove(PROGRESS_FILE)?;
         Self::open(env, dir, accepted, Progress::default())
     }
@@ -104,7 +108,8 @@ impl HeadCheck {
     ///
     /// # Errors
     /// [`Code::Corrupt`] when files are missing or damaged; others as the disk's.
-    pub(crate) fn resume(env: &Env, dir: &Path, accepted: &[u64]) -> Result<Self> {
+    #[doc(hidden)]
+    pub fn resume(env: &Env, dir: &Path, accepted: &[u64]) -> Result<Self> {
         let files = Files::new(env, dir);
         let progress = serde_json::from_slice(&files.read(PROGRESS_FILE)?);
         let progress: Progress = progress.map_err(|_| files.damaged(PROGRESS_FILE))?;
@@ -134,31 +139,37 @@ impl HeadCheck {
     }
 
     /// The position of the next leaf.
-    pub(crate) const fn position(&self) -> u64 {
+    #[doc(hidden)]
+    pub const fn position(&self) -> u64 {
         self.progress.next
     }
 
-    pub(crate) const fn tally(&self) -> &Tally {
+    #[doc(hidden)]
+    pub const fn tally(&self) -> &Tally {
         &self.progress.tally
     }
 
     /// Size and root of a tree that has all leaves so far.
-    pub(crate) const fn tree(&self) -> Option<(u64, Hash)> {
+    #[doc(hidden)]
+    pub const fn tree(&self) -> Option<(u64, Hash)> {
         self.progress.tree
     }
 
     /// Names the checkpoint that the next leaves are proven against, which has to continue [`HeadCheck::tree`].
-    pub(crate) const fn set_tree(&mut self, checkpoint: &Checkpoint) {
+    #[doc(hidden)]
+    pub const fn set_tree(&mut self, checkpoint: &Checkpoint) {
         self.progress.tree = Some((checkpoint.size(), *checkpoint.root()));
     }
 
     /// Whether [`HeadCheck::push`] has to be told the size that this leaf's value names.
-    pub(crate) fn needs_size(&self, leaf: &Leaf) -> bool {
+    #[doc(hidden)]
+    pub fn needs_size(&self, leaf: &Leaf) -> bool {
         leaf.key_commit == self.head_key && leaf.op == Op::Put && !self.accepted.contains(&leaf.seq.0)
     }
 
     /// Takes the next leaf. `size` is hearsay: a head is true only if its value is the map's at that size.
-    pub(crate) fn push(&mut self, leaf: &Leaf, size: Option<u64>) -> Result<(), Fault> {
+    #[doc(hidden)]
+    pub fn push(&mut self, leaf: &Leaf, size: Option<u64>) -> Result<(), Fault> {
         let seq = self.position();
         if leaf.key_commit == self.head_key {
             if self.accepted.contains(&seq) {
@@ -171,7 +182,8 @@ impl HeadCheck {
     }
 
     /// Takes the records of the next segment, which has been verified. `tick` is called for each.
-    pub(crate) fn push_segment(&mut self, segment: &Segment, tick: impl Fn()) -> Result<(), Fault> {
+    #[doc(hidden)]
+    pub fn push_segment(&mut self, segment: &Segment, tick: impl Fn()) -> Result<(), Fault> {
         let summary = segment.summary();
         let mut outcome = Ok(());
         RecordWalk::new(segment, Caching::Bypass).visit(
@@ -194,7 +206,8 @@ impl HeadCheck {
     }
 
     /// Stores the progress, and drops what no later head needs.
-    pub(crate) fn save(&mut self) -> Result<()> {
+    #[doc(hidden)]
+    pub fn save(&mut self) -> Result<()> {
         if self.progress.tree.is_some() {
             self.backlog.flush()?;
             self.files.write(PROGRESS_FILE, json!(self.progress).to_string().as_bytes())?;

@@ -27,7 +27,8 @@ pub const COPY_LOCK_FILE: &str = "copy.lock";
 
 /// Marks a copy that has segments of version 2. An older `scribe backup` would take those for damaged and remove them; it
 /// refuses a directory with a name that it does not know.
-pub(crate) const COPY_VERSION_FILE: &str = "needs-segment-version-2";
+#[doc(hidden)]
+pub const COPY_VERSION_FILE: &str = "needs-segment-version-2";
 
 /// The write-ahead log of a data directory, from outside.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -27,9 +27,11 @@
 mod answers;
 mod archive;
 mod chain;
-pub(crate) mod digests;
+#[doc(hidden)]
+pub mod digests;
 mod directory;
-pub(crate) mod heads;
+#[doc(hidden)]
+pub mod heads;
 mod in_turn;
 mod links;
 mod listing;
@@ -51,4 +53,5 @@ pub use crate::{
     data_dir::files::RESTORING_FILE,
     evidence::{self, CHECKPOINT_FILE, keys},
 };
-pub(crate) use listing::COPY_VERSION_FILE;
+#[doc(hidden)]
+pub use listing::COPY_VERSION_FILE;

@@ -60,7 +60,8 @@ impl Visit {
     }
 
     /// As [`Visit::open`]. With `origin`, the checkpoint must have that origin, and the keys may have any name.
-    pub(crate) fn open_as(
+    #[doc(hidden)]
+    pub fn open_as(
         origin: Option<&str>,
         note: &[u8],
         keys: Vec<VerifierKey>,

@@ -6,7 +6,7 @@ use super::json::plain_bytes;
 /// length and what follows the closing quote; none for a string that is cut or invalid. The text may be no UTF-8.
 ///
 /// `out` is at least as long as `json`.
-pub(crate) fn unescape<'a>(mut json: &'a [u8], out: &mut [u8]) -> Option<(usize, &'a [u8])> {
+pub fn unescape<'a>(mut json: &'a [u8], out: &mut [u8]) -> Option<(usize, &'a [u8])> {
     let mut len = 0;
     loop {
         let (read, written) = simple_run(json, &mut out[len..]);
@@ -76,7 +76,7 @@ fn simple_blocks(json: &[u8], out: &mut [u8]) -> (usize, usize) {
 /// escaped. The subtraction tells runs that start at odd places from the others.
 #[cfg(target_arch = "x86_64")]
 #[inline(always)]
-pub(crate) const fn escape_starts(backslashes: u64, carry: u64) -> u64 {
+pub const fn escape_starts(backslashes: u64, carry: u64) -> u64 {
     const ODD: u64 = 0xaaaa_aaaa_aaaa_aaaa;
     let candidates = backslashes & !carry;
     ((candidates << 1 | ODD).wrapping_sub(candidates) ^ ODD) & backslashes

@@ -74,11 +74,10 @@ impl ImportArgs {
             let mapping = if self.stream.is_some() { Mapping::Events } else { Mapping::Records(columns) };
             Form::Csv { mapping, is_tsv: extension == "tsv", has_header: !self.no_header }
         } else if self.stream.is_some() {
-            Form::Events(Options {
-                layout: input::layout(name),
-                envelope: self.envelope.clone(),
-                multiline: self.multiline.clone(),
-            })
+            let mut options = Options::default();
+            options.layout = input::layout(name);
+            (options.envelope, options.multiline) = (self.envelope.clone(), self.multiline.clone());
+            Form::Events(options)
         } else if self.key_column.is_some() || self.value_column.is_some() || self.whole_row {
             Form::ObjectsOrCsv(columns)
         } else {

@@ -188,7 +188,7 @@ impl Csv {
         // Its room serves for the next row.
         self.row = row;
         self.row.clear();
-        if let Some(warning) = outcome.map_err(|error| LineError { line, error })?
+        if let Some(warning) = outcome.map_err(|error| LineError::new(line, error))?
             && self.warned.insert(warning)
         {
             self.warnings.push(format!("line {line}: {warning} (as are later rows like it)"));
@@ -364,7 +364,7 @@ pub(super) fn malformed(message: impl Into<String>) -> Error {
 }
 
 fn at(line: u64, what: &str) -> Error {
-    LineError { line, error: malformed(what) }.into()
+    LineError::new(line, malformed(what)).into()
 }
 
 #[cfg(test)]

@@ -34,6 +34,12 @@ pub struct Digest {
 }
 
 impl Digest {
+    /// The digest of another stream, with this one's size, start and times.
+    #[must_use]
+    pub fn of_stream(&self, stream: String, link: Option<StreamLink>) -> Self {
+        Self { stream, link, ..*self }
+    }
+
     /// What the keys of a stream's digests begin with.
     #[must_use]
     pub fn key_prefix(stream: &str) -> Vec<u8> {

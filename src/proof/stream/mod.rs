@@ -10,7 +10,8 @@
 //! The bracket stands at a page's start and where the sender changes. A [`Digest`] is an ordinary record that holds the link
 //! at one position of the ledger. `docs/evidence-format.md` is the specification.
 
-pub(crate) mod check;
+#[doc(hidden)]
+pub mod check;
 mod digest;
 mod proof;
 

@@ -126,7 +126,7 @@ impl Digests {
         let (link, from) =
             self.read(move |reader, meter| reader.last_link(&name, start..size, start, meter)).await?;
         let link = self.fold_stream(stream, link, from..size, |_, _| Ok(())).await?;
-        Ok(Digest { stream: stream.to_string(), link, ..template })
+        Ok(template.of_stream(stream.to_string(), link))
     }
 
     /// The links of a round, for the next streams behind `after`. The round covers the streams

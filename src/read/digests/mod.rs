@@ -139,14 +139,10 @@ impl Digests {
     pub async fn template(&self, mark: &Record) -> Result<Digest> {
         let (start, size) = (self.start().await?, mark.seq);
         let restored_ms = self.read(move |reader, meter| reader.restored_ms(size, meter)).await?;
-        let (size, time_ms) = (size.0, mark.timestamp_ms);
-        Ok(Digest {
-            size,
-            time_ms,
-            start: start.seq.0,
-            start_ms: start.time_ms,
-            restored_ms,
-            ..Digest::default()
-        })
+        let mut template = Digest::default();
+        (template.size, template.time_ms) = (size.0, mark.timestamp_ms);
+        (template.start, template.start_ms) = (start.seq.0, start.time_ms);
+        template.restored_ms = restored_ms;
+        Ok(template)
     }
 }

@@ -267,8 +267,8 @@ impl Digests {
         }
 
         // Where an edge falls into a piece, the rest of its page is given.
-        let mut proof =
-            StreamProof { base, first: base.map_or(0, |base| base.count), ..StreamProof::default() };
+        let mut proof = StreamProof::default();
+        (proof.base, proof.first) = (base, base.map_or(0, |base| base.count));
         if let Some((_, piece)) = pieces.first() {
             let before = self.events_before(stream, piece, range.start).await?;
             let given = before.checked_sub(1).map_or(0, |last| last % PAGE_EVENTS + 1);

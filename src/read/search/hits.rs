@@ -54,7 +54,7 @@ impl Filter {
 
     /// Looks at all records whose keys have this prefix, in place of the query's streams. The caller checks the grant.
     #[must_use]
-    pub(crate) fn with_prefix(self, prefix: Bytes) -> Self {
+    pub fn with_prefix(self, prefix: Bytes) -> Self {
         Self { prefix: Some(prefix), ..self }
     }
 

@@ -59,7 +59,7 @@ impl Sealed {
     }
 
     /// Keeps copies of the API keys' records in a segment that is about to be a stub.
-    pub(crate) fn keep_access_records_of(&self, segment: &Segment) -> Result<()> {
+    pub fn keep_access_records_of(&self, segment: &Segment) -> Result<()> {
         self.access_records.keep_those_of(&*self.io, segment)
     }
 
@@ -79,7 +79,7 @@ impl Sealed {
     }
 
     /// Keeps those of another member's `lines` that are records of API keys in `stub`.
-    pub(crate) fn keep_access_lines(&self, stub: &Segment, lines: &[u8]) -> Result<()> {
+    pub fn keep_access_lines(&self, stub: &Segment, lines: &[u8]) -> Result<()> {
         let is_true = |record: &Record| record.key.starts_with(ACCESS_KEY_PREFIX) && is_in(stub, record);
         self.access_records.keep(&*self.io, decode(lines).into_values().filter(is_true).collect())
     }

@@ -5,7 +5,7 @@
 //!                                                                    the archive is away: breaker ─┘ refuses at once
 //! ```
 
-pub(crate) mod access_records;
+pub mod access_records;
 mod breaker;
 pub mod cache;
 mod evict;

@@ -21,7 +21,7 @@ pub(super) const MEMORY_BYTES_MAX: usize = 128 << 20;
 pub struct PinnedBlocks {
     pub(super) blocks: Vec<Arc<PinnedBlock>>,
     /// Whether the blocks that are downloaded for this read stay out of the disk cache, as those of a long scan do.
-    pub(crate) bypasses_cache: bool,
+    pub bypasses_cache: bool,
     /// All of the memory, while a block of this read has it.
     all_memory: Weak<OwnedSemaphorePermit>,
 }

@@ -37,7 +37,7 @@ pub(super) use self::{
     senders::Senders,
     streams::{STREAMS_PER_BLOCK, StreamBlock},
 };
-pub(crate) use self::{
+pub use self::{
     block::EventBlock,
     pieces::PieceHashes,
     search::{BlockRuns, EventRun, StripeSenders},

@@ -239,7 +239,7 @@ impl Segment {
     }
 
     /// Adds to the error of a cold block of events the senders of the stripe around `seq`, so that one fetch brings both.
-    pub(crate) fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
+    pub fn with_cold_senders(&self, seq: Seq, error: Error) -> Error {
         let first = error.cold_blocks().first();
         if !first.is_some_and(|cold| self.entry(cold.block).is_ok_and(|at| at.kind == Kind::Events)) {
             return error;
@@ -264,7 +264,7 @@ impl Segment {
     }
 
     /// The pieces of the streams that share a block with `part`, from `part` on.
-    pub(crate) fn pieces_from(&self, part: &StreamPart) -> Result<Vec<(StreamPart, PieceHashes)>> {
+    pub fn pieces_from(&self, part: &StreamPart) -> Result<Vec<(StreamPart, PieceHashes)>> {
         let nth = (part.number - 1) / STREAMS_PER_BLOCK as u32;
         let streams = self.stream_block(nth)?.ok_or_else(|| self.no_block())?;
         // The blocks of pieces follow those of streams, one for one.
@@ -284,7 +284,7 @@ impl Segment {
     }
 
     /// As [`Segment::sender`], where the loss of the sender is an answer.
-    pub(crate) fn sender_unless_lost(&self, event: Seq) -> Result<SenderRuns> {
+    pub fn sender_unless_lost(&self, event: Seq) -> Result<SenderRuns> {
         let mut kept = KeptSenders::default();
         Ok(SenderRuns::from_iter([(event, kept.of(self, self.number_of(event)?)?)]))
     }

@@ -62,20 +62,20 @@ impl Segment {
     }
 
     /// The positions of the stripe that holds a record of a version 2 segment.
-    pub(crate) fn stripe_around(&self, seq: Seq) -> Result<Range<Seq>> {
+    pub fn stripe_around(&self, seq: Seq) -> Result<Range<Seq>> {
         let (_, numbers) =
             self.block_before(ByRecord::Runs, self.number_of(seq)?)?.ok_or_else(|| self.no_block())?;
         Ok(self.seq_of(numbers.start)..self.seq_of(numbers.end))
     }
 
     /// The streams of a version 2 segment, in key order.
-    pub(crate) fn stream_parts(&self) -> impl Iterator<Item = Result<StreamPart>> {
+    pub fn stream_parts(&self) -> impl Iterator<Item = Result<StreamPart>> {
         (1..).map_while(|number| self.stream_numbered(number).transpose())
     }
 
     /// The blocks that hold the keyless events of `streams` at `positions`, which lie in one stripe and are not empty.
     /// `streams` are numbers in ascending order. With `candidates`, only events of those ordinals are wanted.
-    pub(crate) fn blocks_of(
+    pub fn blocks_of(
         &self,
         streams: &[u32],
         positions: Range<Seq>,
@@ -120,14 +120,14 @@ impl Segment {
     }
 
     /// Loads a block of events, and leaves the cache as it is.
-    pub(crate) fn load_events(&self, wanted: &BlockRuns) -> Result<Arc<EventBlock>> {
+    pub fn load_events(&self, wanted: &BlockRuns) -> Result<Arc<EventBlock>> {
         let mut kept = KeptBlocks::default();
         Ok(Arc::clone(&kept.block(self, wanted.ordinals.start, Caching::Bypass)?.1))
     }
 
     /// As [`Segment::load_events`], but none where `is_wanted` says so. Such a block may be checked by its checksum only: no
     /// byte of it is served. `is_wanted` may drop what it has ruled out.
-    pub(crate) fn load_events_if(
+    pub fn load_events_if(
         &self,
         wanted: &mut BlockRuns,
         is_wanted: impl FnOnce(&EventBlock, &mut Vec<EventRun>) -> bool,
@@ -154,14 +154,14 @@ impl Segment {
     }
 
     /// The block with the senders of the stripe that holds a record.
-    pub(crate) fn senders_block(&self, seq: Seq) -> Result<ColdBlock> {
+    pub fn senders_block(&self, seq: Seq) -> Result<ColdBlock> {
         let (block, _) =
             self.block_before(ByRecord::Senders, self.number_of(seq)?)?.ok_or_else(|| self.no_block())?;
         Ok(ColdBlock { segment: self.summary().id(), block })
     }
 
     /// The senders of the stripe that holds a record.
-    pub(crate) fn stripe_senders(&self, seq: Seq) -> Result<StripeSenders> {
+    pub fn stripe_senders(&self, seq: Seq) -> Result<StripeSenders> {
         let (senders, numbers) = self.senders(self.number_of(seq)?)?;
         Ok(StripeSenders { senders, first: self.seq_of(numbers.start) })
     }

@@ -41,7 +41,7 @@ pub struct StreamPart {
     /// How many of them are not in the key table.
     pub keyless: u32,
     /// What the segment's runs call the stream.
-    pub(crate) number: u32,
+    pub number: u32,
 }
 
 /// The block for these streams of the segment that begins at `first_seq`.
