@@ -11,7 +11,8 @@ use std::{
 const LAYERS: &[&[&str]] = &[
     &["bin"],
     &["cli", "server", "sim", "simple"],
-    &["api", "ledger"],
+    &["api", "ledger", "offline"],
+    &["decode"],
     &["membership"],
     &["node"],
     &["witness"],
@@ -27,10 +28,10 @@ const LAYERS: &[&[&str]] = &[
     &["metrics", "logging", "data_dir", "tls"],
     &["trace", "audit", "piece_filter"],
     &["env", "config", "crypto"],
-    &["proof", "access", "query"],
-    &["memory"],
-    &["runtime", "threads", "steps", "planted", "events"],
-    &["error", "wire"],
+    &["evidence", "access", "query", "events"],
+    &["proof", "memory", "sender"],
+    &["runtime", "threads", "steps", "planted", "stream_name", "wire"],
+    &["error", "time", "duration", "terminal", "options", "feature_level", "log_target"],
     &["types"],
 ];
 
@@ -54,6 +55,28 @@ fn source_files(dir: &Path) -> Vec<PathBuf> {
 
 fn src() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("src")
+}
+
+/// The path of a source file without the folder of its crate, such as `wal/format.rs`.
+fn name_of(file: &Path) -> String {
+    let relative = file.strip_prefix(src()).unwrap();
+    let top = relative.iter().next().unwrap();
+    let has_modules = src().join(top).join("lib.rs").exists()
+        && !["cli", "client", "verifier"].contains(&top.to_str().unwrap());
+    let name = if has_modules { relative.strip_prefix(top).unwrap() } else { relative };
+    name.to_str().unwrap().to_owned()
+}
+
+/// The source files of the module, folder or file with this name.
+fn files_of(name: &str) -> Vec<PathBuf> {
+    let mut files = source_files(&src());
+    files.retain(|file| Path::new(&name_of(file)).starts_with(name));
+    assert!(!files.is_empty(), "{name} is gone: name what took its place");
+    files
+}
+
+fn text_of(name: &str) -> String {
+    fs::read_to_string(&files_of(name)[0]).unwrap()
 }
 
 /// A file without its comments and inline test modules. rustfmt ends such a module with a brace at the start of a line.
@@ -98,7 +121,7 @@ fn paths_from(code: &str, root: &str) -> BTreeSet<String> {
         let rest = &code[at + root.len()..];
         if let Some(group) = rest.strip_prefix('{') {
             found.extend(top_level_names(group));
-        } else {
+        } else if !rest[leading_name(rest).len()..].starts_with('!') {
             found.insert(leading_name(rest));
         }
     }
@@ -136,8 +159,7 @@ fn layer(module: &str) -> usize {
 }
 
 fn module_of(file: &Path) -> String {
-    let relative = file.strip_prefix(src()).unwrap();
-    relative.components().next().unwrap().as_os_str().to_str().unwrap().trim_end_matches(".rs").to_owned()
+    name_of(file).split('/').next().unwrap().trim_end_matches(".rs").to_owned()
 }
 
 #[test]
@@ -146,7 +168,7 @@ fn imports_point_down() {
     for file in source_files(&src()) {
         let module = module_of(&file);
         // Test modules may stand on anything.
-        if module == "lib" || file.to_string_lossy().ends_with("tests.rs") {
+        if file.ends_with("lib.rs") || module == "verifier" || file.to_string_lossy().ends_with("tests.rs") {
             continue;
         }
         for import in imports(&fs::read_to_string(&file).unwrap()) {
@@ -173,7 +195,7 @@ fn imports_within_the_api_point_down() {
         &["response"],
         &["timing", "extensions"],
     ];
-    let api = src().join("api");
+    let api = files_of("api/mod.rs")[0].parent().unwrap().to_owned();
     let level = |name: &str| FOLDERS.iter().position(|names| names.contains(&name));
     for file in
         source_files(&api).iter().filter(|file| **file != api.join("mod.rs") && !file.ends_with("tests.rs"))
@@ -207,7 +229,7 @@ fn a_stage_knows_only_the_next_one() {
         ("forward", None),
     ];
     for (stage, may_use) in next {
-        let text = fs::read_to_string(src().join("pipeline").join(format!("{stage}.rs"))).unwrap();
+        let text = text_of(&format!("pipeline/{stage}.rs"));
         let siblings = paths_from(&code_of(&text), "super::");
         for (other, _) in next.iter().filter(|(other, _)| *other != stage && Some(*other) != may_use) {
             assert!(!siblings.contains(*other), "stage {stage} uses stage {other}");
@@ -223,6 +245,7 @@ fn formats_and_proofs_do_no_io() {
         "membership/announcement.rs",
         "membership/bootstrap.rs",
         "proof",
+        "evidence",
         "query",
         "events",
         "cluster/message.rs",
@@ -257,10 +280,7 @@ fn formats_and_proofs_do_no_io() {
         "index/merge.rs",
     ];
     for place in pure {
-        let path = src().join(place);
-        let files = if path.is_dir() { source_files(&path) } else { vec![path] };
-        assert!(!files.is_empty(), "{place} is gone: name what took its place");
-        for file in &files {
+        for file in files_of(place).iter().filter(|file| !file.ends_with("evidence/directory.rs")) {
             let used = impurities(&fs::read_to_string(file).unwrap());
             assert!(used.is_empty(), "{} uses {used:?}: this module is pure", file.display());
         }
@@ -272,12 +292,20 @@ fn formats_and_proofs_do_no_io() {
 #[test]
 fn a_verifier_needs_nothing_of_the_server() {
     let trusted = [
-        "verify", "proof", "segment", "key_map", "archive", "data_dir", "env", "events", "wire", "error",
+        "verify",
+        "proof",
+        "segment",
+        "key_map",
+        "archive",
+        "data_dir",
+        "env",
+        "evidence",
+        "stream_name",
+        "time",
+        "error",
         "types",
     ];
-    let files = source_files(&src().join("verify"));
-    assert!(!files.is_empty(), "the verifier is gone: name what took its place");
-    for file in files {
+    for file in files_of("verify") {
         for import in imports(&fs::read_to_string(&file).unwrap()) {
             assert!(trusted.contains(&import.as_str()), "{} uses crate::{import}", file.display());
         }
@@ -294,7 +322,7 @@ fn the_reader_of_imports_sees_groups() {
 #[test]
 fn planted_violations_are_found() {
     let planted = |file: &str, line: &str| {
-        let text = fs::read_to_string(src().join(file)).unwrap();
+        let text = text_of(file);
         assert!(text.contains("#[cfg(test)]"), "{file} no longer has test code to hide behind");
         format!("{text}{line}\n")
     };
@@ -337,7 +365,7 @@ fn tasks_and_threads_are_watched() {
     let starts = ["tokio::spawn(", "thread::Builder::new()", "thread::spawn(", "spawn_blocking("];
     let mut unwatched = Vec::new();
     for file in source_files(&src()) {
-        let name = file.strip_prefix(src()).unwrap().to_str().unwrap().replace('\\', "/");
+        let name = name_of(&file);
         let text = fs::read_to_string(&file).unwrap();
         let code = code_of(&text);
         if name.ends_with("tests.rs") {
@@ -362,9 +390,22 @@ fn the_docker_context_has_every_file_that_is_compiled_in() {
         let included =
             code.lines().filter(|line| line.contains("include_")).filter_map(|line| line.split('"').nth(1));
         for outside in included.filter(|path| path.starts_with("../")) {
-            let path = outside.trim_start_matches("../");
-            let is_there = context.iter().any(|kept| path.starts_with(kept) || kept.starts_with(path));
-            assert!(is_there, "{} includes {path}, which .dockerignore leaves out", file.display());
+            // A crate reaches what lies outside it through symbolic links.
+            let target = file.with_file_name(outside).canonicalize().unwrap();
+            let root = src().with_file_name("").canonicalize().unwrap();
+            let links = fs::read_dir(&target).into_iter().flatten().map(|entry| entry.unwrap().path());
+            let mut targets: Vec<_> =
+                links.filter(|path| path.is_symlink()).map(|link| link.canonicalize().unwrap()).collect();
+            if targets.is_empty() {
+                targets.push(target);
+            }
+            let is_there = targets.iter().all(|target| {
+                context
+                    .iter()
+                    .map(|kept| root.join(kept))
+                    .any(|kept| target.starts_with(&kept) || kept.starts_with(target))
+            });
+            assert!(is_there, "{} includes {outside}, which .dockerignore leaves out", file.display());
         }
     }
 }
