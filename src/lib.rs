@@ -26,14 +26,10 @@ pub mod crypto;
 pub mod data_dir;
 #[doc(hidden)]
 pub mod decode;
-#[doc(hidden)]
-pub mod duration;
 pub mod env;
-pub mod error;
 pub mod events;
 #[doc(hidden)]
-pub mod evidence;
-mod feature_level;
+pub mod feature_level;
 #[doc(hidden)]
 pub mod index;
 #[doc(hidden)]
@@ -53,14 +49,14 @@ pub mod metrics;
 pub mod node;
 #[doc(hidden)]
 pub mod offline;
-mod options;
+#[doc(hidden)]
+pub mod options;
 #[doc(hidden)]
 pub mod piece_filter;
 #[doc(hidden)]
 pub mod pipeline;
 #[doc(hidden)]
 pub mod planted;
-pub mod proof;
 #[doc(hidden)]
 pub mod query;
 pub mod raft;
@@ -70,7 +66,8 @@ pub mod runtime;
 #[doc(hidden)]
 pub mod sealed;
 pub mod segment;
-mod sender;
+#[doc(hidden)]
+pub mod sender;
 #[doc(hidden)]
 pub mod server;
 #[cfg(feature = "simulation")]
@@ -80,12 +77,8 @@ pub mod simple;
 pub mod state;
 #[doc(hidden)]
 pub mod steps;
-mod stream_name;
-mod terminal;
 #[doc(hidden)]
 pub mod threads;
-#[doc(hidden)]
-pub mod time;
 pub mod tls;
 #[doc(hidden)]
 pub mod trace;
@@ -93,7 +86,6 @@ pub mod trace;
 pub mod transfer;
 #[doc(hidden)]
 pub mod tree;
-pub mod types;
 pub mod verify;
 #[doc(hidden)]
 pub mod wal;
@@ -102,9 +94,8 @@ pub mod wire;
 #[doc(hidden)]
 pub mod witness;
 
-pub use crate::{
-    error::{Error, Result},
-    ledger::Ledger,
-    proof::merkle_map::MerkleTree,
-    simple::SimpleScribeLedger,
-};
+use scribe_ledger_proof::*;
+#[doc(inline)]
+pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
+
+pub use crate::{ledger::Ledger, simple::SimpleScribeLedger};

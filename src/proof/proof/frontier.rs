@@ -157,7 +157,7 @@ mod tests {
     fn frontiers_are_those_of_the_golden_file() {
         let mut frontier = Frontier::default();
         frontier.extend(&leaves(11));
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/frontier-v1.bin");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/frontier-v1.bin");
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(golden, frontier.encode()).unwrap();
         }

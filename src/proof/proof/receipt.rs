@@ -224,7 +224,7 @@ mod tests {
     #[test]
     fn a_receipt_is_that_of_the_golden_file() {
         let text = receipt(5, 11).to_string();
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/receipt-v1.tlog-proof");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/receipt-v1.tlog-proof");
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(golden, &text).unwrap();
         }

@@ -7,6 +7,7 @@
 //! ```
 //!
 //! ```no_run
+//! # mod scribe_ledger { pub use scribe_ledger_proof as verify; }
 //! use scribe_ledger::verify::evidence::{self, Bound, Directory, Expected, Trust};
 //!
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
