@@ -48,8 +48,6 @@ pub mod metrics;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
-pub mod offline;
-#[doc(hidden)]
 pub mod options;
 #[doc(hidden)]
 pub mod piece_filter;

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeSet,
     fs,
     path::{Path, PathBuf},
+    process::Command,
 };
 
 /// The layers, top first. A module may use the modules below it and, within its own line, nothing but
@@ -11,7 +12,7 @@ use std::{
 const LAYERS: &[&[&str]] = &[
     &["bin"],
     &["cli", "server", "sim", "simple"],
-    &["api", "ledger", "offline"],
+    &["api", "ledger"],
     &["decode"],
     &["membership"],
     &["node"],
@@ -408,4 +409,32 @@ fn the_docker_context_has_every_file_that_is_compiled_in() {
             assert!(is_there, "{} includes {outside}, which .dockerignore leaves out", file.display());
         }
     }
+}
+
+/// An auditor builds and reads all of `scribe-verify`.
+#[test]
+fn the_verifier_has_few_dependencies_and_no_async_runtime() {
+    let tree = Command::new(env!("CARGO"))
+        .args([
+            "tree",
+            "--locked",
+            "--offline",
+            "--package",
+            "scribe-verify",
+            "--edges",
+            "normal",
+            "--prefix",
+            "none",
+        ])
+        .output()
+        .unwrap();
+    assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
+    let tree = String::from_utf8(tree.stdout).unwrap();
+    let names: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    let ours: Vec<_> = names.iter().filter(|name| name.starts_with("scribe")).collect();
+    assert_eq!(ours, [&"scribe-ledger-proof", &"scribe-verify"]);
+    let is_async = |name: &&str| {
+        ["tokio", "futures", "async", "mio", "glommio"].iter().any(|start| name.starts_with(start))
+    };
+    assert!(!names.iter().any(is_async) && names.len() <= 60, "{names:?}");
 }

@@ -21,6 +21,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use scribe_verify::quorum_of;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -37,7 +38,6 @@ use super::{
 use crate::{
     client::ClientError,
     env::{Env, real::real_env},
-    offline::quorum_of,
     proof::{
         Hash, ProofError,
         bundle::decode_entries,

@@ -14,6 +14,7 @@ use std::{
 };
 
 use clap::Args;
+use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of};
 
 pub(super) use self::{
     archive::notes_within,
@@ -25,7 +26,6 @@ use super::{
 };
 use crate::{
     evidence::{Directory, RECORDS_FILE, cosigned, is_bundle},
-    offline::{self, ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of},
     proof::{
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
@@ -157,7 +157,7 @@ pub(super) fn run<W: Write>(
 }
 
 fn verify_offline<W: Write>(request: &Request<'_>, printer: &mut Printer<W>) -> Result<(), Failure> {
-    let report = offline::verify(request)?;
+    let report = scribe_verify::verify(request)?;
     match printer.format() {
         Format::Json => Ok(printer.document(&report.document)?),
         Format::Table => Ok(printer.text(&report.text())?),

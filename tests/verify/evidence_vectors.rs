@@ -1,15 +1,17 @@
-//! The bundles of `clients/vectors/evidence`: how they are made, and that `scribe verify` judges them as their index says.
+//! The bundles of `clients/vectors/evidence`: how they are made, and that `scribe verify`, `scribe-verify` and the library
+//! judge them as their index says.
 
 mod cases;
 
 use std::{
     env, fs,
     path::{Path, PathBuf},
-    process::Output,
+    process::{Command, Output},
 };
 
+use scribe_ledger::verify::evidence::{self, Expected, Rejection, Trust};
 use serde_json::Value as Json;
-use support::programs::{exits_with, scribe};
+use support::programs::{self, exits_with, scribe};
 
 use super::mock_ledger::{Bound, Files, Ledger, member};
 
@@ -61,6 +63,63 @@ fn every_vector_gets_its_exit_code_and_verdict() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn scribe_verify_alone_says_the_same_of_every_vector() {
+    let index: Json = serde_json::from_slice(&fs::read(stored().join("index.json")).unwrap()).unwrap();
+    let cases = index["cases"].as_array().unwrap();
+    assert!(cases.len() > 100);
+    // How far a record is ahead of this machine's clock changes between two runs.
+    let said = |bytes: &[u8]| {
+        let text = String::from_utf8_lossy(bytes).replace("scribe-verify: ", "scribe: ");
+        if text.contains("this machine's clock") { text.replace(char::is_numeric, "") } else { text }
+    };
+    for (case, format) in cases.iter().flat_map(|case| [(case, "table"), (case, "json")]) {
+        let args = case["args"].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap());
+        let args = args.chain(["--format", format]);
+        let whole = verify(&stored(), args.clone());
+        let alone =
+            Command::new(programs::path("scribe-verify")).current_dir(stored()).args(args).output().unwrap();
+        assert_eq!(alone.status.code().map(i64::from), case["exit"].as_i64(), "{case}");
+        assert_eq!(said(&alone.stdout), said(&whole.stdout), "{case}");
+        // The parser's own errors end with the usage of its program.
+        let reason = |bytes: &[u8]| said(bytes).split("Usage:").next().unwrap().to_owned();
+        assert_eq!(reason(&alone.stderr), reason(&whole.stderr), "{case}");
+    }
+}
+
+#[test]
+fn the_library_judges_a_bundle_in_memory_by_the_time_that_it_is_given() {
+    const NOW_MS: u64 = 1_750_000_000_000;
+    let files = cases::generate();
+    let in_bundle = |(name, bytes): (&String, &Vec<u8>)| {
+        Some((name.strip_prefix("v2-second/")?.to_owned(), bytes.clone()))
+    };
+    let mut bundle: Files = files.iter().filter_map(in_bundle).collect();
+    let (mut trust, mut expected) = (Trust::default(), Expected::default());
+    let exit_code =
+        |verdict: Result<_, Rejection>| verdict.err().map_or(0, |rejection| rejection.exit_code());
+    assert_eq!(exit_code(evidence::verify(&bundle, &trust, &expected, NOW_MS)), 3, "no key is trusted");
+
+    trust.add_saved_keys(&files["keys.json"]).unwrap();
+    bundle.insert("notes.txt".to_owned(), Vec::new());
+    let verdict = evidence::verify(&bundle, &trust, &expected, NOW_MS).unwrap();
+    assert_eq!(
+        verdict.records,
+        bundle["records.ndjson"].split_inclusive(|byte| *byte == b'\n').count() as u64
+    );
+    assert!(verdict.not_covered.contains(&"the file notes.txt".to_owned()), "{verdict:?}");
+    assert_eq!(exit_code(evidence::verify(&bundle, &trust, &expected, 0)), 3, "the events are in the future");
+
+    expected.after = verdict.ends;
+    assert_eq!(
+        exit_code(evidence::verify(&bundle, &trust, &expected, NOW_MS)),
+        1,
+        "it does not continue itself"
+    );
+    bundle.get_mut("records.ndjson").unwrap().clear();
+    assert_eq!(exit_code(evidence::verify(&bundle, &trust, &Expected::default(), NOW_MS)), 1);
 }
 
 #[test]

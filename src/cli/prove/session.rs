@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use scribe_verify::quorum_of;
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 
@@ -20,7 +21,6 @@ use crate::{
         visitor::{LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict},
     },
     client::{Client, ClientError, Version, error::BAD_ANSWER},
-    offline::quorum_of,
     proof::{
         Hash,
         checkpoint::Checkpoint,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::moment::parse_bound;
-use crate::{
+use crate::moment::parse_bound;
+use scribe_ledger_proof::{
     duration::parse_span,
     evidence::{Bound, Expected},
     proof::Hash,
@@ -51,7 +51,7 @@ impl ExpectedArgs {
             || self.within.is_some()
     }
 
-    pub(super) fn expected(&self) -> Expected {
+    pub(crate) fn expected(&self) -> Expected {
         let mut expected = Expected::default();
         expected.stream = self.stream.clone();
         (expected.since, expected.until) = (self.since, self.until);

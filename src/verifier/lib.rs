@@ -13,11 +13,11 @@ use std::{
 
 use serde_json::{Value as Json, json};
 
-pub use self::{
+pub use crate::{
     args::ExpectedArgs,
     moment::{parse_bound, started_ms},
 };
-use crate::{
+use scribe_ledger_proof::{
     evidence::{self, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
     proof::{
         cosignature::{Quorum, WitnessKey},

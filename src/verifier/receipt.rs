@@ -2,8 +2,8 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Report, Request, read};
-use crate::{
+use crate::{Report, Request, read};
+use scribe_ledger_proof::{
     evidence::{Rejection, cosigned},
     proof::{
         ProofError,
@@ -14,7 +14,7 @@ use crate::{
     types::Op,
 };
 
-pub(super) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
+pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     let Request { path, trust, expected, checkpoints } = *request;
     let name = path.display();
     let bytes = read(path)?;
