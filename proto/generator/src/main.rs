@@ -13,7 +13,7 @@ const FILES: [&str; 5] = [
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let out = Path::new("src/wire/generated");
+    let out = Path::new("src/base/wire/generated");
     let mut descriptors = protox::compile(FILES, ["proto"])?;
     for file in &mut descriptors.file {
         file.source_code_info = None;

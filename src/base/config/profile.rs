@@ -17,12 +17,12 @@ pub const ALL: &[&str] =
 #[must_use]
 pub fn text(name: &str) -> Option<&'static str> {
     match name {
-        BALANCED => Some(include_str!("../../configs/balanced.toml")),
-        "low-latency" => Some(include_str!("../../configs/low-latency.toml")),
-        "high-throughput" => Some(include_str!("../../configs/high-throughput.toml")),
-        "high-durability" => Some(include_str!("../../configs/high-durability.toml")),
-        "low-disk" => Some(include_str!("../../configs/low-disk.toml")),
-        "small-machine" => Some(include_str!("../../configs/small-machine.toml")),
+        BALANCED => Some(include_str!("../configs/balanced.toml")),
+        "low-latency" => Some(include_str!("../configs/low-latency.toml")),
+        "high-throughput" => Some(include_str!("../configs/high-throughput.toml")),
+        "high-durability" => Some(include_str!("../configs/high-durability.toml")),
+        "low-disk" => Some(include_str!("../configs/low-disk.toml")),
+        "small-machine" => Some(include_str!("../configs/small-machine.toml")),
         _ => None,
     }
 }
