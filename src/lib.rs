@@ -10,7 +10,6 @@
 
 #[doc(hidden)]
 pub mod api;
-pub mod archive;
 #[doc(hidden)]
 pub mod archiver;
 #[doc(hidden)]
@@ -22,10 +21,6 @@ pub mod crypto;
 #[doc(hidden)]
 pub mod decode;
 pub mod events;
-#[doc(hidden)]
-pub mod index;
-#[doc(hidden)]
-pub mod key_map;
 pub mod ledger;
 #[doc(hidden)]
 pub mod membership;
@@ -38,19 +33,10 @@ pub mod pipeline;
 pub mod raft;
 pub mod read;
 #[doc(hidden)]
-pub mod sealed;
-pub mod segment;
-#[doc(hidden)]
 pub mod server;
 pub mod simple;
-pub mod state;
 #[doc(hidden)]
 pub mod transfer;
-#[doc(hidden)]
-pub mod tree;
-pub mod verify;
-#[doc(hidden)]
-pub mod wal;
 #[doc(hidden)]
 pub mod witness;
 
@@ -66,5 +52,9 @@ pub use scribe_ledger_base::{
 };
 #[doc(inline)]
 pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
+#[doc(inline)]
+pub use scribe_ledger_store::{archive, segment, state, verify};
+#[doc(hidden)]
+pub use scribe_ledger_store::{index, key_map, sealed, tree, wal};
 
 pub use crate::{ledger::Ledger, simple::SimpleScribeLedger};

@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn an_entry_is_the_golden_one() {
-        let golden = format!("{}/tests/golden/archive-entry-v1.bin", env!("CARGO_MANIFEST_DIR"));
+        let golden = format!("{}/../../tests/golden/archive-entry-v1.bin", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(&golden, entry().encode()).unwrap();
         }

@@ -367,7 +367,7 @@ mod tests {
             10,
             FLAG_OPENING,
         ));
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/wal-groups-v1.bin");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/wal-groups-v1.bin");
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(golden, &bytes).unwrap();
         }

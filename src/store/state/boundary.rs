@@ -213,7 +213,7 @@ mod tests {
                 forwarded: if level > 2 { forwarded(4) } else { Forwarded::default() },
             };
             let bytes = boundary.encode().unwrap();
-            let golden = format!("{}/tests/golden/boundary-v{level}.bin", env!("CARGO_MANIFEST_DIR"));
+            let golden = format!("{}/../../tests/golden/boundary-v{level}.bin", env!("CARGO_MANIFEST_DIR"));
             if std::env::var_os("GOLDEN_WRITE").is_some() {
                 std::fs::write(&golden, &bytes).unwrap();
             }

@@ -387,7 +387,7 @@ fn transactions_end_a_segment_before_its_memory_holds_writers_up() {
 #[test]
 fn transactions_notes_and_leases_are_those_of_the_golden_files() {
     let check = |name: &str, bytes: &[u8]| {
-        let golden = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+        let golden = format!("{}/../../tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(&golden, bytes).unwrap();
         }

@@ -184,7 +184,7 @@ mod tests {
         bytes.extend_from_slice(Newest { seq: SEQ_MAX, is_tombstone: true }.encode().as_ref());
         let position = Position { end_seq: Seq(0x1122_3344_5566), segment: SegmentId(0x0708) };
         bytes.extend_from_slice(&position.encode());
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/index-rows-v1.bin");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/index-rows-v1.bin");
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(golden, &bytes).unwrap();
         }

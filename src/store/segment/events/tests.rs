@@ -240,7 +240,7 @@ fn the_golden_files_have_their_records_and_today_s_digest() {
     for (name, bytes) in
         [("segment-v2.seg", &file), ("archive-object-v2.seg", &object), ("segment-v2.stub", &stub)]
     {
-        let path = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../../tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(&path, bytes).unwrap();
         }

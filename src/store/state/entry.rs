@@ -114,7 +114,7 @@ mod tests {
             ("entry-archived-v1.bin", Archived { epoch: 1, end: 7, end_seq: 4_711 }.encode().unwrap()),
         ];
         for (name, bytes) in golden {
-            let golden = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
+            let golden = format!("{}/../../tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
             if std::env::var_os("GOLDEN_WRITE").is_some() {
                 std::fs::write(&golden, &bytes).unwrap();
             }
