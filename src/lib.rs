@@ -14,7 +14,6 @@ pub mod api;
 pub mod archiver;
 #[doc(hidden)]
 pub mod cli;
-pub mod client;
 #[doc(hidden)]
 pub mod cluster;
 pub mod crypto;
@@ -50,6 +49,8 @@ pub use scribe_ledger_base::{access, audit, config, env, tls};
 pub use scribe_ledger_base::{
     data_dir, logging, memory, piece_filter, planted, query, runtime, steps, threads, trace, wire,
 };
+#[doc(inline)]
+pub use scribe_ledger_client::client;
 #[doc(inline)]
 pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
 #[doc(inline)]

@@ -6,6 +6,7 @@
 //! [`WriteOptions::idempotency_key`]).
 //!
 //! ```no_run
+//! # use scribe_ledger_client as scribe_ledger;
 //! # async fn example() -> Result<(), scribe_ledger::client::ClientError> {
 //! use scribe_ledger::client::{Client, ReadOptions, WriteOptions};
 //!

@@ -56,6 +56,7 @@ impl SearchQuery {
 /// A search, begun by [`Client::search`]. Its first page fixes where it ends.
 ///
 /// ```no_run
+/// # use scribe_ledger_client as scribe_ledger;
 /// # async fn example(client: scribe_ledger::client::Client) -> Result<(), scribe_ledger::client::ClientError> {
 /// use scribe_ledger::client::SearchQuery;
 ///
