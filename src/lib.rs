@@ -17,9 +17,6 @@ pub mod cli;
 #[doc(hidden)]
 pub mod cluster;
 pub mod crypto;
-#[doc(hidden)]
-pub mod decode;
-pub mod events;
 pub mod ledger;
 #[doc(hidden)]
 pub mod membership;
@@ -51,6 +48,9 @@ pub use scribe_ledger_base::{
 };
 #[doc(inline)]
 pub use scribe_ledger_client::client;
+use scribe_ledger_input::decode;
+#[doc(inline)]
+pub use scribe_ledger_input::events;
 #[doc(inline)]
 pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
 #[doc(inline)]

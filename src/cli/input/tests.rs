@@ -1,4 +1,4 @@
-#[path = "../../events/container/testing.rs"]
+#[path = "../../input/events/container/testing.rs"]
 #[expect(dead_code, reason = "other tests use the rest")]
 mod testing;
 

@@ -1,6 +1,6 @@
 //! Bodies and files that are compressed, archived or binary.
 
-#[path = "../../../src/events/container/testing.rs"]
+#[path = "../../../src/input/events/container/testing.rs"]
 mod wrappings;
 
 use std::io::{self, Cursor, Read};
