@@ -11,30 +11,11 @@
 #[doc(hidden)]
 pub mod api;
 #[doc(hidden)]
-pub mod archiver;
-#[doc(hidden)]
 pub mod cli;
-#[doc(hidden)]
-pub mod cluster;
-pub mod crypto;
-pub mod ledger;
-#[doc(hidden)]
-pub mod membership;
 #[doc(hidden)]
 pub mod metrics;
 #[doc(hidden)]
-pub mod node;
-#[doc(hidden)]
-pub mod pipeline;
-pub mod raft;
-pub mod read;
-#[doc(hidden)]
 pub mod server;
-pub mod simple;
-#[doc(hidden)]
-pub mod transfer;
-#[doc(hidden)]
-pub mod witness;
 
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -48,6 +29,10 @@ pub use scribe_ledger_base::{
 };
 #[doc(inline)]
 pub use scribe_ledger_client::client;
+#[doc(inline)]
+pub use scribe_ledger_engine::{Ledger, SimpleScribeLedger, crypto, ledger, raft, read, simple};
+#[doc(hidden)]
+pub use scribe_ledger_engine::{archiver, cluster, membership, node, pipeline, transfer, witness};
 use scribe_ledger_input::decode;
 #[doc(inline)]
 pub use scribe_ledger_input::events;
@@ -57,5 +42,3 @@ pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::Me
 pub use scribe_ledger_store::{archive, segment, state, verify};
 #[doc(hidden)]
 pub use scribe_ledger_store::{index, key_map, sealed, tree, wal};
-
-pub use crate::{ledger::Ledger, simple::SimpleScribeLedger};

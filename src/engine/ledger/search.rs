@@ -31,6 +31,7 @@ impl Ledger {
     /// Oldest first, as of now.
     ///
     /// ```
+    /// # use scribe_ledger_engine as scribe_ledger;
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"status":200}"#, r#"{"status":403}"#, r#"{"status":404}"#])?;
@@ -71,6 +72,7 @@ impl Ledger {
     /// The result of a LogQL metric query at a time, in milliseconds since 1970; events of that millisecond are included.
     ///
     /// ```
+    /// # use scribe_ledger_engine as scribe_ledger;
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"verb":"get"}"#, r#"{"verb":"get"}"#, r#"{"verb":"list"}"#])?;

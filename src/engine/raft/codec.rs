@@ -238,7 +238,7 @@ mod tests {
         let members: BTreeMap<_, _> = (1..=3).map(|n| (n, member(n))).collect();
         let joint = vec![[1, 2].into(), [1, 2, 3].into()];
         let bytes = encode_membership(&Membership::new(joint, members).unwrap()).unwrap();
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/entry-membership-v1.bin");
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/entry-membership-v1.bin");
         if std::env::var_os("GOLDEN_WRITE").is_some() {
             std::fs::write(golden, &bytes).unwrap();
         }

@@ -66,6 +66,7 @@ impl Ledger {
     /// map after every 256 records or more. Heads take positions; scans and counts leave them out.
     ///
     /// ```
+    /// # use scribe_ledger_engine as scribe_ledger;
     /// use scribe_ledger::{
     ///     Ledger,
     ///     config::{Config, ExtraConfig},

@@ -67,6 +67,7 @@ pub use crate::{
 /// Every call may be made anywhere, also on a thread of somebody's async runtime, which it then blocks.
 ///
 /// ```
+/// # use scribe_ledger_engine as scribe_ledger;
 /// use scribe_ledger::Ledger;
 ///
 /// # fn main() -> scribe_ledger::Result<()> {
@@ -242,6 +243,7 @@ impl Ledger {
     /// The first scan after many new keys sorts them.
     ///
     /// ```
+    /// # use scribe_ledger_engine as scribe_ledger;
     /// # use scribe_ledger::{Ledger, ledger::Keys};
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = Ledger::temp()?;

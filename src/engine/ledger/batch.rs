@@ -5,6 +5,7 @@ use crate::{error::Result, state::batch::Draft, types::Seq};
 /// Puts and deletes that are appended together or not at all, in the order in which they were added.
 ///
 /// ```
+/// # use scribe_ledger_engine as scribe_ledger;
 /// # fn main() -> scribe_ledger::Result<()> {
 /// # let ledger = scribe_ledger::Ledger::temp()?;
 /// let mut batch = ledger.batch();

@@ -20,6 +20,7 @@ impl Ledger {
     /// Appends events to a stream, all or none. Each becomes a record with the key `{stream}/{seq:016x}`.
     ///
     /// ```
+    /// # use scribe_ledger_engine as scribe_ledger;
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"action":"login"}"#, r#"{"action":"logout"}"#])?;
