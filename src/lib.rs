@@ -9,13 +9,7 @@
 //! Internal modules may change in any release. They are hidden here, unless the stable API names their types.
 
 #[doc(hidden)]
-pub mod api;
-#[doc(hidden)]
 pub mod cli;
-#[doc(hidden)]
-pub mod metrics;
-#[doc(hidden)]
-pub mod server;
 
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
@@ -38,6 +32,8 @@ use scribe_ledger_input::decode;
 pub use scribe_ledger_input::events;
 #[doc(inline)]
 pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
+#[doc(hidden)]
+pub use scribe_ledger_server::{api, metrics, server};
 #[doc(inline)]
 pub use scribe_ledger_store::{archive, segment, state, verify};
 #[doc(hidden)]

@@ -90,7 +90,7 @@ fn the_clients_and_the_api_description_have_the_version_of_the_crate() {
         ("clients/js/package.json", &json),
         ("clients/js/package-lock.json", &json),
         ("clients/python/pyproject.toml", &toml),
-        ("src/api/http/openapi.json", &json),
+        ("src/server/api/http/openapi.json", &json),
     ] {
         let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).unwrap();
         let first =

@@ -31,7 +31,7 @@ struct File {
 
 macro_rules! files {
     ($($path:literal),+ $(,)?) => {
-        &[$(File { path: $path, text: include_str!(concat!("../../../clients/js/", $path)) }),+]
+        &[$(File { path: $path, text: include_str!(concat!("../../js/", $path)) }),+]
     };
 }
 
@@ -206,7 +206,7 @@ mod tests {
         }
         assert!(loaded.iter().all(|path| has(path)), "loaded, and not served: {loaded:?}");
         assert!(FILES.iter().all(|file| loaded.contains(file.path)), "served, and not loaded: {loaded:?}");
-        let lie_there = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/js/dashboard"));
+        let lie_there = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("js/dashboard"));
         for entry in lie_there.unwrap() {
             let name = entry.unwrap().file_name().into_string().unwrap();
             let is_for_checks = ["tsconfig.json", "status.js"].contains(&&*name);

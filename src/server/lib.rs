@@ -1,0 +1,12 @@
+//! `scribe-node`: the HTTP and gRPC APIs, metrics, and the process around a node.
+//!
+//! What an embedded ledger needs, too, belongs to the engine.
+
+pub mod api;
+pub mod metrics;
+pub mod server;
+
+#[doc(no_inline)]
+pub use scribe_ledger_engine::*;
+#[doc(no_inline)]
+pub use scribe_ledger_input::*;
