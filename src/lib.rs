@@ -8,26 +8,23 @@
 //!
 //! Internal modules may change in any release. They are hidden here, unless the stable API names their types.
 
-#[doc(hidden)]
-pub mod cli;
-
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub use scribe_ledger_base::sim;
-use scribe_ledger_base::*;
 #[doc(inline)]
 pub use scribe_ledger_base::{access, audit, config, env, tls};
 #[doc(hidden)]
 pub use scribe_ledger_base::{
     data_dir, logging, memory, piece_filter, planted, query, runtime, steps, threads, trace, wire,
 };
+#[doc(hidden)]
+pub use scribe_ledger_cli::cli;
 #[doc(inline)]
 pub use scribe_ledger_client::client;
 #[doc(inline)]
 pub use scribe_ledger_engine::{Ledger, SimpleScribeLedger, crypto, ledger, raft, read, simple};
 #[doc(hidden)]
 pub use scribe_ledger_engine::{archiver, cluster, membership, node, pipeline, transfer, witness};
-use scribe_ledger_input::decode;
 #[doc(inline)]
 pub use scribe_ledger_input::events;
 #[doc(inline)]
