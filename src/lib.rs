@@ -6,6 +6,9 @@
 //!
 //! A program that wants a ledger of its own, without a server, starts at [`Ledger`].
 //!
+//! The code is in the crates `scribe-ledger-*`, and this crate only gives it its public paths. Depend on this one: the
+//! others may be cut differently in any release.
+//!
 //! Internal modules may change in any release. They are hidden here, unless the stable API names their types.
 
 #[cfg(feature = "simulation")]
