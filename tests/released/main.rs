@@ -5,6 +5,7 @@ mod access;
 mod events;
 mod grpc;
 mod library;
+mod senders;
 mod stored;
 mod surface;
 mod types;
