@@ -1,4 +1,5 @@
-//! Who may import whom. Imports point down; a rule broken here is a design change, not a detail.
+//! The rules of the architecture that the compiler does not check. It holds the order of the crates, and these tests the
+//! order within each. A rule broken here is a design change, not a detail.
 
 use std::{
     collections::BTreeSet,
@@ -7,38 +8,59 @@ use std::{
     process::Command,
 };
 
-/// The layers, top first. A module may use the modules below it and, within its own line, nothing but
-/// itself.
-const LAYERS: &[&[&str]] = &[
-    &["bin"],
-    &["cli", "server", "sim", "simple"],
-    &["api", "ledger"],
-    &["decode"],
-    &["membership"],
-    &["node"],
-    &["witness"],
-    &["client"],
-    &["read", "archiver"],
-    &["transfer"],
-    &["pipeline", "cluster"],
-    &["raft"],
-    &["state", "tree"],
-    &["sealed", "verify"],
-    &["archive"],
-    &["wal", "segment", "index", "key_map"],
-    &["metrics", "logging", "data_dir", "tls"],
-    &["trace", "audit", "piece_filter"],
-    &["env", "config", "crypto"],
-    &["evidence", "access", "query", "events"],
-    &["proof", "memory", "sender"],
-    &["runtime", "threads", "steps", "planted", "stream_name", "wire"],
-    &["error", "time", "duration", "terminal", "options", "feature_level", "log_target"],
-    &["types"],
+/// The layers of each crate that has several modules, top first. A module may use the modules below it and, within its
+/// own line, nothing but itself.
+const LAYERS: &[(&str, &[&[&str]])] = &[
+    ("server", &[&["server"], &["api"], &["metrics"]]),
+    (
+        "engine",
+        &[
+            &["simple"],
+            &["ledger"],
+            &["membership"],
+            &["node"],
+            &["witness"],
+            // Another crate, which nothing below this line may use.
+            &["client"],
+            &["read", "archiver"],
+            &["transfer"],
+            &["pipeline", "cluster"],
+            &["raft"],
+            &["crypto"],
+        ],
+    ),
+    ("input", &[&["decode"], &["events"]]),
+    (
+        "store",
+        &[&["state", "tree"], &["sealed", "verify"], &["archive"], &["wal", "segment", "index", "key_map"]],
+    ),
+    (
+        "base",
+        &[
+            &["sim"],
+            &["logging", "data_dir", "tls"],
+            &["trace", "audit", "piece_filter"],
+            &["env", "config"],
+            &["access", "query"],
+            &["memory", "sender"],
+            &["runtime", "threads", "steps", "planted", "wire"],
+            &["options", "feature_level", "log_target"],
+        ],
+    ),
+    (
+        "proof",
+        &[
+            &["evidence"],
+            &["proof"],
+            &["stream_name"],
+            &["error", "time", "duration", "terminal"],
+            &["types"],
+        ],
+    ),
 ];
 
-/// Imports that the layers alone would forbid, with the reason.
-const EXCEPTIONS: &[(&str, &str, &str)] =
-    &[("raft", "wal", "state is between them, and raft stands on both")];
+/// The wait after an edit grows with the crate.
+const CRATE_LINES_MAX: usize = 40_000;
 
 fn source_files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
@@ -62,8 +84,7 @@ fn src() -> PathBuf {
 fn name_of(file: &Path) -> String {
     let relative = file.strip_prefix(src()).unwrap();
     let top = relative.iter().next().unwrap();
-    let has_modules = src().join(top).join("lib.rs").exists()
-        && !["cli", "client", "verifier"].contains(&top.to_str().unwrap());
+    let has_modules = LAYERS.iter().any(|(name, _)| top == *name);
     let name = if has_modules { relative.strip_prefix(top).unwrap() } else { relative };
     name.to_str().unwrap().to_owned()
 }
@@ -80,18 +101,31 @@ fn text_of(name: &str) -> String {
     fs::read_to_string(&files_of(name)[0]).unwrap()
 }
 
-/// A file without its comments and inline test modules. rustfmt ends such a module with a brace at the start of a line.
-fn code_of(text: &str) -> String {
-    let (mut code, mut lines) = (String::new(), text.lines().peekable());
-    while let Some(line) = lines.next() {
-        let opens_module = |next: &&str| next.split(' ').any(|word| word == "mod") && next.ends_with('{');
-        if line == "#[cfg(test)]" && lines.peek().is_some_and(opens_module) {
-            lines.find(|line| *line == "}");
-        } else if !line.trim_start().starts_with("//") {
-            code.extend([line, "\n"]);
+fn is_test(file: &Path) -> bool {
+    let name = name_of(file);
+    name.ends_with("tests.rs") || name.contains("/tests/")
+}
+
+/// The lines of a file without its inline test modules. rustfmt ends such a module with a brace at the start of a line.
+fn without_tests(text: &str) -> impl Iterator<Item = &str> {
+    let mut lines = text.lines().peekable();
+    let opens_module = |next: &&str| next.split(' ').any(|word| word == "mod") && next.ends_with('{');
+    std::iter::from_fn(move || {
+        while lines.next_if_eq(&"#[cfg(test)]").is_some() {
+            if lines.peek().is_some_and(opens_module) {
+                lines.find(|line| *line == "}");
+            }
         }
-    }
-    code
+        lines.next()
+    })
+}
+
+/// A file without its comments and inline test modules.
+fn code_of(text: &str) -> String {
+    without_tests(text)
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .flat_map(|line| [line, "\n"])
+        .collect()
 }
 
 /// What a file uses of files, sockets and clocks.
@@ -152,34 +186,38 @@ fn top_level_names(group: &str) -> Vec<String> {
     names
 }
 
-fn layer(module: &str) -> usize {
-    LAYERS
-        .iter()
-        .position(|names| names.contains(&module))
-        .unwrap_or_else(|| panic!("module `{module}` has no place in LAYERS: give it one"))
-}
-
 fn module_of(file: &Path) -> String {
     name_of(file).split('/').next().unwrap().trim_end_matches(".rs").to_owned()
 }
 
 #[test]
-fn imports_point_down() {
+fn imports_within_a_crate_point_down() {
     let mut broken = Vec::new();
-    for file in source_files(&src()) {
-        let module = module_of(&file);
+    for (name, layers) in LAYERS {
+        let layer = |module: &str| layers.iter().position(|names| names.contains(&module));
         // Test modules may stand on anything.
-        if file.ends_with("lib.rs") || module == "verifier" || file.to_string_lossy().ends_with("tests.rs") {
-            continue;
-        }
-        for import in imports(&fs::read_to_string(&file).unwrap()) {
-            let excepted = EXCEPTIONS.iter().any(|(from, to, _)| *from == module && *to == import);
-            if import != module && layer(&import) <= layer(&module) && !excepted {
-                broken.push(format!("{} uses crate::{import}", file.display()));
+        let is_checked = |file: &&PathBuf| !file.ends_with("lib.rs") && !is_test(file);
+        for file in source_files(&src().join(name)).iter().filter(is_checked) {
+            let module = module_of(file);
+            let own =
+                layer(&module).unwrap_or_else(|| panic!("`{module}` has no place in LAYERS: give it one"));
+            for import in imports(&fs::read_to_string(file).unwrap()) {
+                if import != module && layer(&import).is_some_and(|other| other <= own) {
+                    broken.push(format!("{} uses crate::{import}", file.display()));
+                }
             }
         }
     }
     assert!(broken.is_empty(), "imports that point up or sideways:\n{}", broken.join("\n"));
+}
+
+#[test]
+fn no_crate_is_too_large() {
+    for dir in fs::read_dir(src()).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir()) {
+        let lines_of = |file: &PathBuf| without_tests(&fs::read_to_string(file).unwrap()).count();
+        let lines: usize = source_files(&dir).iter().filter(|file| !is_test(file)).map(lines_of).sum();
+        assert!(lines <= CRATE_LINES_MAX, "{} has {lines} lines without its tests: split it", dir.display());
+    }
 }
 
 #[test]
