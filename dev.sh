@@ -3,20 +3,21 @@
 set -euo pipefail
 cd "$(dirname "$(realpath "$0")")"
 
-# Ours does not combine with another rustc wrapper: sccache takes it for an unknown compiler.
-has_own_wrapper() {
-  [[ -n ${RUSTC_WRAPPER:-}${CARGO_BUILD_RUSTC_WRAPPER:-} ]] ||
-    [[ -n ${RUSTC_WORKSPACE_WRAPPER+set}${CARGO_BUILD_RUSTC_WORKSPACE_WRAPPER+set} ]] ||
-    grep -qsE '^[^#]*rustc(-workspace)?-wrapper' "${CARGO_HOME:-$HOME/.cargo}"/config{,.toml}
+# Release binaries that are rebuilt incrementally, to profile a change. The dependencies are those of `cargo build --release`.
+# Small code generation units cost some speed, so published figures come from the plain build.
+release() {
+  local package settings=(--config profile.release.incremental=true)
+  for package in scribe-ledger{,-proof,-base,-store,-client,-input,-engine,-server,-cli} scribe-verify loadgen; do
+    settings+=(--config "profile.release.package.$package.codegen-units=256")
+  done
+  exec cargo build --release --locked "${settings[@]}" "$@"
 }
 
 case ${1:-} in
   build) exec cargo build --workspace --locked "${@:2}" ;;
-  test)
-    has_own_wrapper || export RUSTC_WORKSPACE_WRAPPER=$PWD/scripts/lib/unoptimized-tests
-    exec cargo test --workspace --locked "${@:2}"
-    ;;
+  release) release "${@:2}" ;;
+  test) exec cargo test --workspace --locked "${@:2}" ;;
   fmt) exec cargo fmt --all ;;
   clippy) exec cargo clippy --workspace --all-targets --locked -- -D warnings ;;
-  *) echo "usage: ./dev.sh build|test|fmt|clippy" >&2; exit 2 ;;
+  *) echo "usage: ./dev.sh build|release|test|fmt|clippy" >&2; exit 2 ;;
 esac
