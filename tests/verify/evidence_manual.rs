@@ -93,7 +93,7 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     let page = include_str!("../../docs/evidence.md");
     let blocks: Vec<_> =
         page.split("```sh\n").skip(1).map(|rest| rest.split_once("```").unwrap().0).collect();
-    let [setup, export_february, verify_february, export_march, verify_march, in_python, version_1] =
+    let [setup, export_february, verify_february, export_march, verify_march, alone, in_python, version_1] =
         blocks[..]
     else {
         panic!("the page has {} blocks", blocks.len());
@@ -139,7 +139,8 @@ fn an_operator_and_an_auditor_get_through_two_months() {
 
     manual.next_month();
     manual.run(export_march, 0);
-    manual.run(verify_march, 0);
+    let alone = format!("{}\n{alone}", verify_march.lines().next().unwrap());
+    assert_eq!(manual.run(verify_march, 0), manual.run(&alone, 0));
     manual.run(version_1, 0);
     let up_to_now = r#"for version in "" --digests; do
         scribe export --stream audit --evidence now $version
