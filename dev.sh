@@ -16,7 +16,7 @@ release() {
 case ${1:-} in
   build) exec cargo build --workspace --locked "${@:2}" ;;
   release) release "${@:2}" ;;
-  test) exec cargo test --workspace --locked "${@:2}" ;;
+  test) CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-1} exec cargo test --locked "${@:2}" ;;
   fmt) exec cargo fmt --all ;;
   clippy) exec cargo clippy --workspace --all-targets --locked -- -D warnings ;;
   *) echo "usage: ./dev.sh build|release|test|fmt|clippy" >&2; exit 2 ;;

@@ -3,15 +3,23 @@
 
 clock() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
 
+# CPU seconds of all commands that have ended, in `cpu`. A subshell would count only its own.
+count_cpu() {
+  times >"$STEPS/cpu"
+  cpu=$(awk -F '[ms ]' 'NR == 2 { printf "%d", ($1 + $4) * 60 + $2 + $5 }' "$STEPS/cpu")
+}
+
 # step NAME: ends the step before, and begins this one.
 step() {
   end_step
-  step_name=$1 step_began=$SECONDS
+  step_name=$1 step_began=$SECONDS step_cpu=$cpu
   printf '\n== %s (at %s)\n' "$1" "$(clock $SECONDS)" >&2
 }
 
 end_step() {
-  [ -z "${step_name:-}" ] || printf '%7s  %s\n' "$(clock $((SECONDS - step_began)))" "$step_name" >>"$STEPS/times"
+  count_cpu
+  [ -z "${step_name:-}" ] ||
+    printf '%7s %7s  %s\n' "$(clock $((SECONDS - step_began)))" "$(clock $((cpu - step_cpu)))" "$step_name" >>"$STEPS/times"
   step_name=
 }
 
@@ -50,8 +58,9 @@ slow_test_programs() {
 
 report_times() {
   end_step
-  printf '\n== where the time went (%s in all)\n' "$(clock $SECONDS)"
+  printf '\n== where the time went (a background job counts in the step in which it ends)\n%7s %7s\n' wall CPU
   cat "$STEPS/times"
+  printf '%7s %7s  in all\n' "$(clock $SECONDS)" "$(clock "$cpu")"
   [ -e "$STEPS/tests" ] || return 0
   printf '\n== test programs\n'
   slow_test_programs "$STEPS/tests"
