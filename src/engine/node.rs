@@ -1,5 +1,5 @@
 //! One node: the only place that opens, recovers, wires and stops. `start.rs` brings it up, step by step; sockets are
-//! [`server`](crate::server)'s.
+//! `server`'s.
 //!
 //! Backup, restore, recovery and reindexing work on a data directory without a running node.
 

@@ -22,7 +22,7 @@ impl Config {
     /// As [`Settings::load`], but **without the settings of [`ExtraConfig`](super::ExtraConfig)**, such as
     /// `ledger.key_proofs` and `storage.compression`. Those are accepted and have no effect; each one that differs from its
     /// default is logged as a warning. To apply them, call [`Settings::load`] and
-    /// [`Ledger::open_with_extra`](crate::Ledger::open_with_extra).
+    /// `Ledger::open_with_extra`.
     ///
     /// # Errors
     /// As [`Settings::load`].

@@ -78,6 +78,7 @@ impl Seal {
         let packing = match compression {
             Compression::Best => Packing::Best,
             Compression::Off => Packing::None,
+            // `Fast`, the default.
             _ => Packing::Fast,
         };
         Self { packing, ..self }

@@ -118,6 +118,7 @@ async fn write_events(export: &Export<'_>, size: u64, bundle: &mut Bundle<'_>) -
             let sender = match senders.of(event.seq) {
                 Sender::None => &[],
                 Sender::Name(name) => name,
+                // `Sender::Lost`
                 _ => {
                     return Err(Failure::Undecided(format!(
                         "the sender of event {} was lost with a damaged segment: leave out --digests for this range",

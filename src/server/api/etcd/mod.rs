@@ -1,6 +1,6 @@
 //! etcd's v3 API on the ledger's records: `revision = seq + 2`, because an empty etcd is at 1 and 0 means "now".
 //!
-//! All records of a transaction have the revision of its last one. `grpc/methods.rs` lists the handlers.
+//! All records of a transaction have the revision of its last one. `router/methods.rs` lists the handlers.
 
 pub(crate) mod auth;
 mod check;

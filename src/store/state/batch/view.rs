@@ -128,7 +128,7 @@ impl BatchView {
 
     /// The operation with this number; panics beyond [`BatchView::len`].
     #[must_use]
-    #[inline]
+    #[inline(always)]
     pub fn op(&self, number: usize) -> OpView<'_> {
         let batch = self.archived();
         let head = &batch.ops[number];
