@@ -6,7 +6,7 @@ mod moment;
 mod receipt;
 
 use std::{
-    fs::File,
+    fs::{self, File},
     io::Read,
     path::{Path, PathBuf},
 };
@@ -77,6 +77,10 @@ pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     if !request.path.is_dir() {
         return receipt::verify(request);
     }
+    // An export is private to its owner, and another account would see no file in it.
+    fs::read_dir(request.path).map_err(|error| {
+        Rejection::Undecided(format!("cannot tell: listing {}: {error}", request.path.display()))
+    })?;
     let bundle = Directory::new(request.path);
     if !evidence::is_bundle(&bundle) {
         return Err(Rejection::Usage(format!(
@@ -134,11 +138,18 @@ pub fn trust_of(
     Ok(trust)
 }
 
-/// Reads a file that the user has named.
+/// Reads a file that the user has named, without a byte order mark.
 fn read(path: &Path) -> Result<Vec<u8>, Rejection> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
         .map_err(|error| Rejection::Usage(format!("reading {}: {error}", path.display())))?;
-    Ok(bytes)
+    match &bytes[..] {
+        [0xef, 0xbb, 0xbf, text @ ..] => Ok(text.to_vec()),
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => Err(Rejection::Usage(format!(
+            "{} is UTF-16, as PowerShell's > writes it: save it as UTF-8",
+            path.display()
+        ))),
+        _ => Ok(bytes),
+    }
 }

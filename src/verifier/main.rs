@@ -14,7 +14,13 @@ use scribe_ledger_proof::{
 };
 use scribe_verify::{ExpectedArgs, Report, Request, check_exists, document_of, quorum_of, trust_of};
 
-const EXIT_CODES: &str = "\
+const AFTER_HELP: &str = "\
+Nothing verifies without --key or --keys. --quorum and --within need --witness. TIME is like 2026-03-01T12:00Z or
+2026-03-01 (UTC), or 1h30m for so long ago.
+
+Example:
+  scribe-verify march --keys keys.json --stream audit --since 2026-03-01 --until 2026-04-01
+
 Exit codes:
   0  verified
   1  wrong: something is damaged, missing, or not what was signed or asked for
@@ -25,7 +31,7 @@ has CRLF line endings, or is of a later version";
 
 /// Verify an evidence bundle or a receipt of Scribe Ledger, offline.
 #[derive(Debug, Parser)]
-#[command(name = "scribe-verify", version, arg_required_else_help = true, after_help = EXIT_CODES)]
+#[command(name = "scribe-verify", version, arg_required_else_help = true, after_help = AFTER_HELP)]
 struct Cli {
     /// The directory that `scribe export --evidence` wrote, or a file with a receipt.
     dir: PathBuf,

@@ -1,20 +1,29 @@
 //! What only this program does. The workspace's `tests/verify/evidence_vectors.rs` compares it with `scribe verify`.
 
 use std::{
-    fs::File,
+    fs::{self, File, Permissions},
     io,
+    os::unix::{
+        fs::{MetadataExt, PermissionsExt},
+        process::CommandExt,
+    },
     process::{Command, Stdio},
 };
 
-/// Verifies a vector, and returns the exit code and standard error.
-fn verify(bundle: &str, out: impl Into<Stdio>) -> (i32, String) {
-    let output = Command::new(env!("CARGO_BIN_EXE_scribe-verify"))
-        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/vectors/evidence"))
-        .args([bundle, "--keys", "keys.json", "--format", "json"])
-        .stdout(out)
-        .output()
-        .unwrap();
+const PROGRAM: &str = env!("CARGO_BIN_EXE_scribe-verify");
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../clients/vectors/evidence");
+
+/// The exit code and standard error.
+fn run(command: &mut Command) -> (i32, String) {
+    let output = command.output().unwrap();
     (output.status.code().unwrap(), String::from_utf8(output.stderr).unwrap())
+}
+
+fn verify(vector: &str, out: impl Into<Stdio>) -> (i32, String) {
+    run(Command::new(PROGRAM)
+        .current_dir(VECTORS)
+        .args([vector, "--keys", "keys.json", "--format", "json"])
+        .stdout(out))
 }
 
 #[test]
@@ -30,4 +39,40 @@ fn a_verdict_that_cannot_be_written_is_no_success_and_hides_no_forgery() {
     let (code, said) = verify("v1-second", full());
     assert!(code == 3 && said.starts_with("scribe-verify: writing the output failed"), "{code}: {said}");
     assert_eq!(verify("v1-omitted", full()).0, 1);
+}
+
+#[test]
+fn keys_are_read_with_a_byte_order_mark_and_refused_in_utf_16() {
+    let text = format!("\u{feff}{}", fs::read_to_string(format!("{VECTORS}/keys.json")).unwrap());
+    let with_keys = |bytes: &[u8]| {
+        let keys = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&keys, bytes).unwrap();
+        run(Command::new(PROGRAM).current_dir(VECTORS).args(["v1-second", "--keys"]).arg(keys.path()))
+    };
+    assert_eq!(with_keys(text.as_bytes()), (0, String::new()));
+    let (code, said) = with_keys(&text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
+    assert!(code == 2 && said.contains("is UTF-16"), "{code}: {said}");
+}
+
+/// It was called "not evidence".
+#[test]
+fn a_bundle_of_another_account_cannot_be_told() {
+    let home = tempfile::tempdir().unwrap();
+    let (bundle, program) = (home.path().join("bundle"), home.path().join("program"));
+    let set_mode =
+        |path: &std::path::Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    fs::create_dir(&bundle).unwrap();
+    set_mode(&bundle, 0);
+    let mut command = Command::new(PROGRAM);
+    // Root reads everything, and nobody else may be able to reach the checkout.
+    if bundle.metadata().unwrap().uid() == 0 {
+        assert!(Command::new("cp").arg(PROGRAM).arg(&program).status().unwrap().success());
+        set_mode(home.path(), 0o755);
+        set_mode(&program, 0o755);
+        command = Command::new(&program);
+        command.uid(65_534);
+    }
+    let (code, said) = run(command.arg(&bundle));
+    set_mode(&bundle, 0o700);
+    assert!(code == 3 && said.contains("Permission denied"), "{code}: {said}");
 }
