@@ -88,7 +88,7 @@ impl Findings {
     /// Checks a bundle of version 1.
     ///
     /// # Errors
-    /// As [`verify_leaves`](super::verify_leaves).
+    /// As [`verify_leaves`].
     pub fn of_leaves(bundle: &dyn Bundle, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
         let epochs: BTreeSet<Hash> = (2..=EPOCH_MAX).map(|epoch| Hash::of(&Link::key(epoch))).collect();
         let is_restore = |leaf: &Leaf| leaf.op == Op::Put && epochs.contains(&leaf.key_commit);
