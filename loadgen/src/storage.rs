@@ -3,8 +3,9 @@
 //! Sizes come from the data directory and `/proc`, so the node has to run on this machine, as this user.
 
 use std::{
+    collections::BTreeSet,
     fs,
-    os::unix::fs::MetadataExt,
+    os::unix::fs::{DirEntryExt, MetadataExt},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -147,7 +148,15 @@ impl Progress {
 
 /// What the files in a directory take on the disk. Some may go meanwhile.
 pub fn bytes_in(dir: &Path) -> u64 {
-    fs::read_dir(dir).into_iter().flatten().flatten().map(bytes_of).sum()
+    // An object that is being archived has two names for a moment.
+    let mut inodes = BTreeSet::new();
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter(|entry| inodes.insert(entry.ino()))
+        .map(bytes_of)
+        .sum()
 }
 
 fn bytes_of(entry: fs::DirEntry) -> u64 {
@@ -171,5 +180,14 @@ mod tests {
         }
         assert!((200_000..400_000).contains(&bytes_in(dir.path())), "{}", bytes_in(dir.path()));
         assert_eq!(bytes_in(Path::new("/no/such/dir")), 0);
+    }
+
+    #[test]
+    fn a_file_with_two_names_counts_once() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(".tmp"), [1; 20_000]).unwrap();
+        let bytes = bytes_in(dir.path());
+        fs::hard_link(dir.path().join(".tmp"), dir.path().join("object")).unwrap();
+        assert_eq!(bytes_in(dir.path()), bytes);
     }
 }
