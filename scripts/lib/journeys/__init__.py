@@ -1,0 +1,1 @@
+"""The parts of scripts/journey. docs/internals/testing.md says how to add to them."""

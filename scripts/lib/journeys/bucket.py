@@ -1,0 +1,136 @@
+"""An S3 server with one bucket in memory, which can be slow or absent, and counts requests. It checks no signatures."""
+
+from __future__ import annotations
+
+import hashlib
+import socket
+import sys
+import threading
+import time
+from collections.abc import Callable
+from contextlib import ExitStack
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
+from typing import Any, NamedTuple
+from urllib.parse import parse_qsl, unquote, urlsplit
+from xml.sax.saxutils import escape
+
+Reply = tuple[int, dict[str, str], bytes]
+
+
+class Object(NamedTuple):
+    """What is stored under a name."""
+
+    content: bytes
+    etag: str
+
+
+def error(status: int, code: str) -> Reply:
+    return status, {}, f"<Error><Code>{code}</Code><Message>{code}</Message></Error>".encode()
+
+
+class Bucket(ThreadingTCPServer):
+    """Faults set `delay`, `is_away` and `refuse`, or change `objects`."""
+
+    daemon_threads, request_queue_size = True, 256
+
+    def __init__(self, stack: ExitStack, host: str) -> None:
+        super().__init__((host, 0), Handler)
+        self.objects: dict[str, Object] = {}
+        self.delay, self.is_away = 0.0, False
+        # Gives the reply to a request for this name, if that is not to be served. A listing has no name.
+        self.refuse: Callable[[str], Reply | None] = lambda _: None
+        self.requests, self.at_once, self.most_at_once = 0, 0, 0
+        self.last_request = time.monotonic()
+        self.lock = threading.Lock()
+        account = {"access_key_id": "journey", "secret_access_key": "for this bucket only"}
+        place = {"bucket": "ledger", "path_style": True, "endpoint": f"http://{host}:{self.server_address[1]}"}
+        self.settings: dict[str, object] = {f"storage.s3.{name}": value for name, value in (account | place).items()}
+        threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
+        stack.callback(self.server_close)
+        stack.callback(self.shutdown)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        # Nodes are killed in the middle of requests.
+        if not isinstance(sys.exc_info()[1], OSError):
+            super().handle_error(request, client_address)
+
+    def put(self, name: str, content: bytes, if_match: str | None, if_none_match: str | None) -> Reply:
+        old = self.objects.get(name)
+        if if_match and not old:
+            return error(404, "NoSuchKey")
+        if old and (if_none_match or if_match not in (None, old.etag)):
+            return error(412, "PreconditionFailed")
+        self.objects[name] = new = Object(content, f'"{hashlib.md5(content).hexdigest()}"')
+        return 200, {"ETag": new.etag}, b""
+
+    def get(self, name: str, byte_range: str | None) -> Reply:
+        if name not in self.objects:
+            return error(404, "NoSuchKey")
+        content, etag = self.objects[name]
+        if not byte_range:
+            return 200, {"ETag": etag}, content
+        first, last = map(int, byte_range.removeprefix("bytes=").split("-"))
+        if not (part := content[first : last + 1]):
+            return error(416, "InvalidRange")
+        return 206, {"ETag": etag, "Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(content)}"}, part
+
+    def listing(self, query: dict[str, str]) -> Reply:
+        prefix, most = query.get("prefix", ""), int(query.get("max-keys", 1000))
+        after = query.get("continuation-token", query.get("start-after", ""))
+        below = (name.removeprefix(prefix).partition("/") for name in self.objects if name.startswith(prefix))
+        names = sorted(name for name in {prefix + first + slash for first, slash, _ in below} if name > after)
+        parts = [f"<IsTruncated>{str(len(names) > most).lower()}</IsTruncated>"]
+        if len(names) > most:
+            parts.append(f"<NextContinuationToken>{escape(names[most - 1])}</NextContinuationToken>")
+        for name in names[:most]:
+            if name in self.objects:
+                size = len(self.objects[name].content)
+                parts.append(f"<Contents><Key>{escape(name)}</Key><Size>{size}</Size></Contents>")
+            else:
+                parts.append(f"<CommonPrefixes><Prefix>{escape(name)}</Prefix></CommonPrefixes>")
+        return 200, {}, f"<ListBucketResult>{''.join(parts)}</ListBucketResult>".encode()
+
+
+class Handler(BaseHTTPRequestHandler):
+    """One connection."""
+
+    protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
+    server: Bucket
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+    def serve(self) -> None:
+        bucket, length = self.server, int(self.headers.get("Content-Length", 0))
+        body = self.rfile.read(length)
+        if bucket.is_away or len(body) < length:
+            self.close_connection = True
+            self.connection.shutdown(socket.SHUT_RDWR)
+            return
+        with bucket.lock:
+            bucket.requests += 1
+            bucket.at_once += 1
+            bucket.most_at_once = max(bucket.most_at_once, bucket.at_once)
+        time.sleep(bucket.delay)
+        with bucket.lock:
+            bucket.at_once -= 1
+            bucket.last_request = time.monotonic()
+            status, headers, content = self.reply(body)
+        self.send_response(status)
+        for name, value in (headers | {"Content-Length": str(len(content))}).items():
+            self.send_header(name, value)
+        self.end_headers()
+        if self.command != "HEAD":
+            self.wfile.write(content)
+
+    def reply(self, body: bytes) -> Reply:
+        url = urlsplit(self.path)
+        name = unquote(url.path).removeprefix("/ledger").removeprefix("/")
+        if refusal := self.server.refuse(name):
+            return refusal
+        if self.command == "PUT":
+            return self.server.put(name, body, self.headers["If-Match"], self.headers["If-None-Match"])
+        return self.server.get(name, self.headers["Range"]) if name else self.server.listing(dict(parse_qsl(url.query)))
+
+    do_GET = do_HEAD = do_PUT = serve

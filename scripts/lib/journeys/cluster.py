@@ -1,0 +1,276 @@
+"""Members with TLS, API keys, a bucket, tiering, a witness, digests and 512 MiB each."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import signal
+import ssl
+import subprocess
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from local_nodes import BIN, Node, free_port
+
+from journeys.bucket import Bucket
+from journeys.machine import CLIENTS, IS_ISOLATED, Network, control_group, mount_disk
+from journeys.processes import Processes
+from journeys.report import Bounds, Report, expect, wait_for
+from journeys.web import Answer, Door, url
+
+PROGRAMS = BIN.resolve()
+MEMORY_MIB = 512
+MEMBERS_MAX = 4
+SETTINGS: dict[str, object] = {
+    "node.memory_limit": f"{MEMORY_MIB}MiB",
+    "ledger.digest_secs": 2,
+    "wal.file_bytes": "4MiB",
+    "wal.keep_bytes": "4MiB",
+    "wal.keep_bytes_for_followers": "8MiB",
+    "wal.disk_free_bytes_min": "16MiB",
+    "storage.tiering.archival_check_interval_secs": 1,
+    "storage.tiering.age_threshold_secs": 0,
+}
+
+
+@dataclass(frozen=True)
+class Run:
+    """What every seed and scene is given. All that it starts ends with the stack."""
+
+    stack: ExitStack
+    home: Path
+    report: Report
+    bounds: Bounds
+    samples: Sequence[str]
+    is_short: bool
+
+
+@dataclass(frozen=True)
+class Key:
+    """An API key, and the sender that the ledger records for it."""
+
+    secret: str
+    sender: str
+
+
+class Member:
+    """One node, which may be started many times."""
+
+    def __init__(self, cluster: Cluster, number: int, disk_mib: int | None) -> None:
+        self.cluster, self.id, stack = cluster, number, cluster.run.stack
+        self._node, self._host = Node(cluster.run.home, number), cluster.network.add_host(number)
+        self.address = f"{self._host.for_clients}:{self._node.port}"
+        self.raft_address = self._node.address = f"{self._host.for_members}:{self._node.raft_port}"
+        self.disk = self._node.dir / "disk"
+        self.disk.mkdir()
+        if disk_mib and IS_ISOLATED:
+            mount_disk(stack, self.disk, disk_mib)
+        self.group = control_group(stack, str(number), MEMORY_MIB)
+        # Before its group and its disk are removed.
+        stack.callback(cluster.processes.end_all)
+        self._process: subprocess.Popen[bytes] | None = None
+        self._peak_mib = 0
+
+    def __str__(self) -> str:
+        return f"member {self.id}"
+
+    def start(self, peers: Sequence[Member], *flags: str) -> None:
+        own: dict[str, object] = {
+            "node.data_dir": str(self.disk / "data"),
+            "network.listen_addr": self._host.for_clients,
+            "network.raft_listen_addr": self._host.for_members,
+        }
+        command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, PROGRAMS)
+        self._process = self.cluster.spawn(f"member{self.id}", [*self.group, *self._host.launcher, *command, *flags])
+
+    @property
+    def process(self) -> subprocess.Popen[bytes]:
+        assert self._process is not None
+        return self._process
+
+    def kill(self) -> None:
+        expect(self.process.poll() is None, f"that {self} runs", f"the exit code {self.process.returncode}")
+        self.peak_mib()
+        self.process.kill()
+        self.process.wait()
+
+    def pause(self) -> None:
+        self.process.send_signal(signal.SIGSTOP)
+
+    def resume(self) -> None:
+        self.process.send_signal(signal.SIGCONT)
+
+    def fill_disk(self) -> None:
+        assert self.disk.is_mount()
+        with suppress(OSError), (self.disk / "filler").open("wb", buffering=0) as file:
+            while True:
+                file.write(bytes(1 << 20))
+
+    def free_disk(self) -> None:
+        (self.disk / "filler").unlink()
+
+    def peak_mib(self) -> int:
+        """Return the most resident memory of all its processes so far."""
+        if self.process.poll() is None:
+            for kib in re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
+                self._peak_mib = max(self._peak_mib, int(kib) >> 10)
+        return self._peak_mib
+
+    def cores_used(self, secs: float) -> float:
+        """Measure its CPU time over the next seconds."""
+
+        def ticks() -> int:
+            return sum(map(int, Path(f"/proc/{self.process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]))
+
+        before = ticks()
+        time.sleep(secs)
+        return (ticks() - before) / os.sysconf("SC_CLK_TCK") / secs
+
+    def door(self, key: Key | None = None) -> Door:
+        """The admin's, unless a key is given."""
+        cluster = self.cluster
+        return Door(self.address, (key or cluster.admin).secret, cluster.ca, cluster.tls, cluster.run.bounds.answer)
+
+    def status(self) -> dict[str, Any]:
+        """Empty without an answer."""
+        answer = self.door().line(timeout=3).call("/api/v1/status")
+        return answer.json() if answer.is_ok else {}
+
+    def readiness(self) -> Answer:
+        return self.door().line(timeout=3).call("/readyz?verbose")
+
+    def is_ready(self) -> bool:
+        expect(self.process.poll() is None, f"that {self} runs", f"the exit code {self.process.returncode}")
+        return self.readiness().is_ok and bool(self.status().get("writes", {}).get("accepted"))
+
+    def await_ready(self) -> float:
+        return wait_for(
+            self.cluster.run.bounds.heal, f"{self} is ready and takes writes", self.is_ready, self.readiness
+        )
+
+
+class Cluster:
+    """Ready for calls once it is made. With `disk_mib`, each member has a volume that can be filled."""
+
+    def __init__(self, run: Run, size: int, settings: dict[str, object], disk_mib: int | None = None) -> None:
+        self.run, home = run, run.home
+        self.network, self.processes = Network(run.stack), Processes(home)
+        self.bucket = Bucket(run.stack, self.network.own_address)
+        self.ca, self.keys_file = home / "certs/ca.pem", home / "keys.json"
+        self._prepare("certs", "init", "certs", "--host", ",".join(f"{CLIENTS}.{n + 1}" for n in range(MEMBERS_MAX)))
+        self.tls = ssl.create_default_context(cafile=self.ca)
+        admin = self._prepare("access", "generate", "ops", "admin", "--key-file", "ops.key")
+        self.admin = Key((home / "ops.key").read_text().strip(), "ops")
+        self.witness = self._prepare("witness", "--dir", "witness", "--name", "journey.example/w1", "--print-key")
+        witness_address = f"{self.network.own_address}:{free_port()}"
+        secured: dict[str, object] = {
+            "security.tls.enabled": True,
+            "security.tls.cert_path": str(home / "certs/node.pem"),
+            "security.tls.key_path": str(home / "certs/node.key"),
+            "security.auth.enabled": True,
+            "security.auth.api_keys": [admin],
+            "ledger.witnesses": [f"{self.witness} http://{witness_address}"],
+        }
+        self.settings = SETTINGS | self.bucket.settings | secured | settings
+        self.members = [Member(self, number + 1, disk_mib) for number in range(size)]
+        for member in self.members:
+            member.start(self.members)
+        for member in self.members:
+            member.await_ready()
+        self._start_witness(witness_address)
+
+    def _prepare(self, *arguments: str) -> str:
+        command = [str(PROGRAMS / "scribe"), *arguments]
+        return subprocess.check_output(command, cwd=self.run.home, env={}, stderr=subprocess.DEVNULL, text=True).strip()
+
+    def _start_witness(self, address: str) -> None:
+        def keys() -> Answer:
+            return self.members[0].door().call("/api/v1/keys")
+
+        def has_all() -> bool:
+            return (answer := keys()).is_ok and len(answer.json()["keys"]) == len(self.members)
+
+        wait_for(self.run.bounds.heal, "all members have a signing key", has_all, keys)
+        self.keys_file.write_bytes((answer := keys()).body)
+        logs = [f"--log={key}" for key in answer.json()["keys"]]
+        self.spawn("witness", [str(PROGRAMS / "scribe"), "witness", "--dir=witness", f"--listen={address}", *logs])
+
+    def spawn(
+        self, name: str, command: Sequence[str], key: Key | None = None, output: int | None = None
+    ) -> subprocess.Popen[bytes]:
+        """Start a process that logs to NAME.log."""
+        with (self.run.home / f"{name}.log").open("ab") as log:
+            return self.processes.start(command, key.secret if key else None, output or log, log)
+
+    def command(self, servers: Sequence[Member], *arguments: object) -> list[str]:
+        urls = ",".join(f"https://{member.address}" for member in servers)
+        return [str(PROGRAMS / "scribe"), f"--server={urls}", f"--cacert={self.ca}", *map(str, arguments)]
+
+    def scribe(self, key: Key, servers: Sequence[Member], *arguments: object) -> subprocess.CompletedProcess[str]:
+        """The exit code is -1 if it does not end in time."""
+        command, patience = self.command(servers, *arguments), self.run.bounds.command
+        with self.processes.start(command, key.secret, subprocess.PIPE, subprocess.PIPE) as process:
+            try:
+                printed, said = process.communicate(timeout=patience)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                return subprocess.CompletedProcess(command, -1, "", f"no end within {patience:g} s")
+        return subprocess.CompletedProcess(command, process.returncode, printed.decode(), said.decode())
+
+    def create_key(self, tenant: str) -> Key:
+        """Make a key for the streams whose names begin with the tenant's."""
+        request = json.dumps({"name": tenant, "grants": f"append@{tenant}-+read-only@{tenant}-+proofs"}).encode()
+        made = self.leader().door().call("/api/v1/access/keys", request, {"Content-Type": "application/json"}).json()
+        key = Key(made["key"], f"{tenant}#{made['id']}")
+        doors = [member.door(key) for member in self.members]
+        wait_for(
+            self.run.bounds.heal, "all know the key", lambda: all(d.call("/api/v1/access/me").is_ok for d in doors)
+        )
+        return key
+
+    def leader(self) -> Member:
+        found: list[Member] = []
+
+        def look() -> list[Member]:
+            found.extend(member for member in self.members if member.status().get("role") == "leader")
+            return found
+
+        wait_for(self.run.bounds.heal, "a member leads", look)
+        return found[0]
+
+    def seal(self) -> int:
+        """End the open segment, and return the number of sealed records."""
+        return int(
+            self.leader().door().call("/api/v1/seal", b"{}", {"Content-Type": "application/json"}).json()["sealed"]
+        )
+
+    def check_digests(self, stream: str) -> None:
+        """Check that rounds, which nobody asks for, come to cover all that is written, and that the witness cosigns."""
+        report, heal, leader = self.run.report, self.run.bounds.heal, self.leader()
+        end = leader.status()["records"]["applied"]
+
+        def proof() -> Answer:
+            return leader.door().call(url(f"/api/v1/proofs/streams/{stream}", from_=end))
+
+        def is_covered() -> bool:
+            digests = answer.json()["digests"] if (answer := proof()).is_ok else []
+            return any(json.loads(digest["value"])["size"] >= end for digest in digests)
+
+        def witness() -> Any:
+            return self.leader().status()["witnesses"][0]
+
+        report.within(heal, "a new round of digests is written", is_covered, proof)
+        report.within(heal, "the witness cosigns it", lambda: (witness()["cosigned"] or 0) > end, witness)
+
+    def check_memory(self) -> None:
+        codes = {str(member): member.process.poll() for member in self.members}
+        if any(code is not None for code in codes.values()):
+            self.run.report.fail(f"expected that all members run; saw the exit codes {codes}")
+        peaks = [member.peak_mib() for member in self.members]
+        how = "in control groups" if all(member.group for member in self.members) else "without control groups"
+        self.run.report.check(max(peaks) <= MEMORY_MIB, f"at most {MEMORY_MIB} MiB are resident", f"{peaks} MiB, {how}")

@@ -1,0 +1,91 @@
+"""The faults that a seed chooses from. Each yields once it is there, and is undone when it is resumed."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from dataclasses import dataclass
+
+from journeys.cluster import Cluster, Member
+from journeys.costly import SLOW_TO_PARSE, Greed, costly_calls
+from journeys.excuses import Excuses, Spell
+from journeys.oracle import Stream, Tenant
+from journeys.web import RECORDS, url
+
+MEMBER_AWAY = frozenset({"no-quorum", "unavailable", "outcome-unknown"})
+
+
+@dataclass(frozen=True)
+class Target:
+    """What a fault may act on."""
+
+    cluster: Cluster
+    excuses: Excuses
+    member: Member
+    greedy: Tenant
+    noise: Stream
+    draw: random.Random
+
+    def excuse(self, spell: Spell) -> None:
+        """Call this before the fault acts."""
+        self.excuses.spells.append(spell)
+
+
+@contextmanager
+def kill(target: Target) -> Iterator[None]:
+    target.excuse(Spell(f"{target.member} is killed", MEMBER_AWAY, target.member, is_mute=True))
+    target.member.kill()
+    yield
+    target.member.start(target.cluster.members)
+
+
+@contextmanager
+def pause(target: Target) -> Iterator[None]:
+    target.excuse(Spell(f"{target.member} is paused", MEMBER_AWAY, target.member, is_mute=True))
+    target.member.pause()
+    yield
+    target.member.resume()
+
+
+@contextmanager
+def partition(target: Target) -> Iterator[None]:
+    target.excuse(Spell(f"{target.member} is cut off", MEMBER_AWAY, target.member, ends_tails=True))
+    target.cluster.network.cut(target.member.id)
+    yield
+    target.cluster.network.mend(target.member.id)
+
+
+@contextmanager
+def full_disk(target: Target) -> Iterator[None]:
+    target.excuse(Spell(f"the disk of {target.member} is full", MEMBER_AWAY | {"disk-full"}, target.member))
+    target.member.fill_disk()
+    yield
+    target.member.free_disk()
+
+
+@contextmanager
+def absent_archive(target: Target) -> Iterator[None]:
+    target.excuse(Spell("the archive is away", frozenset({"unavailable"}), stops_reads=True))
+    target.cluster.bucket.is_away = True
+    yield
+    target.cluster.bucket.is_away = False
+
+
+@contextmanager
+def costly_queries(target: Target) -> Iterator[None]:
+    name, cluster = target.greedy.name, target.cluster
+    target.excuse(Spell(f"{name} sends the costliest queries", frozenset({"overloaded"}), tenant=name))
+    refused = url(RECORDS, query=f"{target.noise.selector} |~ `{SLOW_TO_PARSE}`")
+    calls = [refused] * len(cluster.members) + target.draw.sample(costly_calls(target.noise), 9)
+    greed = Greed(cluster.run.report, cluster.members, target.noise, calls)
+    try:
+        yield
+    finally:
+        greed.leave()
+
+
+Fault = Callable[[Target], AbstractContextManager[None]]
+# Of a pair, the earlier one comes first.
+FAULTS: list[Fault] = [partition, kill, pause, full_disk, absent_archive, costly_queries]
+NEED_NAMESPACES: list[Fault] = [partition, full_disk]

@@ -1,0 +1,97 @@
+"""What faults need of Linux: a network for each member, small disks and control groups."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+IS_ISOLATED = "JOURNEY_IN_OWN_NAMESPACES" in os.environ
+CLIENTS, MEMBERS = "10.1.0", "10.2.0"
+
+
+def isolate() -> None:
+    """Run this program again with a network and mounts of its own, if the system allows that."""
+    if IS_ISOLATED:
+        ip("link set lo up")
+    elif all(map(shutil.which, ["unshare", "nsenter", "ip"])):
+        trial = "ip link add name b0 type bridge && ip link add name v0 type veth && mount -t tmpfs none /mnt"
+        if subprocess.run(["unshare", "-rmn", "sh", "-c", trial], capture_output=True).returncode == 0:
+            environment = os.environ | {"JOURNEY_IN_OWN_NAMESPACES": "1"}
+            os.execvpe("unshare", ["unshare", "-rmn", sys.executable, *sys.argv], environment)
+
+
+def ip(*commands: str, launcher: tuple[str, ...] = ()) -> None:
+    subprocess.run([*launcher, "ip", "-batch", "-"], input="\n".join(commands).encode(), check=True)
+
+
+@dataclass(frozen=True)
+class Host:
+    """The addresses of a member, and the command that runs a program there."""
+
+    for_clients: str = "127.0.0.1"
+    for_members: str = "127.0.0.1"
+    launcher: tuple[str, ...] = ()
+
+
+class Network:
+    """One bridge between this process and the members, and another among them. Without namespaces, loopback."""
+
+    def __init__(self, stack: ExitStack) -> None:
+        self._stack, self.own_address = stack, f"{CLIENTS}.254" if IS_ISOLATED else "127.0.0.1"
+        if IS_ISOLATED:
+            # A bridge without an address of its own takes that of a port, and changes it as ports come.
+            ip("link add name clients address 02:00:00:00:00:01 up type bridge", "link add name members up type bridge")
+            stack.callback(ip, "link del clients", "link del members")
+            ip(f"addr add {self.own_address}/24 dev clients")
+
+    def add_host(self, number: int) -> Host:
+        if not IS_ISOLATED:
+            return Host()
+        # The namespace lasts until the input of this process is closed.
+        command = ["unshare", "-n", "sh", "-c", "echo && exec cat"]
+        holder = self._stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        assert holder.stdout is not None
+        holder.stdout.readline()
+        launcher = ("nsenter", f"--net=/proc/{holder.pid}/ns/net")
+        for bridge, net in [("clients", CLIENTS), ("members", MEMBERS)]:
+            port = f"{bridge}{number}"
+            ip(f"link add name {port} up master {bridge} type veth peer name {bridge} netns {holder.pid}")
+            self._stack.callback(ip, f"link del {port}")
+            ip("link set lo up", f"addr add {net}.{number}/24 dev {bridge}", f"link set {bridge} up", launcher=launcher)
+        ip(f"link set clients{number} type bridge_slave isolated on")
+        return Host(f"{CLIENTS}.{number}", f"{MEMBERS}.{number}", launcher)
+
+    def cut(self, number: int) -> None:
+        """Drop all packets between this member and the others. Clients and the bucket still reach it."""
+        ip(f"link set members{number} nomaster")
+
+    def mend(self, number: int) -> None:
+        ip(f"link set members{number} master members")
+
+
+def mount_disk(stack: ExitStack, path: Path, mebibytes: int) -> None:
+    subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "disk", path], check=True)
+    stack.callback(subprocess.call, ["umount", "--lazy", path])
+
+
+def control_group(stack: ExitStack, name: str, mebibytes: int) -> tuple[str, ...]:
+    """Return a command that runs another under this limit of memory; an empty one if no group may be made."""
+    with suppress(OSError):
+        own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
+        parent, limits = f"/sys/fs/cgroup{own.get('')}", {"memory.max": mebibytes << 20, "memory.swap.max": 0}
+        if "memory" in own:
+            parent = f"/sys/fs/cgroup/memory{own['memory']}"
+            limits = {"memory.limit_in_bytes": mebibytes << 20, "memory.swappiness": 0}
+        group = Path(parent) / f"journey-{os.getpid()}-{name}"
+        group.mkdir()
+        stack.callback(group.rmdir)
+        for file, value in limits.items():
+            with (group / file).open("r+") as setting:
+                setting.write(str(value))
+        return ("/bin/sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', str(group))
+    return ()

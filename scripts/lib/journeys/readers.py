@@ -1,0 +1,192 @@
+"""Searches, counts, exports and evidence, each compared with the oracle."""
+
+from __future__ import annotations
+
+import json
+import random
+import re
+import shutil
+import tempfile
+import time
+from collections.abc import Callable
+from datetime import datetime, timezone
+from pathlib import Path
+from typing import Any
+
+from journeys.cluster import Cluster, Member
+from journeys.events import SHADES
+from journeys.excuses import Call, Excuses
+from journeys.oracle import Matches, Row, Stream, Tenant, rows_of, rows_of_loki
+from journeys.protocols import SHADE_FIELDS
+from journeys.report import expect
+from journeys.web import CATEGORIZED, LOKI, RECORDS, Answer, url
+
+LOKI_ENTRIES_MAX = 10_000
+
+
+class Refused(Exception):
+    """A fault has ended a read, and may."""
+
+
+def rfc3339(ms: int) -> str:
+    return f"{datetime.fromtimestamp(ms // 1000, timezone.utc):%Y-%m-%dT%H:%M:%S}.{ms % 1000:03}Z"
+
+
+def json_lines(text: str) -> list[Any]:
+    # Not splitlines(), which also splits at characters that JSON leaves unescaped.
+    return [json.loads(line) for line in text.split("\n") if line]
+
+
+class Read:
+    """One read of one stream at one member."""
+
+    def __init__(self, reader: Reader, what: str, stream: Stream, member: Member) -> None:
+        self.cluster, self.excuses, self.draw = reader.cluster, reader.excuses, reader.draw
+        self.tenant, self.stranger, self.stream = reader.tenant, reader.stranger, stream
+        self.call, self.door = Call(what, reader.tenant.name, member), member.door(stream.key)
+        self.floor = stream.acknowledged
+
+    def filter(self, may_be_broad: bool = True) -> tuple[str, Matches]:
+        """Draw the stages of a query, and the same in Python."""
+        event, shade = self.stream.events[self.draw.randrange(self.floor)], self.draw.choice(SHADES)
+        word = self.draw.choice(re.findall(r"(?<=\")[A-Za-z0-9]{4,}", event.text))
+        filters: list[tuple[str, Matches]] = [
+            (f'|= "{event.id}"', lambda each: each.id == event.id),
+            (f'|= "{shade}"', lambda each: each.shade == shade),
+            (f'|~ "(?i){shade.upper()}|{event.id[:20]}"', lambda each: each.shade == shade or each.id == event.id),
+            ("| json | " + " or ".join(f'{name}="{shade}"' for name in SHADE_FIELDS), lambda each: each.shade == shade),
+            (f'|= "{word}" != "{shade}"', lambda each: word in each.text and each.shade != shade),
+        ]
+        return self.draw.choice(filters if may_be_broad else filters[:-1])
+
+    def served(self, answer: Answer, call: Call | None = None) -> Answer:
+        if not self.excuses.judge(call or self.call, answer):
+            raise Refused
+        return answer
+
+    def pages(self, **parameters: object) -> list[Row]:
+        answers = map(self.served, self.door.pages(**parameters))
+        return rows_of(record for answer in answers for record in answer.json()["records"])
+
+    def loki(self, route: str, **parameters: object) -> Any:
+        return self.served(self.door.call(url(f"{LOKI}/{route}", **parameters), None, CATEGORIZED)).json()["data"][
+            "result"
+        ]
+
+    def scribe(self, *arguments: object, successes: tuple[int, ...] = (0,)) -> str:
+        """Run a command with all servers, this read's first."""
+        servers = sorted(self.cluster.members, key=lambda member: member is not self.call.member)
+        began = time.monotonic()
+        done = self.cluster.scribe(self.stream.key, servers, *arguments)
+        is_due, is_ok = self.excuses.is_due(self.call, began, time.monotonic()), done.returncode in successes
+        is_excused = not is_due and done.returncode in (3, 4, 5) and bool(done.stderr or done.stdout)
+        seen = f"exit code {done.returncode}: {done.stderr[-400:]}{done.stdout[-400:]}"
+        expect(is_ok or is_excused, f"that {done.args[1:]} succeeds{'' if is_due else ' or says why not'}", seen)
+        self.excuses.count(self.call, is_due, "" if is_ok else f"exit code {done.returncode}")
+        if not is_ok:
+            raise Refused
+        return done.stdout
+
+
+def search_pages(read: Read) -> None:
+    (stages, matches), order = read.filter(), read.draw.choice(["asc", "desc"])
+    rows = read.pages(query=f"{read.stream.selector} {stages}", order=order, limit=read.draw.choice([200, 10_000]))
+    read.stream.check_rows(rows if order == "asc" else rows[::-1], read.floor, matches)
+
+
+def search_loki(read: Read) -> None:
+    stages, matches = read.filter(may_be_broad=False)
+    query, end = f"{read.stream.selector} {stages}", int(time.time()) + 600
+    result = read.loki("query_range", query=query, end=end, direction="forward", limit=LOKI_ENTRIES_MAX)
+    read.stream.check_rows(sorted(rows_of_loki(result)), read.floor, matches)
+
+
+def count(read: Read) -> None:
+    """Ask about all streams, of which only the tenant's may count."""
+    floors, shade = {stream: stream.acknowledged for stream in read.tenant.streams}, read.draw.choice(SHADES)
+    query = f'sum by (stream) (count_over_time({{stream=~".+"}} |= "{shade}" [1h]))'
+    result = read.loki("query", query=query, time=int(time.time()) + 600)
+    counts = {series["metric"]["stream"]: int(series["value"][1]) for series in result}
+    for stream, floor in floors.items():
+        stream.check_count(counts.pop(stream.name, 0), floor, lambda event: event.shade == shade)
+    expect(not counts, f"only streams of {read.tenant.name}", counts)
+
+
+def histogram(read: Read) -> None:
+    (stages, matches), now = read.filter(), int(time.time())
+    query = f"sum(count_over_time({read.stream.selector} {stages} [10s]))"
+    result = read.loki("query_range", query=query, start=now - 900, end=now + 100, step=10)
+    read.stream.check_count(sum(int(bar) for series in result for _, bar in series["values"]), read.floor, matches)
+
+
+def download(read: Read) -> None:
+    answer = read.door.call(url(RECORDS, stream=read.stream.name, format="ndjson"))
+    read.served(answer, Call(read.call.what, read.call.tenant, read.call.member, may_break=True))
+    read.stream.check_rows(rows_of(json_lines(answer.body.decode())), read.floor)
+
+
+def look_at_the_stranger(read: Read) -> None:
+    theirs = read.draw.choice([stream for stream in read.stranger.streams if stream.events[0].id])
+    wanted = theirs.events[read.draw.randrange(theirs.acknowledged)].id
+    rows = read.pages(query=f'{{stream=~".+"}} |= "{wanted}"')
+    expect(not rows, f"that {read.tenant.name} finds no event of {theirs.name}", rows)
+    answer = read.door.call(url(RECORDS, stream=theirs.name))
+    expect(not answer.is_ok, f"that {read.tenant.name} may not read {theirs.name}", answer)
+    if answer.status != 403:
+        read.served(answer)
+
+
+def scribe_search(read: Read) -> None:
+    stages, matches = read.filter()
+    # 1 says that nothing matches.
+    printed = read.scribe("--format=json", "search", f"{read.stream.selector} {stages}", successes=(0, 1))
+    read.stream.check_rows(rows_of(json_lines(printed)), read.floor, matches)
+
+
+def scribe_export(read: Read) -> None:
+    read.stream.check_rows(rows_of(json_lines(read.scribe("export", "--stream", read.stream.name))), read.floor)
+
+
+def evidence(read: Read) -> None:
+    """Export all of a stream up to now, and verify it as an auditor does. A false bundle is kept."""
+    stream, cluster, until = read.stream, read.cluster, time.time_ns() // 1_000_000 + 1
+    since = read.served(read.door.call(url(RECORDS, stream=stream.name, limit=1))).json()["records"]
+    if not since:
+        raise Refused
+    claim = ["--stream", stream.name, "--since", rfc3339(since[0]["timestamp_ms"]), "--until", rfc3339(until)]
+    bundle, began = Path(tempfile.mkdtemp(prefix="evidence-", dir=cluster.run.home)) / "bundle", time.monotonic()
+    read.scribe("export", "--digests", "--evidence", bundle, *claim)
+    is_due = read.excuses.is_due(read.call, began, time.monotonic())
+    trust = ["--keys", cluster.keys_file, "--witness", cluster.witness, "--after", "0" * 64]
+    verdict = cluster.scribe(stream.key, cluster.members, "verify", bundle, *trust, *claim)
+    # 3 says that the witness has not cosigned in time.
+    expect(
+        verdict.returncode in ((0,) if is_due else (0, 3)), f"that {bundle} verifies", verdict.stderr + verdict.stdout
+    )
+    stream.check_rows(rows_of(json_lines((bundle / "records.ndjson").read_text("utf-8"))), read.floor)
+    shutil.rmtree(bundle.parent)
+
+
+Kind = Callable[[Read], None]
+CALLS: list[Kind] = [search_pages, search_loki, count, histogram, download, look_at_the_stranger]
+COMMANDS: list[Kind] = [scribe_search, scribe_export, evidence]
+
+
+class Reader:
+    """A caller of one tenant. `stranger` is the other."""
+
+    def __init__(self, cluster: Cluster, excuses: Excuses, tenant: Tenant, stranger: Tenant, seed: str) -> None:
+        self.cluster, self.excuses, self.draw = cluster, excuses, random.Random(seed)
+        self.tenant, self.stranger = tenant, stranger
+        self.streams = [stream for stream in tenant.streams if stream.events[0].id]
+
+    def read(self, kind: Kind, stream: Stream, member: Member) -> bool:
+        """Return whether it was served."""
+        try:
+            kind(Read(self, kind.__name__, stream, member))
+        except Refused:
+            return False
+        return True
+
+    def read_any(self, kinds: list[Kind], is_careful: bool) -> None:
+        self.read(self.draw.choice(kinds), self.draw.choice(self.streams), self.excuses.choose(self.draw, is_careful))

@@ -1,0 +1,34 @@
+"""Scenes: one known way in which two features can fail each other, played without a seed."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import NamedTuple
+
+from journeys.cluster import Run
+from journeys.scenes import archive, cut_off, losses, queries, scrub, volume
+
+
+class Scene(NamedTuple):
+    """One row of the table."""
+
+    play: Callable[[Run], None]
+    about: str
+    is_in_short: bool = False
+    needs_namespaces: bool = False
+
+
+SCENES = {
+    "A1": Scene(queries.slow_to_parse, "a pattern that is slow to parse is refused at once", is_in_short=True),
+    "A2": Scene(queries.large_in_memory, "fields and compiled patterns stay within the memory limit"),
+    "A3": Scene(queries.slow_to_match, "costly searches delay nobody else, and end with their caller"),
+    "A6": Scene(cut_off.tails_end, "a member that is cut off ends its tails", needs_namespaces=True),
+    "B1": Scene(archive.many_search_an_id, "searches finish although the filters are far away", is_in_short=True),
+    "B2": Scene(volume.cache_gives_way, "the cache of cold blocks gives way to writes", needs_namespaces=True),
+    "B3": Scene(volume.filters_return, "filters return to a disk that was full", needs_namespaces=True),
+    "C1": Scene(scrub.finds_and_repairs, "with no reader, damage is repaired or alerted within two passes"),
+    "C2": Scene(losses.stay_local, "a lost block or object costs no other stream anything", is_in_short=True),
+    "C3": Scene(scrub.cannot_tell, "a store that refuses, throttles or hides an object is not called damaged"),
+    "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
+    "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
+}
