@@ -22,6 +22,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["witness"],
             // Another crate, which nothing below this line may use.
             &["client"],
+            &["scrub"],
             &["read", "archiver"],
             &["transfer"],
             &["pipeline", "cluster"],

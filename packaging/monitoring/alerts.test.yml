@@ -278,6 +278,32 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeDigestsFail", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
 
+  - name: two rounds of digests without a cosignature
+    interval: 1m
+    input_series:
+      - {series: 'scribe_digests_witnessed_age_seconds{job="scribe-ledger", instance="a"}', values: '0+60x140'}
+      - {series: 'scribe_digests_interval_seconds{job="scribe-ledger", instance="a"}', values: '3600x140'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeDigestsNotWitnessed", alertstate="firing"}', eval_time: 125m}
+      - expr: 'ALERTS{alertname="ScribeDigestsNotWitnessed", alertstate="firing"}'
+        eval_time: 135m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeDigestsNotWitnessed", alertstate="firing", instance="a", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a scrub that is late, and one that cannot read a segment
+    interval: 1m
+    input_series:
+      - {series: 'scribe_scrub_age_seconds{job="scribe-ledger", instance="a", place="local"}', values: '1209600+60x70'}
+      - {series: 'scribe_scrub_interval_seconds{job="scribe-ledger", instance="a", place="local"}', values: '604800x70'}
+      - {series: 'scribe_scrub_unreadable_segments{job="scribe-ledger", instance="a", place="archive"}', values: '1x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeScrubOverdue", alertstate="firing"}', eval_time: 50m}
+      - expr: 'ALERTS{alertname="ScribeScrubOverdue", alertstate="firing"}'
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeScrubOverdue", alertstate="firing", instance="a", job="scribe-ledger", place="local", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="ScribeScrubOverdue", alertstate="firing", instance="a", job="scribe-ledger", place="archive", severity="warning"}', value: 1}
+
   - name: a head that differs from the key map
     interval: 1m
     input_series:

@@ -70,7 +70,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has {{ $value }} damaged segment files that it cannot repair"
-          runbook: "Its log names them. Start the other members or make the archive reachable, and read the records again; or copy the file from a backup while the node is stopped. Keep the damaged file until then."
+          runbook: "Its log names them. Start the other members or make the archive reachable, and the scrub or the next read repairs them; or copy the file from a backup while the node is stopped. Keep the damaged file until then."
 
       - alert: ScribeArchiveHoldsOtherLedger
         expr: scribe_archive_other_ledger{job="scribe-ledger"} == 1
@@ -306,6 +306,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write the digests that evidence stands on"
           runbook: "Its log says why, at `a round of digests waits`. Mostly the archive is away, or the disk is full."
+
+      - alert: ScribeDigestsNotWitnessed
+        expr: scribe_digests_witnessed_age_seconds{job="scribe-ledger"} > 2 * scribe_digests_interval_seconds{job="scribe-ledger"} + 10
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has seen no witnessed round of digests for {{ $value | humanizeDuration }}"
+          runbook: "Evidence of this time will need a longer `--within`. `scribe status` on the leader shows the witnesses, and its log says why a round waits."
+
+      - alert: ScribeScrubOverdue
+        expr: scribe_scrub_age_seconds{job="scribe-ledger"} > 2 * scribe_scrub_interval_seconds{job="scribe-ledger"} or scribe_scrub_unreadable_segments{job="scribe-ledger"} > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not verified all {{ $labels.place }} segments in time"
+          runbook: "`scribe health` says why: docs/integrity.md. Without an error, a pass takes longer than its interval: raise storage.scrub_secs or storage.scrub_bucket_secs."
 
       - alert: ScribeKeyMapStuck
         expr: scribe_key_map_lag_records{job="scribe-ledger"} >= 256 and changes(scribe_key_map_mapped{job="scribe-ledger"}[5m]) == 0 or increase(scribe_key_map_errors_total{job="scribe-ledger"}[5m]) > 3

@@ -359,6 +359,18 @@ def object_damaged(site: Site, watch: Watch) -> None:
     flip_bit(path)
 
 
+@causes("ScribeScrubOverdue")
+def scrub_without_archive(site: Site, watch: Watch) -> None:
+    node = site.single({"storage.scrub_secs": 2})
+    node.archive_segments(2)
+    watch.quiet()
+    site.archive.rename(site.dir / "away")
+    site.archive.touch()
+    watch.fires()
+    site.archive.unlink()
+    (site.dir / "away").rename(site.archive)
+
+
 @causes("ScribeDigestsFail")
 def round_needs_archive_that_is_away(site: Site, watch: Watch) -> None:
     node = site.single(TIERED)
@@ -510,6 +522,20 @@ def witness_away(site: Site, watch: Watch) -> None:
     watch.quiet()
     witness.kill()
     node.put()
+    watch.fires()
+    start_witness()
+
+
+@causes("ScribeDigestsNotWitnessed")
+def rounds_without_witness(site: Site, watch: Watch) -> None:
+    node, start_witness = witnessed(site)
+    node.stop()
+    node.settings["ledger.digest_secs"] = 1
+    node.restart()
+    witness = start_witness()
+    node.call("POST", "/api/v1/events/audit", b"an event")
+    watch.quiet()
+    witness.kill()
     watch.fires()
     start_witness()
 

@@ -22,6 +22,8 @@ use crate::types::Op;
 
 /// Position of the record an answer speaks of.
 pub const SCRIBE_SEQ: HeaderName = HeaderName::from_static("scribe-seq");
+/// On an answer that lost records may have changed: how many records a restore has left out of the ledger.
+pub const SCRIBE_LOST_RECORDS: HeaderName = HeaderName::from_static("scribe-lost-records");
 /// The cluster's id, which is new with each ledger and each restore.
 pub const SCRIBE_CLUSTER_ID: HeaderName = HeaderName::from_static("scribe-cluster-id");
 /// The first position of the range of records that an answer covers.

@@ -14,7 +14,7 @@ mod job;
 mod lines;
 mod matches;
 mod output;
-mod parse;
+pub(super) mod parse;
 mod part;
 mod source;
 

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::Failure;
+use super::{Failure, bar};
 use crate::{client::Client, segment::Loss};
 
 /// Added to an error about damage.
@@ -31,6 +31,22 @@ pub(super) async fn check_keys(client: &Client) -> Result<(), Failure> {
         Some(lost) => Err(Failure::Doubted(format!(
             "the export may lack keys, or have older values: {lost} records were lost before this ledger was restored"
         ))),
+    }
+}
+
+/// Warns where lost records may have changed a command's answer. "Not found" becomes "cannot tell".
+pub(super) fn qualify(client: &Client, outcome: Result<(), Failure>) -> Result<(), Failure> {
+    let lost = client.lost_records();
+    if lost == 0 {
+        return outcome;
+    }
+    let why =
+        format!("{lost} records were lost before this ledger was restored, and may have changed this answer");
+    match outcome {
+        Err(no) if no.exit_code() == 1 => {
+            Err(Failure::Undecided(format!("{}; {why}", no.message().unwrap_or_default())))
+        }
+        outcome => outcome.inspect(|()| bar::say(&format!("warning: {why}"))),
     }
 }
 

@@ -299,7 +299,7 @@ fn runtime_beside() -> Result<Runtime, Failure> {
 }
 
 async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) -> Result<(), Failure> {
-    match call {
+    let outcome = match call {
         Call::Put(args) => records::put(client, printer, args).await,
         Call::Get(args) => records::get(client, printer, args).await,
         Call::Delete(args) => records::delete(client, printer, args).await,
@@ -316,7 +316,8 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         },
         Call::ClusterStatus => Ok(printer.cluster(&client.cluster_status().await?)?),
         Call::Seal => Ok(printer.sealed(client.seal().await?)?),
-    }
+    };
+    lost::qualify(client, outcome)
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {

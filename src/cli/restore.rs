@@ -212,6 +212,9 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
         Code::Corrupt | Code::NotFound => damaged(args, error),
         _ => failure(error),
     })?;
+    for entry in archived.derived_entries() {
+        bar::say(&format!("warning: {entry} is damaged or missing, and was derived from its object"));
+    }
     let named = if args.key.is_empty() { keys_named_by(archived.boundary()) } else { Vec::new() };
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let notes = notes_within(&runtime, &archived, keys)?;

@@ -124,7 +124,7 @@ fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
     if let Some(missing) = selector.only_stream().and_then(|name| missing(name, streams)) {
         return Some(missing);
     }
-    let selected = || streams.iter().filter(|info| selector.matches(info.stream.as_str()));
+    let selected = || streams.iter().filter(|info| selector.matches(info.stream.as_str()) != Ok(false));
     let (Some(first), Some(last)) =
         (selected().min_by_key(|info| info.first_seq), selected().max_by_key(|info| info.last_seq))
     else {

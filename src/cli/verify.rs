@@ -2,6 +2,7 @@
 //!
 //! This module owns no check: those are `crate::verify`'s, which knows nothing of the server.
 
+mod all;
 mod archive;
 mod directory;
 mod heads;
@@ -42,7 +43,8 @@ Exit codes:
   3  cannot tell yet: what is there is whole, but a checkpoint is newer: it covers records that are not sealed in DIR, \
 where perhaps none is; or a restore into DIR has not ended; or an earlier epoch of an archive holds records that the newest does not go on from; or a \
 server, or the disk, did not answer; or --key-map needs records that are only in the archive; or cosignatures are missing; or \
-evidence is checked without keys, is signed by retired keys only, does not reach its end, was witnessed too late, has no proof for \
+evidence is checked without keys or with those from before a restore, is signed by retired keys only, does not reach its end, \
+was witnessed too late, needs --since as a time for --witness, has no proof or no closing digest for \
 --checkpoint, has wrong times, has CRLF line endings, or is of a later version";
 
 #[derive(Debug, Args)]
@@ -86,6 +88,9 @@ pub(super) struct VerifyArgs {
     /// Number of random records of a server to verify, in addition to the newest.
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000), conflicts_with_all = ExpectedArgs::IDS)]
     samples: u64,
+    /// Download every record of a server, and compute its signed root again. The API key has to be able to read all keys.
+    #[arg(long, conflicts_with_all = ["files", "samples", "keys"], conflicts_with_all = ExpectedArgs::IDS)]
+    all: bool,
     /// Also recompute every head of the key map in DIR or the archive, in a temporary directory.
     #[arg(long)]
     key_map: bool,
@@ -107,6 +112,12 @@ pub(super) fn run<W: Write>(
     let is_evidence = args.expected.is_given()
         || args.keys.is_some()
         || args.dir.as_deref().is_some_and(|dir| is_bundle(&Directory::new(dir)));
+    // The parser drops `requires = "archive"` where DIR, which conflicts with --archive, is given.
+    if args.epoch.is_some() && (is_receipt || is_evidence) {
+        return Err(Failure::Usage(
+            "--epoch needs --archive: evidence and receipts name their own epoch".to_owned(),
+        ));
+    }
     if args.key_map {
         let files = args.dir.as_deref().or(args.archive.as_deref().map(Path::new));
         let Some(files) = files.filter(|_| !is_receipt && !is_evidence) else {

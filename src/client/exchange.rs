@@ -1,6 +1,6 @@
 //! One request and its answer: the connection pool, the deadline, and what to say when no answer comes.
 
-use std::error::Error as _;
+use std::{error::Error as _, sync::atomic::Ordering::Relaxed};
 
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
@@ -16,7 +16,10 @@ use super::{
     error::{BAD_CALL, BROKEN, MAYBE_WRITTEN, TIMED_OUT, UNREACHABLE},
     grpc,
 };
-use crate::tls::{ClientTls, HTTP1, HTTP2, explain_to_client};
+use crate::{
+    tls::{ClientTls, HTTP1, HTTP2, explain_to_client},
+    wire::SCRIBE_LOST_RECORDS,
+};
 
 pub(super) type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
 
@@ -47,6 +50,13 @@ impl Client {
         }
     }
 
+    /// How many records the ledger has lost, if they may have changed an answer to this client; else 0. A ledger that was restored
+    /// with `--skip-damaged` cannot know which keys and streams its lost records had.
+    #[must_use]
+    pub fn lost_records(&self) -> u64 {
+        self.lost_records.load(Relaxed)
+    }
+
     /// As [`Client::send`], to one server.
     pub(super) async fn send_alone(
         &self,
@@ -64,6 +74,11 @@ impl Client {
             Ok((parts, body.map_err(|error| if writes { error.with_advice(MAYBE_WRITTEN) } else { error })?))
         };
         let (parts, body) = self.exchange(exchange, writes).await??;
+        if let Some(lost) =
+            parts.headers.get(SCRIBE_LOST_RECORDS).and_then(|lost| lost.to_str().ok()?.parse().ok())
+        {
+            self.lost_records.store(lost, Relaxed);
+        }
         if let Some(error) = ClientError::from_trailers(&parts.headers) {
             return Err(error);
         }

@@ -34,7 +34,7 @@ impl Client {
         let share = u32::try_from(1 + others.len()).unwrap_or(u32::MAX);
         let servers = [self.clone()].into_iter().chain(others).map(|client| {
             let timeout = client.timeout / share;
-            client.with_timeout(timeout)
+            Self { lost_records: self.lost_records.clone(), ..client.with_timeout(timeout) }
         });
         let failover = Failover { servers: servers.collect(), first: Arc::default() };
         Self { failover: Some(failover), ..self }

@@ -36,7 +36,12 @@ mod slow;
 mod stream;
 mod watch;
 
-use std::{io::Read, ops::Range, time::Duration};
+use std::{
+    io::Read,
+    ops::Range,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use flate2::read::GzDecoder;
@@ -141,6 +146,8 @@ pub struct Client {
     failover: Option<Failover>,
     /// Whether the calls that `scribe.v1` has are made by gRPC.
     is_grpc: bool,
+    /// The last `Scribe-Lost-Records` that an answer had.
+    lost_records: Arc<AtomicU64>,
 }
 
 /// The result of [`Client::fetch_or_redirect`].
@@ -193,6 +200,7 @@ impl Client {
             consistency: None,
             failover: None,
             is_grpc: false,
+            lost_records: Arc::default(),
         })
     }
 
@@ -489,6 +497,7 @@ impl Client {
         };
         // "ok", or what is wrong and refuses nothing; null from an older server.
         readiness["clock"] = ready["checks"]["clock"].take();
+        readiness["integrity"] = ready["checks"]["integrity"].take();
         Ok(readiness)
     }
 

@@ -12,6 +12,7 @@ pub mod node;
 pub mod pipeline;
 pub mod raft;
 pub mod read;
+pub mod scrub;
 pub mod simple;
 pub mod transfer;
 pub mod witness;

@@ -18,10 +18,12 @@ mod options;
 mod recover;
 mod reindex;
 mod restore;
+mod scrubs;
 mod stalls;
 mod start;
 mod start_note;
 mod watched_disk;
+mod witnessed;
 mod writes;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};

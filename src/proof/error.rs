@@ -161,6 +161,17 @@ pub struct Error {
     replayed: bool,
     damaged: Option<SegmentId>,
     cold: Vec<ColdBlock>,
+    lost: Option<Lost>,
+}
+
+/// What a read has needed, and of which no good copy was found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Lost {
+    /// A block, or what follows from it.
+    Block,
+    /// The whole object of a cold segment.
+    Object,
 }
 
 /// A result with the crate's [`Error`].
@@ -177,7 +188,22 @@ impl Error {
             replayed: false,
             damaged: None,
             cold: Vec::new(),
+            lost: None,
         }
+    }
+
+    /// Marks the error as one of a loss, which a retry does not help.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn of_loss(mut self, lost: Option<Lost>) -> Self {
+        self.lost = lost;
+        self
+    }
+
+    /// What is lost, if the error is of a loss.
+    #[doc(hidden)]
+    pub const fn loss(&self) -> Option<Lost> {
+        self.lost
     }
 
     /// The same error, telling the caller how long to wait before it tries again.

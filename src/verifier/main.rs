@@ -25,8 +25,9 @@ Exit codes:
   0  verified
   1  wrong: something is damaged, missing, or not what was signed or asked for
   2  invalid arguments, or no evidence in DIR
-  3  cannot tell: the disk did not answer; or cosignatures are missing; or evidence is checked without keys, is signed \
-by retired keys only, does not reach its end, was witnessed too late, has no proof for --checkpoint, has wrong times, \
+  3  cannot tell: the disk did not answer; or cosignatures are missing; or evidence is checked without keys or with \
+those from before a restore, is signed by retired keys only, does not reach its end, was witnessed too late, needs \
+--since as a time for --witness, has no proof or no closing digest for --checkpoint, has wrong times, \
 has CRLF line endings, or is of a later version";
 
 /// Verify an evidence bundle or a receipt of Scribe Ledger, offline.

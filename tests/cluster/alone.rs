@@ -3,7 +3,12 @@
 use std::{thread, time::Duration};
 
 use serde_json::{Value, json};
-use support::{process::call, trio::Trio, wait::wait_until};
+use support::{
+    process::call,
+    sse::{Sent, Watcher},
+    trio::Trio,
+    wait::wait_until,
+};
 use tokio::time::Instant;
 
 /// How soon a write without a quorum has an answer: once it is noticed, and after `consensus.leader_patience`.
@@ -137,4 +142,28 @@ fn leadership_is_not_given_to_the_dead_and_the_last_quorum_is_not_removed() {
     leads.call("DELETE", &format!("/api/v1/cluster/nodes/{dead_id}"), &[], b"").is(200);
     leads.post("/api/v1/cluster/transfer-leader", &json!({ "to": lives_id })).is(200);
     assert_eq!(trio.nodes[lives].look("/is-leader").unwrap()["is_leader"], true);
+}
+
+#[test]
+fn a_follower_that_is_left_alone_ends_its_watches_unless_they_are_stale() {
+    let trio = Trio::start(&[]);
+    let [alone, other] = trio.followers().map(|at| &trio.nodes[at]);
+    let watch = |consistency| {
+        Watcher::start(alone.spec.http, &format!("/api/v1/watch?prefix=key&consistency={consistency}"), &[])
+    };
+    let (mut fresh, mut stale) = (watch("linearizable").ok().unwrap(), watch("stale").ok().unwrap());
+    let others = [&trio.nodes[trio.leader()], other];
+    others.iter().for_each(|node| node.pause());
+    // A keep-alive comes every four seconds.
+    let said: Vec<_> = std::iter::repeat_with(|| fresh.next())
+        .take(8)
+        .map_while(|sent| if let Sent::Comment(text) = sent { Some(text) } else { None })
+        .collect();
+    assert!(said.len() < 8 && said.last().unwrap().contains("lost its leader"), "{said:?}");
+
+    others.iter().for_each(|node| node.go_on());
+    wait_until("a write succeeds", || {
+        alone.try_call("PUT", "/key", &[], b"v").is_ok_and(|it| it.status < 300)
+    });
+    assert_eq!(stale.event().2["value"], "v");
 }

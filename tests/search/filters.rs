@@ -185,9 +185,16 @@ fn filters_of_cold_segments_are_read_in_the_archive_and_come_back_from_it() {
     assert!(files(&archive.join("search")) == objects);
     check_searches_skip(&cold);
     assert!(lookups(&cold, "archive") >= SEGMENTS && lookups(&cold, "none") == 0);
+    let absent = id(2 * EVENTS);
+    for stages in [format!(r#"|= "{absent}""#), format!(r#"| json | id="{absent}""#)] {
+        let before = metric(&cold, "archive_downloads_total");
+        assert!(search(&cold, &stages).0.is_empty());
+        assert!(metric(&cold, "archive_downloads_total") - before <= 3 * SEGMENTS, "{stages}");
+    }
 
+    // As a new member would, before it has fetched any head.
     fs::remove_dir_all(&dir).unwrap();
-    check_searches(&cold);
+    check_searches_skip(&cold);
     wait_until("the heads are back", has_only_heads);
 
     for (path, bytes) in &objects[..2] {
@@ -198,7 +205,8 @@ fn filters_of_cold_segments_are_read_in_the_archive_and_come_back_from_it() {
     objects.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
     cold.stop();
 
-    fs::remove_dir_all(&dir).unwrap();
+    // Filters that were cut come back as well as one that is missing.
+    fs::remove_file(&files(&dir)[0].0).unwrap();
     let roomy = with_bound("100MiB");
     wait_until("the whole filters are back", || {
         bytes_in(&dir) == whole && metric(&roomy, "search_unfiltered_segments") == 0

@@ -12,8 +12,8 @@ use support::{
 use tempfile::TempDir;
 
 pub const ROOT: &str = "the-long-key-of-the-admin";
-const RED: &str = "the-long-key-of-the-red-team";
-const BLUE: &str = "the-long-key-of-the-blue-team";
+pub const RED: &str = "the-long-key-of-the-red-team";
+pub const BLUE: &str = "the-long-key-of-the-blue-team";
 const SENDER: &str = "the-long-key-of-the-sender";
 
 /// A node that knows the four keys.
@@ -42,12 +42,12 @@ pub fn path(route: &str, params: &[(&str, &str)]) -> String {
 }
 
 #[track_caller]
-fn ask(node: &Node, key: &str, route: &str, params: &[(&str, &str)]) -> Answer {
+pub fn ask(node: &Node, key: &str, route: &str, params: &[(&str, &str)]) -> Answer {
     node.call("GET", &path(route, params), &[("Authorization", &format!("Bearer {key}"))], b"")
 }
 
 #[track_caller]
-fn data(answer: Answer) -> Value {
+pub fn data(answer: Answer) -> Value {
     let mut document = answer.is(200).json();
     assert_eq!(document["status"], "success");
     document["data"].take()
@@ -62,7 +62,7 @@ pub fn entries(streams: &Value) -> Vec<(u64, String)> {
 }
 
 #[track_caller]
-fn refusal(answer: Answer, status: u16) -> String {
+pub fn refusal(answer: Answer, status: u16) -> String {
     let answer = answer.is(status);
     assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
     String::from_utf8(answer.body).unwrap()

@@ -1,6 +1,8 @@
 //! Searches, with the real programs.
 
+mod cold_times;
 mod command_line;
+mod costs;
 mod filters;
 mod loki;
 mod manual;

@@ -20,10 +20,10 @@ const PING: u8 = 9;
 const PONG: u8 = 10;
 const APP: (&str, &str) = ("query", "{stream=\"app\"} | logfmt | keep odd");
 
-struct Tail(Client);
+pub struct Tail(Client);
 
 impl Tail {
-    fn try_open(node: &Node, key: &str, params: &[(&str, &str)], headers: &str) -> (Answer, Self) {
+    pub fn try_open(node: &Node, key: &str, params: &[(&str, &str)], headers: &str) -> (Answer, Self) {
         let mut client = Client::connect(node.spec.http);
         let head = format!(
             "GET {} HTTP/1.1\r\nHost: test\r\nX-API-Key: {key}\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\

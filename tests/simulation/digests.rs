@@ -279,10 +279,10 @@ fn a_round_finds_new_events_behind_a_whole_pass_of_idle_streams() {
 
         let (digests, mut template) = (Digests::new(searcher(&cluster[0])), Digest::default());
         template.size = size.0;
-        let pass = digests.of_round(&template, (from, false), None).await.unwrap();
+        let pass = digests.of_round(&template, (from, None), None).await.unwrap();
         assert!(pass.links.is_empty() && pass.last.is_some());
-        let pass = digests.of_round(&template, (from, false), pass.last).await.unwrap();
-        let found: Vec<_> = pass.links.values().map(|link| link.unwrap().last_seq).collect();
+        let pass = digests.of_round(&template, (from, None), pass.last).await.unwrap();
+        let found: Vec<_> = pass.links.values().map(|chain| chain.unwrap().link.unwrap().last_seq).collect();
         assert_eq!((found, pass.last), (vec![from.0], None));
     });
 }

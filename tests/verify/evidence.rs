@@ -111,6 +111,7 @@ fn the_manifest_the_leaves_and_the_key_are_not_taken_on_trust() {
     site.verdict("e --stream other", 1, "not of stream other");
     site.verdict("e --since 1", 1, "begins after");
     site.verdict("e --until 305", 1, "ends before");
+    site.verdict("e --epoch 1", 2, "--epoch needs --archive");
 }
 
 #[test]
@@ -205,5 +206,6 @@ fn a_real_restore_is_named_and_retires_the_old_key() {
     let verdict: Json = stdout(&site.scribe("verify e --keys keys.json --format json", 0)).parse().unwrap();
     assert_eq!(verdict["records"], 6);
     assert!(verdict["restored"].as_str() > verdict["ledger_start"].as_str(), "{verdict}");
+    site.verdict("e", 3, "a later epoch");
     assert!(stderr(&site.scribe("verify old --keys keys.json", 3)).contains("only retired keys"));
 }

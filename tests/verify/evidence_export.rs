@@ -90,6 +90,18 @@ fn a_bundle_replaces_one_of_the_other_version_and_continues_only_its_own_history
     }
 }
 
+#[test]
+fn an_export_says_what_a_verifier_cannot_confirm() {
+    let site = Site::start();
+    site.append("audit", b"ann\nbob");
+    export_and_verify(&site, "--evidence first --since 2999-01-01T00:00Z");
+    let late = site
+        .scribe("export --stream audit --digests --evidence e --until 1 --checkpoint first/checkpoint", 0);
+    assert!(stderr(&late).contains("no digest under it closes the range"));
+    let verdict = export_and_verify(&site, "--digests --evidence again --until 1 --checkpoint e/checkpoint");
+    assert_eq!(verdict["closed_by_checkpoint"], true);
+}
+
 /// Takes the 15 seconds that an export waits.
 #[test]
 fn a_witness_that_is_down_gives_a_warning_and_no_verdict_of_tampering() {

@@ -144,9 +144,10 @@ fn an_operator_and_an_auditor_get_through_two_months() {
     manual.run(version_1, 0);
     let up_to_now = r#"for version in "" --digests; do
         scribe export --stream audit --evidence now $version
-        scribe verify now --keys keys.json --witness "$WITNESS"
+        scribe verify now --keys keys.json --witness "$WITNESS" --since 2026-02-01T00:00Z
     done"#;
-    manual.run(up_to_now, 0);
+    assert!(manual.run(up_to_now, 0).contains("and give --since as a time"));
+    manual.run(r#"scribe verify now --keys keys.json --witness "$WITNESS""#, 3);
     drop(stop);
     busy.join().unwrap();
 

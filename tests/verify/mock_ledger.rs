@@ -112,13 +112,24 @@ pub struct Ledger {
     pub signer: Signer,
     /// The first position that digests cover.
     pub start: u64,
-    restored_ms: Option<u64>,
+    /// What digests give as `start_ms`, if not the true time.
+    pub start_ms: Option<u64>,
+    pub restored_ms: Option<u64>,
 }
 
 impl Ledger {
     pub fn new() -> Self {
         let (leaves, events, segment_ends, digests) = Default::default();
-        Self { leaves, events, segment_ends, digests, signer: member(1), start: 0, restored_ms: None }
+        Self {
+            leaves,
+            events,
+            segment_ends,
+            digests,
+            signer: member(1),
+            start: 0,
+            start_ms: None,
+            restored_ms: None,
+        }
     }
 
     pub fn size(&self) -> u64 {
@@ -178,10 +189,10 @@ impl Ledger {
         let mut digest = Digest::default();
         (digest.stream, digest.size, digest.time_ms) = (STREAM.to_owned(), size, ms);
         (digest.start, digest.restored_ms) = (self.start, self.restored_ms);
-        digest.start_ms = match self.start as usize {
+        digest.start_ms = self.start_ms.unwrap_or_else(|| match self.start as usize {
             0 => self.leaves[0].timestamp_ms,
             start => self.leaves[start - 1].timestamp_ms + 1,
-        };
+        });
         digest.link = self.pieces(&self.events_below(size)).pop().map(|(link, _)| link);
         self.put(ms, &digest.key(), digest.encode().as_bytes());
         let index = self.size() - 1;
@@ -287,12 +298,13 @@ impl Ledger {
         ])
     }
 
-    /// `consistency.json`, between a kept size and the newest checkpoint, and those of all digests.
-    pub fn consistency(&self, kept_size: u64) -> Vec<u8> {
+    /// `consistency.json`, between each kept size and the newest checkpoint, and those of all digests.
+    pub fn consistency(&self, kept_sizes: &[u64]) -> Vec<u8> {
         let mut sizes: Vec<_> = self.digests.iter().map(|written| written.receipt.index + 1).collect();
         sizes.push(self.size());
         sizes.dedup();
-        let proofs = sizes.into_iter().filter(|size| *size != kept_size).map(|size| {
+        let pairs = kept_sizes.iter().flat_map(|kept_size| sizes.iter().map(|size| (*size, *kept_size)));
+        let proofs = pairs.filter(|(size, kept_size)| size != kept_size).map(|(size, kept_size)| {
             let (from, to) = (size.min(kept_size), size.max(kept_size));
             json!({ "from": from, "to": to, "hashes": consistency_proof(&self.tree(), from, to).unwrap() })
         });

@@ -128,7 +128,7 @@ fn make_cold(built: Built, id: u64) -> Built {
 fn a_false_digest_among_true_ones_is_named() {
     assert_eq!(tally(&ledger(|_, _| ())), json!({"checked": 14, "unchecked": 0, "unchecked_between": null}));
     type Lie = fn(&mut Digest);
-    let lies: [(u64, &str, Lie, &str); 10] = [
+    let lies: [(u64, &str, Lie, &str); 11] = [
         (310, "a", other_root, "its link"),
         (2_500, "a", other_root, "its link"),
         (2_212, "early", |digest| digest.link = None, "its link"),
@@ -138,10 +138,11 @@ fn a_false_digest_among_true_ones_is_named() {
         (501, "b", |digest| digest.stream = "b".into(), "no mark"),
         (310, "a", |digest| digest.size = 699, "no mark"),
         (1_610, "a", |digest| digest.restored_ms = Some(1), "its restored_ms"),
+        (2_210, "a", |digest| (digest.start, digest.start_ms) = (700, time_at(699) + 1), "its link"),
         (
             2_210,
             "a",
-            |digest| (digest.start, digest.start_ms) = (700, time_at(699) + 1),
+            |digest| (digest.start, digest.start_ms) = (701, time_at(700) + 1),
             "links do not begin",
         ),
     ];

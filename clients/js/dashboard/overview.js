@@ -26,6 +26,8 @@ export function drawOverview() {
 export function showOverview(looks) {
   const { status } = looks[looks.length - 1];
   list([...stuckWarnings(looks), ...warnings(status)]);
+  say(part('integrity'), status.integrity ? sentence(status.integrity.summary) : '');
+  mark(part('integrity'), 'state', status.integrity?.state ?? '');
   say(part('records'), count(status.records.applied));
   say(part('uptime'), duration(status.uptime_ms));
   showPipeline(looks);

@@ -64,7 +64,7 @@ const NO_COSIGNATURE = {
  * @param {Status} status
  * @returns {Warning[]}
  */
-export function warnings({ writes, archive, clock, index, security, stages, members, witnesses = [], node_id: me }) {
+export function warnings({ writes, archive, integrity, clock, index, security, stages, members, witnesses = [], node_id: me }) {
   /** @type {Warning[]} */
   const found = [];
   const slight = (/** @type {string} */ what, /** @type {string} */ todo = '', /** @type {string | null} */ why = '') =>
@@ -93,6 +93,10 @@ export function warnings({ writes, archive, clock, index, security, stages, memb
   if (writes.accepted && (stages.ingest?.oldest_ms ?? 0) > WAIT_LONG_MS) {
     const todo = 'The stage with the oldest item is the one that is slow. Where it is replicate, look at the disks and the network between members.';
     slight(`A request has waited for ${duration(stages.ingest.oldest_ms)}`, todo);
+  }
+  if (integrity?.state === 'damaged' && archive.damaged_segments.length === 0) {
+    const todo = 'Start the other members or make the archive reachable, or copy the file from a backup.';
+    found.push({ isGrave: true, what: 'A segment on this member is damaged', why: 'no good copy was found so far', todo });
   }
   if (archive.damaged_segments.length > 0) {
     const what = `The archive has ${counted(archive.damaged_segments.length, 'damaged or missing object')}`;

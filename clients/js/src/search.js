@@ -104,8 +104,9 @@ export class Search {
 
   /** @param {number} limit */
   #path(limit) {
-    // The first page turns arrival times into positions.
-    const times = this.#timeField || this.#isFirstPage ? this.#times : {};
+    // The first page turns arrival times into positions. Without the archive, it may leave `since` open for the later ones.
+    const later = this.#order === 'desc' ? { since: this.#times.since } : {};
+    const times = this.#timeField || this.#isFirstPage ? this.#times : later;
     const range = { from: this.#start, to: Number.isFinite(this.#end) ? this.#end : undefined, ...times, time_field: this.#timeField };
     return withQuery('/api/v1/records', { query: this.#query, ...range, order: this.#order, limit, consistency: 'linearizable' });
   }

@@ -7,7 +7,7 @@ use super::layers::invalid;
 use crate::{access::Subjects, error::Result, memory::Limit};
 
 /// Further settings of a node, in [`Settings::extra`](super::Settings::extra).
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ExtraConfig {
     /// `storage.s3.instance_metadata`: whether EC2's metadata service may be asked for credentials. Default false.
@@ -22,8 +22,28 @@ pub struct ExtraConfig {
     /// client has asked for a digest.
     pub digest_secs: Option<u64>,
     /// `node.memory_limit`: the bytes of memory that the process may take. Default 0: a node then takes the limit of its
-    /// control group, and an embedded ledger has none.
+    /// control group or machine, and an embedded ledger has none.
     pub memory_limit: u64,
+    /// `storage.scrub_secs`: the seconds between two passes of the scrub over a node's segments, and over an archive in a
+    /// directory; 0 for none. Default a week. An embedded ledger has no scrub.
+    pub scrub_secs: u64,
+    /// `storage.scrub_bucket_secs`: the same for an archive in a bucket. Default 0, because downloads can cost money.
+    pub scrub_bucket_secs: u64,
+}
+
+impl Default for ExtraConfig {
+    fn default() -> Self {
+        Self {
+            s3_instance_metadata: false,
+            auth_subjects: Vec::new(),
+            compression: Compression::default(),
+            key_proofs: false,
+            digest_secs: None,
+            memory_limit: 0,
+            scrub_secs: 7 * 86_400,
+            scrub_bucket_secs: 0,
+        }
+    }
 }
 
 /// The values of `storage.compression`.

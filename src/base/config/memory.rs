@@ -98,7 +98,7 @@ impl Settings {
     /// Where a key's value came from, for people.
     pub(super) fn source(&self, name: &str) -> String {
         if name == LIMIT_KEY && self.limit().is_some() && *self.origin(name) == Origin::Default {
-            return "the limit of the control group".into();
+            return "the limit of the control group or machine".into();
         }
         match self.limit().filter(|_| self.fitted.contains(&name)) {
             Some(limit) => format!("the default for a memory limit of {}", format_size(limit / MIB * MIB)),
@@ -160,7 +160,8 @@ mod tests {
         assert_eq!((&set.config, &set.extra), (&found.config, &found.extra));
         assert_eq!(set.extra.memory_limit, 512 * MIB);
         assert!(
-            render::in_force(&found).contains("memory_limit = \"512MiB\"  # the limit of the control group")
+            render::in_force(&found)
+                .contains("memory_limit = \"512MiB\"  # the limit of the control group or machine")
         );
         assert!(within(512, &[("NODE_MEMORY_LIMIT", "512")]).notes[0].contains("320MiB or more"));
     }

@@ -32,6 +32,10 @@ pub const ARCHIVE_DIR: &str = "archive";
 pub const LAST_STORE_FILE: &str = "archive.known";
 /// The segments whose objects in the archive are damaged.
 pub const DAMAGED_OBJECTS_FILE: &str = "archive.damaged";
+/// How far the scrub of the segments has come, and what it has found.
+pub const SCRUB_LOCAL_FILE: &str = "scrub.local";
+/// The same for the archive.
+pub const SCRUB_ARCHIVE_FILE: &str = "scrub.archive";
 /// With tiered storage: holds back the room for one stub.
 pub const TIERING_RESERVE_FILE: &str = "tiering.reserve";
 /// Copies of blocks that are only in the archive.

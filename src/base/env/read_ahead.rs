@@ -52,6 +52,7 @@ pub struct ReadAhead {
     /// The file opened without direct I/O: for its last bytes, and on file systems that have none.
     file: Arc<dyn File>,
     len: u64,
+    piece_bytes: usize,
     piece: Mutex<Piece>,
 }
 
@@ -68,13 +69,19 @@ impl ReadAhead {
     /// The file's.
     pub fn new(direct: Arc<dyn File>, file: Arc<dyn File>) -> io::Result<Self> {
         let len = file.len()?;
-        Ok(Self { direct, file, len, piece: Mutex::default() })
+        Ok(Self { direct, file, len, piece_bytes: READ_BYTES, piece: Mutex::default() })
+    }
+
+    /// Reads smaller pieces, of whole blocks: for a reader that goes back and forth.
+    #[must_use]
+    pub fn with_piece_bytes(self, piece_bytes: usize) -> Self {
+        Self { piece_bytes, ..self }
     }
 
     /// Reads the piece that a byte is in.
     fn read_piece(&self, piece: &mut Piece, at: u64) -> io::Result<()> {
         piece.offset = at - at % BLOCK_BYTES as u64;
-        let bytes = (self.len - piece.offset).min(budget::disk_piece(READ_BYTES) as u64) as usize;
+        let bytes = (self.len - piece.offset).min(budget::disk_piece(self.piece_bytes) as u64) as usize;
         let offset = piece.offset;
         let (blocks, last) = piece.bytes.space(bytes).split_at_mut(bytes - bytes % BLOCK_BYTES);
         let read = match self.direct.read_at(blocks, offset) {

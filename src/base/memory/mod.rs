@@ -7,6 +7,7 @@
 mod connections;
 mod heap;
 mod limit;
+mod portion;
 mod values;
 
 use std::{
@@ -27,6 +28,7 @@ pub use self::{
     connections::{Account, Charge},
     heap::{forgo_huge_pages, release_now, release_under_pressure},
     limit::Limit,
+    portion::Portion,
     values::{LARGE_VALUE_BYTES, Meter, metered, with_credit},
 };
 use crate::{
@@ -47,12 +49,20 @@ const WAIT_MAX: Duration = Duration::from_secs(3);
 pub enum Share {
     /// Decompressors of request bodies.
     Decoders,
+    /// gRPC messages that are read before they wait for the pipeline: those of `Append` streams and of OTLP.
+    Batches,
+    /// The parsed queries of Loki's tails.
+    Tails,
+    /// The parsed queries of other searches.
+    Queries,
     /// The watchers of etcd's watch streams.
     Watchers,
     /// Buffers and compressors of NDJSON exports and segment downloads.
     Exports,
     /// Searches while they scan: their hits and counts so far.
     Searches,
+    /// The fields and the decoded text of large events, while a query looks at them.
+    Fields,
     /// Records that were read for an answer.
     Records,
     /// Large values from segments, where `Records` is too small for them. See [`Budget::share_of_values`].
@@ -67,11 +77,15 @@ pub enum Share {
 
 /// Name, full size and least size of each [`Share`]. The largest etcd range, and the value that makes it too large, fit into
 /// the full `records`; two pages fit into the least.
-const SHARES: [(&str, usize, usize); 9] = [
+const SHARES: [(&str, usize, usize); 13] = [
     ("decoders", 128 << 20, 16 << 20),
+    ("batches", 256 << 20, 16 << 20),
+    ("tails", 128 << 20, 8 << 20),
+    ("queries", 64 << 20, 8 << 20),
     ("watchers", 32 << 20, 8 << 20),
     ("exports", 64 << 20, 16 << 20),
-    ("searches", 128 << 20, 16 << 20),
+    ("searches", 128 << 20, 24 << 20),
+    ("fields", 128 << 20, 16 << 20),
     ("records", 200 << 20, 20 << 20),
     ("large_values", 0, 0),
     ("watch_events", 32 << 20, 4 << 20),
@@ -94,6 +108,7 @@ pub struct Budget {
     refusals: [AtomicU64; SHARES.len()],
     connections: connections::Totals,
     values: values::InUse,
+    tenants: portion::Tenants,
     /// Reads at a time. Each has a thread, and up to a stripe of events that is not reserved.
     pub read_turns: Arc<Semaphore>,
     /// Pages of many records that are read at a time. They are reserved only once they are read.
@@ -133,6 +148,7 @@ impl Budget {
             refusals: Default::default(),
             connections: connections::Totals::within(limit),
             values: Default::default(),
+            tenants: Default::default(),
             read_turns: Arc::new(Semaphore::new(limit.scale(32, 4))),
             long_page_turns: Semaphore::new(limit.scale(8, 2)),
         }
@@ -206,10 +222,11 @@ impl Reservation {
     /// Grows to `bytes` in all, if that takes no waiting.
     #[must_use]
     pub fn try_cover(&mut self, bytes: usize) -> bool {
-        let bytes = self.capped(bytes);
+        // A tail would keep the reserve of small requests for as long as it likes.
+        let (bytes, is_lasting) = (self.capped(bytes), matches!(self.share, Share::Tails));
         bytes <= self.bytes().max(FREE_BYTES)
             || self.try_take(self.share, bytes)
-            || (bytes <= SMALL_BYTES_MAX && self.try_take(Share::Small, bytes))
+            || (bytes <= SMALL_BYTES_MAX && !is_lasting && self.try_take(Share::Small, bytes))
     }
 
     fn try_take(&mut self, share: Share, bytes: usize) -> bool {
@@ -294,7 +311,7 @@ mod tests {
     #[test]
     fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
         let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
-        assert_eq!(size(&Budget::within(Limit(512 << 20))), 155);
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 235);
         assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
         for mib in (256..5_000).step_by(128) {
             let budget = Arc::new(Budget::within(Limit(mib << 20)));

@@ -35,6 +35,19 @@ impl Plan {
         self.0.retain(&mut spans, head, &mut page);
         head.events_of(&spans)
     }
+
+    /// Up to `count` pages that each rule spans out by themselves, the most selective first. A single word has none.
+    #[must_use]
+    pub fn required_pages(&self, head: &Head, count: usize) -> Vec<usize> {
+        let tests = if let Test::All(tests) = &self.0 { tests } else { std::slice::from_ref(&self.0) };
+        let page = |test: &Test| match test {
+            Test::Piece(piece) => Some(head.find_row(place(*piece).0).0),
+            Test::All(_) | Test::Any(_) => None,
+        };
+        let mut pages: Vec<_> = tests.iter().filter_map(page).take(count).collect();
+        pages.dedup();
+        pages
+    }
 }
 
 impl Test {

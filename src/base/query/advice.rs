@@ -2,18 +2,11 @@
 
 use super::{
     Query,
-    log::{Expected, Format, LabelFilter, LogQuery, SENDER, STREAM, Stage, TextTest, is_reserved},
+    log::{Expected, Format, LabelFilter, SENDER, STREAM, Stage, TextTest, is_reserved},
     metric::Operation,
 };
 
 impl Query {
-    fn log(&self) -> Option<&LogQuery> {
-        match self {
-            Self::Log(log) => Some(log),
-            Self::Metric(metric) => metric.log(),
-        }
-    }
-
     /// Names a field that the query uses where it is always empty, or a sender that it may fail to exclude.
     #[must_use]
     pub fn warning(&self) -> Option<String> {

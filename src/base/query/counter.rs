@@ -147,6 +147,11 @@ impl Counter {
         self.matcher.as_ref().is_some_and(Matcher::reads_sender)
     }
 
+    /// What picks the events and their labels; none for a constant.
+    pub const fn matcher(&mut self) -> Option<&mut Matcher> {
+        self.matcher.as_mut()
+    }
+
     /// About how much memory the counts take so far.
     #[must_use]
     pub const fn memory_bytes(&self) -> usize {
@@ -156,7 +161,7 @@ impl Counter {
     /// Counts an event, if it matches and a sample covers its time.
     ///
     /// # Errors
-    /// [`Code::Malformed`](crate::error::Code::Malformed) beyond [`SERIES_MAX`] or the memory limit.
+    /// [`Code::Malformed`](crate::error::Code::Malformed) beyond [`SERIES_MAX`] or a limit on memory or work.
     pub fn add(&mut self, time_ns: i64, event: &Event<'_>) -> Result<()> {
         self.add_times(time_ns, event, 1)
     }
@@ -191,9 +196,8 @@ impl Counter {
 
     fn add_times(&mut self, time_ns: i64, event: &Event<'_>, times: u64) -> Result<()> {
         let Some(interval) = self.interval_of(time_ns) else { return Ok(()) };
-        let Some(fields) = self.matcher.as_mut().and_then(|matcher| matcher.fields(event)) else {
-            return Ok(());
-        };
+        let Some(matcher) = &mut self.matcher else { return Ok(()) };
+        let Some(fields) = matcher.fields(event)? else { return Ok(()) };
         self.key.clear();
         match &self.output {
             Output::Only(by) => by

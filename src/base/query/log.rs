@@ -1,10 +1,12 @@
 //! A log query as the parser leaves it: a selector, filters on the line, and stages that work on labels.
 
-use std::cmp::Ordering;
+use std::{cmp::Ordering, sync::Arc};
 
 use memchr::memmem::Finder;
 
-use super::{escapes::Alphabet, fields::Path, parser::Parser, pattern::Pattern};
+use super::{
+    Parsed, escapes::Alphabet, fields::Path, parser::Parser, pattern::Pattern, refusal, work::Excess,
+};
 use crate::error::Result;
 
 pub(super) const STREAM: &str = "stream";
@@ -41,9 +43,28 @@ impl Selector {
     }
 
     /// Whether the stream is chosen. Labels other than `stream` are empty.
-    #[must_use]
-    pub fn matches(&self, stream: &str) -> bool {
-        self.0.iter().all(|(name, test)| test.passes(if name == STREAM { stream.as_bytes() } else { b"" }))
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](crate::error::Code::Malformed) if the streams since the last [`end_step`](Self::end_step) have
+    /// taken too much work.
+    pub fn matches(&self, stream: &str) -> Result<bool> {
+        let costly = |_| refusal("the selector takes too much work: simplify its regular expressions");
+        for (name, test) in &self.0 {
+            let value = if name == STREAM { stream.as_bytes() } else { b"" };
+            if !test.passes(value, |pattern| pattern.matches_name(value)).map_err(costly)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Frees the memory that matching has taken beyond [`Parsed::memory_bytes`].
+    pub fn end_step(&self) {
+        self.patterns().for_each(Pattern::end_step);
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = &Pattern> {
+        self.0.iter().filter_map(|(_, test)| test.pattern())
     }
 
     /// The name in `stream="name"`. No other stream matches; [`matches`](Self::matches) says whether this one does.
@@ -53,6 +74,12 @@ impl Selector {
             Expected::Text(stream) if name == STREAM && !test.is_negated => Some(stream.as_str()),
             _ => None,
         })
+    }
+}
+
+impl Parsed for Selector {
+    fn pattern_bytes(&self) -> usize {
+        self.patterns().map(Pattern::memory_bytes).sum()
     }
 }
 
@@ -95,12 +122,37 @@ impl LogQuery {
         &self.selector
     }
 
+    /// Whether anything works on labels.
+    #[must_use]
+    pub const fn has_stages(&self) -> bool {
+        !self.stages.is_empty()
+    }
+
     /// Whether a filter reads [`Event::sender`](super::Event::sender).
     #[must_use]
     pub fn uses_sender(&self) -> bool {
         self.stages
             .iter()
             .any(|stage| matches!(stage, Stage::Filter(filter) if filter.names().contains(&SENDER)))
+    }
+
+    pub(super) fn patterns(&self) -> impl Iterator<Item = &Pattern> {
+        let needles = self.line_filters.iter().flat_map(|filter| &filter.any_of);
+        let of_lines = needles.filter_map(|needle| match needle {
+            Needle::Pattern(pattern) => Some(pattern),
+            Needle::Text(..) => None,
+        });
+        let of_labels = self.stages.iter().flat_map(|stage| match stage {
+            Stage::Filter(filter) => filter.patterns(),
+            _ => Vec::new(),
+        });
+        self.selector.patterns().chain(of_lines).chain(of_labels)
+    }
+}
+
+impl Parsed for LogQuery {
+    fn pattern_bytes(&self) -> usize {
+        self.patterns().map(Pattern::memory_bytes).sum()
     }
 }
 
@@ -112,7 +164,7 @@ pub(super) struct LineFilter {
 
 #[derive(Clone, Debug)]
 pub(super) enum Needle {
-    Text(Box<Finder<'static>>, Alphabet),
+    Text(Arc<Finder<'static>>, Alphabet),
     Pattern(Pattern),
 }
 
@@ -120,7 +172,7 @@ impl Needle {
     pub fn text(text: &[u8]) -> Self {
         let mut alphabet = Alphabet::default();
         alphabet.add(text);
-        Self::Text(Box::new(Finder::new(text).into_owned()), alphabet)
+        Self::Text(Arc::new(Finder::new(text).into_owned()), alphabet)
     }
 }
 
@@ -154,6 +206,14 @@ impl LabelFilter {
             Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::names).collect(),
         }
     }
+
+    fn patterns(&self) -> Vec<&Pattern> {
+        match self {
+            Self::Text(_, test) => test.pattern().into_iter().collect(),
+            Self::Number(..) => Vec::new(),
+            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::patterns).collect(),
+        }
+    }
 }
 
 /// `=`, `!=`, `=~` or `!~` on a whole value.
@@ -170,12 +230,21 @@ pub(super) enum Expected {
 }
 
 impl TextTest {
-    pub fn passes(&self, value: &[u8]) -> bool {
+    /// `is_match` runs a pattern on the value.
+    pub fn passes(
+        &self,
+        value: &[u8],
+        is_match: impl FnOnce(&Pattern) -> Result<bool, Excess>,
+    ) -> Result<bool, Excess> {
         let is_match = match &self.expected {
             Expected::Text(text) => text.as_bytes() == value,
-            Expected::Pattern(pattern) => pattern.is_match(value),
+            Expected::Pattern(pattern) => is_match(pattern)?,
         };
-        is_match != self.is_negated
+        Ok(is_match != self.is_negated)
+    }
+
+    const fn pattern(&self) -> Option<&Pattern> {
+        if let Expected::Pattern(pattern) = &self.expected { Some(pattern) } else { None }
     }
 }
 

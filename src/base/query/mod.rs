@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Only the matcher decides. [`Needs`] and [`Prefilter`] may pass too much, never too little. `read::search` finds the
-//! events and checks the grants.
+//! events and checks the grants. `pattern` and `work` have the limits on what a query may cost.
 
 mod advice;
 mod counter;
@@ -25,6 +25,7 @@ mod samples;
 #[cfg(test)]
 mod tests;
 mod time_field;
+mod work;
 
 pub use self::{
     counter::{Counter, STEPS_MAX, Steps},
@@ -39,6 +40,26 @@ pub use self::{
     time_field::TimeField,
 };
 use crate::error::{Code, Error, Result};
+
+/// The memory of a parsed query for each byte of its text, with the plans that are made from it.
+const TEXT_BYTE_MEMORY: usize = 128;
+
+/// What a parser gives.
+pub trait Parsed {
+    /// The memory of the compiled regular expressions.
+    fn pattern_bytes(&self) -> usize;
+
+    /// About how much memory a search keeps for a query of this text while it waits.
+    fn memory_bytes(&self, text: &str) -> usize {
+        TEXT_BYTE_MEMORY * text.len() + self.pattern_bytes()
+    }
+}
+
+impl Parsed for Query {
+    fn pattern_bytes(&self) -> usize {
+        self.log().map_or(0, LogQuery::pattern_bytes)
+    }
+}
 
 /// A query of either kind.
 #[derive(Clone, Debug)]
@@ -56,6 +77,13 @@ impl Query {
     /// [`Code::Malformed`], with the construct and its column.
     pub fn parse(text: &str) -> Result<Self> {
         parser::Parser::parse(text, parser::Parser::query)
+    }
+
+    const fn log(&self) -> Option<&LogQuery> {
+        match self {
+            Self::Log(log) => Some(log),
+            Self::Metric(metric) => metric.log(),
+        }
     }
 }
 

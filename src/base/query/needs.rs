@@ -57,7 +57,7 @@ impl LogQuery {
         let lines = self.line_filters.iter().filter(|filter| !filter.is_negated).map(|filter| {
             Required::any(filter.any_of.iter().map(|needle| match needle {
                 Needle::Text(finder, _) => Required::literal(finder.needle(), false, Extent::Part),
-                Needle::Pattern(pattern) => pattern.required.clone(),
+                Needle::Pattern(pattern) => pattern.required(),
             }))
         });
         let labels = self.stages.iter().map(|stage| match stage {
@@ -103,7 +103,7 @@ impl Required {
             {
                 match expected {
                     Expected::Text(text) => Self::lossy(text, false, Extent::Whole),
-                    Expected::Pattern(pattern) => pattern.required.clone(),
+                    Expected::Pattern(pattern) => pattern.required(),
                 }
             }
             LabelFilter::And(parts) => Self::all(parts.iter().map(Self::of_filter)),
@@ -142,6 +142,14 @@ impl Required {
         }
         required.push(run.required(Extent::Part));
         Self::all(required)
+    }
+
+    pub fn literal_bytes(&self) -> usize {
+        match self {
+            Self::Nothing => 0,
+            Self::Literal(literal) => literal.bytes.len(),
+            Self::All(parts) | Self::Any(parts) => parts.iter().map(Self::literal_bytes).sum(),
+        }
     }
 
     fn into_needs(self) -> Needs {

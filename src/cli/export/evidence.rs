@@ -34,7 +34,7 @@ use crate::{
     },
     client::{Client, ClientError},
     config::value::parse_duration_or_seconds,
-    evidence::{self, Bound, CHECKPOINT_FILE, MANIFEST_FILE, Manifest},
+    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest},
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
     verify::keys,
 };
@@ -78,11 +78,15 @@ struct Checked {
     manifest: Manifest,
     records: u64,
     signers: Vec<String>,
+    /// Whether the ledger has reached the start of the range.
+    has_begun: bool,
     /// Whether no later event can fall into the range.
     is_closed: bool,
     /// Of version 2: the stream's hash at both ends of the range.
     begins: Option<Hash>,
     ends: Option<Hash>,
+    /// Of version 2: which digests close the range.
+    closing: Option<Closing>,
 }
 
 /// Returns the number of records.
@@ -113,6 +117,15 @@ pub(super) fn run<W: Write>(
                 "warning: the ledger has no record at or after {until} yet, so the evidence is complete only up to its checkpoint"
             ),
         });
+    }
+    for Earlier { path, kept, .. } in &export.earlier {
+        if checked.closing.as_ref().is_some_and(|closing| closing.is_missing_under(kept)) {
+            bar::say(&format!(
+                "warning: {} is later than the events, but no digest under it closes the range, so scribe verify \
+                 cannot confirm this evidence with it: leave out --digests, or set ledger.digest_secs for next time",
+                path.display()
+            ));
+        }
     }
     if clock_warning.is_some() {
         bar::say(
@@ -176,14 +189,26 @@ impl Export<'_> {
 fn check(dir: &Path, args: &ExportArgs) -> crate::error::Result<Checked> {
     let bundle = evidence::Directory::new(dir);
     if args.proof.digests {
-        let evidence::ProvenByDigests { manifest, records, signers, is_closed, begins, ends, .. } =
-            evidence::verify_digests(&bundle, &[])?;
-        return Ok(Checked { manifest, records, signers, is_closed, begins: Some(begins), ends: Some(ends) });
+        let evidence::ProvenByDigests {
+            manifest,
+            records,
+            signers,
+            is_closed,
+            begins,
+            ends,
+            digests,
+            closing,
+            ..
+        } = evidence::verify_digests(&bundle, &[])?;
+        let has_begun = manifest.since.is_none_or(|since| digests.last.place().reaches(since.into()));
+        let (begins, ends, closing) = (Some(begins), Some(ends), Some(closing));
+        return Ok(Checked { manifest, records, signers, has_begun, is_closed, begins, ends, closing });
     }
     let proven = evidence::verify_leaves(&bundle, &[], |_, _| {})?;
+    let has_begun = proven.manifest.since.is_none_or(|since| proven.covers_until(since));
     let is_closed = proven.manifest.until.is_none_or(|until| proven.covers_until(until));
     let evidence::Proven { manifest, records, signers, .. } = proven;
-    Ok(Checked { manifest, records, signers, is_closed, begins: None, ends: None })
+    Ok(Checked { manifest, records, signers, has_begun, is_closed, begins: None, ends: None, closing: None })
 }
 
 /// Where the evidence is, and the command that checks it.
@@ -192,7 +217,7 @@ fn summary(dir: &Path, earlier: &[PathBuf], checked: &Checked, cosigners: &[Stri
     let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
     let options = (checked.signers.iter().map(|key| ("key", key.clone())))
         .chain(manifest.stream.clone().map(|stream| ("stream", stream)))
-        .chain(manifest.since.map(|since| ("since", bound(since))))
+        .chain(manifest.since.filter(|_| checked.has_begun).map(|since| ("since", bound(since))))
         .chain(manifest.until.filter(|_| checked.is_closed).map(|until| ("until", bound(until))))
         .chain(earlier.iter().map(|path| ("checkpoint", path.display().to_string())));
     let options: Vec<_> = options.map(|(name, value)| format!("--{name} {}", shell_word(&value))).collect();
@@ -204,7 +229,9 @@ fn summary(dir: &Path, earlier: &[PathBuf], checked: &Checked, cosigners: &[Stri
     );
     if !cosigners.is_empty() {
         let names = printable(cosigners.join(", ").as_bytes(), usize::MAX);
-        text += &format!("cosigned by {names}: add --witness with the key that you have from each\n");
+        let needs_time = checked.closing.is_some() && !matches!(manifest.since, Some(Bound::TimeMs(_)));
+        let since = if needs_time { ", and give --since as a time" } else { "" };
+        text += &format!("cosigned by {names}: add --witness with the key that you have from each{since}\n");
     }
     if let Some(ends) = checked.ends {
         text += &format!("ends {ends}: verify the next range with this as --after\n");

@@ -23,7 +23,7 @@ pub(super) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The records of whole lines, which are in order, and their senders. The keys and values share one buffer.
-pub(super) fn parse_records(lines: &[u8]) -> Result<(Vec<Record>, SenderRuns), Failure> {
+pub(in crate::cli) fn parse_records(lines: &[u8]) -> Result<(Vec<Record>, SenderRuns), Failure> {
     let is_text = str::from_utf8(lines).is_ok();
     let mut parser =
         Parser { fields: vec![0; lines.len()], end: 0, time: None, senders: SenderRuns::default() };

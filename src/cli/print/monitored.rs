@@ -74,7 +74,7 @@ impl<W: Write> Printer<W> {
         if self.format == Format::Json {
             let mut document = json!({
                 "verified": true, "origin": origin, "size": size, "root": root, "signers": signers, "new": new,
-                "entries_checked": has_entries, "state": state.display().to_string(),
+                "entries_checked": has_entries, "values_checked": false, "state": state.display().to_string(),
             });
             if let Some(heads) = heads {
                 document["key_map"] = heads_json(heads);
@@ -89,6 +89,12 @@ impl<W: Write> Printer<W> {
                 "  not covered: what is in the entries, since --hashes-only checks their hashes only"
             )?;
         }
+        let earlier = if new < size {
+            format!("the {} entries of earlier runs, and ", size - new)
+        } else {
+            String::new()
+        };
+        writeln!(self.out, "  not read: {earlier}stored keys and values; scribe verify --all reads them")?;
         if let Some(heads) = heads {
             self.heads(heads)?;
         }

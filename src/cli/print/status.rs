@@ -70,6 +70,9 @@ impl<W: Write> Printer<W> {
     fn conditions(&self, status: &Json) -> Vec<(&'static str, bool, String)> {
         let warning = |path: &str| status.pointer(path).filter(|warning| !warning.is_null()).map(text_of);
         let mut conditions = Vec::new();
+        if let Some(summary) = warning("/integrity/summary") {
+            conditions.push(("integrity", status["integrity"]["state"] != "damaged", summary));
+        }
         if let Some(accepted) = status["writes"]["accepted"].as_bool() {
             let why = warning("/writes/detail").unwrap_or_else(|| "accepted".to_owned());
             conditions.push(("writes", accepted, why));

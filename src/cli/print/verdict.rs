@@ -34,6 +34,8 @@ pub struct Visited {
     pub keys_given: bool,
     /// Records looked at.
     pub samples: u64,
+    /// Records whose content was not read.
+    pub unread: u64,
     /// What witnesses have cosigned, where that was asked for.
     pub cosigned: Option<CosignedCheckpoint>,
     /// Where the checkpoint is remembered.
@@ -200,7 +202,18 @@ impl<W: Write> Printer<W> {
                 "  FIRST VISIT: trusting the server's verifier keys on first use; compare them, or pin them with --key"
             )?,
         }
-        writeln!(self.out, "  {samples} records sampled, each with a valid inclusion proof")?;
+        if visited.unread == 0 && samples < size {
+            writeln!(self.out, "  all {size} records were read, and lead to that root")?;
+        } else {
+            writeln!(self.out, "  {samples} records sampled, each with a valid inclusion proof")?;
+        }
+        if visited.unread > 0 {
+            writeln!(
+                self.out,
+                "  not read: the other {} records, which may be damaged; --all reads them",
+                visited.unread
+            )?;
+        }
         writeln!(self.out, "  checkpoint saved in {state}")
     }
 
@@ -298,6 +311,7 @@ fn visited_json(visited: &Visited) -> Json {
         "earlier_size": visited.earlier,
         "first_visit": visited.earlier.is_none(),
         "samples": visited.samples,
+        "unread": visited.unread,
         "state": visited.state.display().to_string(),
     })
 }

@@ -4,7 +4,7 @@ use std::{io::Write, time::Duration};
 
 use serde_json::Value as Json;
 
-use super::VerifyArgs;
+use super::{VerifyArgs, all};
 use crate::{
     cli::{
         Failure,
@@ -27,7 +27,10 @@ pub(super) async fn verify<W: Write>(
     let mut visitor = Visitor::begin(client, url, &args.key, args.state.as_deref(), patience).await?;
     let looked = async {
         let visit = visitor.visit().await?;
-        let samples = visit.samples(args.samples, &*visitor.env.rng);
+        if args.all {
+            all::check(client, visit.checkpoint()).await?;
+        }
+        let samples = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
         check_samples(client, &visit, &samples).await?;
         let cosigned = match quorum {
             Some(quorum) => Some(look_for_cosigned(client, &visit, quorum, None, patience).await?),
@@ -47,6 +50,7 @@ pub(super) async fn verify<W: Write>(
         earlier: visit.earlier().map(|earlier| earlier.size()),
         keys_given: !args.key.is_empty(),
         samples,
+        unread: if args.all { 0 } else { visit.checkpoint().size() - samples },
         cosigned,
         state: visitor.path,
     };

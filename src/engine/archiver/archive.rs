@@ -196,7 +196,11 @@ impl Archive {
         let ArchiveDeps { consensus, state, progress, .. } = &self.deps;
         let has_level = state.has_level(ATTESTATION_LEVEL);
         let leads = has_level && consensus.is_leader();
-        if leads && self.read_at.is_some_and(|at| at.elapsed() >= self.options.audit_every) {
+        if leads
+            && self
+                .read_at
+                .is_some_and(|at| at.elapsed() >= self.options.audit_every || progress.take_audit_request())
+        {
             self.tip = Tip::default();
             self.read_at = None;
         }

@@ -5,6 +5,8 @@
 //!                  └─► whole                        └─► nobody has it: confirmed, and checked again later
 //! ```
 //!
+//! Without a file, the stub still has the footer and the tables.
+//!
 //! Every member mends what it has found itself. An object's name is the hash of its bytes, so writing those bytes over
 //! whatever has the name destroys nothing, whoever does it and in whichever epoch.
 
@@ -14,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{executor::ArchiveExecutor, ledger::Ledger};
 use crate::{
-    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, marks, object},
+    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fetched, marks, object},
     error::{Code, Error, Result},
     sealed::ListedSegment,
     segment::Packing,
@@ -117,7 +119,10 @@ impl Mend {
         };
         let Some(packing) = self.packing else { return stays("this node does not write to the archive") };
         if segment.stub().is_some() && self.repairs.fetch_from_members(id).await.is_err() {
-            return stays("no member that answers has its segment's file");
+            return match self.executor.run(patch(manifest, segment.clone(), object)).await {
+                Ok(true) => Ok(Found::Uploaded),
+                _ => stays("no member that answers has its segment's file"),
+            };
         }
         let sealed = self.ledger.state.sealed();
         let Some(file) = sealed.segment(id) else { return Ok(Found::Whole) };
@@ -150,10 +155,18 @@ async fn check(manifest: Manifest, segment: Arc<ListedSegment>) -> Result<Option
 }
 
 /// A directory where nothing is mounted lacks every object, and must not be written to.
-async fn check_mounted(manifest: &Manifest) -> Result<()> {
+pub(super) async fn check_mounted(manifest: &Manifest) -> Result<()> {
     let store = &**manifest.store();
     let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
     marks::store_id(store, manifest.ledger()).await?.map(drop).ok_or_else(unmounted)
+}
+
+/// Uploads the object again with the parts that its stub has. False where records are damaged, too.
+async fn patch(manifest: Manifest, stub: Arc<ListedSegment>, object: ObjectRef) -> Result<bool> {
+    let store = &**manifest.store();
+    let Some(damaged) = fetched::fetch_remains(store, &object).await? else { return Ok(false) };
+    let Some(staged) = Staged::patched(&*stub.open()?, &*damaged, object)? else { return Ok(false) };
+    staged.upload_again(store).await.map(|()| true)
 }
 
 /// Packs the segment as `object` and uploads that. False where no packing gives the same bytes.

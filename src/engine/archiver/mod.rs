@@ -22,6 +22,7 @@ mod ledger;
 mod mend;
 mod open;
 mod owner;
+pub mod reread;
 pub mod room;
 mod search_filters;
 pub mod tier;

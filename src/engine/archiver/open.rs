@@ -2,7 +2,11 @@
 //!
 //! This module does not own the stage (`archive`), nor the probe of the store, for which no start waits.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
 
 use super::{
     archive::{Archive, ArchiveDeps, Options},
@@ -10,6 +14,7 @@ use super::{
     ledger::Ledger,
     mend::Mend,
     owner::OwnerCheck,
+    reread::Reread,
     room::Room,
     search_filters::FilterCopies,
     tier::{Tier, TierDeps, TierOptions},
@@ -68,6 +73,8 @@ pub struct Archiver {
     pub executor: Option<Arc<ArchiveExecutor>>,
     /// The stage, until it runs; none where nothing is archived.
     pub stage: Option<Archive>,
+    /// For the scrub; none without a store.
+    pub reread: Option<Reread>,
     /// The stage that lets files go, until it runs; none where none go.
     tier: Option<Tier>,
     mend: Option<Mend>,
@@ -78,7 +85,16 @@ pub struct Archiver {
 impl Archiver {
     /// A node that archives nothing.
     fn off(progress: Arc<Progress>) -> Self {
-        Self { progress, executor: None, stage: None, tier: None, mend: None, owner: None, filters: None }
+        Self {
+            progress,
+            executor: None,
+            stage: None,
+            reread: None,
+            tier: None,
+            mend: None,
+            owner: None,
+            filters: None,
+        }
     }
 
     /// Starts all loops but [`Archiver::stage`]. They run while the node still waits for its log, which on a full disk waits
@@ -87,8 +103,11 @@ impl Archiver {
         let tier = self.tier.take().map(|tier| tasks.spawn("tier", tier.run()));
         let mend = self.mend.take().map(|mend| tasks.spawn("mend", mend.run()));
         let owner = self.owner.take().map(|owner| tasks.spawn("archive-owner", owner.run()));
+        let cache = self.filters.as_ref().map(|FilterCopies { room, ledger, .. }| {
+            tasks.spawn("cold-cache", room.clone().guard_against_cache(ledger.state.sealed().clone()))
+        });
         let filters = self.filters.take().map(|filters| tasks.spawn("archive-filters", filters.run()));
-        [tier, mend, owner, filters].into_iter().flatten().collect()
+        [tier, mend, owner, cache, filters].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -141,6 +160,7 @@ impl Archiver {
             retry_max,
         });
         let audit_every = Duration::from_secs(tiering.audit_interval_secs);
+        let filter_bytes_max = Arc::new(AtomicU64::new(if evicts { 0 } else { u64::MAX }));
         let filters = Some(FilterCopies {
             consensus: consensus.clone(),
             ledger: ledger.clone(),
@@ -148,19 +168,25 @@ impl Archiver {
             executor: executor.clone(),
             room: room.clone(),
             archives,
-            local_bytes_max: tiering.local_bytes_max,
+            bytes_max: filter_bytes_max.clone(),
             retry_max,
             audit_every,
         });
+        let progress = if archives {
+            Progress::of(store.place(), damaged.clone())
+        } else {
+            Progress::read_only(damaged.clone())
+        };
+        let reread = Some(Reread {
+            ledger: ledger.clone(),
+            store: store.clone(),
+            damaged,
+            progress: progress.clone(),
+            executor: executor.clone(),
+        });
         if !archives {
-            return Ok(Self {
-                executor: Some(executor),
-                mend,
-                filters,
-                ..Self::off(Progress::read_only(damaged))
-            });
+            return Ok(Self { reread, executor: Some(executor), mend, filters, ..Self::off(progress) });
         }
-        let progress = Progress::of(store.place(), damaged);
         let owner = (epoch == Epoch::FIRST).then(|| {
             progress.note_owner(Owner::Pending);
             let (store, progress, executor) = (store.clone(), progress.clone(), executor.clone());
@@ -176,6 +202,7 @@ impl Archiver {
                 progress: progress.clone(),
                 room: room.clone(),
                 clock: env.clock.clone(),
+                filter_bytes_max,
             };
             let age_min = Duration::from_secs(tiering.age_threshold_secs);
             Tier::new(deps, TierOptions { local_bytes_max: tiering.local_bytes_max, age_min, retry_max })
@@ -205,6 +232,7 @@ impl Archiver {
             progress,
             executor: Some(executor),
             stage: Some(Archive::new(deps, options)),
+            reread,
             tier,
             mend,
             owner,

@@ -4,14 +4,20 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
+
+use tokio::time::sleep;
 
 use crate::{
     config::Config,
     data_dir::files::TIERING_RESERVE_FILE,
     env::{Io, OpenMode},
+    sealed::Sealed,
     segment::remove,
 };
+
+const CACHE_LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// The largest reserve: more than the stub of a segment of the default size, however small its records.
 const RESERVE_BYTES_MAX: u64 = 32 << 20;
@@ -28,6 +34,8 @@ pub struct Room {
     pub(super) free_bytes_min: u64,
     /// With less than this free, writes are refused, or soon will be.
     short_below_bytes: u64,
+    /// What a node writes between two chances to free room: a file of the log, and a segment.
+    step_bytes: u64,
     reserve_bytes: u64,
     /// The archive's directory, unless it is a bucket.
     archive_dir: Option<PathBuf>,
@@ -38,13 +46,13 @@ impl Room {
     #[must_use]
     pub fn new(io: Arc<dyn Io>, config: &Config) -> Self {
         let (wal, segment_bytes) = (&config.wal, config.storage.segment_size);
+        let step_bytes = wal.file_bytes.saturating_add(segment_bytes);
         Self {
             io,
             data_dir: config.node.data_dir.clone(),
             free_bytes_min: wal.disk_free_bytes_min,
-            short_below_bytes: wal
-                .disk_free_bytes_min
-                .saturating_add(wal.file_bytes.saturating_add(segment_bytes)),
+            short_below_bytes: wal.disk_free_bytes_min.saturating_add(step_bytes),
+            step_bytes,
             reserve_bytes: segment_bytes.min(RESERVE_BYTES_MAX) + RESERVE_BYTES_EXTRA,
             archive_dir: config.storage.s3.bucket.is_empty().then(|| super::open::directory(config)),
         }
@@ -54,6 +62,33 @@ impl Room {
     #[must_use]
     pub const fn short_below_bytes(&self) -> u64 {
         self.short_below_bytes
+    }
+
+    /// The free space that copies from the archive leave when they grow: cached blocks, and filters that come back.
+    #[must_use]
+    pub const fn left_by_copies_bytes(&self) -> u64 {
+        self.short_below_bytes.saturating_add(self.step_bytes.saturating_mul(2))
+    }
+
+    /// How much more of the disk such copies may take.
+    pub(super) fn for_copies_bytes(&self) -> u64 {
+        self.io
+            .free_bytes(&self.data_dir)
+            .map_or(u64::MAX, |free| free.saturating_sub(self.left_by_copies_bytes()))
+    }
+
+    /// Empties the cache of cold blocks whenever the disk is about to run short. Goes on until its task is ended.
+    pub(super) async fn guard_against_cache(self, sealed: Arc<Sealed>) {
+        loop {
+            sleep(CACHE_LOOK_EVERY).await;
+            let bytes = sealed.cold().give_way(self.short_below_bytes.saturating_add(self.step_bytes));
+            if bytes > 0 {
+                crate::info!(
+                    bytes,
+                    "the disk is nearly full: the cache of blocks from the archive was emptied"
+                );
+            }
+        }
     }
 
     /// Whether the archive can take `bytes` without taking the log's room, should both be on one disk.

@@ -1,10 +1,19 @@
-//! Copies search filters to the archive, and brings back those of cold segments that this member lacks.
+//! Copies search filters to the archive, and brings back those of cold segments that this member lacks: first the heads,
+//! then whole files while they fit.
 //!
 //! A filter follows from its segment's digest, which is in the object's name. So any member of any epoch may write the object,
 //! also over a damaged one. No manifest names it and nothing depends on it: a failure here only makes searches scan.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
+use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
@@ -30,6 +39,9 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// Between two rounds while nothing changes here. A round goes through all segments.
 const IDLE_PAUSE: Duration = Duration::from_secs(5);
 
+/// Filters that are fetched at once.
+const DOWNLOADS_MAX: usize = 16;
+
 /// The loop that runs on every member.
 #[derive(Debug)]
 pub(super) struct FilterCopies {
@@ -40,8 +52,8 @@ pub(super) struct FilterCopies {
     pub(super) room: Room,
     /// Whether this node writes to the archive.
     pub(super) archives: bool,
-    /// `storage.tiering.local_bytes_max`; 0 without a bound.
-    pub(super) local_bytes_max: u64,
+    /// How many bytes of filters fit into `storage.tiering.local_bytes_max`, as `tier` says.
+    pub(super) bytes_max: Arc<AtomicU64>,
     pub(super) retry_max: Duration,
     /// The longest time for which a listing is believed.
     pub(super) audit_every: Duration,
@@ -115,37 +127,53 @@ impl FilterCopies {
 
     async fn download_all(&self, wanted: Vec<Arc<ListedSegment>>, listing: &mut Listing) -> Result<()> {
         let sealed = self.ledger.state.sealed();
-        for segment in wanted {
-            let id = segment.summary().id();
-            if listing.there.contains(&id) {
-                let (store, room) = (self.store.clone(), self.room.clone());
-                match self
-                    .executor
-                    .run(download(sealed.clone(), store, room, self.local_bytes_max, segment))
-                    .await
-                {
-                    Ok(()) => continue,
+        for segments in wanted.chunks(DOWNLOADS_MAX) {
+            let id_of = |segment: &Arc<ListedSegment>| segment.summary().id();
+            let (there, absent): (Vec<_>, Vec<_>) =
+                segments.iter().partition(|segment| listing.there.contains(&id_of(segment)));
+            listing.absent.extend(absent.into_iter().map(id_of));
+            let downloads = there.iter().map(|&segment| {
+                self.executor.run(download(
+                    sealed.clone(),
+                    self.store.clone(),
+                    self.room.clone(),
+                    segment.clone(),
+                ))
+            });
+            for (downloaded, id) in join_all(downloads).await.into_iter().zip(there.into_iter().map(id_of)) {
+                match downloaded {
                     Err(error) if matches!(error.code(), Code::Corrupt | Code::NotFound) => {
                         listing.there.remove(&id);
+                        listing.absent.insert(id);
                     }
-                    Err(error) => return Err(error),
+                    downloaded => downloaded?,
                 }
             }
-            listing.absent.insert(id);
         }
         Ok(())
     }
 
-    /// The segments whose filters the archive should have from this member, and the cold ones that lack theirs; newest first.
+    /// The segments whose filters the archive should have from this member, and the cold ones that lack a head, or a file that
+    /// fits; newest first.
     fn sort(&self, sealed: &Sealed) -> (Vec<Arc<ListedSegment>>, Vec<Arc<ListedSegment>>) {
         let uploads = self.archives && self.consensus.is_leader();
         let archived = SegmentId(if uploads { self.ledger.state.archived().end } else { 0 });
         let (mut to_archive, mut wanted) = (Vec::new(), Vec::new());
-        for (id, stored) in sealed.search_filters().all().into_iter().rev() {
+        let filters = sealed.search_filters();
+        let mut spare =
+            self.bytes_max.load(Relaxed).saturating_sub(filters.bytes()).min(self.room.for_copies_bytes());
+        for (id, stored) in filters.all().into_iter().rev() {
             match stored {
                 Stored::Whole(_) if id < archived => to_archive.extend(sealed.segment(id)),
                 Stored::Missing => {
                     wanted.extend(sealed.segment(id).filter(|segment| segment.stub().is_some()))
+                }
+                Stored::Head(_) if spare > 0 => {
+                    let Some(segment) = sealed.segment(id).filter(|segment| segment.stub().is_some()) else {
+                        continue;
+                    };
+                    spare = spare.saturating_sub(filters.whole_bytes(segment.summary()).unwrap_or(0));
+                    wanted.extend((spare > 0).then_some(segment));
                 }
                 _ => {}
             }
@@ -217,12 +245,11 @@ async fn upload(
     is_same(store, &name, &body).await?.then_some(true).ok_or_else(differs)
 }
 
-/// Fetches a cold segment's filter: all of it while the filters fit into `local_bytes_max`, and otherwise its head.
+/// Fetches a cold segment's filter: its head, or all of it if the head is here.
 async fn download(
     sealed: Arc<Sealed>,
     store: Arc<dyn Store>,
     room: Room,
-    local_bytes_max: u64,
     segment: Arc<ListedSegment>,
 ) -> Result<()> {
     let (filters, summary) = (sealed.search_filters(), segment.summary());
@@ -231,14 +258,16 @@ async fn download(
     }
     let name = layout::search_filter(summary.id(), &summary.digest);
     let damaged = || Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place()));
-    let prefix = read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await?;
-    let mut bytes = read(&*store, &name, 0..Head::bytes_of(&prefix).ok_or_else(damaged)? as u64).await?;
-    let file_bytes = Head::decode(&bytes, &summary.digest).ok_or_else(damaged)?.file_bytes();
-    let fits = local_bytes_max == 0 || filters.bytes() + file_bytes <= local_bytes_max;
-    // No filter is larger than its events, so a head that says otherwise does not decide what is allocated.
-    if fits && file_bytes <= summary.raw_bytes {
-        bytes = read(&*store, &name, 0..file_bytes).await?;
-    }
+    let end = match filters.whole_bytes(summary) {
+        // A head from the archive does not decide by itself what is allocated: no filter is much larger than its events.
+        Some(bytes) if bytes <= summary.raw_bytes.saturating_add(1 << 20) => bytes,
+        Some(_) => return Err(damaged()),
+        None => {
+            let prefix = read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await?;
+            Head::bytes_of(&prefix).ok_or_else(damaged)? as u64
+        }
+    };
+    let bytes = read(&*store, &name, 0..end).await?;
     filters.store(summary, &bytes, room.short_below_bytes())
 }
 

@@ -13,12 +13,20 @@
 //! one that may hold the link to the epoch before, which has to be read before the archive can be.
 //!
 //! Search filters count towards the bound. Those of cold segments are cut to their heads, oldest first, once the bound cannot
-//! be met by segments alone.
+//! be met by segments alone; `search_filters` brings them back when they fit.
 //!
 //! This module does not own how a file is exchanged for its stub (`sealed`), nor how records are read then
 //! (`sealed::cold`).
 
-use std::{collections::BTreeSet, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::time::{Instant, sleep};
 
@@ -59,6 +67,8 @@ pub(super) struct TierDeps {
     pub room: Room,
     /// The time.
     pub clock: Arc<dyn Clock>,
+    /// Where it tells how many bytes of search filters fit into the bound.
+    pub filter_bytes_max: Arc<AtomicU64>,
 }
 
 /// What an operator decides.
@@ -126,8 +136,13 @@ fn may_leave<'a>(
 
 /// Whether the bound would be exceeded even if the archive had caught up. An archive that lags for a moment costs no filters.
 fn must_filters_leave(rows: &[Row], now_ms: TimestampMs, options: &TierOptions) -> bool {
+    staying_bytes(rows, now_ms, options) > options.local_bytes_max
+}
+
+/// The size of the files that may not leave.
+fn staying_bytes(rows: &[Row], now_ms: TimestampMs, options: &TierOptions) -> u64 {
     let local: u64 = rows.iter().map(|row| row.local_bytes).sum();
-    local - may_leave(rows, now_ms, options).map(|row| row.local_bytes).sum::<u64>() > options.local_bytes_max
+    local - may_leave(rows, now_ms, options).map(|row| row.local_bytes).sum::<u64>()
 }
 
 /// What is to leave next.
@@ -269,8 +284,6 @@ impl Tier {
             }
         };
         let (mut rows, mut options) = (Vec::new(), self.options);
-        options.local_bytes_max =
-            options.local_bytes_max.saturating_sub(state.sealed().search_filters().bytes());
         for segment in segments.iter() {
             match segment.stub() {
                 Some(_) => {
@@ -281,6 +294,11 @@ impl Tier {
         }
         // Records that were written with a clock ahead of this one grow old by those behind them, or the disk would fill.
         let now_ms = clock.now_ms().max(state.last_time_ms());
+        // The margin keeps a filter from coming back only to be cut again.
+        let taken = staying_bytes(&rows, now_ms, &options) + self.options.local_bytes_max / 16;
+        self.deps.filter_bytes_max.store(options.local_bytes_max.saturating_sub(taken), Relaxed);
+        options.local_bytes_max =
+            options.local_bytes_max.saturating_sub(state.sealed().search_filters().bytes());
         let mut archived = SegmentId(state.archived().end);
         if is_short {
             (archived, options.age_min, options.local_bytes_max) = (SegmentId(u64::MAX), Duration::ZERO, 0);

@@ -54,18 +54,15 @@ impl Ledger {
     /// [`Ledger::get`].
     pub fn events(&self, stream: &str, times: impl RangeBounds<TimestampMs>) -> Result<Events<'_>> {
         let mut left = Seq(0)..self.next_seq();
+        let find = |time, left| self.reader.find_time(time, left, Meter::NONE);
         left.start = match times.start_bound() {
-            Bound::Included(time) => self.reader.first_since(*time, left.clone(), Meter::NONE)?,
-            Bound::Excluded(time) => {
-                self.reader.first_since(time.saturating_add(1), left.clone(), Meter::NONE)?
-            }
+            Bound::Included(time) => find(*time, left.clone())?.start,
+            Bound::Excluded(time) => find(time.saturating_add(1), left.clone())?.start,
             Bound::Unbounded => left.start,
         };
         left.end = match times.end_bound() {
-            Bound::Included(time) => {
-                self.reader.first_since(time.saturating_add(1), left.clone(), Meter::NONE)?
-            }
-            Bound::Excluded(time) => self.reader.first_since(*time, left.clone(), Meter::NONE)?,
+            Bound::Included(time) => find(time.saturating_add(1), left.clone())?.end,
+            Bound::Excluded(time) => find(*time, left.clone())?.end,
             Bound::Unbounded => left.end,
         };
         Ok(Events { reader: &self.reader, stream: stream.parse()?, left, page: Vec::new().into_iter() })

@@ -1,17 +1,13 @@
 //! Writes [stream digests](crate::proof::stream): one when a client asks, and on the leader a round of them now and then.
 //!
 //! ```text
-//! mark ─► a digest for each stream with new events; with witnesses, for all ─► the first cosigned checkpoint above them
+//! mark ─► a digest for each stream with new events; with witnesses, for idle ones ─► the first cosigned checkpoint above them
 //! ```
 //!
 //! A round is a function of its mark, so a new leader runs the newest round again and writes what is missing. The next mark
 //! is written only after that. No write waits for a round, and none of its errors stops the node.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering::Relaxed},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -22,11 +18,11 @@ use crate::{
     error::{Code, Error, Result},
     memory::Meter,
     pipeline::ingest::Ingest,
-    proof::stream::{Digest, StreamLink},
+    proof::stream::Digest,
     query::{LogQuery, Selector},
     read::{
         Consistency, Proofs, Reader, Values,
-        digests::{Digests, witnessed_key},
+        digests::{Chain, Digests, Idle, witnessed_key},
         search::{Filter, Order, Searcher},
     },
     state::batch::{Condition, Draft},
@@ -35,7 +31,7 @@ use crate::{
 };
 
 /// The time between two rounds where `ledger.digest_secs` is not set.
-const DIGEST_SECS_DEFAULT: u64 = 3_600;
+pub(super) const DIGEST_SECS_DEFAULT: u64 = 3_600;
 
 /// Between two looks at whether a round is due.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -113,6 +109,9 @@ struct Mark {
     from: u64,
     /// Where links began when the mark was written.
     start: u64,
+    /// With witnesses, the round also covers the idle streams whose time has come, so that they are known to have been idle.
+    #[serde(default)]
+    idle_due_ms: Idle<TimestampMs>,
 }
 
 /// The newest round, once all of its digests are written.
@@ -120,16 +119,31 @@ struct Mark {
 struct Finished {
     size: Seq,
     time_ms: TimestampMs,
-    /// None if links have begun anew since, behind a salvaged segment.
+    /// None if the next round has to go through all segments, because of a loss.
     covered: Option<Seq>,
-    digests: u64,
+    has_streams: bool,
+    idle_due_ms: Idle<TimestampMs>,
     /// One past its last digest, while its cosigned checkpoint is not kept yet.
     unwitnessed: Option<Seq>,
 }
 
-/// When the next round is due. A round of many streams is followed by a longer pause, which bounds their bytes in a year.
-fn due_ms(last_ms: TimestampMs, every_secs: u64, digests: u64) -> TimestampMs {
-    last_ms.saturating_add(every_secs.max(digests).saturating_mul(1_000))
+impl Finished {
+    /// A round that has covered nothing.
+    fn empty(size: Seq, time_ms: TimestampMs) -> Self {
+        Self {
+            size,
+            time_ms,
+            covered: None,
+            has_streams: false,
+            idle_due_ms: Idle::default(),
+            unwitnessed: None,
+        }
+    }
+}
+
+/// When idle streams are due after a round at `round_ms`. Each of them adds a second, which bounds their bytes in a year.
+const fn next_due_ms(due_ms: TimestampMs, round_ms: TimestampMs, streams: u64) -> TimestampMs {
+    if due_ms <= round_ms { round_ms.saturating_add(streams.saturating_mul(1_000)) } else { due_ms }
 }
 
 /// The task that writes rounds while this member leads.
@@ -145,7 +159,7 @@ pub(super) struct Rounds {
 
 impl Rounds {
     pub(super) fn new(node: NodeInfo, reader: Reader, proofs: Proofs, every_secs: Option<u64>) -> Self {
-        let searcher = Searcher::new(reader, Scope::Open, node.repairs.clone(), Arc::default());
+        let searcher = Searcher::for_digests(reader, node.repairs.clone());
         Self { node, proofs, searcher, every_secs, finished: None, idle_end: Seq(0) }
     }
 
@@ -186,7 +200,10 @@ impl Rounds {
             // All that an earlier leader has written of this round is applied then.
             reader.barrier(Consistency::Linearizable).await?;
             self.searcher.advance(Scope::Open);
-            return self.finish(record(&self.searcher, mark).await?).await;
+            match record(&self.searcher, mark).await {
+                Err(error) if error.loss().is_some() => self.finished = Some(Finished::empty(mark, 0)),
+                record => return self.finish(record?).await,
+            }
         }
         self.keep_cosignatures(Duration::ZERO).await?;
         if let Some(value) = self.next_mark().await? {
@@ -204,58 +221,71 @@ impl Rounds {
     async fn next_mark(&mut self) -> Result<Option<Mark>> {
         let (every_secs, now_ms) =
             (self.every_secs.unwrap_or(DIGEST_SECS_DEFAULT), self.node.ledger_time().now_ms);
-        let is_due = |last_ms, digests| due_ms(last_ms, every_secs, digests) <= now_ms;
-        if self.idle_end == self.searcher.end()
-            || self.finished.is_some_and(|last| !is_due(last.time_ms, last.digests))
-        {
+        let is_due =
+            |last_ms: TimestampMs| last_ms.saturating_add(every_secs.saturating_mul(1_000)) <= now_ms;
+        if self.idle_end == self.searcher.end() || self.finished.is_some_and(|last| !is_due(last.time_ms)) {
             return Ok(None);
         }
         let start = Digests::new(self.searcher.clone()).start().await?;
-        if self.finished.is_none() && !is_due(start.time_ms, 0) {
+        if self.finished.is_none() && !is_due(start.time_ms) {
             return Ok(None);
         }
         let from = self.finished.and_then(|last| last.covered).unwrap_or(start.seq);
-        // With witnesses a round covers all streams, so that an idle one is known to have been idle in its time.
         let covers_all = !self.node.witnesses.is_empty();
-        if !(covers_all && self.finished.is_some_and(|last| last.digests > 0)) {
+        if !(covers_all && self.finished.is_some_and(|last| last.has_streams)) {
             let unchecked = self.idle_end.max(if covers_all { start.seq } else { from })..self.searcher.end();
             let mut events = self.searcher.hits(
                 Filter::query(LogQuery::new(Selector::all())),
                 unchecked,
                 Order::Descending,
             );
-            while events.next(1).await?.is_empty() {
+            // Lost events need a round, too.
+            while self
+                .node
+                .state
+                .sealed()
+                .unless_lost(events.next(1).await)?
+                .is_some_and(|found| found.is_empty())
+            {
                 if events.is_done() {
                     self.idle_end = self.searcher.end();
                     return Ok(None);
                 }
             }
         }
-        Ok(Some(Mark { from: from.0, start: start.seq.0 }))
+        let idle_due_ms = self.finished.map(|last| last.idle_due_ms).unwrap_or_default();
+        Ok(Some(Mark { from: from.0, start: start.seq.0, idle_due_ms }))
     }
 
     /// Writes the digests that a round still lacks.
     async fn finish(&mut self, mark: Record) -> Result<()> {
         let damaged =
             |error| Error::new(Code::Corrupt, format!("record {} is not a round's mark: {error}", mark.seq));
-        let Mark { from, start } = serde_json::from_slice(&mark.value).map_err(damaged)?;
+        let Mark { from, start, idle_due_ms: due } = serde_json::from_slice(&mark.value).map_err(damaged)?;
         let digests = Digests::new(self.searcher.clone());
         let (template, size) = (digests.template(&mark).await?, mark.seq);
-        let mut round =
-            Finished { size, time_ms: mark.timestamp_ms, covered: None, digests: 0, unwitnessed: None };
+        let (mut round, time_ms) = (Finished::empty(size, mark.timestamp_ms), mark.timestamp_ms);
         if start == template.start {
-            let (streams, mut after) = ((Seq(from), !self.node.witnesses.is_empty()), None);
+            let is_witnessed = !self.node.witnesses.is_empty();
+            let wanted =
+                is_witnessed.then_some(Idle { quiet: due.quiet <= time_ms, dormant: due.dormant <= time_ms });
+            let (mut after, mut quiet, mut dormant, mut is_complete) = (None, 0, 0, true);
             loop {
-                let pass = digests.of_round(&template, streams, after).await?;
-                round.digests += pass.links.len() as u64;
-                self.put_digests(&digests, &template, &pass.links).await?;
+                let pass = digests.of_round(&template, (Seq(from), wanted), after).await?;
+                (quiet, dormant) = (quiet + pass.idle.quiet, dormant + pass.idle.dormant);
+                round.has_streams |= !pass.links.is_empty() || quiet + dormant > 0;
+                is_complete &= self.put_digests(&digests, &template, &pass.links).await?;
                 after = pass.last;
                 if after.is_none() {
                     break;
                 }
             }
-            round.covered = Some(size);
-            if streams.1 && self.newest(&witnessed_key(size))?.is_none() {
+            round.idle_due_ms = Idle {
+                quiet: next_due_ms(due.quiet, time_ms, quiet),
+                dormant: next_due_ms(due.dormant, time_ms, dormant),
+            };
+            round.covered = is_complete.then_some(size);
+            if is_witnessed && self.newest(&witnessed_key(size))?.is_none() {
                 round.unwitnessed = Some(self.node.state.applied());
             }
         }
@@ -263,17 +293,26 @@ impl Rounds {
         self.keep_cosignatures(WITNESSES_TIMEOUT).await
     }
 
+    /// False if a stream gets no digest, because the mark's own segment has lost some of its events since.
     async fn put_digests(
         &self,
         digests: &Digests,
         template: &Digest,
-        links: &BTreeMap<StreamName, Option<StreamLink>>,
-    ) -> Result<()> {
+        links: &BTreeMap<StreamName, Option<Chain>>,
+    ) -> Result<bool> {
+        let mut is_complete = true;
         let streams: Vec<_> = links.keys().cloned().collect();
         for some in streams.chunks(BATCH_DIGESTS) {
             let mut draft = Draft::new();
             for stream in digests.without_digest(some.to_vec(), Seq(template.size)).await? {
-                let digest = template.of_stream(stream.to_string(), links[&stream]);
+                let digest = match links[&stream] {
+                    Some(chain) => Ok(chain.digest(&stream, template)),
+                    None => digests.of_stream(&stream, template.clone()).await,
+                };
+                let Some(digest) = self.node.state.sealed().unless_lost(digest)? else {
+                    is_complete = false;
+                    continue;
+                };
                 draft.put_reserved(&digest.key(), digest.encode().as_bytes())?;
             }
             if !self.node.consensus.can_commit() {
@@ -283,7 +322,7 @@ impl Rounds {
                 self.node.ingest.permit(draft.bytes())?.submit(draft).await?;
             }
         }
-        Ok(())
+        Ok(is_complete)
     }
 
     /// Keeps the first cosigned checkpoint above the newest round, if there is one by now. Waits this long for all witnesses.
@@ -320,8 +359,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_of_many_streams_is_followed_by_a_second_for_each() {
-        assert_eq!(due_ms(5_000, 3_600, 20), 3_605_000);
-        assert_eq!(due_ms(5_000, 3_600, 100_000), 100_005_000);
+    fn idle_streams_wait_a_second_each_whatever_rounds_come_between() {
+        let due_ms = next_due_ms(0, 5_000, 10_800);
+        assert_eq!(due_ms, 10_805_000);
+        assert_eq!(next_due_ms(due_ms, 3_605_000, 20_000), due_ms);
+        assert_eq!(next_due_ms(due_ms, due_ms, 1), due_ms + 1_000);
+    }
+
+    #[test]
+    fn a_mark_of_release_0_1_1_covers_all_idle_streams() {
+        let mark: Mark = serde_json::from_str(r#"{"from":7,"start":0}"#).unwrap();
+        assert_eq!(mark.idle_due_ms, Idle { quiet: 0, dormant: 0 });
     }
 }

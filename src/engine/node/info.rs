@@ -32,7 +32,7 @@ use crate::{
     raft::{Consensus, Positions},
     read::{KeyProofs, LiveKeys},
     sealed::{
-        SealedSizes,
+        LostRecords, SealedSizes,
         cold::{
             cache::ColdCacheSizes,
             fetch::{Downloads, RemoteBlocks},
@@ -77,6 +77,7 @@ pub struct NodeInfo {
     pub(super) ingest: Ingest,
     pub(super) mark: HighWaterMark,
     pub(super) witnesses: Arc<Witnesses>,
+    pub(super) lost_records: LostRecords,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) entry_clock: Arc<EntryClock>,
     pub(super) last_backup: Arc<LastBackup>,
@@ -84,6 +85,8 @@ pub struct NodeInfo {
     pub(super) authentication: Arc<AtomicBool>,
     pub(super) lacks_keys: Arc<AtomicBool>,
     pub(super) digests_fail: Arc<AtomicBool>,
+    pub(super) scrubs: super::scrubs::Scrubs,
+    pub(super) witnessed: Arc<super::witnessed::Witnessed>,
     pub(super) grpc_port: Option<u16>,
     pub(super) feature_level_max: u32,
 }
@@ -283,10 +286,10 @@ impl NodeInfo {
         })
     }
 
-    /// How many records a restore with `--skip-damaged` has left out.
+    /// What a restore with `--skip-damaged` has left out.
     #[must_use]
-    pub fn lost_records(&self) -> u64 {
-        self.state.sealed().lost_records()
+    pub const fn lost_records(&self) -> LostRecords {
+        self.lost_records
     }
 
     /// Sizes of what is sealed.

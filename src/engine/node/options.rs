@@ -2,6 +2,7 @@
 
 use super::Identity;
 use crate::{
+    archiver::room::Room,
     config::{Config, LedgerConfig},
     env::Env,
     index::IndexOptions,
@@ -32,7 +33,7 @@ pub(super) fn sealed_options(config: &Config, env: &Env) -> SealedOptions {
         index,
         cold: ColdCacheOptions {
             bytes_max: config.storage.tiering.cache_disk_size,
-            free_bytes_min: config.wal.disk_free_bytes_min,
+            free_bytes_min: Room::new(env.io.clone(), config).left_by_copies_bytes(),
         },
     }
 }

@@ -32,8 +32,10 @@ use super::{
     last_backup::LastBackup,
     ledger_time,
     options::{origin_of, state_options, wanted_settings},
+    scrubs::Scrubs,
     stalls::watch_storage,
     watched_disk::WatchedDisk,
+    witnessed::{self, Witnessed},
     writes,
 };
 use crate::{
@@ -525,6 +527,8 @@ impl Start<'_> {
             Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
         let info = NodeInfo {
             digests_fail: Arc::default(),
+            scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
+            witnessed: Witnessed::new(self.options.extra.digest_secs),
             identity: self.identity.clone(),
             profile: config.profile.clone(),
             consensus: joined.consensus.clone(),
@@ -543,6 +547,7 @@ impl Start<'_> {
             ingest: pipeline.ingest(),
             mark,
             witnesses: self.witnesses.clone(),
+            lost_records: state.sealed().lost_records(),
             clock: env.clock.clone(),
             entry_clock: pipeline.clock(),
             last_backup: Arc::new(LastBackup::open(env, config.node.data_dir.clone())),
@@ -647,6 +652,7 @@ impl Start<'_> {
                     renews,
                 );
                 tasks.push(watch.spawn("witnesses", ask));
+                tasks.push(watch.spawn("witnessed", witnessed::follow(info.clone())));
             }
             let rounds =
                 Rounds::new(info.clone(), reader.clone(), proofs.clone(), self.options.extra.digest_secs);
@@ -658,6 +664,7 @@ impl Start<'_> {
         let stalls = watch_storage(info.clone(), self.disk.clone(), self.config.storage.unsealed_bytes_max);
         tasks.push(watch.spawn("stalls", stalls));
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
+        node.start_scrubs(archiver.reread);
     }
 }
 

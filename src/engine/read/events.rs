@@ -1,7 +1,7 @@
-//! Reads by time and by stream.
+//! Reads by stream.
 //!
-//! Time never goes back along positions, so a time is found by bisection. A small stream costs no reads of the other
-//! records. The index names the version 2 segments that have its events, and their runs name the positions. In version 1 they
+//! A small stream costs no reads of the other records.
+//! The index names the version 2 segments that have its events, and their runs name the positions. In version 1 they
 //! are found in each segment's key table; where many follow each other, the walk goes on by position.
 
 use std::ops::{ControlFlow, Range};
@@ -19,7 +19,7 @@ use crate::{
     sender::{Sender, SenderRuns},
     state::settings::LEVEL_EVENTS,
     stream_name::{StreamName, is_event, seq_in_key},
-    types::{Op, Record, Seq, TimestampMs},
+    types::{Op, Record, Seq},
 };
 
 /// Most segments that one stretch passes without finding an event.
@@ -38,24 +38,6 @@ impl Reader {
             "event streams need feature level {LEVEL_EVENTS}: finish the rolling upgrade of all members; nothing was written"
         );
         Err(Error::new(Code::Unavailable, why))
-    }
-
-    /// The first position of `range` that was written at or after `time`; the end of `range` if there is none.
-    ///
-    /// # Errors
-    /// As [`Reader::record`].
-    pub fn first_since(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Seq> {
-        let Range { mut start, mut end } = range;
-        while start < end {
-            let middle = start.plus((end.0 - start.0) / 2);
-            let is_earlier = match self.state.sealed().segment_of(middle) {
-                Some(segment) if segment.summary().last_timestamp_ms < time => true,
-                Some(segment) if segment.summary().first_timestamp_ms >= time => false,
-                _ => self.record_with(middle, meter)?.is_some_and(|record| record.timestamp_ms < time),
-            };
-            if is_earlier { start = middle.plus(1) } else { end = middle }
-        }
-        Ok(end)
     }
 
     /// The first events of a stream within `range`, which is applied: some, or none while other records are passed.

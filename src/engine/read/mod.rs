@@ -20,6 +20,7 @@ mod scoped;
 #[doc(hidden)]
 pub mod search;
 mod streams;
+mod times;
 mod walk;
 
 use std::sync::Arc;

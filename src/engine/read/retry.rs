@@ -1,11 +1,12 @@
 //! Runs a read; if it hits a damaged segment, or blocks that are only in the archive, waits for the repair or the download
-//! and runs it again. A read that succeeds at once costs nothing more.
+//! and runs it again. A read that succeeds at once costs nothing more. Where there is no good copy, the read runs once more,
+//! because some can do without what is lost.
 
 use std::future::Future;
 
 use crate::{
     error::{Error, Result},
-    sealed::cold::pins::PinnedBlocks,
+    sealed::{KnownLoss, cold::pins::PinnedBlocks},
     transfer::repair::Repairs,
     types::SegmentId,
 };
@@ -40,11 +41,38 @@ fn is_repairable(error: &Error) -> bool {
 pub(super) struct Retries {
     repaired: Vec<SegmentId>,
     fetches: usize,
+    /// With the error for a read that needs it.
+    lost: Vec<(KnownLoss, Error)>,
 }
 
 impl Retries {
+    /// Waits for what a read has failed for. An error means that another try would not help.
+    pub(super) async fn recover(
+        &mut self,
+        repairs: &Repairs,
+        pins: &mut PinnedBlocks,
+        failed: Error,
+    ) -> Result<()> {
+        if let Some((_, error)) = self.lost.iter().find(|(loss, _)| loss.explains(&failed)) {
+            return Err(error.clone());
+        }
+        let Err(error) = repairs.repair_or_fetch_more(pins, self.allow(failed.clone())?).await else {
+            return Ok(());
+        };
+        let Some(loss) = error.loss().and_then(|lost| repairs.sealed().note_loss(&failed, lost)) else {
+            return Err(error);
+        };
+        self.lost.push((loss, error));
+        Ok(())
+    }
+
+    /// Counts repairs and downloads anew, for the next part of a long read.
+    pub(super) fn restart(&mut self) {
+        (self.repaired, self.fetches) = (Vec::new(), 0);
+    }
+
     /// Gives an error as `Ok` if it is worth one more repair or download.
-    pub(super) fn allow(&mut self, error: Error) -> Result<Error> {
+    fn allow(&mut self, error: Error) -> Result<Error> {
         match error.damaged_segment() {
             None if is_repairable(&error) && self.fetches < FETCHES_MAX => self.fetches += 1,
             Some(segment) if !self.repaired.contains(&segment) && self.repaired.len() < REPAIRS_MAX => {
@@ -64,7 +92,7 @@ where
     let mut pins = PinnedBlocks::default();
     let mut retries = Retries::default();
     loop {
-        repairs.repair_or_fetch_more(&mut pins, retries.allow(error)?).await?;
+        retries.recover(repairs, &mut pins, error).await?;
         match read().await {
             Err(next) => error = next,
             done => return done,

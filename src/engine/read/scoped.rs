@@ -165,8 +165,8 @@ impl ScopedReader {
         self.reader.with_cold_senders(seq, error)
     }
 
-    pub fn first_since(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Seq> {
-        self.reader.first_since(time, range, meter)
+    pub fn find_time(&self, time: TimestampMs, range: Range<Seq>, meter: Meter<'_>) -> Result<Range<Seq>> {
+        self.reader.find_time(time, range, meter)
     }
 
     pub fn remember_count(&self, range: RangeAt, count: u64) {

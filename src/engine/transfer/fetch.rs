@@ -24,6 +24,7 @@ use super::{
     from_member::{Download, PART_BYTES, ask_for_bytes, ask_with_retries, download_stub},
     install::{Incoming, check_space, free_bytes, has_key_under},
     log_reset::LogReset,
+    objects_ahead::ObjectsAhead,
     room::{KeyedShare, Room},
 };
 use crate::{
@@ -196,10 +197,12 @@ impl Fetcher {
             }
             let of = chain.segments + listed.len() as u64;
             let mut room = self.plan(leader, &chain, &listed).await?;
-            for (at, listed) in listed.into_iter().enumerate() {
+            let mut ahead = ObjectsAhead::new(chain.segments, &listed);
+            for (at, &listed) in listed.iter().enumerate() {
                 self.progress.have(chain.segments, of);
+                let stub_from = room.wants_stub(at).then_some(&mut ahead);
                 let (Verified { incoming, summary, bytes, is_salvaged }, from) =
-                    self.fetch(leader, &mut archive, listed, &chain, room.wants_stub(at)).await?;
+                    self.fetch(leader, &mut archive, listed, &chain, stub_from).await?;
                 room.arrived(at, bytes);
                 let id = summary.id();
                 verified.push(incoming);
@@ -295,13 +298,13 @@ impl Fetcher {
         archive: &mut Option<&FromArchive>,
         listed: Listed,
         chain: &Chain,
-        wants_stub: bool,
+        stub_from: Option<&mut ObjectsAhead<'_>>,
     ) -> Result<(Verified, String)> {
-        let mut damage = None;
+        let (mut damage, wants_stub) = (None, stub_from.is_some());
         if let Some(from) = *archive {
-            let fetched = match wants_stub {
-                true => self.fetch_stub(from, listed, chain).await,
-                false => self.fetch_from(Origin::Archive(from), listed, chain).await,
+            let fetched = match stub_from {
+                Some(ahead) => self.fetch_stub(from, ahead, listed, chain).await,
+                None => self.fetch_from(Origin::Archive(from), listed, chain).await,
             };
             match fetched {
                 Ok(verified) => {
@@ -386,8 +389,14 @@ impl Fetcher {
 
     /// Fetches the object of the segment behind `chain` and verifies it, and writes its stub; or its file, if tiered
     /// storage would keep that.
-    async fn fetch_stub(&self, archive: &FromArchive, listed: Listed, chain: &Chain) -> Result<Verified> {
-        let (packed, object) = archive.object(SegmentId(chain.segments), &listed.digest).await?;
+    async fn fetch_stub(
+        &self,
+        archive: &FromArchive,
+        ahead: &mut ObjectsAhead<'_>,
+        listed: Listed,
+        chain: &Chain,
+    ) -> Result<Verified> {
+        let (packed, object) = ahead.take(archive, SegmentId(chain.segments)).await?;
         let (chain, link) = (chain.clone(), Link::key(archive.epoch().0));
         // The thread only reads: it goes on when this is dropped, and must not write beside the next attempt.
         let verified = behind_others(move || {

@@ -10,6 +10,7 @@
 
 use std::{future::Future, path::Path, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::room::KeyedShare;
@@ -98,12 +99,11 @@ impl FromArchive {
 
     /// Samples the `listed` segments, which begin at `first`. Those that cannot be read are left out: their download says why.
     pub(super) async fn keyed_share(&self, first: u64, listed: &[Listed]) -> KeyedShare {
-        let mut entries = Vec::new();
-        for at in KeyedShare::places(listed.len()) {
-            let entry = self.entry(SegmentId(first + at as u64), Wanted::Digest(&listed[at].digest));
-            let Ok(entry) = self.patiently(entry).await else { break };
-            entries.push(entry);
-        }
+        let entry = |at: usize| {
+            self.patiently(self.entry(SegmentId(first + at as u64), Wanted::Digest(&listed[at].digest)))
+        };
+        let entries = join_all(KeyedShare::places(listed.len()).map(entry)).await;
+        let entries: Vec<_> = entries.into_iter().flatten().collect();
         sample(&self.store, &entries).await
     }
 
@@ -173,8 +173,9 @@ impl FromArchive {
 /// The share of keyed records in some of these archived segments, by their footers.
 pub async fn sample(store: &Arc<dyn Store>, entries: &[Entry]) -> KeyedShare {
     let mut share = KeyedShare::default();
-    for Entry { object, digest, .. } in KeyedShare::places(entries.len()).map(|at| &entries[at]) {
-        let Ok(Ok(cold)) = timeout(PATIENCE, Cold::open(store.clone(), object, digest)).await else { break };
+    let open =
+        |at: usize| timeout(PATIENCE, Cold::open(store.clone(), &entries[at].object, &entries[at].digest));
+    for cold in join_all(KeyedShare::places(entries.len()).map(open)).await.into_iter().flatten().flatten() {
         share.add(cold.summary().records(), cold.keyless_events());
     }
     share

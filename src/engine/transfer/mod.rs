@@ -18,6 +18,7 @@ pub mod from_archive;
 mod from_member;
 pub mod install;
 pub mod log_reset;
+mod objects_ahead;
 pub mod repair;
 pub mod room;
 pub mod sources;

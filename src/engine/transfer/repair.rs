@@ -37,7 +37,7 @@ use super::install::{Incoming, check_space};
 use crate::{
     archive::damaged::DamagedObjects,
     env::File,
-    error::{Code, Error, Result},
+    error::{Code, Error, Lost, Result},
     piece_filter::{Candidates, Plan},
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
     sealed::{
@@ -210,6 +210,11 @@ impl Repairs {
         filters.fetch_candidates(self.remote_blocks.as_ref()?, segment.summary(), plan).await
     }
 
+    /// The segments that are repaired.
+    pub(crate) fn sealed(&self) -> &Arc<Sealed> {
+        &self.inner.sealed
+    }
+
     /// How many segments have been fetched anew.
     #[must_use]
     pub fn repaired(&self) -> u64 {
@@ -220,6 +225,16 @@ impl Repairs {
     #[must_use]
     pub fn unrepaired(&self) -> usize {
         self.inner.state.lock().unrepaired.len()
+    }
+
+    /// Records what the scrub has found of a segment's file, after any repair.
+    pub(crate) fn note_scrubbed(&self, id: SegmentId, is_damaged: bool) {
+        let unrepaired = &mut self.inner.state.lock().unrepaired;
+        if is_damaged {
+            unrepaired.insert(id)
+        } else {
+            unrepaired.remove(&id)
+        };
     }
 
     /// Waits until the segment that an error is about is whole again, for a while.
@@ -233,7 +248,8 @@ impl Repairs {
 
     async fn wait_for_repair(&self, damage: Error, of: Damage) -> Result<()> {
         let Some(id) = damage.damaged_segment() else { return Err(damage) };
-        let Some(mut outcome) = begin(&self.inner, id, of) else { return Err(damage) };
+        let lost = damage.loss().or((damage.code() == Code::Corrupt).then_some(Lost::Block));
+        let Some(mut outcome) = begin(&self.inner, id, of) else { return Err(damage.of_loss(lost)) };
         let outcome = timeout(PATIENCE, outcome.wait_for(Option::is_some)).await;
         match outcome {
             Ok(Ok(outcome)) => match &*outcome {
@@ -242,7 +258,8 @@ impl Repairs {
                         "{damage}; segment {id} could not be repaired now: {why}; start the other members, make the \
                          archive reachable, or copy the file from a member or a backup while this node is stopped"
                     );
-                    let error = Error::new(damage.code(), what).of_damage(Some(id));
+                    let error =
+                        Error::new(damage.code(), what).of_damage(Some(id)).of_loss(why.loss().and(lost));
                     Err(damage.retry_delay().into_iter().fold(error, Error::retry_after))
                 }
                 _ => Ok(()),
@@ -316,14 +333,16 @@ impl Inner {
         if of == Damage::OfObject && segment.stub().is_some() {
             crate::warn!(segment = %id, "a segment cannot be read in the archive: another member is asked for it");
         } else {
-            let verified =
-                without_blocking_others(wanted.file_bytes as usize, || segment.open()?.verify(|_| ()));
+            let verified = without_blocking_others(wanted.file_bytes as usize, || {
+                self.sealed.reopen(&segment)?.verify(|_| ())?;
+                segment.open()?.verify(|_| ())
+            });
             // A whole segment needs nothing: another repair replaced its file while the reader had the old one open, or
             // the read error was transient.
             let Err(damage) = verified else { return Ok(()) };
             crate::warn!(segment = %id, %damage, "a sealed segment is damaged; repairing from a peer or the archive");
         }
-        let mut said = Vec::new();
+        let (mut said, mut lost) = (Vec::new(), Some(Lost::Block));
         for source in sources {
             match self.take(&**source, wanted).await {
                 Ok(()) => {
@@ -332,10 +351,15 @@ impl Inner {
                     crate::info!(segment = %id, from, bytes, "a damaged segment was repaired");
                     return Ok(());
                 }
-                Err(error) => said.push(format!("{}: {error}", source.name())),
+                Err(error) => {
+                    // A member that is away may never come back, but an archive does.
+                    let is_final = matches!(error.code(), Code::Corrupt | Code::NotFound | Code::Conflict);
+                    lost = lost.filter(|_| is_final || !source.is_archive());
+                    said.push(format!("{}: {error}", source.name()));
+                }
             }
         }
-        Err(Error::new(Code::Corrupt, said.join("; ")))
+        Err(Error::new(Code::Corrupt, said.join("; ")).of_loss(lost))
     }
 
     /// Takes a segment from one place, and puts it in the place of the damaged file.

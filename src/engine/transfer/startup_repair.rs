@@ -36,7 +36,7 @@ use crate::{
     raft::members_in,
     runtime::{HEAVY_BYTES, without_blocking_others},
     sealed::{ExistingSegments, Sealed, SealedOptions},
-    segment::{BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name},
+    segment::{BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name, stub_name},
     state::{State, boundary::Boundary},
     tree::Tree,
     types::{LogIndex, NodeId, SegmentId},
@@ -77,6 +77,7 @@ impl StartupRepair<'_> {
         data_dir: &Path,
         options: SealedOptions,
     ) -> Result<(ExistingSegments, u64)> {
+        self.fall_back_to_stubs()?;
         let mut tried = BTreeSet::new();
         loop {
             let found = Sealed::find(self.io.clone(), data_dir, options).and_then(|found| {
@@ -92,6 +93,31 @@ impl StartupRepair<'_> {
                 },
             }
         }
+    }
+
+    /// Sets aside each unreadable file that has a good stub. A power cut can bring back the name of an evicted file without its
+    /// blocks. The file is kept, because an operator may have put it there from a backup.
+    fn fall_back_to_stubs(&self) -> Result<()> {
+        let (io, names) = (&**self.io, self.io.list(self.dir).unwrap_or_default());
+        for id in names.iter().filter_map(|name| parse_stub_name(name)) {
+            if names.binary_search(&file_name(id)).is_err() {
+                continue;
+            }
+            let (file, stub) = (self.dir.join(file_name(id)), self.dir.join(stub_name(id)));
+            let Err(damage) =
+                Segment::open(io, &file, BlockCache::scratch()).and_then(|file| file.check_blocks())
+            else {
+                continue;
+            };
+            let verify = |opened| Segment::from_stub(opened, &stub, BlockCache::scratch())?.verify(|_| ());
+            if io.open(&stub, OpenMode::Read).is_ok_and(|opened| verify(opened).is_ok()) {
+                let aside = file.with_added_extension("damaged");
+                let moved = io.rename(&file, &aside).and_then(|()| io.sync_dir(self.dir));
+                moved.map_err(|error| Error::io(format!("renaming {}", file.display()), &error))?;
+                crate::warn!(%damage, moved_to = %aside.display(), "an evicted file is unreadable; starting from its stub");
+            }
+        }
+        Ok(())
     }
 
     /// Fetches the segments between the `newest` that is there and a log that begins at `first`; gives their number.

@@ -292,6 +292,14 @@ impl Witnesses {
         self.all.is_empty()
     }
 
+    /// The time of the newest cosignature, in seconds since 1970.
+    #[must_use]
+    pub fn newest_time_secs(&self) -> Option<u64> {
+        let note = Note::parse(self.cosigned.all().first()?.signed.note.as_bytes()).ok()?;
+        let time_of = |line| self.all.iter().find_map(|asked| asked.key().time_of(note.text(), line));
+        note.signatures().iter().filter_map(time_of).max()
+    }
+
     /// How each of them fares; `leads` says whether this node asks them.
     #[must_use]
     pub fn standings(&self, leads: bool) -> Vec<Standing> {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Bundle, CHECKPOINT_FILE, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS,
+    Bound, Bundle, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE,
+    VERSION_DIGESTS,
     format::{PROOF_BYTES_MAX, read_manifest, read_small, read_whole, wrong, wrong_in},
     line::{parse_line_with_sender, write_line_with_sender},
     records::Lines,
@@ -44,6 +45,8 @@ pub struct ProvenByDigests {
     pub range: ProvenRange,
     /// The digests that trusted keys have signed for.
     pub digests: Digests,
+    /// Which of them close the range.
+    pub closing: Closing,
 }
 
 /// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the proof, the senders' names
@@ -52,6 +55,15 @@ pub struct ProvenByDigests {
 /// # Errors
 /// As [`verify_leaves`](super::verify_leaves).
 pub fn verify_digests(bundle: &dyn Bundle, keys: &[VerifierKey]) -> Result<ProvenByDigests> {
+    verify_digests_until(bundle, keys, None)
+}
+
+/// As [`verify_digests`], and also locates the end that the auditor asks for.
+pub(super) fn verify_digests_until(
+    bundle: &dyn Bundle,
+    keys: &[VerifierKey],
+    asked: Option<Bound>,
+) -> Result<ProvenByDigests> {
     let (manifest, stream, keys) = read_manifest(bundle, VERSION_DIGESTS, keys)?;
     let Some(stream) = stream.filter(|_| manifest.first_proof.is_empty() && manifest.last_proof.is_empty())
     else {
@@ -73,15 +85,20 @@ pub fn verify_digests(bundle: &dyn Bundle, keys: &[VerifierKey]) -> Result<Prove
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
     let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
+    let mut closing = Closing::new(&digests, manifest.until, asked);
     while !lines.text.is_empty() {
         let (leaf, sender) = event(&lines, &stream, &mut canonical)?;
         check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
+        closing.push(Place::of(&leaf));
         *senders.entry(sender).or_default() += 1;
         lines.advance()?;
     }
     let range = check
         .finish()
         .map_err(|error| wrong(RECORDS_FILE, format!("does not match {PROOF_FILE}: {error}")))?;
+    if let Some(after) = range.after {
+        closing.push(after);
+    }
     Ok(ProvenByDigests {
         manifest,
         signers: digests.last.signers.clone(),
@@ -92,6 +109,7 @@ pub fn verify_digests(bundle: &dyn Bundle, keys: &[VerifierKey]) -> Result<Prove
         senders,
         range,
         digests,
+        closing,
     })
 }
 

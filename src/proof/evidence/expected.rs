@@ -9,6 +9,7 @@ use crate::{
     proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Place},
     stream_name::StreamName,
     time::Iso,
+    types::TimestampMs,
 };
 
 /// What evidence has to cover. The default accepts any range that the bundle proves, so a forger could shorten it: an
@@ -27,7 +28,8 @@ pub struct Expected {
     /// Longest time that events may have gone without a cosigned digest; two days by default. Needs version 2, and has
     /// an effect only with a quorum of witnesses.
     pub within: Option<Duration>,
-    /// The evidence has to be of the same history as each of these.
+    /// The evidence has to be of the same history as each of these. In version 2, one from after the range also has to
+    /// cover the digest that closes the range.
     pub checkpoints: Vec<KeptCheckpoint>,
 }
 
@@ -36,6 +38,8 @@ pub struct Expected {
 pub struct KeptCheckpoint {
     name: String,
     checkpoint: Checkpoint,
+    /// The latest time among its cosignatures.
+    pub(super) cosigned_ms: Option<TimestampMs>,
 }
 
 impl KeptCheckpoint {
@@ -44,7 +48,17 @@ impl KeptCheckpoint {
     /// # Errors
     /// If `bytes` are not a checkpoint.
     pub fn parse(name: impl Into<String>, bytes: &[u8]) -> Result<Self, ProofError> {
-        Ok(Self { name: name.into(), checkpoint: Note::parse(bytes)?.text().parse()? })
+        let note = Note::parse(bytes)?;
+        let times = note.signatures().iter().filter_map(|line| {
+            let (secs, signature) = line.signature().split_first_chunk()?;
+            (signature.len() == ed25519_dalek::SIGNATURE_LENGTH)
+                .then(|| u64::from_be_bytes(*secs).saturating_mul(1_000))
+        });
+        Ok(Self { name: name.into(), checkpoint: note.text().parse()?, cosigned_ms: times.max() })
+    }
+
+    pub(super) const fn size(&self) -> u64 {
+        self.checkpoint.size()
     }
 }
 
@@ -55,7 +69,26 @@ impl Expected {
 
     /// The size of the largest kept checkpoint.
     pub(super) fn kept_size(&self) -> u64 {
-        self.checkpoints.iter().map(|kept| kept.checkpoint.size()).max().unwrap_or(0)
+        self.checkpoints.iter().map(KeptCheckpoint::size).max().unwrap_or(0)
+    }
+
+    /// Fails for swapped bounds, between which any evidence would be complete.
+    pub(super) fn check_order(&self) -> Result<(), Rejection> {
+        match (self.since, self.until) {
+            (Some(since), Some(until)) if since != until && until.is_at_most(since) => {
+                Err(Rejection::Usage(format!("--since ({since}) is after --until ({until}): swap them")))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the evidence is of a range before `since`.
+    fn is_past(&self, found: &Findings, since: Bound) -> bool {
+        let manifest = &found.manifest;
+        let begins_earlier = !manifest.since.is_some_and(|claimed| since.is_at_most(claimed));
+        let has_ended =
+            self.until.is_none() && manifest.until.is_some_and(|claimed| claimed.is_at_most(since));
+        begins_earlier && (has_ended || !found.covers_until(since))
     }
 
     /// Fails if the evidence is of something else.
@@ -72,6 +105,9 @@ impl Expected {
         if let Some(until) = self.until.filter(|until| found.is_followed && !found.covers_until(*until)) {
             return other(format!("ends before {until}"));
         }
+        if let Some(since) = self.since.filter(|since| self.is_past(found, *since)) {
+            return other(format!("ends before {since}"));
+        }
         match (self.after, &found.chained) {
             (Some(after), Some(chained)) if after != chained.begins => Err(Rejection::Wrong(format!(
                 "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
@@ -86,7 +122,7 @@ impl Expected {
     pub(super) fn check_covered(&self, found: &Findings) -> Result<(), Rejection> {
         let claimed = found.manifest.until.filter(|_| found.chained.is_some());
         if let Some(until) =
-            [self.until, claimed].into_iter().flatten().find(|until| !found.covers_until(*until))
+            [self.until, claimed, self.since].into_iter().flatten().find(|until| !found.covers_until(*until))
         {
             let when = match found.chained {
                 Some(_) => "has got there",
@@ -106,12 +142,25 @@ impl Expected {
         if found.manifest.since.is_none_or(is_early) || self.since.is_some_and(is_early) {
             let Place { seq, ms } = start;
             return Err(Rejection::Undecided(format!(
-                "cannot tell whether the evidence is complete: this ledger's digests count events from position {seq} \
+                "cannot tell whether the evidence is complete: this stream's digests count events from position {seq} \
                  ({}) on, and the range begins before that. Export the earlier part without --digests",
                 Iso(ms)
             )));
         }
         Ok(())
+    }
+
+    /// Fails if the range rests on a digest that is newer than a checkpoint from after the range.
+    pub(super) fn check_closed(&self, found: &Findings) -> Result<(), Rejection> {
+        let Some(chained) = &found.chained else { return Ok(()) };
+        match self.checkpoints.iter().find(|kept| chained.closing.is_missing_under(kept)) {
+            Some(KeptCheckpoint { name, .. }) => Err(Rejection::Undecided(format!(
+                "cannot tell whether the events were rewritten after {name} was kept: that checkpoint is later than the \
+                 events, but no digest under it closes the range. If the ledger had no such digest then, ask for an \
+                 export without --digests"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Checks that the bundle and the kept checkpoints are of one history.
@@ -121,7 +170,7 @@ impl Expected {
         }
         let ties = Ties::read(bundle)?;
         let mut outcome = Ok(());
-        for KeptCheckpoint { name, checkpoint } in &self.checkpoints {
+        for KeptCheckpoint { name, checkpoint, .. } in &self.checkpoints {
             for anchor in found.anchors() {
                 let is_joined = ties.join(checkpoint, &anchor.checkpoint).map_err(|error| {
                     Rejection::Wrong(format!(

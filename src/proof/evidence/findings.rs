@@ -5,7 +5,9 @@ use std::{
     ops::Range,
 };
 
-use super::{Bound, Bundle, Manifest, ProvenByDigests, verify_digests, verify_leaves};
+use super::{
+    Bound, Bundle, Closing, Manifest, ProvenByDigests, digests::verify_digests_until, verify_leaves,
+};
 use crate::{
     error::Result,
     proof::{
@@ -47,6 +49,8 @@ pub struct Chained {
     pub senders: BTreeMap<String, u64>,
     /// Where digests begin, in a ledger that has older events.
     pub start: Option<Place>,
+    /// Which digests close the range.
+    pub closing: Closing,
 }
 
 /// What a bundle proves by itself.
@@ -132,17 +136,37 @@ impl Findings {
         })
     }
 
-    /// Checks a bundle of version 2.
+    /// Checks a bundle of version 2. `until` is the end that the auditor asks for.
     ///
     /// # Errors
-    /// As [`verify_digests`].
-    pub fn of_digests(bundle: &dyn Bundle, keys: &[VerifierKey], kept_size: u64) -> Result<Self> {
-        let ProvenByDigests { manifest, signers, records, begins, ends, senders, range, digests, .. } =
-            verify_digests(bundle, keys)?;
+    /// As [`verify_digests`](super::verify_digests).
+    pub fn of_digests(
+        bundle: &dyn Bundle,
+        keys: &[VerifierKey],
+        kept_size: u64,
+        until: Option<Bound>,
+    ) -> Result<Self> {
+        let ProvenByDigests {
+            manifest,
+            signers,
+            records,
+            begins,
+            ends,
+            senders,
+            range,
+            digests,
+            closing,
+            ..
+        } = verify_digests_until(bundle, keys, until)?;
         let kept = digests.all().filter(|opened| opened.leaf.seq.0 < kept_size);
         let fixed = kept.map(|opened| opened.count().min(range.counts.end) - range.counts.start).max();
         let digest = &digests.last.digest;
-        let start = Place { seq: digest.start, ms: digest.start_ms };
+        // A false last digest must not hide what the true ones before it say of a late start or a restore.
+        let start = digests.all().fold(Place { seq: 0, ms: 0 }, |start, opened| Place {
+            seq: start.seq.max(opened.digest.start),
+            ms: start.ms.max(opened.digest.start_ms),
+        });
+        let restored_ms = digests.all().filter_map(|opened| opened.digest.restored_ms).max();
         let end = range.after.unwrap_or(Place { seq: digest.size, ms: digest.time_ms });
         Ok(Self {
             manifest,
@@ -155,9 +179,15 @@ impl Findings {
             end_ms: Some(end.ms),
             first_ms: range.first.map(|first| first.ms),
             ledger_start_ms: (start.seq == 0).then_some(start.ms),
-            restored_ms: digest.restored_ms,
+            restored_ms,
             fixed: fixed.unwrap_or(0),
-            chained: Some(Chained { begins, ends, senders, start: (start.seq > 0).then_some(start) }),
+            chained: Some(Chained {
+                begins,
+                ends,
+                senders,
+                start: (start.seq > 0).then_some(start),
+                closing,
+            }),
             earlier: digests.older.into_iter().map(Anchor::from).collect(),
             last: digests.last.into(),
         })
@@ -166,6 +196,14 @@ impl Findings {
     /// All checkpoints, oldest first.
     pub fn anchors(&self) -> impl Iterator<Item = &Anchor> {
         self.earlier.iter().chain([&self.last])
+    }
+
+    /// Whether the first `size` records commit to the whole range and its end.
+    pub fn is_closed_under(&self, size: u64) -> bool {
+        match &self.chained {
+            Some(chained) => chained.closing.is_closed_under(size),
+            None => self.last.leaf.is_none_or(|leaf| leaf.seq < size),
+        }
     }
 
     /// Whether what precedes the range is before `since`.

@@ -75,6 +75,14 @@ impl Bound {
         }
     }
 
+    /// Whether this is known to be at or before `other`. A position and a time cannot be compared.
+    pub(super) const fn is_at_most(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Seq(this), Self::Seq(other)) | (Self::TimeMs(this), Self::TimeMs(other)) => this <= other,
+            _ => false,
+        }
+    }
+
     pub(super) const fn is_reached_by(self, leaf: &Leaf) -> bool {
         match self {
             Self::Seq(seq) => leaf.seq.0 >= seq,

@@ -24,6 +24,7 @@
 //! ```
 
 mod bundle;
+mod closing;
 mod consistency;
 mod digests;
 mod directory;
@@ -50,6 +51,7 @@ pub use self::{
 // For the programs that write and read bundles; these may change in any release.
 #[doc(hidden)]
 pub use self::{
+    closing::Closing,
     consistency::{ConsistencyFile, ConsistencyProof},
     digests::{ProvenByDigests, verify_digests},
     format::{
@@ -81,22 +83,33 @@ pub fn verify(
     expected: &Expected,
     now_ms: TimestampMs,
 ) -> Result<Verdict, Rejection> {
-    let found = match format::readable_version(bundle)? {
-        VERSION_DIGESTS => Findings::of_digests(bundle, &trust.keys, expected.kept_size())?,
-        _ if expected.needs_digests() => {
-            return Err(Rejection::Usage(
-                "--after and --within need evidence of version 2: ask for an export with --digests"
-                    .to_owned(),
-            ));
-        }
-        _ => Findings::of_leaves(bundle, &trust.keys, expected.kept_size())?,
+    expected.check_order()?;
+    let has_digests = format::readable_version(bundle)? == VERSION_DIGESTS;
+    if expected.needs_digests() && !has_digests {
+        return Err(Rejection::Usage(
+            "--after and --within need evidence of version 2: ask for an export with --digests".to_owned(),
+        ));
+    }
+    let later_origin = trust.later_origin(bundle)?;
+    // Without keys, the bundle is checked against its own. That can show it wrong, but never right.
+    let keys = if later_origin.is_some() { &[][..] } else { &trust.keys };
+    let found = match has_digests {
+        true => Findings::of_digests(bundle, keys, expected.kept_size(), expected.until)?,
+        false => Findings::of_leaves(bundle, keys, expected.kept_size())?,
     };
     let times = Times::of(&found, expected, trust.quorum.as_ref(), now_ms)?;
     expected.check_same(&found)?;
     expected.check_kept(bundle, &found)?;
 
     expected.check_covered(&found)?;
-    if trust.keys.is_empty() {
+    expected.check_closed(&found)?;
+    if let Some(origin) = later_origin {
+        return Err(Rejection::Undecided(format!(
+            "cannot tell who made this evidence: it is signed as {origin}, a later epoch than that of your keys. If the \
+             ledger was restored, get its new keys from a source you trust"
+        )));
+    }
+    if keys.is_empty() {
         return Err(Rejection::Undecided(format!(
             "cannot tell who made this evidence: its {} agree with a checkpoint signed by {}, but only the evidence \
              itself names that key. Get the ledger's keys from a source you trust, and pass them with --key or --keys",
@@ -112,6 +125,8 @@ pub fn verify(
         times: &times,
         retired: trust.retired_among(&found.signers),
         fixed: (!expected.checkpoints.is_empty()).then_some(found.fixed),
+        is_closed_by_kept: (!expected.checkpoints.is_empty())
+            .then(|| found.is_closed_under(expected.kept_size())),
         is_continued: expected.after.is_some(),
     };
     Ok(grounds.verdict())

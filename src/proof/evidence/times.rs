@@ -64,7 +64,9 @@ impl<'a> Times<'a> {
             stretch: None,
             ahead: None,
         };
-        let start = since_ms.into_iter().chain(found.first_ms).min();
+        // With --after alone, the range begins where the earlier one ended, however late the claim begins.
+        let continued = found.before.filter(|_| expected.after.is_some() && expected.since.is_none());
+        let start = since_ms.into_iter().chain(found.first_ms).chain(continued.map(|before| before.ms)).min();
         let mut from_ms =
             start.or(found.last.leaf.map(|_| found.last.covered_ms)).unwrap_or(TimestampMs::MAX);
         for anchor in found.anchors() {
@@ -114,13 +116,21 @@ impl<'a> Times<'a> {
                 "cannot tell how soon the events were witnessed: {why}"
             )));
         }
+        // A false digest can give a position any time, and so can the claim if the auditor asks for a position.
+        if stretch.is_some() && expected.since.or(found.manifest.since).and_then(time_of).is_none() {
+            return Err(Rejection::Undecided(
+                "cannot tell how soon the events were witnessed: the range does not begin at a time, so its first \
+                 events may have been removed long afterwards. Give --since as a time"
+                    .to_owned(),
+            ));
+        }
         let within = expected.within.unwrap_or(WITHIN_DEFAULT);
         match stretch.filter(|stretch| Duration::from_millis(stretch.ms) > within) {
             Some(Stretch { ms, from_ms }) => Err(Rejection::Undecided(format!(
                 "cannot tell whether the events were rewritten: those from {} on were first witnessed at {}, {} s \
                  later, and --within allows {} s. A witness was down, the digests were written afterwards, the \
                  export has too few of them (--every), or the stream is younger than the range: then export from its \
-                 first event on, and verify with --after and 64 zeros",
+                 first event on, and verify with that --since, and --after with 64 zeros",
                 Iso(from_ms),
                 Iso(from_ms + ms),
                 ms.div_ceil(1_000),

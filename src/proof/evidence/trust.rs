@@ -2,9 +2,10 @@
 
 use serde_json::Value as Json;
 
-use super::Rejection;
+use super::{Bundle, CHECKPOINT_FILE, Rejection, format::read_small};
 use crate::{
     proof::{ProofError, cosignature::Quorum, key::VerifierKey, note::Note},
+    terminal::printable,
     types::TimestampMs,
 };
 
@@ -53,6 +54,34 @@ impl Trust {
         Ok(())
     }
 
+    /// The origin of the bundle's checkpoint, if it is of a later epoch than all trusted keys. Fails if there is no such
+    /// reason for a checkpoint that names none of them.
+    pub(super) fn later_origin(&self, bundle: &dyn Bundle) -> Result<Option<String>, Rejection> {
+        // The checks of the bundle report a malformed checkpoint.
+        let note = read_small(bundle, CHECKPOINT_FILE).ok().and_then(|bytes| Note::parse(&bytes).ok());
+        let (Some(note), Some(newest)) = (note, self.keys.iter().max_by_key(|key| epoch_of(key.name())))
+        else {
+            return Ok(None);
+        };
+        if self.keys.iter().any(|key| note.signatures().iter().any(|line| line.is_by(key))) {
+            return Ok(None);
+        }
+        let origin = note.text().lines().next().unwrap_or_default();
+        // A restore draws a new cluster id, so only the epochs can be compared.
+        if epoch_of(newest.name()).is_some_and(|known| Some(known) < epoch_of(origin)) {
+            return Ok(Some(origin.to_owned()));
+        }
+        let why = match self.keys.iter().any(|key| key.name() == origin) {
+            true => "your keys are from before a change of members or a restore".to_owned(),
+            false => format!("your keys, which are of {}, are the wrong ones", newest.name()),
+        };
+        Err(Rejection::Wrong(format!(
+            "{CHECKPOINT_FILE}: no known key has signed this checkpoint of {}. Either the evidence is forged, or {why}: \
+             get the ledger's current keys from a source you trust",
+            printable(origin.as_bytes(), 200)
+        )))
+    }
+
     /// Those of `signers` that are retired; `None` if that is not known.
     pub(super) fn retired_among(&self, signers: &[String]) -> Option<Vec<String>> {
         let retired = self.retired.as_ref()?;
@@ -72,6 +101,14 @@ impl Trust {
             signers.join(", ")
         )))
     }
+}
+
+/// The epoch in a default origin, `scribe/{cluster}/{epoch}`.
+fn epoch_of(origin: &str) -> Option<u32> {
+    let (cluster, epoch) = origin.strip_prefix("scribe/")?.split_once('/')?;
+    let is_cluster = cluster.len() == 32 && cluster.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_decimal = epoch.len() < 10 && epoch.bytes().all(|byte| byte.is_ascii_digit());
+    epoch.parse().ok().filter(|_| is_cluster && is_decimal)
 }
 
 /// Checks the cosignatures that `note` has. A forged one is an error, and a missing one is not.

@@ -24,6 +24,8 @@ pub struct Verdict {
     pub ends: Option<Hash>,
     /// What the evidence does not prove, a phrase for each gap.
     pub not_covered: Vec<String>,
+    /// Who is still trusted, in one sentence.
+    pub trusted: String,
     /// The whole verdict in words: a headline, then details. A line may hold control characters of a file's name.
     pub lines: Vec<String>,
     /// The whole verdict as `scribe verify --format json` prints it.
@@ -39,6 +41,8 @@ pub(super) struct Grounds<'a> {
     pub retired: Option<Vec<String>>,
     /// Number of lines under a kept checkpoint; `None` without one.
     pub fixed: Option<u64>,
+    /// Whether a kept checkpoint fixes the whole range; `None` without one.
+    pub is_closed_by_kept: Option<bool>,
     /// Whether `--after` was given.
     pub is_continued: bool,
 }
@@ -54,6 +58,7 @@ impl Grounds<'_> {
             ends: self.found.chained.as_ref().map(|chained| chained.ends),
             document: self.document(&not_covered),
             not_covered,
+            trusted: self.trusted(),
             lines,
         }
     }
@@ -103,12 +108,33 @@ impl Grounds<'_> {
             } else {
                 String::new()
             };
-            format!("of the same history as the kept checkpoint{covered}")
+            let closes = if self.is_closed_by_kept == Some(true) { "closes" } else { "does not close" };
+            format!("of the same history as the kept checkpoint{covered}; it {closes} the range")
         }));
         lines.push(
             "times are times of arrival by the ledger's clock, which is trusted never to go back".to_owned(),
         );
+        lines.push(format!("still trusted: {}", self.trusted()));
         lines
+    }
+
+    fn trusted(&self) -> String {
+        let Self { found, times, .. } = self;
+        let since_ms = times.since_ms.filter(|_| found.chained.is_some());
+        let (witnesses, when) = match (times.cosigned.at_ms.zip(self.stretch_secs()), since_ms) {
+            _ if self.is_closed_by_kept == Some(true) => ("", "before you kept the checkpoint".to_owned()),
+            (Some((_, secs)), Some(since_ms)) => (
+                " the witnesses,",
+                format!("in their first {secs} s (or ever, those before {})", Iso(since_ms)),
+            ),
+            (Some((at_ms, _)), None) => (" the witnesses,", format!("before {}", Iso(at_ms))),
+            (None, _) => ("", "before you got this evidence".to_owned()),
+        };
+        let clock = if found.chained.is_none() { ", and never to turn the ledger's clock back" } else { "" };
+        format!(
+            "the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records \
+             {when}{clock}"
+        )
     }
 
     fn document(&self, not_covered: &[String]) -> Json {
@@ -138,6 +164,8 @@ impl Grounds<'_> {
             "witnessed": time(times.cosigned.at_ms),
             "stretch_secs": self.stretch_secs(),
             "fixed": self.fixed,
+            "closed_by_checkpoint": self.is_closed_by_kept,
+            "trusted": self.trusted(),
             "not_covered": not_covered,
         })
     }
@@ -162,15 +190,12 @@ impl Grounds<'_> {
             times.restored_ms().map(|ms| format!("records that were lost in the restore at {}", Iso(ms))),
         );
         gaps.extend(times.ahead.iter().map(|ahead| format!("the records' times: {ahead}")));
-        if let Some(at_ms) = times.cosigned.at_ms {
-            if found.chained.is_none() {
-                gaps.push(format!("whether the records were written, backdated, as late as {}", Iso(at_ms)));
-            } else if times.since_ms.is_none() {
-                gaps.push(
-                    "whether events before the first line were removed later; give --since as a time"
-                        .to_owned(),
-                );
-            }
+        if let Some(at_ms) = times.cosigned.at_ms.filter(|_| found.chained.is_none()) {
+            gaps.push(format!("whether the records were written, backdated, as late as {}", Iso(at_ms)));
+        }
+        let start = found.chained.as_ref().and_then(|chained| chained.start);
+        if let Some(start) = start.filter(|_| found.before.is_none()) {
+            gaps.push(format!("events before position {}, where the stream's digests begin", start.seq));
         }
         if found.internal_records > 0 {
             gaps.push(format!("the values of {} internal records (API keys, audit)", found.internal_records));

@@ -49,7 +49,11 @@ impl NoteSignature {
         self.key_id
     }
 
-    pub(super) fn is_by(&self, key: &VerifierKey) -> bool {
+    pub(crate) fn signature(&self) -> &[u8] {
+        &self.signature
+    }
+
+    pub(crate) fn is_by(&self, key: &VerifierKey) -> bool {
         self.name == key.name() && self.key_id == key.id()
     }
 }

@@ -78,6 +78,11 @@ impl Entry {
         out
     }
 
+    /// Whether the bytes were damaged after they were written. An entry of another version or ledger is not.
+    pub(super) fn fails_checksum(bytes: &[u8]) -> bool {
+        bytes.split_last_chunk().is_none_or(|(checked, sum)| blake3::hash(checked).as_bytes() != sum)
+    }
+
     /// Reads an entry and checks it against its own sum.
     ///
     /// # Errors

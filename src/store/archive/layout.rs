@@ -56,9 +56,14 @@ pub fn segment(epoch: Epoch, id: SegmentId, hash: &[u8; 32]) -> Name {
 /// The segment whose object has this name; `None` for any other name.
 #[must_use]
 pub fn parse_segment(name: &Name) -> Option<SegmentId> {
+    parse_segment_and_hash(name).map(|(id, _)| id)
+}
+
+/// As [`parse_segment`], with the hash of the object's bytes.
+pub(super) fn parse_segment_and_hash(name: &Name) -> Option<(SegmentId, [u8; 32])> {
     let (id, hash) = name.last().strip_suffix(".seg")?.split_once('-')?;
     let id = SegmentId(id.parse().ok().filter(|number: &u64| format!("{number:020}") == id)?);
-    blake3::Hash::from_hex(hash).ok().map(|_| id)
+    Some((id, *blake3::Hash::from_hex(hash).ok()?.as_bytes()))
 }
 
 /// Where packed segments are.

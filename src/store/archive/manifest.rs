@@ -12,6 +12,7 @@
 //! node archives, nor the tree: that a root is right is for whoever verifies segments to say.
 
 mod carry;
+mod derive;
 mod fork;
 
 use std::{pin::pin, sync::Arc};
@@ -48,6 +49,8 @@ pub struct Manifest {
     store: Arc<dyn Store>,
     ledger: LedgerId,
     epoch: Epoch,
+    /// The entries that were derived; none where a lost entry is an error.
+    derived: Option<derive::Derived>,
 }
 
 /// Where a segment's object comes from.
@@ -139,7 +142,7 @@ impl Manifest {
     /// The manifest of this ledger and epoch in a store, be it empty or not.
     #[must_use]
     pub fn new(store: Arc<dyn Store>, ledger: LedgerId, epoch: Epoch) -> Self {
-        Self { store, ledger, epoch }
+        Self { store, ledger, epoch, derived: None }
     }
 
     /// Which life of the ledger it is of.
@@ -210,9 +213,15 @@ impl Manifest {
         loop {
             let page = self.store.list(&dir, after.as_deref()).await?;
             let listed = page.names.into_iter().filter_map(|name| Some((layout::parse_entry(&name)?, name)));
-            let read = |(id, name): (SegmentId, Name)| async move { (id, name, self.entry(id).await) };
+            let read = |(id, name): (SegmentId, Name)| async move { (id, name, self.known_entry(id).await) };
             let mut entries = pin!(stream::iter(listed).map(read).buffered(ENTRIES));
             while let Some((id, there, entry)) = entries.next().await {
+                while tip.next < id
+                    && let Some(entry) = self.derive_if_allowed(tip.next).await?
+                {
+                    tip.follow(&entry).map_err(|what| self.damaged(&entry.object.name(), what))?;
+                    each(&entry)?;
+                }
                 if id != tip.next {
                     let missing = layout::entry(self.epoch, tip.next);
                     return Ok((tip, Some(Gap { missing, there })));
@@ -284,17 +293,7 @@ impl Manifest {
         }
         let source = source()?;
         let object = *source.object();
-        let entry = Entry {
-            ledger: self.ledger,
-            epoch: self.epoch,
-            first_seq: segment.head.first_seq,
-            end_seq: segment.end_seq,
-            last_log: segment.last_log,
-            digest: segment.digest,
-            digest_before: tip.digest,
-            root_after: segment.root_after,
-            object,
-        };
+        let entry = self.entry_of(segment, object, tip.digest);
         let mut after = *tip;
         after.follow(&entry).map_err(|what| wrong(what.into()))?;
         if object.segment != segment.id() {
@@ -320,6 +319,20 @@ impl Manifest {
             return Ok(entry);
         }
         self.adopt(tip, segment, there).await
+    }
+
+    const fn entry_of(&self, segment: &SegmentSummary, object: ObjectRef, digest_before: [u8; 32]) -> Entry {
+        Entry {
+            ledger: self.ledger,
+            epoch: self.epoch,
+            first_seq: segment.head.first_seq,
+            end_seq: segment.end_seq,
+            last_log: segment.last_log,
+            digest: segment.digest,
+            digest_before,
+            root_after: segment.root_after,
+            object,
+        }
     }
 
     /// Reads an object back that is to be the segment's.
@@ -463,9 +476,9 @@ impl Manifest {
 const WRITES_AGAIN: &str =
     "its leader writes it anew when it starts, or at its next audit (storage.tiering.audit_interval_secs)";
 
-/// Nobody else knows what was in it.
-const BRING_BACK: &str =
-    "bring it back from a copy of the archive, and remove nothing: records may be in no other entry";
+/// What an operator can do without the cluster.
+const BRING_BACK: &str = "bring it back from a copy of the archive, and remove nothing: scribe restore derives a lost entry \
+    from its object";
 
 /// The most checkpoints of one size that are read.
 const CHECKPOINTS_MAX: usize = 64;

@@ -28,7 +28,7 @@ use super::{
     fetched,
     layout::{self, Epoch},
     name::Name,
-    store::{Body, Put, RANGE_BYTES_MAX, Store},
+    store::{Body, Put, RANGE_BYTES_MAX, Store, Trouble},
     writer::Writer,
 };
 use crate::{
@@ -147,6 +147,20 @@ impl Staged {
         Ok(Self { object, digest, file: Arc::new(view), name: None })
     }
 
+    /// The object of a stub, where only parts that the stub has are `damaged`, such as the footer. Blocks.
+    ///
+    /// # Errors
+    /// As [`Segment::patch_object`].
+    pub fn patched(stub: &Segment, damaged: &dyn File, object: ObjectRef) -> Result<Option<Self>> {
+        let mut hasher = blake3::Hasher::new();
+        stub.patch_object(damaged, &mut hasher)?;
+        if *hasher.finalize().as_bytes() != object.hash {
+            return Ok(None);
+        }
+        let file = fetched::spool(|out| stub.patch_object(damaged, out))?;
+        Ok(Some(Self { object, digest: stub.summary().digest, file, name: None }))
+    }
+
     /// The object that the upload will create.
     #[must_use]
     pub const fn object(&self) -> &ObjectRef {
@@ -215,6 +229,18 @@ pub(crate) async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn()
             read().await
         }
         result => result,
+    }
+}
+
+/// Tells a missing object from a missing archive: a directory where nothing is mounted lacks every object.
+pub(crate) async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<()> {
+    match store.get(&layout::marker()).await {
+        Ok(_) => Ok(()),
+        Err(gone) if gone.trouble() == Trouble::NotFound => {
+            let what = format!("{error}, nor is the archive's marker there: is it mounted, and the same?");
+            Err(Error::new(Code::Io, what))
+        }
+        Err(away) => Err(away.into()),
     }
 }
 
@@ -318,10 +344,15 @@ impl Cold {
     /// # Errors
     /// As the store's, and [`Code::Corrupt`] when it is not the segment with this digest.
     pub async fn open(store: Arc<dyn Store>, object: &ObjectRef, digest: &[u8; 32]) -> Result<Self> {
-        read_twice(|| Self::open_once(store.clone(), object, digest)).await
+        read_twice(|| Self::open_once(store.clone(), object, Some(digest))).await
     }
 
-    async fn open_once(store: Arc<dyn Store>, object: &ObjectRef, digest: &[u8; 32]) -> Result<Self> {
+    /// As [`Cold::open`], whichever digest the segment has.
+    pub(super) async fn open_any(store: Arc<dyn Store>, object: &ObjectRef) -> Result<Self> {
+        read_twice(|| Self::open_once(store.clone(), object, None)).await
+    }
+
+    async fn open_once(store: Arc<dyn Store>, object: &ObjectRef, digest: Option<&[u8; 32]>) -> Result<Self> {
         let name = object.name();
         let damaged = |what| damaged(&*store, &name, what);
         if object.bytes < (HEADER_BYTES + TRAILER_BYTES) as u64 {
@@ -346,7 +377,7 @@ impl Cold {
         let header = header.first_chunk::<HEADER_BYTES>().ok_or_else(too_short)?;
         let (summary, keyless) =
             stored::summary_and_keyless(header, &footer, trailer, object.bytes).map_err(damaged)?;
-        if summary.digest != *digest || summary.id() != object.segment {
+        if digest.is_some_and(|digest| summary.digest != *digest) || summary.id() != object.segment {
             return Err(damaged("it is another segment"));
         }
         Ok(Self { store, object: *object, summary, keyless })

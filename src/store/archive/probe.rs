@@ -144,13 +144,13 @@ async fn compares_before_it_sets(store: &dyn Store, rng: &dyn Rng) -> Result<boo
         match store.compare_and_set(&name, Some(&before), own()).await {
             Ok(Swap::Done(_)) => {}
             Ok(Swap::Changed(_)) => continue,
-            Err(error) if error.trouble() == Trouble::Broken => return Ok(false),
+            Err(error) if error.trouble() == Trouble::Denied => return Ok(false),
             Err(error) => return Err(error),
         }
         // The object has changed since `before`, so the store must refuse this write.
         return match store.compare_and_set(&name, Some(&before), own()).await {
             Ok(swap) => Ok(matches!(swap, Swap::Changed(_)) && !store.has_refused(Condition::IfMatch)),
-            Err(error) if error.trouble() == Trouble::Broken => Ok(false),
+            Err(error) if error.trouble() == Trouble::Denied => Ok(false),
             Err(error) => Err(error),
         };
     }

@@ -8,7 +8,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -115,6 +115,7 @@ pub struct Progress {
     objects: Mutex<Vec<ObjectRef>>,
     damaged: DamagedObjects,
     owner: watch::Sender<Owner>,
+    wants_audit: AtomicBool,
     uploaded: AtomicU64,
     raw_bytes: AtomicU64,
     stored_bytes: AtomicU64,
@@ -174,6 +175,16 @@ impl Progress {
     /// Has a segment's object checked.
     pub fn suspect(&self, id: SegmentId) {
         self.damaged.suspect(id);
+    }
+
+    /// Has the leader read the manifest anew, and archive again what that lacks.
+    pub fn request_audit(&self) {
+        self.wants_audit.store(true, Relaxed);
+    }
+
+    /// Whether an audit was requested since the last call.
+    pub fn take_audit_request(&self) -> bool {
+        self.wants_audit.swap(false, Relaxed)
     }
 
     /// Records that a piece of work with the store begins or ends.

@@ -60,8 +60,8 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Any but [`Trouble::NotFound`]. The object may be there after all.
     fn put_once<'a>(&'a self, name: &'a Name, body: Body) -> BoxFuture<'a, Result<Put>>;
 
-    /// Writes an object over whatever has its name. Only for a name that is the hash of `body`: what is there is then the same,
-    /// or damaged.
+    /// Writes an object over whatever has its name. Only where what is there is known to be the same, or damaged: for a
+    /// name that is the hash of `body`, or an entry that fails its checksum.
     ///
     /// # Errors
     /// As [`Store::put_once`].
@@ -256,6 +256,16 @@ pub fn unreadable(name: &Name, error: &io::Error) -> StoreError {
     StoreError::new(Trouble::Away, format!("what is to become {name} cannot be read on this node: {error}"))
 }
 
+/// The advice for an object in a storage class that cannot be read at once.
+pub(super) const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another class that is not read at once: restore \
+    the object, and take the archive out of that rule";
+
+/// Whether a read has failed because the object is in a cold storage class.
+#[must_use]
+pub fn is_frozen(error: &Error) -> bool {
+    error.message().contains(FROZEN)
+}
+
 /// What is the matter with a store, by what can be done about it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
@@ -265,7 +275,7 @@ pub enum Trouble {
     Denied,
     /// There is no such object.
     NotFound,
-    /// The answer is not what was asked for: bytes are missing, or too many, or make no sense.
+    /// The object is not what was written: bytes are missing, or too many, or make no sense.
     Broken,
     /// The store has no room left.
     Full,

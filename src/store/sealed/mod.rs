@@ -21,8 +21,10 @@ mod hot;
 mod index_outage;
 mod listed;
 mod lookup;
+mod losses;
 mod open;
 mod recent;
+mod reread;
 mod scan;
 pub mod search;
 mod stream_rows;
@@ -52,6 +54,7 @@ use self::{
 pub use self::{
     feed::UNINDEXED_MAX,
     listed::{Flags, ListedSegment, Lookup},
+    losses::{KnownLoss, LostRecords},
     open::{ExistingSegments, SealedOptions},
     scan::Keys,
     streams::{StreamEnds, may_have_keyed_events},
@@ -105,6 +108,7 @@ pub struct Sealed {
     /// The node stops: an index that takes no more runs is not a broken one.
     is_closed: AtomicBool,
     outage: Outage,
+    losses: losses::Losses,
 }
 
 /// What is sealed at one moment.
@@ -401,18 +405,6 @@ impl Sealed {
     #[must_use]
     pub fn spare_hot_bytes(&self) -> u64 {
         self.hot_bytes.saturating_sub(self.hot.bytes())
-    }
-
-    /// How many records a restore has left out of salvaged segments.
-    #[must_use]
-    pub fn lost_records(&self) -> u64 {
-        let segments = self.segments();
-        let salvaged = segments.iter().filter(|segment| segment.flags().is_salvaged);
-        let lost = |segment: &Arc<ListedSegment>| match segment.open().and_then(|segment| segment.loss()) {
-            Ok(loss) => loss.map_or(0, |loss| loss.count()),
-            Err(_) => segment.summary().records(),
-        };
-        salvaged.map(lost).sum()
     }
 
     /// Sizes for status and metrics.

@@ -27,6 +27,7 @@ use super::{
     hot::HotRecords,
     index_outage::Outage,
     listed::{Opener, Row},
+    losses::Losses,
     recent,
     search::SearchFilters,
 };
@@ -192,6 +193,7 @@ impl ExistingSegments {
             is_index_damaged: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             outage: Outage::default(),
+            losses: Losses::default(),
         };
         if let Some(error) = trouble {
             sealed.doubt(&error);

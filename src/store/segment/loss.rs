@@ -11,7 +11,7 @@ use bytes::{Buf, BufMut};
 
 use super::{LEAF_HASH_BYTES, Segment, block_index::Block};
 use crate::{
-    error::{Code, Error, Result},
+    error::{Code, Error, Lost, Result},
     types::{SegmentId, Seq},
 };
 
@@ -100,7 +100,7 @@ impl fmt::Display for Loss {
 #[must_use]
 pub fn lost(what: impl fmt::Display) -> Error {
     let cause = "the ledger was restored without what was damaged in its archive or backup";
-    Error::new(Code::Corrupt, format!("{what}: {cause}"))
+    Error::new(Code::Corrupt, format!("{what}: {cause}")).of_loss(Some(Lost::Block))
 }
 
 impl Segment {

@@ -62,6 +62,7 @@ mod stub;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod times;
 mod verify;
 mod walk;
 mod whole_file;

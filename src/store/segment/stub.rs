@@ -28,7 +28,7 @@ use super::{
     block_index::{Block, BlockIndex},
     codec::Codec,
     contents::{Place, Places},
-    format::{HEADER_BYTES, align, digest},
+    format::{HEADER_BYTES, Trailer, align, digest},
     reader::{Parts, Source},
 };
 use crate::{
@@ -305,6 +305,49 @@ impl Segment {
             stub: Some(tail.object),
             has_own_places: tail.has_own_places,
         })
+    }
+
+    /// Writes the object of this stub anew: records and values from the `damaged` object, and the rest from the stub. The result
+    /// is whole only if it has the object's hash.
+    ///
+    /// # Errors
+    /// [`Code::Io`] of any of the three files; [`Code::Corrupt`] of the stub.
+    pub fn patch_object(&self, damaged: &dyn File, out: &mut dyn Write) -> Result<()> {
+        let (stub, failed) = (self.source(), |error| self.not_copied(&error));
+        let tail_at = self.local_bytes() - TAIL_BYTES as u64;
+        let tail = Tail::decode(&stub.array(tail_at)?, self.local_bytes())
+            .map_err(|what| stub.corrupt(tail_at, what))?;
+        let places_bytes = tail.places_bytes / (1 + u32::from(tail.has_own_places));
+        let places_at = tail.contents_offset + u64::from(tail.contents_bytes);
+        let (contents, places) = (self.contents()?, stub.read(places_at, places_bytes as usize)?);
+        let in_object = BlockIndex::decode(&self.header(), &contents, &places, tail.object_contents_at)
+            .map_err(|what| stub.corrupt(places_at, what))?;
+        let mut end = 0;
+        let mut put = |offset: u64, bytes: &[u8]| {
+            out.write_all(&vec![0; offset.saturating_sub(end) as usize])?;
+            end = offset + bytes.len() as u64;
+            out.write_all(bytes)
+        };
+        put(0, &self.header()).map_err(failed)?;
+        for (there, here) in in_object.blocks.iter().zip(self.entries()?) {
+            let is_here = !here.kind.is_payload()
+                && (here.codec, here.stored_bytes) == (there.codec, there.stored_bytes);
+            let mut stored = vec![0; there.stored_bytes as usize];
+            let read = if is_here {
+                self.file.read_at(&mut stored, here.offset)
+            } else {
+                damaged.read_at(&mut stored, there.offset)
+            };
+            read.and_then(|()| put(there.offset, &stored)).map_err(failed)?;
+        }
+        let trailer = Trailer {
+            contents_offset: tail.object_contents_at,
+            contents_bytes: tail.contents_bytes,
+            places_bytes,
+            digest: tail.digest,
+            places_hash: *blake3::hash(&places).as_bytes(),
+        };
+        put(tail.object_contents_at, &[&contents[..], &places, &trailer.encode()].concat()).map_err(failed)
     }
 
     /// Where its records are, if they are not here.

@@ -42,8 +42,9 @@ use crate::{
     archive::{
         Cold, Entry, Epoch, LedgerId, Manifest, Marker, Store, Tip, Trouble,
         fence::{self, Claim},
-        fetched, layout,
+        layout,
         manifest::{self, Fork},
+        name::Name,
         object::read_twice,
     },
     error::{Code, Error, Result},
@@ -112,6 +113,16 @@ pub struct Archived {
     skips_damage: bool,
     /// The last segments, which are left out because no epoch can go on from them.
     lost_end: Vec<Loss>,
+    /// The entries that are lost, and were derived from their objects.
+    derived: Vec<Name>,
+}
+
+/// What an archive is opened for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Verify,
+    Restore,
+    Salvage,
 }
 
 impl Archived {
@@ -130,19 +141,35 @@ impl Archived {
     /// # Errors
     /// As [`Archived::open`]; [`Code::Malformed`] for an epoch that has not archived here.
     pub async fn open_epoch(store: Arc<dyn Store>, epoch: Option<Epoch>) -> Result<Self> {
-        Self::open_with(store, epoch, false).await
+        Self::open_for(store, epoch, Purpose::Verify).await
     }
 
-    /// As [`Archived::open_epoch`]. With `skips_damage`, what is left of a damaged object takes its place.
+    /// As [`Archived::open_epoch`], for a restore: lost entries are derived from their objects. With `skips_damage`, so are
+    /// those at the manifest's end, and what is left of a damaged object takes its place.
     #[doc(hidden)]
     pub async fn open_with(store: Arc<dyn Store>, epoch: Option<Epoch>, skips_damage: bool) -> Result<Self> {
-        // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
-        read_twice(|| Self::open_once(store.clone(), epoch, skips_damage)).await
+        Self::open_for(store, epoch, if skips_damage { Purpose::Salvage } else { Purpose::Restore }).await
     }
 
-    async fn open_once(store: Arc<dyn Store>, epoch: Option<Epoch>, skips_damage: bool) -> Result<Self> {
-        let marker = read_marker(&*store).await?;
-        let newest = manifest::newest_epoch(&*store).await?.unwrap_or(Epoch::FIRST);
+    async fn open_for(store: Arc<dyn Store>, epoch: Option<Epoch>, purpose: Purpose) -> Result<Self> {
+        // Marker and fence have no checksums: a byte that is spoiled on its way shows as a contradiction later.
+        read_twice(|| Self::open_once(store.clone(), epoch, purpose)).await
+    }
+
+    async fn open_once(store: Arc<dyn Store>, epoch: Option<Epoch>, purpose: Purpose) -> Result<Self> {
+        let (marker, skips_damage) = (read_marker(&*store).await?, purpose == Purpose::Salvage);
+        let manifest_of = |epoch| {
+            let manifest = Manifest::new(store.clone(), marker.ledger, epoch);
+            if purpose == Purpose::Verify { manifest } else { manifest.deriving() }
+        };
+        let mut newest = manifest::newest_epoch(&*store).await?.unwrap_or(Epoch::FIRST);
+        // The next epoch may have lost its entry 0.
+        if let Some(next) = newest.0.checked_add(1).map(Epoch)
+            && purpose != Purpose::Verify
+            && manifest_of(next).has_begun().await?
+        {
+            newest = next;
+        }
         let unknown = |epoch: Epoch| {
             let (place, newest) = (store.place(), newest.0);
             let what = format!("epoch {} has no manifest in {place}: the newest is {newest}", epoch.0);
@@ -153,13 +180,19 @@ impl Archived {
             chosen => chosen.unwrap_or(newest),
         };
         let holder = fence::holder(&*store).await?;
-        let manifest = Manifest::new(store.clone(), marker.ledger, epoch);
+        let manifest = manifest_of(epoch);
         let mut entries = Vec::new();
         let tip = manifest.follow(Tip::default(), |entry| {
             entries.push(entry.clone());
             Ok(())
         });
         let mut tip = tip.await?;
+        while skips_damage
+            && let Some(entry) = manifest.derive_behind_end(tip.next).await?
+            && tip.follow(&entry).is_ok()
+        {
+            entries.push(entry);
+        }
         if entries.is_empty() && epoch < newest {
             return unknown(epoch);
         }
@@ -215,6 +248,7 @@ impl Archived {
             checkpoints,
             skips_damage,
             lost_end,
+            derived: manifest.derived(),
         })
     }
 
@@ -250,6 +284,12 @@ impl Archived {
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
+    }
+
+    /// The entries that are damaged or missing, and were derived from their objects.
+    #[doc(hidden)]
+    pub fn derived_entries(&self) -> &[Name] {
+        &self.derived
     }
 
     /// How many records there are to verify.
@@ -351,7 +391,7 @@ impl Archived {
     #[doc(hidden)]
     pub fn segment(&self, runtime: &Handle, number: u64) -> Result<Segment> {
         let entry = self.entry(number)?;
-        let file = runtime.block_on(fetched::fetch(&*self.store, &entry.object))?;
+        let file = runtime.block_on(remains::fetch(&*self.store, entry, self.skips_damage))?;
         Segment::from_file(file, &self.path(entry), Arc::clone(&self.cache))
     }
 

@@ -7,6 +7,7 @@
 //!
 //! A digest may come any time after its mark, so a chain keeps 48 bytes for each of its links that a mark has seen. Where
 //! events are missing, the stream's next digest is taken on trust and reported as unchecked, and the chain goes on from it.
+//! A chain may begin anew at the end of any segment: that segment was lost at the time, even if it is back by now.
 
 mod chain;
 mod found;
@@ -77,6 +78,18 @@ impl DigestCheck {
         match (verified, fault) {
             (Err(error), _) if error.code() == Code::Corrupt => Err(error),
             (_, Some(error)) | (Err(error), None) => Err(error),
+            (Ok(_), None)
+                if ledger.tally.unchecked > 0
+                    && ledger.gaps.is_empty()
+                    && ledger.restored == Restored::Never =>
+            {
+                let (first, last) = ledger.tally.unchecked_between.unwrap_or_default();
+                let why = format!(
+                    "all records are whole, but digests at positions {first} to {last} cannot be checked: a stream's chain \
+                     begins anew there, as it does when an object is lost for a while"
+                );
+                Err(Error::new(Code::Unavailable, why))
+            }
             (Ok(verified), None) => Ok((verified, ledger.tally)),
         }
     }
@@ -110,12 +123,10 @@ struct Ledger {
     restored: Restored,
     /// The positions of segments whose records are missing.
     gaps: Vec<Range<u64>>,
-    /// The `start` and `start_ms` that digests may have which cover all pieces.
+    /// The `start` and `start_ms` that digests may have.
     starts: BTreeMap<u64, TimestampMs>,
     /// Where the first segment begins that has pieces, or may have had them.
     first_piece: Option<u64>,
-    /// The `start` of `chains`, if it lies behind the first piece.
-    later_start: Option<u64>,
     /// Where all chains were last lost. Nothing is known of a stream that has no chain since.
     lost_at: Option<u64>,
     tally: DigestTally,
@@ -137,14 +148,17 @@ impl Ledger {
 
         let digests: Vec<_> = found.digests.iter().map(decode).collect();
         let of_here = || digests.iter().flatten().filter(|(_, digest)| first <= digest.size);
-        let start = of_here().next_back().map_or(self.later_start, |(_, digest)| self.later_start_of(digest));
-        if start != self.later_start {
-            self.later_start = start;
-            self.lose_chains(first);
+        let starts: BTreeMap<_, _> =
+            of_here().map(|(stream, digest)| (stream, self.later_start_of(digest))).collect();
+        for (stream, start) in &starts {
+            let (chain, rounds) = self.chain(stream);
+            if chain.later_start.0 != *start {
+                chain.restart(*start, first, rounds);
+            }
         }
         let mut trusted = BTreeMap::new();
         for (stream, digest) in of_here() {
-            if self.later_start_of(digest) == start && self.chain(stream).0.is_lost() {
+            if self.later_start_of(digest) == starts[stream] && self.chain(stream).0.is_lost() {
                 let (chain, rounds) = self.chain(stream);
                 let cuts = found.pieces.get(stream).map_or(&[][..], Vec::as_slice);
                 chain.resume(first, digest.link.as_ref(), cuts, rounds);
@@ -182,9 +196,7 @@ impl Ledger {
         if found.may_have_pieces {
             self.first_piece.get_or_insert(start);
         }
-        if self.first_piece.is_none() {
-            self.starts.insert(end, found.last_ms.saturating_add(1));
-        }
+        self.starts.insert(end, found.last_ms.saturating_add(1));
         match &found.contents {
             Contents::Whole => return,
             Contents::Salvaged => self.lose_chains(start),
@@ -200,8 +212,7 @@ impl Ledger {
     }
 
     fn chain(&mut self, stream: &StreamName) -> (&mut Chain, &Marks) {
-        let is_lost = self.lost_at.is_some();
-        (self.chains.entry(stream.clone()).or_insert_with(|| Chain::new(is_lost)), &self.rounds)
+        (self.chains.entry(stream.clone()).or_insert_with(|| Chain::new(self.lost_at)), &self.rounds)
     }
 
     fn lose_chains(&mut self, from: u64) {
@@ -224,7 +235,7 @@ impl Ledger {
         let (chain, rounds) = self.chain(stream);
         let mark = rounds.get(&size).or_else(|| chain.asked.get(&size)).filter(|_| size < seq);
         let mark = *mark.ok_or_else(|| format!("no mark for the stream precedes it at its size, {size}"))?;
-        let expected = chain.hash_at(size);
+        let (expected, (later_start, since)) = (chain.hash_at(size), chain.later_start);
         if time_ms != mark.time_ms {
             return Err(format!("its time, {time_ms}, is not that of its mark, {}", mark.time_ms));
         }
@@ -233,12 +244,13 @@ impl Ledger {
         {
             return Err("its restored_ms is not the time of the last restore before its mark".to_owned());
         }
-        // Only a restore that leaves damaged records out moves the start behind pieces.
-        if self.restored == Restored::Never && self.starts.get(&start) != Some(&start_ms) {
+        // A restore guesses the times of a segment of which all is lost.
+        if size < start || self.restored == Restored::Never && self.starts.get(&start) != Some(&start_ms) {
             return Err(format!("links do not begin at position {start} and time {start_ms}"));
         }
-        let is_of_chain =
-            self.later_start_of(digest) == self.later_start && self.lost_at.is_none_or(|lost| lost <= size);
+        let is_of_chain = self.later_start_of(digest) == later_start
+            && since <= size
+            && self.lost_at.is_none_or(|lost| lost <= size);
         let Some(expected) = expected.filter(|_| is_of_chain) else { return Ok(false) };
         if link_hash(digest.link.as_ref()) == expected {
             return Ok(true);

@@ -10,6 +10,7 @@ use std::{
 use scribe_ledger::{
     archive::fetched::spool,
     env::File,
+    proof::stream::Digest,
     segment::{BlockCache, Segment},
     types::Seq,
 };
@@ -29,13 +30,13 @@ use super::{
 /// Each segment has 300 events, then 300 keys.
 const SEGMENT_RECORDS: u64 = 600;
 const SEGMENTS: u64 = 5;
-const RECORDS: u64 = SEGMENTS * SEGMENT_RECORDS;
+pub(super) const RECORDS: u64 = SEGMENTS * SEGMENT_RECORDS;
 
 fn value(seq: u64) -> String {
     format!("{seq} {}", [0, 1].map(|n| blake3::hash(&(2 * seq + n).to_le_bytes()).to_hex()).join(" "))
 }
 
-fn spec(home: &Path, name: &str, id: u64) -> Spec {
+pub(super) fn spec(home: &Path, name: &str, id: u64) -> Spec {
     let archive = home.join("archive");
     let mut spec = Spec::new(home, id).with(&ALL_LEAVES).with(&[
         ("STORAGE_TIERING_ARCHIVAL_CHECK_INTERVAL_SECS", "1"),
@@ -48,7 +49,7 @@ fn spec(home: &Path, name: &str, id: u64) -> Spec {
 }
 
 /// A node whose old segments are only in the archive, and their objects.
-fn cold_ledger(home: &Path) -> (Node, Vec<PathBuf>) {
+pub(super) fn cold_ledger(home: &Path) -> (Node, Vec<PathBuf>) {
     let node = spec(home, "first", 1).start_ready();
     for first in (0..RECORDS).step_by(SEGMENT_RECORDS as usize) {
         let events: String = (first..first + 300).map(|seq| value(seq) + "\n").collect();
@@ -67,7 +68,7 @@ fn cold_ledger(home: &Path) -> (Node, Vec<PathBuf>) {
     (node, objects)
 }
 
-fn flip_at_percent(path: &Path, percent: usize) {
+pub(super) fn flip_at_percent(path: &Path, percent: usize) {
     let mut bytes = fs::read(path).unwrap();
     let at = bytes.len() * percent / 100;
     bytes[at] ^= 4;
@@ -76,7 +77,7 @@ fn flip_at_percent(path: &Path, percent: usize) {
 
 /// Runs `scribe`, and gives all that it said.
 #[track_caller]
-fn scribe(code: i32, arguments: &[&str]) -> String {
+pub(super) fn scribe(code: i32, arguments: &[&str]) -> String {
     let output = programs::scribe().args(arguments).output().unwrap();
     exits_with(&output, code);
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
@@ -93,7 +94,7 @@ fn lost_by(arguments: &[&str]) -> Vec<RangeInclusive<u64>> {
 
 /// Every record is right, or is among the `lost` ones and refused with them named.
 #[track_caller]
-fn check_records(node: &Node, lost: &[RangeInclusive<u64>], end: u64) {
+pub(super) fn check_records(node: &Node, lost: &[RangeInclusive<u64>], end: u64) {
     let edges = lost.iter().flat_map(|lost| [lost.start() - 1, *lost.start(), *lost.end(), lost.end() + 1]);
     for seq in (0..end).step_by(97).chain(edges).filter(|seq| *seq < end) {
         let answer = node.get(&format!("/api/v1/kv/audit%2F{seq:016x}"));
@@ -171,6 +172,17 @@ fn a_ledger_with_damaged_objects_is_backed_up_joined_and_restored() {
         assert!(scribe(3, &["--server", &url, "export", "--prefix", "key-18"]).contains("may lack keys"));
         assert!(scribe(3, &["--server", &url, "backup", "--to", &again]).contains("1800 to 2399"));
         restored.put("after", "the restore");
+        for path in ["/key-2100", "/key-300", "/api/v1/kv/key-2100/history", "/api/v1/events"] {
+            assert!(restored.get(path).header("scribe-lost-records").is_some(), "{path}");
+        }
+        assert_eq!(restored.get("/after").is(200).header("scribe-lost-records"), None);
+        for protocol in ["http", "grpc"] {
+            assert!(
+                scribe(3, &["--server", &url, "--protocol", protocol, "get", "key-2100"])
+                    .contains("were lost")
+            );
+        }
+        assert!(scribe(0, &["--server", &url, "streams"]).contains("were lost"));
         restored.post("/api/v1/seal", &json!({})).is(200);
         wait_archived(&restored, RECORDS + 3);
         let second = spec(home, &format!("second-{id}"), id).flags(&["--peers", &restored.spec.raft]);
@@ -194,6 +206,95 @@ fn a_restore_ends_before_a_newest_object_that_is_gone() {
         [end..=RECORDS - 1]
     );
     check_records(&spec(home.path(), "restored", 1).start_ready(), &[], end);
+}
+
+#[test]
+fn lost_entries_cost_no_record() {
+    let home = tempfile::tempdir().unwrap();
+    let (node, _) = cold_ledger(home.path());
+    node.stop();
+    let path = |name: &str| home.path().join(name).to_str().unwrap().to_owned();
+    let entry =
+        |epoch: u32, id: u64| home.path().join(format!("archive/epoch-{epoch:010}/manifest/{id:020}.entry"));
+    for epoch in [1, 2] {
+        fs::remove_file(entry(epoch, 0)).unwrap();
+        flip_at_percent(&entry(epoch, 1), 50);
+        fs::remove_file(entry(epoch, SEGMENTS - 1)).unwrap();
+        scribe(1, &["verify", "--archive", &path("archive")]);
+        let name = format!("after-{epoch}");
+        let restore = ["restore", "--from", &path("archive"), "--data-dir", &path(&name), "--skip-damaged"];
+        // Only an entry at the manifest's end needs the flag.
+        let said = scribe(0, &restore[..if epoch == 1 { 6 } else { 5 }]);
+        assert!(
+            said.matches("was derived").count() >= 3 && said.contains(&format!("in epoch {}", epoch + 1)),
+            "{said}"
+        );
+        let restored = spec(home.path(), &name, 1).start_ready();
+        check_records(&restored, &[], RECORDS);
+        wait_archived(&restored, RECORDS + u64::from(epoch));
+        restored.stop();
+    }
+}
+
+#[test]
+fn a_start_needs_no_archive_for_an_unreadable_file_beside_its_stub() {
+    let home = tempfile::tempdir().unwrap();
+    let (node, _) = cold_ledger(home.path());
+    node.stop();
+    fs::rename(home.path().join("archive"), home.path().join("away")).unwrap();
+    let file = node.spec.dir.join("segments/segment-00000000000000000001.seg");
+    fs::write(&file, [0; 4_096]).unwrap();
+    node.spec.start_ready().put("after", "the power cut");
+    assert!(file.with_extension("stub").exists() && file.with_extension("seg.damaged").exists());
+}
+
+#[test]
+fn a_lost_digest_is_computed_again_and_only_lost_events_begin_a_chain_anew() {
+    let home = tempfile::tempdir().unwrap();
+    let start = |secs| spec(home.path(), "first", 1).with(&[("LEDGER_DIGEST_SECS", secs)]).start_ready();
+    let send = |node: &Node, stream: &str| {
+        node.call("POST", &format!("/api/v1/events/{stream}"), &[], b"an event").is(200).json()["last_seq"]
+            .as_u64()
+            .unwrap()
+    };
+    let seal = |node: &Node| node.post("/api/v1/seal", &json!({})).is(200).json()["sealed"].as_u64().unwrap();
+    let digest_over = |node: &Node, stream: &str, seq: u64| {
+        let look = || {
+            let proof = node.look(&format!("/api/v1/proofs/streams/{stream}?from={seq}"))?;
+            let value = proof["digests"].as_array()?.last()?["value"].as_str()?;
+            Digest::decode(value.as_bytes()).ok().filter(|digest| digest.size > seq)
+        };
+        wait_until("a round covers the event", || look().is_some());
+        look().unwrap()
+    };
+    // Segment 0 has the event of "quiet"; segment 1 its digest, the round's mark, and all of "hit".
+    let node = start("0");
+    send(&node, "quiet");
+    seal(&node);
+    let seq = send(&node, "hit");
+    node.stop();
+    let node = start("1");
+    digest_over(&node, "hit", seq);
+    let lost_end = seal(&node);
+    node.put("newest", "segment");
+    wait_archived(&node, seal(&node));
+    wait_cold(&node);
+    let object =
+        home.path().join("archive").join(node.get("/api/v1/segments").json()[1]["object"].as_str().unwrap());
+    node.stop();
+    fs::rename(&object, home.path().join("away")).unwrap();
+
+    let node = start("1");
+    for (stream, chain_start, events) in
+        [("quiet", 0, 2), ("hit", lost_end, 1), ("new", 0, 1), ("hit", lost_end, 2)]
+    {
+        let digest = digest_over(&node, stream, send(&node, stream));
+        assert_eq!((digest.start, digest.link.unwrap().count), (chain_start, events), "{stream}");
+    }
+    node.get("/api/v1/proofs/streams/hit?from=0").is(409);
+    wait_archived(&node, seal(&node));
+    fs::rename(home.path().join("away"), &object).unwrap();
+    scribe(0, &["verify", "--archive", home.path().join("archive").to_str().unwrap()]);
 }
 
 fn file_of(bytes: &[u8]) -> Arc<dyn File> {

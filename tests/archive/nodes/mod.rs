@@ -33,6 +33,7 @@ mod rot;
 #[cfg(feature = "s3")]
 mod s3;
 #[cfg(feature = "s3")]
+mod scrub;
 mod silent;
 #[cfg(feature = "s3")]
 mod storms;

@@ -64,7 +64,7 @@ async fn a_server_that_asks_to_be_spared_is_asked_again() {
     assert_eq!(server.fired(Fault::SlowDown), 4);
     // A burst that does not end is told, as nothing that an operator has to act on.
     server.arm(Method::GET, Fault::SlowDown, u64::MAX);
-    let error = soon(store.get(&at)).await.unwrap_err();
+    let error = soon(server.hasty().get(&at)).await.unwrap_err();
     assert_eq!(error.trouble(), Trouble::Away, "{error}");
     assert!(server.fired(Fault::SlowDown) > 5, "it was tried more than once");
     assert!(error.to_string().contains("try again later"), "{error}");
@@ -104,23 +104,64 @@ async fn answers_that_are_cut_short_are_asked_for_again() {
     server.arm(Method::GET, Fault::Cut, u64::MAX);
     assert_eq!(soon(store.get_range(&at, 0, 70)).await.unwrap_err().trouble(), Trouble::Away);
     server.revive();
-    server.arm(Method::GET, Fault::Short, 1);
-    assert_eq!(soon(store.get_range(&at, 0, 70)).await.unwrap_err().trouble(), Trouble::Broken);
-    assert_eq!(server.fired(Fault::Short), 1);
+    server.arm(Method::GET, Fault::Short, 3);
+    assert_eq!(
+        soon(store.get_range(&at, 0, 70)).await.unwrap_err().trouble(),
+        Trouble::Away,
+        "the object is whole"
+    );
+    assert_eq!(soon(store.get_range(&at, 0, 70)).await.unwrap(), BYTES[..70]);
+    assert_eq!(server.fired(Fault::Short), 3);
+}
+
+/// Three 404s once made a restore give up intact records.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_is_missing_only_if_the_listing_agrees() {
+    let (server, store, at) = with_object().await;
+    let missing = Fault::Error(404, "NoSuchKey");
+    server.arm(Method::HEAD, missing, 3);
+    assert_eq!(soon(store.head(&at)).await.unwrap(), BYTES.len() as u64);
+    server.arm(Method::GET, missing, 3);
+    assert_eq!(soon(store.get(&at)).await.unwrap().bytes, BYTES);
+    server.arm(Method::HEAD, missing, u64::MAX);
+    assert_eq!(soon(store.head(&at)).await.unwrap_err().trouble(), Trouble::Away);
+    assert_eq!(soon(store.head(&name("dir/other.bin"))).await.unwrap_err().trouble(), Trouble::NotFound);
+    server.arm(Method::GET, missing, u64::MAX);
+    assert_eq!(soon(store.get(&at)).await.unwrap_err().trouble(), Trouble::Denied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disabled_key_or_an_expired_session_is_no_damage() {
+    let (server, store, at) = with_object().await;
+    server.arm(Method::GET, Fault::Error(400, "KMS.DisabledException"), 1);
+    let error = soon(store.get_range(&at, 0, 9)).await.unwrap_err();
+    assert!(
+        error.trouble() == Trouble::Denied && error.to_string().contains("KMS.DisabledException"),
+        "{error}"
+    );
+    server.arm(Method::HEAD, Fault::Error(400, ""), 1);
+    assert_eq!(soon(store.head(&at)).await.unwrap_err().trouble(), Trouble::Denied);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn throttling_is_outlasted_beyond_the_usual_attempts() {
+    let (server, store, at) = with_object().await;
+    server.arm(Method::HEAD, Fault::SlowDown, 4);
+    assert_eq!(soon(store.head(&at)).await.unwrap(), BYTES.len() as u64);
 }
 
 /// An answer that has no end is read as far as was asked for.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_answer_takes_more_memory_than_was_asked_for() {
     let (server, store, at) = with_object().await;
-    server.arm(Method::GET, Fault::Endless, 2);
+    server.arm(Method::GET, Fault::Endless, 3);
     let error = soon(store.get(&at)).await.unwrap_err();
     assert!(
         error.trouble() == Trouble::Broken && error.to_string().contains(&SMALL_BYTES_MAX.to_string()),
         "{error}"
     );
-    assert_eq!(soon(store.get_range(&at, 0, 9)).await.unwrap_err().trouble(), Trouble::Broken);
-    assert_eq!(server.fired(Fault::Endless), 2);
+    assert_eq!(soon(store.get_range(&at, 0, 9)).await.unwrap_err().trouble(), Trouble::Away);
+    assert_eq!(server.fired(Fault::Endless), 3);
 }
 
 /// It was written and nobody was told: the next try finds it, and it is not mistaken for another's.

@@ -144,7 +144,7 @@ fn an_earlier_manifest_that_is_damaged_is_named_and_stands_in_nobodys_way() {
     let data = home.path().join("data");
     let told =
         exits_with(&scribe(&["restore", "--from", place, "--data-dir", data.to_str().unwrap()], &[]), 0);
-    assert!(told.contains("not needed, and damaged") && told.contains(name.as_str()), "{told}");
+    assert!(told.contains("was derived from its object") && told.contains(name.as_str()), "{told}");
     runtime().block_on(async {
         let store = in_directory(&dir);
         assert_eq!(begin(store.clone(), Epoch(3), &ledger(&SEEN)).await.unwrap(), 3);

@@ -101,6 +101,8 @@ async fn carry(
             }
             read = from.read(&mut bytes) => match read {
                 Ok(len) if len > 0 => len,
+                // A silent network does not carry the end of a connection either.
+                _ if silent.load(Relaxed) => std::future::pending().await,
                 _ => return,
             },
         };

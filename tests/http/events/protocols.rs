@@ -190,3 +190,20 @@ async fn otlp_over_grpc_stores_what_http_stores() {
     assert_eq!(sent(&node, "t").len(), 1);
     node.wait_says("events were refused");
 }
+
+/// The messages that waited for the pipeline had 256 MiB under any limit.
+#[tokio::test]
+async fn large_otlp_messages_over_grpc_wait_within_the_memory_budget() {
+    let (_home, node) = start(&[("NODE_MEMORY_LIMIT", "320MiB")]);
+    let request = logs(&["a".repeat(4 << 10).as_str(); 1_000]);
+    let exports = (0..64).map(|_| export(node.addr(), &[("scribe-stream", "s")], request.clone(), false));
+    let refusals: Vec<_> =
+        futures_util::future::join_all(exports).await.into_iter().filter_map(Result::err).collect();
+    assert!(refusals.iter().all(|status| status.code() == Code::Unavailable), "{refusals:?}");
+    assert!(refusals.iter().any(|status| status.message().contains("(batches)")), "{refusals:?}");
+    assert_eq!(
+        node.get("/metrics").json()["events"]["otlp"]["appended_total"],
+        1_000 * (64 - refusals.len())
+    );
+    export(node.addr(), &[("scribe-stream", "s")], request, false).await.unwrap();
+}

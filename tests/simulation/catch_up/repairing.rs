@@ -13,7 +13,7 @@ use std::{
 use futures_util::future::BoxFuture;
 use scribe_ledger::{
     env::{File, Io, OpenMode},
-    error::{Code, Error, Result},
+    error::{Code, Error, Lost, Result},
     sealed::Sealed,
     segment::{SegmentSummary, file_name},
     sim::{self, Fault, SimIo},
@@ -175,7 +175,7 @@ fn many_readers_wait_for_one_repair_and_what_is_wrong_is_not_taken() {
         let damage = || open(&disk).unwrap().record(seq).unwrap_err();
         let alone = repairs(&here, Vec::new);
         let said = alone.repair(damage()).await.unwrap_err();
-        assert_eq!(said, damage(), "there is nowhere else");
+        assert_eq!(said, damage().of_loss(Some(Lost::Block)), "there is nowhere else");
 
         let asked = Arc::<AtomicUsize>::default();
         let wrong = {

@@ -64,6 +64,8 @@ pub enum Fault {
     LostRequest,
     /// 403, nothing done: what was allowed is so no more.
     Denied,
+    /// This status and error code, nothing done.
+    Error(u16, &'static str),
 }
 
 /// What a server makes of `If-None-Match` and `If-Match`.
@@ -374,10 +376,11 @@ async fn answer(
     match fault {
         Some(Fault::LostRequest) => return Err(lost()),
         Some(Fault::Hang) => std::future::pending().await,
-        Some(fault @ (Fault::SlowDown | Fault::Denied)) => {
+        Some(fault @ (Fault::SlowDown | Fault::Denied | Fault::Error(..))) => {
             // Read first: a server that answers before it has read closes the connection.
             let _ = request.into_body().collect().await;
             let (status, code) = match fault {
+                Fault::Error(status, code) => (StatusCode::from_u16(status).unwrap(), code),
                 Fault::SlowDown => (StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
                 _ => (StatusCode::FORBIDDEN, "AccessDenied"),
             };

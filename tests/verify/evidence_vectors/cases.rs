@@ -1,6 +1,7 @@
 //! The bundles and their expected verdicts. Six days of March 2025 have two events each, and a digest at each midnight.
 
 mod digests;
+mod promises;
 
 use scribe_ledger::wire::time::Iso;
 use serde_json::{Value as Json, json};
@@ -141,6 +142,10 @@ pub fn generate() -> Files {
     digests::honest_bundles(&mut vectors);
     digests::changed_on_the_way(&mut vectors);
     digests::changed_by_the_operator(&mut vectors);
+    promises::kept_checkpoints(&mut vectors);
+    promises::witnesses(&mut vectors);
+    promises::new_beginnings(&mut vectors);
+    promises::who_is_trusted(&mut vectors);
     vectors.files.insert("index.json".into(), pretty(&json!({ "cases": vectors.cases })));
     vectors.files
 }
@@ -153,7 +158,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
     };
     let second_of = |ledger: &Ledger| export(ledger, BORDER, END, &SECOND, Some(at(120) + 2_000));
     let tied = |ledger: &Ledger| {
-        with_file(&second_of(ledger), "consistency.json", ledger.consistency(honest(4).size()))
+        with_file(&second_of(ledger), "consistency.json", ledger.consistency(&[honest(4).size()]))
     };
     let (ledger, second) = (honest(5), second_of(&honest(5)));
     let range = format!("--stream audit --since {} --until {}", iso(60), iso(120));
@@ -175,6 +180,16 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         .wrong("another key", &format!("--key {}", member(2).verifier_key()), "no known key")
         .wrong("another stream", "K --stream other", "not of stream other")
         .wrong("asked from earlier", &format!("K --since {}", iso(56)), "begins after")
+        .wrong("asked from its end", &format!("K --since {}", iso(120)), "ends before")
+        .wrong(
+            "asked from a time beyond its end",
+            &format!("K --since {} --until {}", iso(130), iso(140)),
+            "ends before",
+        )
+        .wrong("asked from a position beyond its end", "K --since 99", "ends before")
+        .misuse("swapped times", &format!("K --since {} --until {}", iso(120), iso(60)), "swap them")
+        .misuse("swapped positions", "K --since 20 --until 15", "swap them")
+        .holds("equal bounds", "K --since 15 --until 15", json!({}))
         .wrong("wrong outranks cannot tell", "W2 --stream other", "not of stream other")
         .misuse("an empty file of keys", "--keys empty", "/api/v1/keys")
         .misuse("an empty kept checkpoint", "K --checkpoint empty", "not a saved checkpoint");
@@ -191,6 +206,12 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         .bundle(&name("open-end"), export(&ledger, BORDER, Bound::Open, &[4], None))
         .holds("up to where it was exported", "K", json!({ "records": 5, "complete_before": iso(120) }))
         .open("asked beyond that", &format!("K --until {}", iso(121)), "complete until");
+
+    vectors.bundle(&name("not-begun"), export(&ledger, Bound::Time(at(130)), Bound::Open, &[4], None)).open(
+        "the ledger has not reached the range",
+        &format!("K --since {}", iso(130)),
+        "complete until",
+    );
 
     let mut fork = honest(3);
     fork.append(at(73), "bob", "only in this history");
@@ -213,6 +234,8 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
             "--keys keys-restored.json",
             json!({ "restored": iso(73), "retired": [] }),
         )
+        .open("with keys from before the restore", "--keys keys.json", "a later epoch")
+        .wrong("old keys hide no contradiction", "--keys keys.json --stream other", "not of stream other")
         .holds("without the earlier epoch's key", &format!("--key {new}"), json!({ "restored": iso(73) }));
     vectors
         .bundle(&name("restored-later"), export(&restored, BORDER, Bound::Time(at(72) + 1), &[3], None))
@@ -221,6 +244,12 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         "the restore precedes the range",
         "--keys keys-restored.json",
         json!({ "restored": null }),
+    );
+
+    vectors.of(&name("second")).wrong(
+        "with only a later epoch's key",
+        &format!("--key {new}"),
+        "the wrong ones",
     );
 
     let mut removed = Ledger::new();

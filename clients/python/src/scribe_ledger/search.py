@@ -111,6 +111,9 @@ class AsyncSearch:
         elif self._is_first_page:
             # The first page turns arrival times into positions.
             query.update(since=format_ms(to_ms(self._since)), until=format_ms(to_ms(self._until)))
+        elif question.order == "desc":
+            # Without the archive, the first page may have left this bound open.
+            query.update(since=format_ms(to_ms(self._since)))
         return with_query("/api/v1/records", order=question.order, limit=limit, consistency="linearizable", **query)
 
     def _has_shrunk_to(self, start: int, end: int) -> bool:

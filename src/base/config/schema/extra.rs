@@ -38,7 +38,7 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "node.memory_limit",
         memory_limit,
         Kind::Size { min: 0, max: 1 << 50, step: 1 },
-        "The memory that the node may take, which budgets and the defaults of buffers and caches follow; 0 = the limit of its control group. Set it where the node cannot see its limit."
+        "The memory that the node may take, which budgets and the defaults of buffers and caches follow; 0 = the limit of its control group, or the machine's memory if that is less. Set it where the node cannot see its limit."
     ),
     key!(
         Restart,
@@ -60,6 +60,20 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },
         "How the segments that this node seals are compressed with zstd: fast, best (least disk, more CPU) or off."
+    ),
+    key!(
+        Restart,
+        "storage.scrub_secs",
+        scrub_secs,
+        Kind::Int { min: 0, max: 366 * 86_400 },
+        "Seconds between two passes that verify this node's segments again, and an archive in a directory; 0 = never."
+    ),
+    key!(
+        Restart,
+        "storage.scrub_bucket_secs",
+        scrub_bucket_secs,
+        Kind::Int { min: 0, max: 366 * 86_400 },
+        "Seconds between two passes in which the leader downloads and verifies all of an archive in a bucket; 0 = never."
     ),
     key!(
         Restart,

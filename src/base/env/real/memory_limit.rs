@@ -1,4 +1,4 @@
-//! The memory limit of this process's control group, version 1 or 2.
+//! The memory that this process may take: the limit of its control group, version 1 or 2, or else the machine's.
 
 use std::{
     fs,
@@ -8,13 +8,26 @@ use std::{
 /// Version 1 says "no limit" with a number near `i64::MAX`.
 const UNLIMITED: u64 = 1 << 62;
 
-/// The lowest limit of this process's control group and of the groups above it; `None` where there is none.
+/// The lowest of the machine's memory and the limits of this process's control group and of the groups above it; `None` where
+/// the system does not say.
 #[must_use]
 pub fn memory_limit() -> Option<u64> {
     limit_in(|path| fs::read_to_string(path).ok())
 }
 
 fn limit_in(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
+    let machine = read(Path::new("/proc/meminfo")).and_then(|text| total_of(&text));
+    machine.into_iter().chain(group_limit(read)).min()
+}
+
+/// `MemTotal`, in whole MiB.
+fn total_of(meminfo: &str) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = total.strip_suffix("kB")?.trim().parse().ok()?;
+    (kib >> 10).checked_mul(1 << 20).filter(|bytes| *bytes > 0)
+}
+
+fn group_limit(read: impl Fn(&Path) -> Option<String>) -> Option<u64> {
     let (groups, mounts) = (read(Path::new("/proc/self/cgroup"))?, read(Path::new("/proc/self/mountinfo"))?);
     let files = mounts.lines().filter_map(|mount| limit_files(mount, &groups)).flatten();
     files.filter_map(|file| limit_of(&read(&file)?)).filter(|&bytes| bytes < UNLIMITED).min()
@@ -74,6 +87,16 @@ mod tests {
             Some(400)
         );
         assert_eq!(limit("nonsense", "- - -", &files), None);
+    }
+
+    #[test]
+    fn a_machine_with_less_memory_than_the_group_is_the_limit() {
+        let mounts = "30 22 0:26 / /cg rw - cgroup2 cgroup2 rw";
+        let machine = ("/proc/meminfo", "MemTotal:         470260 kB\nMemFree:          100000 kB");
+        for (group, mib) in [("max", 459), ("1073741824", 459), ("419430400", 400)] {
+            assert_eq!(limit("0::/", mounts, &[machine, ("/cg/memory.max", group)]), Some(mib << 20));
+        }
+        assert_eq!(limit("", "", &[machine]), Some(459 << 20));
     }
 
     /// As on ECS, where the limit is the task's and the container sees only its own group.

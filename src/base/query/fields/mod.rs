@@ -19,6 +19,9 @@ pub(super) const NAME_BYTES_MAX: usize = 256;
 /// Follows the name of a field that is named like one of the ledger's labels.
 pub(super) const EXTRACTED: &str = "_extracted";
 
+/// What a field takes beside its name and value, here and as a label of an answer.
+const FIELD_BYTES: usize = 128;
+
 /// Adds the wanted fields of a line. A line that is not JSON gives `__error__` and no field.
 pub(super) fn extract(format: &Format, line: &[u8], wanted: &Wanted, fields: &mut Fields) {
     let count = fields.entries.len();
@@ -125,12 +128,35 @@ pub(super) struct Fields {
     entries: Vec<(Range<usize>, Range<usize>)>,
     /// The name that a parser is building.
     name: Vec<u8>,
+    /// The memory that further fields may take. None once one was left out for lack of it.
+    bytes_left: Option<usize>,
 }
 
 impl Fields {
-    pub fn clear(&mut self) {
+    /// Begins the fields of an event, which may take this much memory.
+    pub fn begin(&mut self, bytes_max: usize) {
         self.text.clear();
         self.entries.clear();
+        self.bytes_left = Some(bytes_max);
+    }
+
+    /// Whether all fields had room.
+    pub const fn is_whole(&self) -> bool {
+        self.bytes_left.is_some()
+    }
+
+    pub const fn count(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// The size of all names and values.
+    pub const fn text_bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    /// The size of the buffers.
+    pub const fn capacity_bytes(&self) -> usize {
+        self.text.capacity() + self.name.capacity() + self.entries.capacity() * FIELD_BYTES
     }
 
     pub fn set(&mut self, name: &str, value: &[u8]) {
@@ -166,6 +192,11 @@ impl Fields {
 
     fn finish_entry(&mut self, name_start: usize, value: Raw<'_>) {
         let value_start = self.text.len();
+        let bytes = FIELD_BYTES + value_start - name_start + value.bytes().len();
+        self.bytes_left = self.bytes_left.and_then(|left| left.checked_sub(bytes));
+        if !self.is_whole() {
+            return self.text.truncate(name_start);
+        }
         value.push_to(&mut self.text);
         self.entries.push((name_start..value_start, value_start..self.text.len()));
     }

@@ -13,7 +13,7 @@ use crate::{
     },
 };
 
-/// Each pattern may take megabytes, and each parser holds the fields of a line once more.
+/// Each pattern builds states while it runs, and each parser holds the fields of a line once more.
 const PATTERNS_MAX: usize = 32;
 const PARSERS_MAX: usize = 8;
 
@@ -87,9 +87,13 @@ impl Parser<'_> {
                 "a query has at most {PATTERNS_MAX} regular expressions: join some with |"
             )));
         }
-        self.string(|text| {
-            Pattern::new(utf8(text)?, extent).map_err(|why| format!("invalid regular expression: {why}"))
-        })
+        let mut allowance = std::mem::take(&mut self.allowance);
+        let pattern = self.string(|text| {
+            Pattern::new(utf8(text)?, extent, &mut allowance)
+                .map_err(|why| format!("invalid regular expression: {why}"))
+        });
+        self.allowance = allowance;
+        pattern
     }
 
     fn text_test(&mut self) -> Result<TextTest> {

@@ -22,6 +22,7 @@ use super::{
     Query,
     fields::NAME_BYTES_MAX,
     log::{Comparison, LogQuery, Number},
+    pattern::Allowance,
     refusal,
 };
 pub use crate::duration::parse_logql_ns as parse_duration;
@@ -39,6 +40,7 @@ pub(super) struct Parser<'a> {
     next: usize,
     depth: usize,
     patterns: usize,
+    allowance: Allowance,
 }
 
 fn error_at(query: &str, offset: usize, message: impl Display) -> Error {
@@ -59,7 +61,8 @@ impl<'a> Parser<'a> {
                 "the query has {len} bytes, and the limit is {QUERY_BYTES_MAX}: shorten it"
             )));
         }
-        let mut parser = Self { query, tokens: lexer::tokens(query)?, next: 0, depth: 0, patterns: 0 };
+        let (tokens, allowance) = (lexer::tokens(query)?, Allowance::default());
+        let mut parser = Self { query, tokens, next: 0, depth: 0, patterns: 0, allowance };
         let parsed = rule(&mut parser)?;
         if parser.peek().kind == Kind::End {
             Ok(parsed)

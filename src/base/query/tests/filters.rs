@@ -4,11 +4,11 @@ use super::{event, log, shown};
 use crate::query::{Needs, Selector, TimeField, unescape_line};
 
 fn matches(stages: &str, line: impl AsRef<[u8]>) -> bool {
-    log(stages).matcher().matches(&event(line.as_ref()))
+    log(stages).matcher().matches(&event(line.as_ref())).unwrap()
 }
 
 fn labels(stages: &str, line: impl AsRef<[u8]>) -> String {
-    shown(&log(&format!("{stages} | drop stream")).matcher().labels(&event(line.as_ref())))
+    shown(&log(&format!("{stages} | drop stream")).matcher().labels(&event(line.as_ref())).unwrap())
 }
 
 #[test]
@@ -137,10 +137,11 @@ fn deep_and_long_names_end_without_hiding_other_fields() {
 #[test]
 fn a_selector_knows_only_the_stream() {
     let selector = Selector::parse(r#"{stream=~"a.*", stream!="ab", job=""}"#).unwrap();
-    assert_eq!(["a", "ab", "ba"].map(|stream| selector.matches(stream)), [true, false, false]);
+    assert_eq!(["a", "ab", "ba"].map(|stream| selector.matches(stream).unwrap()), [true, false, false]);
     assert_eq!(selector.only_stream(), None);
     assert!(
-        Selector::parse("{}").unwrap().matches("a") && !Selector::parse(r#"{job="a"}"#).unwrap().matches("a")
+        Selector::parse("{}").unwrap().matches("a").unwrap()
+            && !Selector::parse(r#"{job="a"}"#).unwrap().matches("a").unwrap()
     );
 }
 

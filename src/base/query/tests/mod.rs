@@ -1,5 +1,6 @@
 //! Tests of the whole engine: examples, and properties against a plain model.
 
+mod costs;
 mod counts;
 mod filters;
 mod model;

@@ -11,7 +11,12 @@ use super::{
     event, log,
     model::{self, Model},
 };
-use crate::query::{Counter, LogQuery, Needs, Query, Steps, TimeField, quote, unescape_line};
+use crate::query::{
+    Counter, LogQuery, Needs, Query, Steps, TimeField,
+    pattern::{Allowance, Extent, Pattern},
+    quote, unescape_line,
+    work::Work,
+};
 
 fn is_satisfied(needs: &Needs, line: &[u8]) -> bool {
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || b"_.".contains(byte) || *byte > 127;
@@ -48,7 +53,7 @@ fn check_skipping(query: &LogQuery, lines: &[impl AsRef<[u8]>]) -> Vec<usize> {
         {
             candidate = Some(prefilter.find(&block[start..]).map_or(usize::MAX, |at| start + at));
         }
-        if matcher.matches(&event(line)) {
+        if matcher.matches(&event(line)).unwrap() {
             assert!(is_satisfied(&needs, line), "{needs:?} skips {}", line.escape_ascii());
             assert!(candidate.is_none_or(|at| at < end), "the prefilter skips {}", line.escape_ascii());
             matching.push(number);
@@ -127,14 +132,14 @@ proptest! {
             prop_assert_eq!(matching.contains(&number), expected.is_some(), "{}", line);
             if let Some(mut labels) = expected {
                 labels.retain(|name, _| name != "seq" && name != "sender");
-                prop_assert_eq!(matcher.labels(&event(line.as_bytes())), Vec::from_iter(labels), "{}", line);
+                prop_assert_eq!(matcher.labels(&event(line.as_bytes())).unwrap(), Vec::from_iter(labels), "{}", line);
             }
         }
     }
 
     #[test]
     fn any_label_of_a_damaged_line_finds_it(line in damaged_line(), parser in select(&["json", "logfmt", "json x=`a`, y=`b[0]`"][..])) {
-        for (name, value) in log(&format!("| {parser}")).matcher().labels(&event(&line)) {
+        for (name, value) in log(&format!("| {parser}")).matcher().labels(&event(&line)).unwrap() {
             let query = log(&format!("| {parser} | {name}={}", quote(&value)));
             prop_assert_eq!(check_skipping(&query, &[b"\\ud83d\\".as_slice(), &line, b"\\ude00"]).contains(&1), true, "{}", name);
         }
@@ -148,7 +153,7 @@ proptest! {
             let text = String::from_utf8_lossy(&line);
             let is_object = serde_json::from_str::<&serde_json::value::RawValue>(&text).is_ok_and(|raw| raw.get().starts_with('{'));
             for matcher in &mut matchers {
-                prop_assert_eq!(matcher.matches(&event(&line)), is_object, "{}", text);
+                prop_assert_eq!(matcher.matches(&event(&line)).unwrap(), is_object, "{}", text);
             }
             TimeField::parse("a").unwrap().time_ns(&line);
         }
@@ -160,7 +165,7 @@ proptest! {
         let mut matcher = log(r#"| json p="a", q="a.b", r="b[1]", s=`["a.b"]`, t="b[0].é""#).matcher();
         for line in lines {
             let Ok(root) = serde_json::from_str::<Value>(&line) else { continue };
-            let labels: model::Labels = matcher.labels(&event(line.as_bytes())).into_iter().collect();
+            let labels: model::Labels = matcher.labels(&event(line.as_bytes())).unwrap().into_iter().collect();
             for (name, pointer) in paths {
                 let found = labels.get(name).map_or("", String::as_str);
                 // A pointer also takes "1" for a key.
@@ -181,6 +186,21 @@ proptest! {
         let lines: Vec<_> = texts.iter().map(|parts| [br#"{"v":""#.as_slice(), &parts.concat(), br#""}"#].concat()).collect();
         check_skipping(&log(&format!("|~ `{pattern}`")), &lines);
         check_skipping(&log(&format!("| json | v=~`{pattern}`")), &lines);
+    }
+
+    #[test]
+    fn a_pattern_matches_what_the_regex_crate_matches(
+        parts in vec(prop_oneof![4 => pattern(), 1 => select(&["^", "$", r"\B", "(?m:^)", "\n"][..]).prop_map(str::to_owned)], 1..4),
+        texts in vec(vec(select(&["a", "k", "s", "K", "ask", "é", "ſ", " ", "\n"][..]), 0..6), 64),
+    ) {
+        let pattern = parts.concat();
+        let theirs = pattern.replace(r"\b", r"(?-u:\b)").replace(r"\B", r"(?-u:\B)");
+        for (extent, theirs) in [(Extent::Whole, format!("^(?s:{theirs})$")), (Extent::Part, theirs)] {
+            let (ours, theirs) = (Pattern::new(&pattern, extent, &mut Allowance::default()).unwrap(), regex::Regex::new(&theirs).unwrap());
+            for text in texts.iter().map(|parts| parts.concat()) {
+                prop_assert_eq!(ours.is_match(text.as_bytes(), &mut Work::new(u64::MAX)), Ok(theirs.find(&text).is_some()), "{:?}", text);
+            }
+        }
     }
 
     #[test]

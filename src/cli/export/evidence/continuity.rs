@@ -10,7 +10,7 @@ use std::{
 use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
 use crate::{
     cli::{Failure, patience::until_answered},
-    evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof},
+    evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof, KeptCheckpoint},
     proof::{
         checkpoint::Checkpoint,
         consistency::verify_consistency,
@@ -21,8 +21,10 @@ use crate::{
 
 /// A checkpoint that the auditor has kept.
 pub(super) struct Earlier {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     pub(super) checkpoint: Checkpoint,
+    /// The same, as a verifier reads it.
+    pub(super) kept: KeptCheckpoint,
 }
 
 impl Earlier {
@@ -39,7 +41,9 @@ impl Earlier {
         read.map_err(|error| refuse(error.to_string()))?;
         let (_, checkpoint) =
             Note::parse(&bytes).and_then(open_checkpoint).map_err(|error| refuse(error.to_string()))?;
-        Ok(Self { path: path.to_owned(), checkpoint })
+        let kept = KeptCheckpoint::parse(path.display().to_string(), &bytes)
+            .map_err(|error| refuse(error.to_string()))?;
+        Ok(Self { path: path.to_owned(), checkpoint, kept })
     }
 }
 
@@ -57,7 +61,7 @@ pub(super) async fn add_proofs(
     let checkpoints: BTreeMap<_, _> = checkpoints.map(|checkpoint| (checkpoint.size(), checkpoint)).collect();
     let end = until_answered(async || client.ledger_end(&args.filter()).await).await?.0;
     let (mut proofs, mut contradiction) = (BTreeMap::new(), None);
-    for Earlier { path, checkpoint: earlier } in
+    for Earlier { path, checkpoint: earlier, .. } in
         export.earlier.iter().filter(|earlier| earlier.checkpoint.size() > 0)
     {
         let (name, size) = (path.display(), earlier.size());

@@ -1,15 +1,18 @@
-//! From a stream's last digest and the pieces since to its next link: for one stream, or for all in one pass over the segments.
+//! From a stream's last digest and the pieces since to its next link.
+//!
+//! A lost digest is replaced by the one before it, and a lost piece by its events. Only where both a piece and its events are
+//! lost does the stream's chain begin anew, behind that segment, which its digests show as their `start`.
 
-use std::{collections::BTreeMap, ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 
 use super::{
-    Digests,
-    pieces::{PASS_STREAMS_MAX, StreamPiece, Streams},
+    Digests, Start,
+    pieces::{StreamPiece, Streams},
 };
 use crate::{
-    error::Result,
+    error::{Error, Result},
     memory::Meter,
     proof::stream::{Digest, StreamLink, link_hash},
     read::Reader,
@@ -20,51 +23,91 @@ use crate::{
 /// Segments whose pieces are read at once. In the archive each is a download.
 const SEGMENTS_AT_ONCE: usize = 16;
 
-/// Streams that one read looks up.
-const STREAMS_AT_ONCE: usize = 256;
+/// The newest link of a stream, and where its links begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Chain {
+    /// That of the ledger, or a later one behind a loss.
+    pub start: Start,
+    /// None without events since `start`.
+    pub link: Option<StreamLink>,
+}
+
+impl Chain {
+    /// The stream's digest for the mark of a `template`.
+    #[must_use]
+    pub fn digest(self, stream: &StreamName, template: &Digest) -> Digest {
+        let mut digest = template.of_stream(stream.to_string(), self.link);
+        (digest.start, digest.start_ms) = (self.start.seq.0, self.start.time_ms);
+        digest
+    }
+}
+
+/// What the newest readable digest of a stream says.
+pub(super) struct LastChain {
+    pub chain: Chain,
+    /// The first position that the chain does not cover.
+    pub size: Seq,
+    /// Whether a newer digest was passed over.
+    pub has_lost_newer: bool,
+}
+
+/// A segment whose piece of a stream is lost.
+pub(super) struct Gap {
+    pub end: Seq,
+    pub error: Error,
+}
 
 impl Reader {
-    /// The link of a stream's newest digest below `size`, and the first position that it does not cover. Digests of another
-    /// `start` belong to another chain. `likely` is a size to try first.
-    pub(super) fn last_link(
+    /// The chain of a stream's newest readable digest below `size`. Digests that begin before `start` belong to another chain.
+    /// `likely` is a size to try first.
+    pub(super) fn last_chain(
         &self,
         stream: &StreamName,
-        Range { start, end: size }: Range<Seq>,
+        start: Start,
+        size: Seq,
         likely: Seq,
         meter: Meter<'_>,
-    ) -> Result<(Option<StreamLink>, Seq)> {
-        let likely = Some(likely).filter(|likely| start < *likely && *likely < size);
-        let found = match likely.map(|size| self.digest_of_size(stream, size)).transpose()?.flatten() {
-            None => self.last_digest(stream, start..size)?,
+    ) -> Result<LastChain> {
+        let likely = Some(likely).filter(|likely| start.seq < *likely && *likely < size);
+        let mut found = match likely.map(|size| self.digest_of_size(stream, size)).transpose()?.flatten() {
+            None => self.last_digest(stream, start.seq..size)?,
             found => found,
         };
-        let digest =
-            found.map(|at| self.digest(at, meter)).transpose()?.filter(|(digest, _)| digest.start == start.0);
-        Ok(digest.map_or((None, start), |(digest, _)| (digest.link, Seq(digest.size))))
+        let mut last =
+            LastChain { chain: Chain { start, link: None }, size: start.seq, has_lost_newer: false };
+        while let Some(at) = found.take() {
+            match self.digest_unless_lost(at, meter)? {
+                None => (found, last.has_lost_newer) = (self.last_digest(stream, start.seq..at.size)?, true),
+                Some(digest) if digest.start < start.seq.0 => {}
+                Some(digest) => {
+                    (last.chain, last.size) =
+                        (Chain { start: Start::of(&digest), link: digest.link }, at.size)
+                }
+            }
+        }
+        Ok(last)
     }
 
-    /// The link behind a piece. Where `link` is of a digest that cut the piece's segment, the piece replaces that part.
-    fn extend(
-        &self,
-        stream: &StreamName,
-        link: Option<StreamLink>,
-        piece: &StreamPiece,
-    ) -> Result<StreamLink> {
+    /// The chain behind a piece. Where its link is of a digest that cut the piece's segment, the piece replaces that part.
+    pub(super) fn extend(&self, stream: &StreamName, chain: Chain, piece: &StreamPiece) -> Result<Chain> {
+        let link = chain.link;
         let (before, previous) = match link {
-            Some(link) if piece.last_seq.0 <= link.last_seq => return Ok(link),
+            _ if piece.last_seq < chain.start.seq => return Ok(chain),
+            Some(link) if piece.last_seq.0 <= link.last_seq => return Ok(chain),
             Some(link) if piece.positions.start.0 <= link.last_seq => {
                 let replaced = self.events_before(stream, piece, Seq(link.last_seq + 1))?;
                 (link.count.saturating_sub(replaced), link.previous)
             }
             _ => (link.map_or(0, |link| link.count), link_hash(link.as_ref())),
         };
-        Ok(StreamLink::new(
+        let link = StreamLink::new(
             before + piece.events,
             piece.last_seq.0,
             piece.last_ms,
             piece.hashes.root,
             previous,
-        ))
+        );
+        Ok(Chain { link: Some(link), ..chain })
     }
 
     /// The first segments within `positions` that may have events, or events of one stream.
@@ -88,30 +131,42 @@ impl Reader {
 }
 
 impl Digests {
-    /// Goes on from `link` through the segments of `positions`, and shows `visit` each piece with its link.
+    /// Extends `chain` through the segments of `positions`, and shows `visit` each piece with its link. Stops at the first gap.
     pub(super) async fn fold_stream(
         &self,
         stream: &StreamName,
-        mut link: Option<StreamLink>,
+        chain: &mut Chain,
         mut positions: Range<Seq>,
         mut visit: impl FnMut(StreamLink, StreamPiece) -> Result<()>,
-    ) -> Result<Option<StreamLink>> {
+    ) -> Result<Option<Gap>> {
         let size = positions.end;
         loop {
             let (name, left) = (stream.clone(), positions.clone());
             let segments =
                 self.read(move |reader, _| reader.segments_with(Some(&name), left.clone())).await?;
-            let Some(last) = segments.last() else { return Ok(link) };
+            let Some(last) = segments.last() else { return Ok(None) };
             positions.start = last.end;
             let read = |segment| self.pieces(segment, size, Streams::One(stream.clone()));
-            let pieces: Vec<_> = stream::iter(segments).map(read).buffered(SEGMENTS_AT_ONCE).collect().await;
-            for pieces in pieces {
-                let Some((name, piece)) = pieces?.pop() else { continue };
-                let shared = Arc::new((name, piece));
-                let of_read = Arc::clone(&shared);
-                let next = self.read(move |reader, _| reader.extend(&of_read.0, link, &of_read.1)).await?;
-                if link.replace(next) != Some(next) {
-                    visit(next, Arc::unwrap_or_clone(shared).1)?;
+            let pieces: Vec<_> =
+                stream::iter(segments.clone()).map(read).buffered(SEGMENTS_AT_ONCE).collect().await;
+            for (segment, pieces) in segments.into_iter().zip(pieces) {
+                let before = *chain;
+                let extended = async {
+                    let Some(shared) = pieces?.pop().map(Arc::new) else { return Ok(None) };
+                    let of_read = Arc::clone(&shared);
+                    let next =
+                        self.read(move |reader, _| reader.extend(&of_read.0, before, &of_read.1)).await?;
+                    Ok::<_, Error>(
+                        next.link
+                            .filter(|_| next != before)
+                            .map(|link| (link, Arc::unwrap_or_clone(shared).1)),
+                    )
+                };
+                match extended.await {
+                    Ok(None) => {}
+                    Ok(Some((link, piece))) => visit(*chain.link.insert(link), piece)?,
+                    Err(error) if error.loss().is_some() => return Ok(Some(Gap { end: segment.end, error })),
+                    Err(error) => return Err(error),
                 }
             }
         }
@@ -120,121 +175,19 @@ impl Digests {
     /// One stream's digest for the mark of a `template`.
     ///
     /// # Errors
-    /// Those of a search.
+    /// Those of a search; a loss only if it is in the mark's own segment.
     pub async fn of_stream(&self, stream: &StreamName, template: Digest) -> Result<Digest> {
-        let (name, start, size) = (stream.clone(), Seq(template.start), Seq(template.size));
-        let (link, from) =
-            self.read(move |reader, meter| reader.last_link(&name, start..size, start, meter)).await?;
-        let link = self.fold_stream(stream, link, from..size, |_, _| Ok(())).await?;
-        Ok(template.of_stream(stream.to_string(), link))
-    }
-
-    /// The links of a round, for the next streams behind `after`. The round covers the streams
-    /// with events from position `from` on, or `all`. Every earlier event is under a digest already.
-    ///
-    /// # Errors
-    /// Those of a search.
-    pub async fn of_round(
-        &self,
-        template: &Digest,
-        (from, all): (Seq, bool),
-        after: Option<StreamName>,
-    ) -> Result<Pass> {
-        let (start, size) = (Seq(template.start), Seq(template.size));
-        let (mut pass, mut next) = (Pass::default(), from);
-        while next < size {
-            let segment = self.searcher.reader().state.segment_around(next);
-            next = segment.end;
-            let mut pieces = self.pieces(segment, size, Streams::After(after.clone())).await?;
-            // The segment may have more streams, also if few of these have new events.
-            if let Some((last, _)) = pieces.get(PASS_STREAMS_MAX - 1) {
-                pass.end_at(last);
-            }
-            pieces.retain(|(_, piece)| from <= piece.last_seq);
-            let mut pieces = pieces.into_iter().peekable();
-            while pieces.peek().is_some_and(|(stream, _)| pass.has_room(stream)) {
-                let known = |(stream, piece)| (pass.links.get(&stream).copied(), stream, piece);
-                let some: Arc<[_]> = pieces.by_ref().take(STREAMS_AT_ONCE).map(known).collect();
-                let read = move |reader: &Reader, meter: Meter<'_>| {
-                    let extend = |(known, stream, piece): &(Option<_>, StreamName, _)| {
-                        let last = || reader.last_link(stream, start..size, from, meter).map(|last| last.0);
-                        Ok((
-                            stream.clone(),
-                            Some(reader.extend(stream, known.map_or_else(last, Ok)?, piece)?),
-                        ))
-                    };
-                    some.iter().map(extend).collect()
-                };
-                pass.add(self.read(read).await?);
-            }
+        let (name, start, size) = (stream.clone(), Start::of(&template), Seq(template.size));
+        let LastChain { mut chain, size: mut from, .. } =
+            self.read(move |reader, meter| reader.last_chain(&name, start, size, start.seq, meter)).await?;
+        while let Some(Gap { end, error }) =
+            self.fold_stream(stream, &mut chain, from..size, |_, _| Ok(())).await?
+        {
+            let segment = self.searcher.reader().state.sealed().segment_of(Seq(end.0 - 1));
+            let Some(segment) = segment.filter(|_| end <= size) else { return Err(error) };
+            crate::warn!(%stream, start = %end, %error, "a stream's digests begin anew behind lost events");
+            (chain, from) = (Chain { start: Start::behind(segment.summary()), link: None }, end);
         }
-        let mut listed = after;
-        while all && listed.as_ref().is_none_or(|stream| pass.has_room(stream)) {
-            let page = self
-                .read(move |reader, meter| reader.streams(listed.as_ref(), STREAMS_AT_ONCE, meter, |_| true))
-                .await?;
-            let Some(last) = page.last() else { break };
-            listed = Some(last.stream.clone());
-            let idle =
-                page.into_iter().filter(|row| row.first_seq < size && !pass.links.contains_key(&row.stream));
-            let idle: Arc<[_]> = idle.map(|row| row.stream).filter(|stream| pass.has_room(stream)).collect();
-            let read = move |reader: &Reader, meter: Meter<'_>| {
-                let link = |stream: &StreamName| {
-                    Ok((stream.clone(), reader.last_link(stream, start..size, from, meter)?.0))
-                };
-                idle.iter().map(link).collect()
-            };
-            pass.add(self.read(read).await?);
-        }
-        Ok(pass)
-    }
-
-    /// Those of some streams that have no digest of this size yet.
-    ///
-    /// # Errors
-    /// Those of a read.
-    pub async fn without_digest(&self, streams: Vec<StreamName>, size: Seq) -> Result<Vec<StreamName>> {
-        self.read(move |reader, _| {
-            let mut without = Vec::new();
-            for stream in &streams {
-                without.extend(reader.digest_of_size(stream, size)?.is_none().then(|| stream.clone()));
-            }
-            Ok(without)
-        })
-        .await
-    }
-}
-
-/// The links of those streams of a round that are in memory at a time.
-#[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Pass {
-    /// By stream.
-    pub links: BTreeMap<StreamName, Option<StreamLink>>,
-    /// The name behind which the next pass goes on; none in the last pass. It only gets smaller, so a stream that was dropped
-    /// never comes back.
-    pub last: Option<StreamName>,
-}
-
-impl Pass {
-    fn has_room(&self, stream: &StreamName) -> bool {
-        self.last.as_ref().is_none_or(|last| stream <= last)
-    }
-
-    /// Leaves the streams behind `last` to the next pass.
-    fn end_at(&mut self, last: &StreamName) {
-        if self.has_room(last) {
-            self.links.retain(|stream, _| stream <= last);
-            self.last = Some(last.clone());
-        }
-    }
-
-    fn add(&mut self, mut more: Vec<(StreamName, Option<StreamLink>)>) {
-        more.retain(|(stream, _)| self.has_room(stream));
-        self.links.extend(more);
-        while self.links.len() > PASS_STREAMS_MAX {
-            self.links.pop_last();
-            self.last = self.links.last_key_value().map(|(last, _)| last.clone());
-        }
+        Ok(chain.digest(stream, &template))
     }
 }

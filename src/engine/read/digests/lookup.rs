@@ -73,6 +73,10 @@ impl Reader {
         Ok(record.map(|record| DigestAt { size, seq: record.seq }))
     }
 
+    pub(super) fn digest_unless_lost(&self, at: DigestAt, meter: Meter<'_>) -> Result<Option<Digest>> {
+        Ok(self.state.sealed().unless_lost(self.digest(at, meter))?.map(|(digest, _)| digest))
+    }
+
     /// A digest, and its record's value.
     pub(super) fn digest(&self, at: DigestAt, meter: Meter<'_>) -> Result<(Digest, String)> {
         let damaged = |what: String| Error::new(Code::Corrupt, format!("record {}: {what}", at.seq));

@@ -12,12 +12,14 @@ mod fold;
 mod lookup;
 mod pieces;
 mod proof;
+mod round;
 
 use std::sync::OnceLock;
 
 pub use self::{
-    fold::Pass,
+    fold::Chain,
     proof::{ProofRequest, prove_stream, witnessed_key},
+    round::{Idle, Pass},
 };
 use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};
 use crate::{
@@ -25,7 +27,7 @@ use crate::{
     memory::Meter,
     proof::{link::Link, stream::Digest},
     sealed::may_have_keyed_events,
-    segment::format::LEVEL_STREAMS,
+    segment::{SegmentSummary, format::LEVEL_STREAMS},
     types::{Record, Seq, TimestampMs},
 };
 
@@ -36,6 +38,16 @@ pub struct Start {
     pub seq: Seq,
     /// See [`Digest::start_ms`].
     pub time_ms: TimestampMs,
+}
+
+impl Start {
+    const fn of(digest: &Digest) -> Self {
+        Self { seq: Seq(digest.start), time_ms: digest.start_ms }
+    }
+
+    const fn behind(segment: &SegmentSummary) -> Self {
+        Self { seq: segment.end_seq, time_ms: segment.last_timestamp_ms + 1 }
+    }
 }
 
 /// Whether the first segment has events without pieces. Only its key table says so.
@@ -62,10 +74,11 @@ impl Reader {
         self.state.has_unsealed_version_1()
     }
 
-    /// Links begin behind the last segment that lacks pieces: one from before them, or a salvaged one. All of those are sealed.
+    /// Links begin behind the last segment from before pieces that may have had events. All of those are sealed.
     fn digests_start(&self, meter: Meter<'_>) -> Result<Start> {
         let segments = self.state.sealed().segments();
-        for (at, segment) in segments.iter().enumerate().rev() {
+        let before_pieces = segments.iter().take_while(|segment| !segment.flags().has_streams).count();
+        for (at, segment) in segments[..before_pieces].iter().enumerate().rev() {
             let (summary, is_salvaged) = (segment.summary(), segment.flags().is_salvaged);
             if summary.records() == 0 || !(is_salvaged || may_have_keyed_events(&segments, at)) {
                 continue;
@@ -79,7 +92,7 @@ impl Reader {
                     break;
                 }
             }
-            return Ok(Start { seq: summary.end_seq, time_ms: summary.last_timestamp_ms + 1 });
+            return Ok(Start::behind(summary));
         }
         let time_ms = match self.state.sealed().segment_of(Seq(0)) {
             Some(first) => first.summary().first_timestamp_ms,

@@ -21,9 +21,9 @@ use crate::{
     read::{
         Reader,
         events::positions,
-        search::{Filter, Hit, Order, on_pool},
+        search::{Filter, Hit, Order},
     },
-    segment::{Caching, PieceHashes, StreamPart},
+    segment::{Caching, PieceHashes, StreamPart, lost},
     stream_name::StreamName,
     types::{Record, Seq, TimestampMs},
 };
@@ -118,9 +118,17 @@ impl Reader {
         positions: &Range<Seq>,
         streams: &Streams,
     ) -> Result<Vec<(StreamName, StreamPiece)>> {
-        let listed =
-            self.state.sealed().segment_of(positions.start).filter(|segment| segment.flags().has_streams);
+        let listed = self
+            .state
+            .sealed()
+            .segment_of(positions.start)
+            .filter(|segment| segment.flags().has_streams || segment.flags().is_salvaged);
         let Some(segment) = listed.map(|segment| segment.open()).transpose()? else { return Ok(Vec::new()) };
+        if !segment.has_streams() {
+            // Nothing says whose events a segment had of which all is lost.
+            let loss = segment.loss()?.filter(|loss| loss.count() == segment.summary().records());
+            return loss.map_or(Ok(Vec::new()), |loss| Err(lost(loss)));
+        }
         let first = match streams {
             Streams::One(stream) => segment.stream(stream.prefix())?,
             // The byte behind the slash.
@@ -151,6 +159,9 @@ impl Reader {
         let segment = self.state.sealed().open_at(part.first)?.ok_or_else(gone)?;
         let mut count = segment.count_keyless(part, part.first..end)?;
         if part.events > part.keyless {
+            if let Some(loss) = segment.loss()?.filter(|loss| !loss.keyed.is_empty()) {
+                return Err(lost(loss));
+            }
             for large in positions(&segment, stream, part.first..end, Caching::Fill)? {
                 count += large.map(|_| 1)?;
             }
@@ -181,7 +192,12 @@ impl Digests {
         let (mut pieces, mut next) = (Vec::new(), streams);
         loop {
             let (positions, streams) = (segment.clone(), next.clone());
-            let more = self.read(move |reader, _| reader.stored_pieces(&positions, &streams)).await?;
+            let more = match self.read(move |reader, _| reader.stored_pieces(&positions, &streams)).await {
+                Err(error) if error.loss().is_some() && !is_round => {
+                    return self.hash_pieces(segment, next).await;
+                }
+                more => more?,
+            };
             let last = more.last().map(|(stream, _)| stream.clone());
             pieces.extend(more);
             if last.is_none() || matches!(next, Streams::One(_)) || pieces.len() >= PASS_STREAMS_MAX {
@@ -201,11 +217,14 @@ impl Digests {
         let mut pieces = BTreeMap::new();
         while !search.is_done() {
             let (hits, streams) = (search.next(usize::MAX).await?, streams.clone());
-            pieces = on_pool(move || {
-                hash_events(&mut pieces, &streams, &hits);
-                pieces
-            })
-            .await?;
+            pieces = self
+                .searcher
+                .caller()
+                .run(move || {
+                    hash_events(&mut pieces, &streams, &hits);
+                    pieces
+                })
+                .await?;
         }
         let finish = move |(stream, Hashing { pages, positions: events, last_ms })| {
             let (pages, last_seq): (Vec<Hash>, _) =
@@ -214,6 +233,6 @@ impl Digests {
             let (events, origin) = (events.len() as u64, Origin::Hashed(events));
             (stream, StreamPiece { positions, events, last_seq, last_ms, hashes, origin })
         };
-        on_pool(move || pieces.into_iter().map(finish).collect()).await
+        self.searcher.caller().run(move || pieces.into_iter().map(finish).collect()).await
     }
 }

@@ -6,7 +6,8 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use futures_util::{StreamExt, TryStreamExt, stream};
 
 use super::{
-    Digests,
+    Digests, Start,
+    fold::Chain,
     lookup::DigestAt,
     pieces::{StreamPiece, Streams, leaf_of},
 };
@@ -19,10 +20,7 @@ use crate::{
         note::Note,
         stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof},
     },
-    read::{
-        Proofs, Reader, Scan, Values,
-        search::{Order, on_pool},
-    },
+    read::{Proofs, Reader, Scan, Values, search::Order},
     stream_name::StreamName,
     tree::{CosignedCheckpoint, Signed},
     types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
@@ -70,13 +68,11 @@ fn too_large() -> Error {
 }
 
 impl Reader {
-    /// The digests that a proof has before its `last`, whose sizes are within `sizes`. Those of another `start` are no cuts of
-    /// its chain, and a verifier would take them for lies.
+    /// The digests that a proof has before its `last`, whose sizes are within `sizes`.
     fn older_digests(
         &self,
         request: &ProofRequest,
         sizes: Range<Seq>,
-        start: u64,
         meter: Meter<'_>,
     ) -> Result<Vec<DigestAt>> {
         let ProofRequest { stream, since_ms, every_ms, under, .. } = request;
@@ -92,7 +88,10 @@ impl Reader {
         let (mut left, mut origin_ms) = (sizes, *since_ms);
         let is_witnessed = self.kept_checkpoint_from(left.start)?.is_some();
         while is_witnessed && let Some(next) = self.first_digest(stream, left.clone())? {
-            let time_ms = self.digest(next, meter)?.0.time_ms;
+            let Some(Digest { time_ms, .. }) = self.digest_unless_lost(next, meter)? else {
+                left.start = next.size.plus(1);
+                continue;
+            };
             let passed = time_ms.saturating_sub(*origin_ms.get_or_insert(time_ms)) % every_ms;
             let period_end = self.position_near(
                 (time_ms - passed).saturating_add(*every_ms),
@@ -108,11 +107,7 @@ impl Reader {
         }
         chosen.sort_unstable();
         chosen.dedup();
-        let mut of_chain = Vec::new();
-        for at in chosen {
-            of_chain.extend((self.digest(at, meter)?.0.start == start).then_some(at));
-        }
-        Ok(of_chain)
+        Ok(chosen)
     }
 
     /// The first position of a time, or one at most `slack_ms` earlier if that spares reading other streams' events.
@@ -130,7 +125,7 @@ impl Reader {
                 && range.start < summary.head.first_seq
         });
         near.map_or_else(
-            || self.first_since(time_ms, range.clone(), meter),
+            || self.find_time(time_ms, range.clone(), meter).map(|found| found.start),
             |summary| Ok(summary.head.first_seq.min(range.end)),
         )
     }
@@ -164,7 +159,9 @@ impl Reader {
                 return Ok(current.map(|current| current.signed.clone()).or(best.map(|(_, signed)| signed)));
             };
             size = round.plus(1);
-            let Some(record) = self.record_with(seq, meter)? else { continue };
+            let Some(Some(record)) = self.state.sealed().unless_lost(self.record_with(seq, meter))? else {
+                continue;
+            };
             let note = Note::parse(&record.value)?;
             let checkpoint: Checkpoint = note.text().parse()?;
             let witnesses =
@@ -196,20 +193,12 @@ pub fn witnessed_key(size: Seq) -> Vec<u8> {
 /// [`Code::NotFound`] without a digest; [`Code::Conflict`] for a range that begins before links do; [`Code::Malformed`]
 /// for a proof that is too large; [`Code::Corrupt`] if the events do not lead to the digest; those of a search.
 pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequest) -> Result<StreamProof> {
-    let (stream, Range { start, end }) = (request.stream.clone(), request.positions.clone());
-    let find = move |reader: &Reader, meter: Meter<'_>| {
-        let closing = reader.first_digest(&stream, end..Seq(u64::MAX))?;
-        let at = if closing.is_some() { closing } else { reader.last_digest(&stream, Seq(0)..end)? };
-        let advice = "ask for one with POST, or set ledger.digest_secs";
-        let at = at.ok_or_else(|| {
-            Error::new(Code::NotFound, format!("stream {stream} has no digest yet: {advice}"))
-        })?;
-        Ok((at, reader.digest(at, meter)?.0))
-    };
-    let (last_at, last) = digests.read(find).await?;
+    let Range { start, end } = request.positions;
+    let (last_at, closing) = digests.closing_digest(proofs, &request.stream, end).await?;
+    let last = Digest::decode(closing.value.as_bytes())?;
     if start.0 < last.start {
         let why = format!(
-            "digests cover this ledger from position {} on, and the range begins at {start}: begin later, or export \
+            "digests cover this stream from position {} on, and the range begins at {start}: begin later, or export \
              evidence without --digests",
             last.start
         );
@@ -217,18 +206,70 @@ pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequ
     }
     let range = start.min(last_at.size)..end.min(last_at.size);
     let (of_read, sizes, start) = (request.clone(), range.clone(), last.start);
-    let mut chosen = digests
-        .read(move |reader, meter| reader.older_digests(&of_read, sizes.clone(), start, meter))
-        .await?;
-    chosen.push(last_at);
-    let bytes_max = request.bytes_max.checked_sub(chosen.len() * DIGEST_BYTES).ok_or_else(too_large)?;
-    let mut proof = digests.links(&request.stream, &last, range, bytes_max).await?;
-    let prove = |at| digests.proven_digest(proofs, at);
-    proof.digests = stream::iter(chosen).map(prove).buffered(READS_AT_ONCE).try_collect().await?;
+    let older =
+        digests.read(move |reader, meter| reader.older_digests(&of_read, sizes.clone(), meter)).await?;
+    let bytes_max = request.bytes_max.checked_sub((older.len() + 1) * DIGEST_BYTES).ok_or_else(too_large)?;
+    let mut proof = digests.links(&request.stream, &last, range.clone(), bytes_max).await?;
+    let floors = [range.start].into_iter().chain(older.iter().map(|at| at.size.plus(1)));
+    let older: Vec<_> = floors.zip(older.iter().copied()).collect();
+    let prove = |(floor, at)| digests.proven_or_earlier(proofs, &request.stream, at, floor);
+    let older: Vec<_> = stream::iter(older).map(prove).buffered(READS_AT_ONCE).try_collect().await?;
+    // Digests of another `start` are no cuts of this chain, and a verifier would take them for lies.
+    let is_of_chain = |proven: &ProvenDigest| {
+        Digest::decode(proven.value.as_bytes()).is_ok_and(|digest| digest.start == start)
+    };
+    proof.digests = older.into_iter().flatten().filter(is_of_chain).chain([closing]).collect();
     Ok(proof)
 }
 
 impl Digests {
+    /// The first digest from `end` on that can be proven; else the stream's newest.
+    async fn closing_digest(
+        &self,
+        proofs: &Proofs,
+        stream: &StreamName,
+        end: Seq,
+    ) -> Result<(DigestAt, ProvenDigest)> {
+        let mut from = end;
+        loop {
+            let name = stream.clone();
+            let find =
+                move |reader: &Reader, _: Meter<'_>| match reader.first_digest(&name, from..Seq(u64::MAX))? {
+                    None if from == end => reader.last_digest(&name, Seq(0)..end),
+                    closing => Ok(closing),
+                };
+            let Some(at) = self.read(find).await? else {
+                let what = if from == end { "has no digest yet" } else { "has lost its newest digest" };
+                let advice = "ask for one with POST, or set ledger.digest_secs";
+                return Err(Error::new(Code::NotFound, format!("stream {stream} {what}: {advice}")));
+            };
+            match self.proven_digest(proofs, at).await {
+                Err(error) if error.loss().is_some() => from = at.size.max(end).plus(1),
+                proven => return Ok((at, proven?)),
+            }
+        }
+    }
+
+    /// Proves a digest. If it is lost, or a leaf that its receipt needs, an earlier one from the size `floor` on stands in.
+    async fn proven_or_earlier(
+        &self,
+        proofs: &Proofs,
+        stream: &StreamName,
+        at: DigestAt,
+        floor: Seq,
+    ) -> Result<Option<ProvenDigest>> {
+        let mut next = Some(at);
+        while let Some(at) = next {
+            match self.proven_digest(proofs, at).await {
+                Err(error) if error.loss().is_some() => {}
+                proven => return proven.map(Some),
+            }
+            let name = stream.clone();
+            next = self.read(move |reader, _| reader.last_digest(&name, floor..at.size)).await?;
+        }
+        Ok(None)
+    }
+
     /// A proof but for its digests. `range` ends at `last`'s size or before.
     async fn links(
         &self,
@@ -238,13 +279,18 @@ impl Digests {
         bytes_max: usize,
     ) -> Result<StreamProof> {
         // A digest within the range's first segment would know the link before that segment only by its hash.
-        let (name, start, size) = (stream.clone(), Seq(last.start), Seq(last.size));
+        let (name, start, size) = (stream.clone(), Start::of(last), Seq(last.size));
         let boundary = self.searcher.reader().state.segment_around(range.start).start;
-        let (earlier, from) = self
-            .read(move |reader, meter| reader.last_link(&name, start..boundary.plus(1), start, meter))
+        let earlier = self
+            .read(move |reader, meter| reader.last_chain(&name, start, boundary.plus(1), start.seq, meter))
             .await?;
-        let (mut base, mut pieces, mut bytes) = (earlier, Vec::<(StreamLink, StreamPiece)>::new(), 0);
-        let keep = |link, mut piece: StreamPiece| {
+        let (mut chain, mut from) = if earlier.chain.start == start {
+            (earlier.chain, earlier.size)
+        } else {
+            (Chain { start, link: None }, start.seq)
+        };
+        let (mut base, mut pieces, mut bytes) = (chain.link, Vec::<(StreamLink, StreamPiece)>::new(), 0);
+        let mut keep = |link, mut piece: StreamPiece| {
             if piece.last_seq < range.start {
                 base = Some(link);
                 return Ok(());
@@ -256,7 +302,13 @@ impl Digests {
             pieces.push((link, piece));
             if bytes > bytes_max { Err(too_large()) } else { Ok(()) }
         };
-        if self.fold_stream(stream, earlier, from..size, keep).await? != last.link {
+        // If the links lead to the digest without a lost segment, the stream had no event there.
+        let mut loss = None;
+        while let Some(gap) = self.fold_stream(stream, &mut chain, from..size, &mut keep).await? {
+            (from, loss) = (gap.end, Some(gap.error));
+        }
+        if chain.link != last.link {
+            loss.map_or(Ok(()), Err)?;
             let what =
                 format!("the stored events of stream {stream} do not lead to its digest of size {size}");
             crate::error!("{what}");
@@ -340,7 +392,7 @@ impl Digests {
                     |hit: &_| Neighbour::new(leaf_of(hit), String::from_utf8_lossy(&hit.sender).into_owned());
                 hits.iter().map(neighbour).collect::<Vec<_>>()
             };
-            neighbours.extend(on_pool(hash).await?);
+            neighbours.extend(self.searcher.caller().run(hash).await?);
         }
         Ok(neighbours)
     }

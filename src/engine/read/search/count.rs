@@ -6,16 +6,16 @@ use parking_lot::Mutex;
 
 use super::{
     Order, Searcher, Source, Stats,
+    count_plan::Stretch,
     driver::{Fetched, Shared},
-    on_pool,
+    hits::Skips,
     plan::Wants,
     scan::{Candidate, Scan, Sink},
 };
 use crate::{
     error::{Code, Error, Result},
-    memory::{Reservation, Share},
-    piece_filter::Plan,
-    query::{Counter, MetricQuery, Selector, Series, Steps},
+    memory::{Portion, Share},
+    query::{Counter, Matcher, MetricQuery, Selector, Series, Steps},
     types::Seq,
 };
 
@@ -56,6 +56,10 @@ struct Samples {
 impl Sink for Samples {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
         self.counter.as_mut().map_or(Ok(()), |counter| counter.add(candidate.time_ns, &candidate.event))
+    }
+
+    fn matcher(&mut self) -> Option<&mut Matcher> {
+        self.counter.as_mut()?.matcher()
     }
 
     fn count(&mut self, stream: &str, events: u64, _bytes: u64) -> Result<()> {
@@ -122,38 +126,32 @@ impl Searcher {
     /// The result of a metric query.
     ///
     /// # Errors
-    /// [`Code::Malformed`] past a limit of steps, series or memory; else as [`Hits::next`](super::Hits::next).
+    /// [`Code::Malformed`] past a limit of steps, series, work or memory; else as [`Hits::next`](super::Hits::next).
     pub async fn count(&self, query: &MetricQuery, steps: Steps) -> Result<(Vec<Series>, Stats)> {
-        let counter = Counter::new(query, steps, self.budget.size(Share::Searches) / 2)?;
+        let counter = Counter::new(query, steps, self.caller.budget.size(Share::Searches) / 2)?;
         let Some(log) = query.log() else { return Ok((counter.finish()?, Stats::default())) };
-        let times = wanted_times(&counter);
-        let mut edges: Vec<i64> = times.iter().flat_map(|times| [times.start, times.end]).collect();
-        edges.dedup();
-        let positions = self.positions_at(edges.clone()).await?;
-        let position = |ns: i64| positions[edges.partition_point(|edge| *edge < ns)];
-
-        let reads_lines = counter.needs_lines();
-        let wants = Wants {
-            source: Source::of(log.selector(), &self.scope),
-            order: Order::Ascending,
-            pieces: Plan::new(&log.needs()),
-            counts_only: !reads_lines,
-            senders: counter.uses_sender(),
-            exact_times: reads_lines,
-        };
+        let (source, Skips { pieces, prefilter }) = (Source::of(log.selector(), &self.scope), Skips::of(log));
+        let stretches = self.stretches(&source, &wanted_times(&counter), counter.needs_lines()).await?;
+        let senders = counter.uses_sender();
+        let wants =
+            Wants { source, order: Order::Ascending, pieces, counts_only: false, senders, exact_times: true };
         let sink = Samples { counter: Some(counter), time_ns: 0 };
-        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, log.prefilter(), sink)));
-        let mut memory = self.budget.reserve(Share::Searches, SCAN_BYTES).await?;
-        for times in times {
-            scan.lock().sink.time_ns = times.start;
-            self.tally(&scan, position(times.start)..position(times.end), &mut memory).await?;
+        let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, sink)));
+        let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
+        for Stretch { positions, time_ns } in stretches {
+            {
+                let scan = &mut *scan.lock();
+                (scan.wants.counts_only, scan.wants.exact_times) = (time_ns.is_some(), time_ns.is_none());
+                scan.sink.time_ns = time_ns.unwrap_or_default();
+            }
+            self.tally(&scan, positions, &mut memory).await?;
         }
         let (counter, stats) = {
             let mut scan = scan.lock();
             (scan.sink.counter.take(), scan.stats)
         };
         let counter = counter.ok_or_else(|| Error::new(Code::Internal, "a count has lost its result"))?;
-        Ok((on_pool(|| counter.finish()).await??, stats))
+        Ok((self.caller.run(|| counter.finish()).await??, stats))
     }
 
     /// Counts the events of some streams without reading those that are sealed.
@@ -169,8 +167,8 @@ impl Searcher {
             senders: false,
             exact_times: false,
         };
-        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, None, Sizes::default())));
-        let mut memory = self.budget.reserve(Share::Searches, SCAN_BYTES).await?;
+        let scan = Arc::new(Mutex::new(Scan::new(self, wants, None, Sizes::default())));
+        let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         self.tally(&scan, positions.start..positions.end.min(self.end), &mut memory).await?;
         let sizes = &scan.lock().sink;
         Ok(Estimate { streams: sizes.streams.len() as u64, ..sizes.estimate })
@@ -180,7 +178,7 @@ impl Searcher {
         &self,
         scan: &Shared<S>,
         positions: Range<Seq>,
-        memory: &mut Reservation,
+        memory: &mut Portion,
     ) -> Result<()> {
         let (mut is_done, mut fetched) = (positions.is_empty(), Fetched::default());
         scan.lock().start(positions);

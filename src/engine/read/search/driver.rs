@@ -1,5 +1,5 @@
 //! Runs the steps of a scan on the threads of searches, and gets what a step lacks: cold blocks, remote filters, a repair,
-//! or memory for a large event.
+//! or memory for a large event and its fields.
 
 use std::sync::Arc;
 
@@ -7,14 +7,14 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::{
-    Searcher, on_pool,
+    Searcher,
     scan::{Progress, Scan, Sink},
 };
 use crate::{
     error::{Error, Result},
-    memory::{Meter, with_credit},
+    memory::{Meter, Share, with_credit},
     read::retry::{Retries, retry_after_repair},
-    sealed::cold::pins::PinnedBlocks,
+    sealed::{ListedSegment, cold::pins::PinnedBlocks},
 };
 
 /// The cold blocks that a search has downloaded by the time it has read this much stay in the disk cache, for its next page
@@ -52,10 +52,10 @@ impl Searcher {
         &self,
         read: impl Fn(Meter<'_>) -> Result<T> + Clone + Send + Sync + 'static,
     ) -> Result<T> {
-        with_credit(&self.budget, |credit| {
+        with_credit(&self.caller.budget, |credit| {
             let read = read.clone();
             async move {
-                let metered = on_pool(move || crate::memory::metered(credit, read));
+                let metered = self.caller.run(move || crate::memory::metered(credit, read));
                 metered.await.unwrap_or_else(|error| Ok(Err(error)))
             }
         })
@@ -64,20 +64,30 @@ impl Searcher {
 
     /// Runs one step. Says whether the scan is done, or its sink is full.
     pub(super) async fn step<S: Sink>(&self, scan: &Shared<S>) -> Result<bool> {
-        let shared = Arc::clone(scan);
-        match self.metered(move |meter| shared.lock().step(meter)).await? {
-            Progress::Done => Ok(true),
-            Progress::Paused => Ok(false),
-            Progress::NeedsFilters(segments) => {
-                let Some(pieces) = scan.lock().wants.pieces.clone() else { return Ok(false) };
-                let ids: Vec<_> = segments.iter().map(|segment| segment.summary().id()).collect();
-                let fetches =
-                    segments.into_iter().map(|segment| self.repairs.fetch_candidates(segment, &pieces));
-                let fetched = join_all(fetches).await;
-                scan.lock().planner.fetched = ids.into_iter().zip(fetched).collect();
-                Ok(false)
+        loop {
+            let shared = Arc::clone(scan);
+            match self.metered(move |meter| shared.lock().step(meter)).await? {
+                Progress::Done => return Ok(true),
+                Progress::Paused => return Ok(false),
+                Progress::NeedsFilters(segments) => {
+                    self.fetch_filters(scan, segments).await;
+                    return Ok(false);
+                }
+                // The next step gives this memory back.
+                Progress::NeedsMemory(bytes) => {
+                    let scratch = self.caller.reserve(Share::Fields, bytes).await?;
+                    scan.lock().scratch = scratch;
+                }
             }
         }
+    }
+
+    async fn fetch_filters<S: Sink>(&self, scan: &Shared<S>, segments: Vec<Arc<ListedSegment>>) {
+        let Some(pieces) = scan.lock().wants.pieces.clone() else { return };
+        let fetches =
+            segments.iter().map(|segment| self.repairs.fetch_candidates(Arc::clone(segment), &pieces));
+        let fetched = join_all(fetches).await;
+        scan.lock().planner.set_fetched(&segments, fetched);
     }
 
     /// Waits for the download or the repair that a step has failed for. Gives any other error back.
@@ -93,10 +103,10 @@ impl Searcher {
         };
         // A unit may need several downloads, and keeps them all until it has succeeded.
         if fetched.failed_at != Some(work_bytes) {
-            *fetched = Fetched { failed_at: Some(work_bytes), ..Fetched::default() };
+            (fetched.failed_at, fetched.pins) = (Some(work_bytes), PinnedBlocks::default());
+            fetched.retries.restart();
             fetched.pins.bypasses_cache = read_bytes > CACHED_BYTES_MAX;
         }
-        let error = fetched.retries.allow(error)?;
-        self.repairs.repair_or_fetch_more(&mut fetched.pins, error).await
+        fetched.retries.recover(&self.repairs, &mut fetched.pins, error).await
     }
 }

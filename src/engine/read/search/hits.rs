@@ -3,7 +3,7 @@
 use std::{
     mem::take,
     ops::{ControlFlow, Range},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use tokio::time::Instant;
 use super::{
     Order, Searcher, Source, Stats,
     driver::{Fetched, Shared},
+    overlap,
     plan::Wants,
     scan::{Candidate, Scan, Sink},
     stream_name,
@@ -23,13 +24,16 @@ use crate::{
     error::Result,
     memory::{LARGE_VALUE_BYTES, Share, attach},
     piece_filter::Plan,
-    query::{Event, LogQuery, Matcher, TimeField},
+    query::{Event, LogQuery, Matcher, Prefilter, TimeField},
     stream_name::{SEQ_DIGITS, seq_digits},
     types::{Op, Record, Seq},
 };
 
 /// The hits of one call take this much memory, and one hit more. A usual stripe fits.
 const HITS_BYTES_MAX: usize = 6 << 20;
+
+/// After a call with more hits than this, the next one reserves before it reads.
+const MANY_HITS_BYTES: usize = 1 << 20;
 
 /// A call ends after about this long, so that its memory goes to the search that has waited longest.
 const TURN: Duration = Duration::from_millis(200);
@@ -38,6 +42,9 @@ const TURN: Duration = Duration::from_millis(200);
 #[derive(Clone, Debug)]
 pub struct Filter {
     query: LogQuery,
+    /// Made once for all clones: a tail begins many searches.
+    skips: Arc<OnceLock<Skips>>,
+    arrival_ns: Option<Range<i64>>,
     prefix: Option<Bytes>,
     exact: Option<Finder<'static>>,
     time_field: Option<(TimeField, Range<i128>)>,
@@ -48,8 +55,15 @@ pub struct Filter {
 impl Filter {
     /// The events that a query matches.
     #[must_use]
-    pub const fn query(query: LogQuery) -> Self {
-        Self { query, prefix: None, exact: None, time_field: None, exact_times: false, senders: false }
+    pub fn query(query: LogQuery) -> Self {
+        let (skips, arrival_ns, prefix, exact, time_field) = Default::default();
+        Self { query, skips, arrival_ns, prefix, exact, time_field, exact_times: false, senders: false }
+    }
+
+    /// Only records whose [`Hit::time_ns`] lies in a range: for positions from [`Searcher::positions_towards`].
+    #[must_use]
+    pub fn with_arrival(self, times: Range<i64>) -> Self {
+        Self { arrival_ns: Some(times), ..self }
     }
 
     /// Looks at all records whose keys have this prefix, in place of the query's streams. The caller checks the grant.
@@ -61,7 +75,8 @@ impl Filter {
     /// Only values that have these bytes as they are stored.
     #[must_use]
     pub fn with_bytes(self, bytes: &[u8]) -> Self {
-        Self { query: self.query.containing(bytes), exact: Some(Finder::new(bytes).into_owned()), ..self }
+        let exact = Some(Finder::new(bytes).into_owned());
+        Self { query: self.query.containing(bytes), skips: Arc::default(), exact, ..self }
     }
 
     /// Only events whose own time lies in a range of nanoseconds since 1970.
@@ -80,6 +95,19 @@ impl Filter {
     #[must_use]
     pub fn with_senders(self) -> Self {
         Self { senders: true, ..self }
+    }
+}
+
+/// What lets a search of a query skip spans of segments, and events of blocks.
+#[derive(Clone, Debug)]
+pub(super) struct Skips {
+    pub pieces: Option<Arc<Plan>>,
+    pub prefilter: Option<Arc<Prefilter>>,
+}
+
+impl Skips {
+    pub(super) fn of(query: &LogQuery) -> Self {
+        Self { pieces: Plan::new(&query.needs()).map(Arc::new), prefilter: query.prefilter().map(Arc::new) }
     }
 }
 
@@ -139,21 +167,25 @@ impl Collector {
             }
         }
     }
+}
 
-    /// Forgets all hits and the current window.
-    fn clear(&mut self) -> Vec<Hit> {
-        (self.closed, self.bytes) = (0, 0);
-        self.window_without_time.clear();
-        take(&mut self.hits)
+impl Scan<Collector> {
+    /// Forgets all hits, and begins with these positions.
+    fn restart(&mut self, positions: Range<Seq>) {
+        self.start(positions);
+        let sink = &mut self.sink;
+        (sink.hits, sink.closed, sink.bytes, sink.without_time) = Default::default();
+        sink.window_without_time.clear();
     }
 }
 
 impl Sink for Collector {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
         let Candidate { ref event, timestamp_ms, time_ns, record } = *candidate;
-        let Filter { prefix, exact, time_field, .. } = &mut self.filter;
-        if exact.as_ref().is_some_and(|exact| exact.find(event.line).is_none())
-            || !self.matcher.matches(event)
+        let Filter { arrival_ns, prefix, exact, time_field, .. } = &mut self.filter;
+        if arrival_ns.as_ref().is_some_and(|times| !times.contains(&time_ns))
+            || exact.as_ref().is_some_and(|exact| exact.find(event.line).is_none())
+            || !self.matcher.matches(event)?
         {
             return Ok(());
         }
@@ -186,6 +218,10 @@ impl Sink for Collector {
         self.bytes += hit.memory_bytes();
         self.hits.push(hit);
         Ok(())
+    }
+
+    fn matcher(&mut self) -> Option<&mut Matcher> {
+        Some(&mut self.matcher)
     }
 
     fn narrow(&mut self, window: &mut Range<Seq>) {
@@ -223,6 +259,7 @@ pub struct Hits {
     without_time: u64,
     /// Whether the scan is where `left` says. It is not after a call that failed or was dropped.
     is_in_step: bool,
+    had_many: bool,
 }
 
 impl std::fmt::Debug for Hits {
@@ -236,18 +273,19 @@ impl Searcher {
     #[must_use]
     pub fn hits(&self, filter: Filter, positions: Range<Seq>, order: Order) -> Hits {
         let query = &filter.query;
+        let Skips { pieces, prefilter } = filter.skips.get_or_init(|| Skips::of(query)).clone();
         let wants = Wants {
             source: filter
                 .prefix
                 .clone()
                 .map_or_else(|| Source::of(query.selector(), &self.scope), Source::Prefix),
             order,
-            pieces: Plan::new(&query.needs()),
+            pieces,
             counts_only: false,
             senders: filter.senders || query.uses_sender(),
             exact_times: filter.exact_times,
         };
-        let (prefilter, matcher) = (query.prefilter(), query.matcher());
+        let matcher = query.matcher();
         let collector = Collector {
             filter,
             matcher,
@@ -260,7 +298,7 @@ impl Searcher {
             window_without_time: Vec::new(),
             without_time: 0,
         };
-        let scan = Arc::new(Mutex::new(Scan::new(self.reader.clone(), wants, prefilter, collector)));
+        let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, collector)));
         let end = positions.end.min(self.end);
         Hits {
             searcher: self.clone(),
@@ -268,6 +306,7 @@ impl Searcher {
             left: positions.start.min(end)..end,
             without_time: 0,
             is_in_step: false,
+            had_many: false,
         }
     }
 }
@@ -278,28 +317,39 @@ impl Hits {
     ///
     /// # Errors
     /// [`Unavailable`](crate::error::Code::Unavailable) while the archive or a repair is needed and fails;
+    /// [`Malformed`](crate::error::Code::Malformed) for an event that costs the query too much;
     /// [`Corrupt`](crate::error::Code::Corrupt) for lost records; [`Overloaded`](crate::error::Code::Overloaded).
     pub async fn next(&mut self, limit: usize) -> Result<Vec<Hit>> {
         if self.is_done() || limit == 0 {
             return Ok(Vec::new());
         }
         let Self { searcher, scan, .. } = self;
-        let _working = searcher.budget.reserve(Share::Searches, HITS_BYTES_MAX).await?;
+        // A search with few hits reserves only those, so any number of searches can wait for the archive.
+        let mut memory =
+            searcher.caller.reserve(Share::Searches, if self.had_many { HITS_BYTES_MAX } else { 0 }).await?;
         {
             let mut scan = scan.lock();
             if !std::mem::replace(&mut self.is_in_step, false) {
-                scan.start(self.left.clone());
-                scan.sink.clear();
+                scan.restart(self.left.clone());
             }
             (scan.sink.limit, scan.sink.without_time) = (limit, 0);
         }
-        let (began, mut fetched) = (Instant::now(), Fetched::default());
+        let (mut began, mut fetched) = (Instant::now(), Fetched::default());
         loop {
             let stepped = searcher.step(scan).await;
-            let (is_between_windows, has_hits) = {
+            let (is_between_windows, has_hits, bytes) = {
                 let sink = &scan.lock().sink;
-                (sink.hits.len() == sink.closed, sink.closed > 0)
+                (sink.hits.len() == sink.closed, sink.closed > 0, sink.bytes)
             };
+            self.had_many = bytes > MANY_HITS_BYTES;
+            if !memory.try_cover(bytes.min(HITS_BYTES_MAX)) {
+                // Nothing is held during the wait, and it is all read again.
+                fetched = Fetched::default();
+                scan.lock().restart(self.left.clone());
+                memory.wait_for(HITS_BYTES_MAX).await?;
+                began = Instant::now();
+                continue;
+            }
             let is_over = is_between_windows && began.elapsed() >= TURN;
             match stepped {
                 Ok(true) => break,
@@ -321,7 +371,7 @@ impl Hits {
         // A large value has a reservation of its own, or is shared with a memtable.
         let large = |hit: &Hit| Some(hit.record.value.len()).filter(|bytes| *bytes >= LARGE_VALUE_BYTES);
         let bytes = hits.iter().map(|hit| hit.memory_bytes() - large(hit).unwrap_or(0)).sum();
-        let held = searcher.budget.reserve(Share::Records, bytes).await?;
+        let held = searcher.caller.budget.reserve(Share::Records, bytes).await?;
         if let Some(Hit { record, .. }) = hits.last_mut() {
             let held = Arc::new(held);
             record.key = attach(take(&mut record.key), Arc::clone(&held));
@@ -342,6 +392,12 @@ impl Hits {
     #[must_use]
     pub fn left(&self) -> Range<Seq> {
         self.left.clone()
+    }
+
+    /// Whether filters were fetched from the archive for positions that are still to come. A new search would fetch them again.
+    #[must_use]
+    pub fn has_fetched_ahead(&self) -> bool {
+        !overlap(&self.scan.lock().planner.fetched_positions, &self.left).is_empty()
     }
 
     /// How much was read so far.

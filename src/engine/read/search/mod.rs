@@ -6,10 +6,12 @@
 //!  driver: low-priority threads, memory ────────┘ └─ cold or damaged ─► download, repair
 //! ```
 //!
-//! A search is a series of short steps, so searches take turns, and one whose caller has left stops. This module does not
-//! own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
+//! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. This module does
+//! not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
 
+mod caller;
 mod count;
+mod count_plan;
 mod driver;
 mod hits;
 mod plan;
@@ -23,15 +25,17 @@ use std::{ops::Range, sync::Arc};
 use bytes::Bytes;
 
 pub use self::{
+    caller::Caller,
     count::Estimate,
     hits::{Filter, Hit, Hits},
-    pool::on_pool,
 };
 use super::Reader;
 use crate::{
     access::{Act, Scope},
+    error::Result,
     memory::Budget,
-    query::Selector,
+    query::{Parsed, Selector},
+    segment::{Segment, StreamPart},
     stream_name::StreamName,
     transfer::repair::Repairs,
     types::Seq,
@@ -116,24 +120,47 @@ enum Source {
 }
 
 impl Source {
+    /// The caller's thread runs no regular expression here: a selector with one is left to the scan.
     fn of(selector: &Selector, scope: &Scope) -> Self {
         let streams = Self::Streams(selector.clone(), scope.clone());
-        match selector.only_stream().map(str::parse::<StreamName>) {
+        match selector.only_stream().filter(|_| selector.pattern_bytes() == 0).map(str::parse::<StreamName>) {
             None => streams,
-            Some(Ok(stream)) if streams.has_stream(stream.prefix()) => Self::Stream(stream),
+            Some(Ok(stream)) if streams.has_stream(stream.prefix()) == Ok(true) => Self::Stream(stream),
             Some(_) => Self::Nothing,
         }
     }
 
     /// Whether the stream with this name and slash can have wanted events.
-    fn has_stream(&self, prefix: &[u8]) -> bool {
-        match self {
+    fn has_stream(&self, prefix: &[u8]) -> Result<bool> {
+        Ok(match self {
             Self::Stream(stream) => stream.prefix() == prefix,
             Self::Streams(selector, scope) => {
-                scope.allows(Act::Read, prefix) && selector.matches(stream_name(prefix))
+                scope.allows(Act::Read, prefix) && selector.matches(stream_name(prefix))?
             }
             Self::Prefix(wanted) => prefix.starts_with(wanted) || wanted.starts_with(prefix),
             Self::Nothing => false,
+        })
+    }
+
+    /// The wanted streams of a version 2 segment.
+    fn parts(&self, segment: &Segment) -> Result<Vec<StreamPart>> {
+        if let Self::Stream(stream) = self {
+            return Ok(segment.stream(stream.prefix())?.into_iter().collect());
+        }
+        let mut parts = Vec::new();
+        for part in segment.stream_parts() {
+            let part = part?;
+            if self.has_stream(&part.prefix)? {
+                parts.push(part);
+            }
+        }
+        Ok(parts)
+    }
+
+    /// See [`Selector::end_step`].
+    fn end_step(&self) {
+        if let Self::Streams(selector, _) = self {
+            selector.end_step();
         }
     }
 }
@@ -149,7 +176,7 @@ pub struct Searcher {
     reader: Reader,
     scope: Scope,
     repairs: Repairs,
-    budget: Arc<Budget>,
+    caller: Caller,
     end: Seq,
 }
 
@@ -157,7 +184,18 @@ impl Searcher {
     /// Searches what is applied now. Streams that `scope` may not read are left out.
     #[must_use]
     pub fn new(reader: Reader, scope: Scope, repairs: Repairs, budget: Arc<Budget>) -> Self {
-        Self { end: reader.next_seq(), reader, scope, repairs, budget }
+        Self { end: reader.next_seq(), caller: Caller::new(&scope, budget), reader, scope, repairs }
+    }
+
+    /// For the node's rounds of digests, which never wait for a search.
+    pub(crate) fn for_digests(reader: Reader, repairs: Repairs) -> Self {
+        Self { end: reader.next_seq(), caller: Caller::digests(), reader, scope: Scope::Open, repairs }
+    }
+
+    /// The threads and the memory of these searches.
+    #[must_use]
+    pub const fn caller(&self) -> &Caller {
+        &self.caller
     }
 
     pub(crate) const fn reader(&self) -> &Reader {

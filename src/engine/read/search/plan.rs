@@ -61,7 +61,7 @@ pub(super) struct Wants {
     pub source: Source,
     pub order: Order,
     /// What the filters are asked; none if they cannot skip.
-    pub pieces: Option<Plan>,
+    pub pieces: Option<Arc<Plan>>,
     /// Whether the number of events in each stream suffices.
     pub counts_only: bool,
     pub senders: bool,
@@ -73,24 +73,35 @@ pub(super) enum Planned {
     Window(Window),
     /// Positions were left out.
     Skipped,
-    /// The filters of these segments are in the archive: see [`Planner::fetched`].
+    /// The filters of these segments are in the archive: see [`Planner::set_fetched`].
     NeedsFilters(Vec<Arc<ListedSegment>>),
 }
 
 /// Makes the windows of a search, one after another.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Planner {
     /// The positions that are in no window yet.
     pub left: Range<Seq>,
     /// What remote filters have said; none means that the segment is scanned.
-    pub fetched: BTreeMap<SegmentId, Option<Candidates>>,
+    fetched: BTreeMap<SegmentId, Option<Candidates>>,
+    /// From the first to the last of those segments.
+    pub fetched_positions: Range<Seq>,
     segment: Option<SegmentPlan>,
     walk_positions: u64,
 }
 
 impl Planner {
-    pub(super) const fn new(left: Range<Seq>) -> Self {
-        Self { left, fetched: BTreeMap::new(), segment: None, walk_positions: WALK_POSITIONS.0 }
+    /// Begins with these positions. What was fetched still holds.
+    pub(super) fn start(&mut self, left: Range<Seq>) {
+        (self.left, self.segment, self.walk_positions) = (left, None, WALK_POSITIONS.0);
+    }
+
+    /// Takes what the remote filters of these segments have said.
+    pub(super) fn set_fetched(&mut self, segments: &[Arc<ListedSegment>], fetched: Vec<Option<Candidates>>) {
+        let positions = segments.iter().map(|segment| positions_of(segment));
+        self.fetched_positions =
+            positions.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end)).unwrap_or_default();
+        self.fetched = segments.iter().map(|segment| segment.summary().id()).zip(fetched).collect();
     }
 
     /// Says that only `kept` positions of a window were of use. Newest first, a walk reads all of its window to find that out.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{
-    Source, Stats, overlap,
+    Searcher, Source, Stats, overlap,
     plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
     segment_plan::open_at,
     stream_name,
@@ -22,8 +22,8 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    memory::Meter,
-    query::{Event, Prefilter},
+    memory::{Meter, Portion, Share},
+    query::{Event, Matcher, Prefilter},
     read::{Reader, Wanted, detached},
     sealed::ListedSegment,
     segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
@@ -37,8 +37,9 @@ const STEP_BYTES: u64 = 2 << 20;
 const STEP_BYTES_MAX: u64 = 16 << 20;
 /// A step ends within a block after this long, as with slow regular expressions.
 const STEP_TIME_MAX: Duration = Duration::from_millis(50);
-/// The clock is read each time the sink has taken this many bytes.
+/// The clock is read each time the sink has taken this many bytes, or its matcher has done this much work.
 const CLOCK_BYTES: usize = 16 << 10;
+const CLOCK_WORK: u64 = 1_000_000;
 /// What planning a window or running a unit counts as.
 const OVERHEAD_BYTES: u64 = 8 << 10;
 
@@ -62,6 +63,11 @@ pub(super) struct Candidate<'a> {
 pub(super) trait Sink: Send + 'static {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()>;
 
+    /// What `take` runs on each event.
+    fn matcher(&mut self) -> Option<&mut Matcher> {
+        None
+    }
+
     /// Takes events of a search that wants counts only.
     fn count(&mut self, _stream: &str, _events: u64, _bytes: u64) -> Result<()> {
         Ok(())
@@ -84,25 +90,35 @@ pub(super) enum Progress {
     Done,
     /// The filters of these segments have to be fetched.
     NeedsFilters(Vec<Arc<ListedSegment>>),
+    /// The next event needs this much of [`Scan::scratch`].
+    NeedsMemory(usize),
 }
 
 /// When a step has to end.
 struct Deadline {
     at: Instant,
     bytes: usize,
+    work: u64,
     has_passed: bool,
 }
 
 impl Deadline {
     fn new() -> Self {
-        Self { at: Instant::now() + STEP_TIME_MAX, bytes: 0, has_passed: false }
+        Self { at: Instant::now() + STEP_TIME_MAX, bytes: 0, work: 0, has_passed: false }
     }
 
-    fn count(&mut self, line: &[u8]) {
+    /// Counts a line that the sink has taken.
+    fn count(&mut self, line: &[u8], sink: &mut impl Sink) {
+        let work = sink.matcher().map_or(0, |matcher| matcher.work());
         self.bytes += line.len() + 1;
-        if self.bytes >= CLOCK_BYTES {
-            (self.bytes, self.has_passed) = (0, Instant::now() >= self.at);
+        if self.bytes >= CLOCK_BYTES || work >= self.work + CLOCK_WORK {
+            (self.bytes, self.work) = (0, work);
+            self.check();
         }
+    }
+
+    fn check(&mut self) {
+        self.has_passed = Instant::now() >= self.at;
     }
 }
 
@@ -114,8 +130,12 @@ pub(super) struct Scan<S> {
     pub planner: Planner,
     /// Grows with every block, walk and plan that succeeds.
     pub work_bytes: u64,
+    /// The memory for the fields of a large event, until the step ends.
+    pub scratch: Portion,
+    /// How much of that the next event needs, if there was no room.
+    lacking_bytes: Option<usize>,
     reader: Reader,
-    prefilter: Option<Prefilter>,
+    prefilter: Option<Arc<Prefilter>>,
     range: Range<Seq>,
     /// The current window, with the positions that it was planned for.
     current: Option<(Window, Range<Seq>)>,
@@ -129,14 +149,16 @@ pub(super) struct Scan<S> {
 }
 
 impl<S: Sink> Scan<S> {
-    pub(super) fn new(reader: Reader, wants: Wants, prefilter: Option<Prefilter>, sink: S) -> Self {
+    pub(super) fn new(searcher: &Searcher, wants: Wants, prefilter: Option<Arc<Prefilter>>, sink: S) -> Self {
         Self {
             sink,
             stats: Stats::default(),
             wants,
-            planner: Planner::new(Range::default()),
+            planner: Planner::default(),
             work_bytes: 0,
-            reader,
+            scratch: searcher.caller.portion(Share::Fields),
+            lacking_bytes: None,
+            reader: searcher.reader.clone(),
             prefilter,
             range: Range::default(),
             current: None,
@@ -152,7 +174,7 @@ impl<S: Sink> Scan<S> {
     /// Begins to search these positions, and forgets what was planned.
     pub(super) fn start(&mut self, range: Range<Seq>) {
         self.range = range.start..range.end.max(range.start);
-        self.planner = Planner::new(self.range.clone());
+        self.planner.start(self.range.clone());
         self.current = None;
         self.ahead.clear();
     }
@@ -169,6 +191,14 @@ impl<S: Sink> Scan<S> {
 
     /// Reads for a few milliseconds.
     pub(super) fn step(&mut self, meter: Meter<'_>) -> Result<Progress> {
+        let progress = self.read_until_deadline(meter);
+        self.wants.source.end_step();
+        self.sink.matcher().into_iter().for_each(Matcher::end_step);
+        self.scratch.release();
+        progress
+    }
+
+    fn read_until_deadline(&mut self, meter: Meter<'_>) -> Result<Progress> {
         let began = self.work_bytes;
         self.deadline = Deadline::new();
         loop {
@@ -184,12 +214,15 @@ impl<S: Sink> Scan<S> {
                     self.run_unit(&mut window, meter).map_err(|error| self.with_blocks_ahead(&window, error));
                 self.current = Some((window, planned));
                 ran?;
+                if let Some(bytes) = self.lacking_bytes.take() {
+                    return Ok(Progress::NeedsMemory(bytes));
+                }
                 if worked >= STEP_BYTES_MAX || self.deadline.has_passed {
                     return Ok(Progress::Paused);
                 }
             } else if self.ahead.is_empty() && self.planner.left.is_empty() {
                 return Ok(Progress::Done);
-            } else if worked >= STEP_BYTES {
+            } else if worked >= STEP_BYTES || self.deadline.has_passed {
                 return Ok(Progress::Paused);
             } else if let Some(window) = self.ahead.pop_front() {
                 let planned = window.positions.clone();
@@ -208,6 +241,7 @@ impl<S: Sink> Scan<S> {
             Planned::NeedsFilters(segments) => return Ok(Some(segments)),
         }
         self.work_bytes += OVERHEAD_BYTES;
+        self.deadline.check();
         Ok(None)
     }
 
@@ -231,7 +265,9 @@ impl<S: Sink> Scan<S> {
             Some(Unit::Block(block, prefixes)) => self.scan_block(block, prefixes, &within, meter)?,
             Some(Unit::Walk(left)) => self.walk(left, &within, meter)?,
             Some(Unit::Count { prefix, events, bytes }) => {
-                self.sink.count(stream_name(prefix), *events, *bytes).map(|()| true)?
+                self.sink.count(stream_name(prefix), *events, *bytes)?;
+                self.deadline.count(prefix, &mut self.sink);
+                true
             }
             None => true,
         };
@@ -297,8 +333,8 @@ impl<S: Sink> Scan<S> {
                 let event =
                     Event { stream, seq: seq.0, sender, line: block.values(left.start..left.start + 1) };
                 let time_ns = time_ns(timestamp_ms, rank);
-                self.deadline.count(event.line);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
+                self.deadline.count(event.line, &mut self.sink);
                 left.start += 1;
             }
             let passed = run.slots.start..left.start;
@@ -335,6 +371,7 @@ impl<S: Sink> Scan<S> {
             }
             ControlFlow::Continue(())
         })?;
+        streams.error.map_or(Ok(()), Err)?;
         if next <= left.start {
             let why = format!("the record at position {} is not on this node: retry", left.start);
             return Err(Error::new(Code::Unavailable, why));
@@ -349,11 +386,16 @@ impl<S: Sink> Scan<S> {
             if self.wants.counts_only {
                 self.sink.count(stream, 1, value.len() as u64)?;
             } else {
+                let bytes = self.sink.matcher().map_or(0, |matcher| matcher.scratch_bytes(value.len()));
+                if !self.scratch.try_cover(bytes) {
+                    (self.lacking_bytes, left.start) = (Some(bytes), seq);
+                    break;
+                }
                 let event = Event { stream, seq: seq.0, sender: &sender, line: value };
                 let time_ns = time_ns(timestamp_ms, rank);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: Some(record) })?;
             }
-            self.deadline.count(value);
+            self.deadline.count(value, &mut self.sink);
             if self.deadline.has_passed {
                 left.start = seq.plus(1);
                 break;
@@ -439,13 +481,17 @@ fn event_prefix(op: Op, key: &[u8], seq: Seq) -> Option<&[u8]> {
 struct LastStream {
     prefix: Vec<u8>,
     is_wanted: bool,
+    /// Why the selector could not say; the walk is then of no use.
+    error: Option<Error>,
 }
 
 impl LastStream {
     fn is_wanted(&mut self, source: &Source, record: &LentRecord<'_>) -> bool {
         let Some(prefix) = event_prefix(record.op, record.key, record.seq) else { return false };
-        if self.prefix != prefix {
-            (self.prefix, self.is_wanted) = (prefix.to_vec(), source.has_stream(prefix));
+        if self.prefix != prefix && self.error.is_none() {
+            let is_wanted = source.has_stream(prefix);
+            (self.prefix, self.is_wanted) = (prefix.to_vec(), is_wanted == Ok(true));
+            self.error = is_wanted.err();
         }
         self.is_wanted
     }

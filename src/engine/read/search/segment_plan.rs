@@ -42,14 +42,7 @@ struct Streams {
 
 impl Streams {
     fn of(segment: &Segment, source: &Source, within: &Range<Seq>) -> Result<Self> {
-        let mut parts = Vec::new();
-        if let Source::Stream(stream) = source {
-            parts.extend(segment.stream(stream.prefix())?);
-        } else {
-            for part in segment.stream_parts() {
-                parts.extend(Some(part?).filter(|part| source.has_stream(&part.prefix)));
-            }
-        }
+        let parts = source.parts(segment)?;
         let mut large = Vec::new();
         for part in parts.iter().filter(|part| part.events > part.keyless) {
             let Some(stream) = StreamName::of_prefix(&part.prefix) else { continue };

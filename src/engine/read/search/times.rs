@@ -7,11 +7,12 @@ use std::ops::Range;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 
-use super::Searcher;
+use super::{Order, Searcher};
 use crate::{
     error::Result,
     memory::Meter,
     read::Reader,
+    segment::SegmentSummary,
     types::{Seq, TimestampMs},
 };
 
@@ -42,11 +43,12 @@ impl Milliseconds {
         if let Some((_, first)) = self.0.filter(|(known, _)| *known == timestamp_ms) {
             return Ok(seq.0.saturating_sub(first.0));
         }
-        let (mut first, mut back) = (seq, 1u64);
-        while first.0 > 0 {
-            let start = Seq(first.0.saturating_sub(back));
-            first = reader.first_since(timestamp_ms, start..first, meter)?;
-            if first > start {
+        let (mut first, mut searched, mut back) = (seq, seq, 1u64);
+        while searched.0 > 0 {
+            searched = Seq(searched.0.saturating_sub(back));
+            let found = reader.find_time(timestamp_ms, searched..first, meter)?;
+            first = found.end;
+            if found.start > searched {
                 break;
             }
             back = back.saturating_mul(16);
@@ -56,11 +58,13 @@ impl Milliseconds {
     }
 }
 
-/// The first position below `end` whose time is `ns` or later.
-fn position(reader: &Reader, ns: i64, end: Seq, meter: Meter<'_>) -> Result<Seq> {
+/// As [`Reader::find_time`], for a time in nanoseconds and the positions below `end`.
+fn position(reader: &Reader, ns: i64, end: Seq, meter: Meter<'_>) -> Result<Range<Seq>> {
     let ns = u64::try_from(ns).unwrap_or(0);
-    let first = reader.first_since(ns / NS_PER_MS, Seq(0)..end, meter)?;
-    reader.first_since(ns / NS_PER_MS + 1, first..first.plus(ns % NS_PER_MS).min(end), meter)
+    let first = reader.find_time(ns / NS_PER_MS, Seq(0)..end, meter)?;
+    let found =
+        reader.find_time(ns / NS_PER_MS + 1, first.end..first.end.plus(ns % NS_PER_MS).min(end), meter)?;
+    Ok(if found.start == first.end { first.start..found.end } else { found })
 }
 
 impl Searcher {
@@ -70,11 +74,48 @@ impl Searcher {
     /// As [`Hits::next`](super::Hits::next).
     pub async fn positions(&self, times: Range<i64>) -> Result<Range<Seq>> {
         let ends = self.positions_at(vec![times.start, times.end]).await?;
-        Ok(ends[0]..ends[1].max(ends[0]))
+        Ok(ends[0].start..ends[1].end.max(ends[0].start))
     }
 
-    /// For each time, the first position that has it or a later one.
-    pub(super) async fn positions_at(&self, times: Vec<i64>) -> Result<Vec<Seq>> {
+    /// As [`Searcher::positions`], but where a search in this order would end in a cold segment, all of that segment is
+    /// included. So a search that stops earlier needs no archive. Use with [`Filter::with_arrival`](super::Filter::with_arrival).
+    ///
+    /// # Errors
+    /// As [`Searcher::positions`].
+    pub async fn positions_towards(&self, times: Range<i64>, order: Order) -> Result<Range<Seq>> {
+        let is_ascending = order == Order::Ascending;
+        let (near, far) = if is_ascending { (times.start, times.end) } else { (times.end, times.start) };
+        let Some(around) = self.cold_around(far) else { return self.positions(times).await };
+        let near = self.positions_at(vec![near]).await?.remove(0);
+        let near = if is_ascending { near.start } else { near.end };
+        Ok(if is_ascending { near..around.end.max(near) } else { around.start.min(near)..near })
+    }
+
+    /// The positions of the segments that a time falls into, if only the archive can tell where in them.
+    pub(super) fn cold_around(&self, ns: i64) -> Option<Range<Seq>> {
+        let (ns, sealed) = (u64::try_from(ns).unwrap_or(0), self.reader.state.sealed());
+        let sealed_end = sealed.end_seq().min(self.end);
+        let first_not = |is_earlier: &dyn Fn(&SegmentSummary) -> bool| {
+            let (mut start, mut end) = (Seq(0), sealed_end);
+            while start < end {
+                let middle = Seq(start.0.midpoint(end.0));
+                match sealed.segment_of(middle).is_some_and(|segment| is_earlier(segment.summary())) {
+                    true => start = middle.plus(1),
+                    false => end = middle,
+                }
+            }
+            end
+        };
+        let start = first_not(&|segment| segment.last_timestamp_ms < ns / NS_PER_MS);
+        let end = first_not(&|segment| segment.first_timestamp_ms < ns.div_ceil(NS_PER_MS));
+        let is_cold = |seq| sealed.segment_of(seq).is_some_and(|segment| segment.stub().is_some());
+        // The millisecond may go on behind the last segment.
+        (start < end && (is_cold(start) || is_cold(Seq(end.0 - 1))))
+            .then_some(start..if end == sealed_end { self.end } else { end })
+    }
+
+    /// For each time, where it begins; see [`Reader::find_time`].
+    pub(super) async fn positions_at(&self, times: Vec<i64>) -> Result<Vec<Range<Seq>>> {
         let look_up = |ns| {
             let (reader, end) = (self.reader.clone(), self.end);
             self.read(move |meter| position(&reader, ns, end, meter))

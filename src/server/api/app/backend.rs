@@ -6,6 +6,8 @@
 use std::{future::ready, sync::Arc};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use crate::{
     access::{Act, ReadKind, Scope},
@@ -141,6 +143,8 @@ pub struct Live {
     pub leases: Arc<LeaseKeeper>,
     /// Who has just asked for a digest.
     pub(crate) asked_digests: Arc<AskedDigests>,
+    /// When a watch or tail last found this member current.
+    pub(crate) current_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Live {
@@ -156,6 +160,7 @@ impl Live {
             repairs: node.repairs(),
             leases: node.leases(),
             asked_digests: Arc::default(),
+            current_at: Arc::default(),
         }
     }
 

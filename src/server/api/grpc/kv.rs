@@ -12,6 +12,7 @@ use super::{
 use crate::{
     api::{
         ops::{
+            cut_off::CutOff,
             keys,
             page::{PageSize, page_limit},
             receipt::Receipts,
@@ -160,7 +161,9 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
     let request: pb::WatchRequest = decode(messages.only(&mut Room::default()).await?)?;
     let prefix = request.prefix;
     call.scope.allow_below(&prefix)?;
-    let mut next = start_of(&call.app, request.from.map(Seq), consistency(request.consistency)?).await?;
+    let consistency = consistency(request.consistency)?;
+    let mut next = start_of(&call.app, request.from.map(Seq), consistency).await?;
+    let mut cut_off = CutOff::new(&call.app, consistency);
     Ok(Answer::stream(|client| async move {
         let (mut records, mut wait) = (Vec::new(), PrefixWait::new(&call.app, &prefix));
         loop {
@@ -171,7 +174,11 @@ pub(crate) async fn watch(mut call: Call, messages: Messages) -> Result<Answer> 
             while records.is_empty() && Instant::now() < heartbeat {
                 // A long run of other keys must not keep the thread.
                 tokio::task::yield_now().await;
-                let _ = timeout_at(heartbeat, wait.until_due(&call.app, &mut next)).await;
+                tokio::select! {
+                    biased;
+                    why = &mut cut_off => return Err(why.into()),
+                    _ = timeout_at(heartbeat, wait.until_due(&call.app, &mut next)) => {}
+                }
                 wait.skip(&mut next);
                 call.renew();
                 let read = stretch(&call.app, &call.scope, next, &prefix).await?;

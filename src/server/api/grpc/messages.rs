@@ -13,10 +13,7 @@ use hyper::{
     body::Body as _,
     header::{HeaderName, HeaderValue},
 };
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Result, malformed};
 use crate::{
@@ -27,17 +24,12 @@ use crate::{
     },
     decode::coding::{Coding, Decoder},
     error::Code,
+    memory::{Reservation, Share},
     wire::grpc::{Message, PREFIX_BYTES},
 };
 
 /// The largest message that is not counted in the pipeline's budget, and so the largest of a method that writes nothing.
 pub const SMALL_BYTES_MAX: usize = 64 << 10;
-/// The memory for the batches that all `Append` streams are reading, or hold while they wait for the pipeline.
-///
-/// It is apart from the pipeline's budget. A stream that waits uses up its connection's flow-control window, so it must
-/// never wait for room that a half-read message on that connection holds.
-static STREAM_BYTES: Semaphore = Semaphore::const_new(STREAM_BYTES_MAX);
-const STREAM_BYTES_MAX: usize = 256 << 20;
 /// How often a stream that waits for room in the pipeline asks again.
 const ROOM_RETRY: Duration = Duration::from_millis(5);
 
@@ -49,8 +41,9 @@ pub struct Room {
     permit: Option<Permit>,
     /// How long to wait while the pipeline is full.
     patience: Duration,
-    /// Of [`STREAM_BYTES`], for a message with patience.
-    buffered: Option<SemaphorePermit<'static>>,
+    /// Of [`Share::Batches`], for a message with patience. That share is apart from the pipeline's budget: a stream that waits
+    /// uses up its connection's flow-control window, so it must never wait for room that a half-read message there holds.
+    buffered: Option<Reservation>,
 }
 
 impl Room {
@@ -60,22 +53,19 @@ impl Room {
 
     /// Grows to `bytes` in all.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
-        if bytes <= SMALL_BYTES_MAX || self.app.is_none() {
-            return Ok(());
-        }
+        let Some(app) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else { return Ok(()) };
         if self.patience.is_zero() {
             self.permit = Some(self.take_permit(bytes).await?);
             return Ok(());
         }
-        if self.buffered.as_ref().is_some_and(|held| held.num_permits() >= bytes) {
+        let buffered = self.buffered.get_or_insert_with(|| app.memory().reservation(Share::Batches));
+        if buffered.try_cover(bytes) {
             return Ok(());
         }
+        let refusal = buffered.refuse();
+        // The other messages need this room to be read to their ends.
         self.buffered = None;
-        let full =
-            |_| Problem::new(Code::Overloaded, "too many batches of streams are waiting: use fewer streams");
-        self.buffered =
-            Some(STREAM_BYTES.try_acquire_many(bytes.min(STREAM_BYTES_MAX) as u32).map_err(full)?);
-        Ok(())
+        Err(refusal.into())
     }
 
     /// The permit to submit a draft of `bytes` with.

@@ -74,6 +74,7 @@ pub async fn readyz(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: P
             "committed": status.log.committed,
             "applied": status.log.applied,
             "clock": status.clock.warning.as_deref().unwrap_or("ok"),
+            "integrity": status.integrity.summary,
         },
         "stages": status.stages,
     }))

@@ -15,7 +15,7 @@
 //! when the client has taken the last one, so that a slow client costs one stretch, whatever is written meanwhile.
 //! Between stretches it waits, and it waits nowhere else. It is marked [`Endless`]: when the node stops, the connection
 //! ends it behind a whole event, or anywhere if the client does not take it. Whether a client is too slow, the
-//! connection decides.
+//! connection decides. A member that is [cut off](CutOff) ends it, too.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -33,7 +33,10 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::{Endless, Scoped},
-        ops::watch::{PrefixWait, start_of, stretch},
+        ops::{
+            cut_off::CutOff,
+            watch::{PrefixWait, start_of, stretch},
+        },
         request::query::{Query, parse_digits},
         response::{
             document::{self, Document, Next, Pieces, is_utf8},
@@ -67,8 +70,9 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     };
     let from = start_of(&app, from, query.consistency()?).await?;
     let prefix: Bytes = prefix.into();
-    let wait = PrefixWait::new(&app, &prefix);
-    let watch = Watch { app, scope, prefix, wait, next: from, events: None, comment_at: Instant::now() };
+    let (wait, cut_off) = (PrefixWait::new(&app, &prefix), CutOff::new(&app, query.consistency()?));
+    let watch =
+        Watch { app, scope, prefix, wait, cut_off, next: from, events: None, comment_at: Instant::now() };
     let mut response = Response::new(Body::from_stream(futures_util::stream::unfold(Some(watch), piece)));
     response.extensions_mut().insert(Endless);
     let headers = response.headers_mut();
@@ -102,6 +106,7 @@ struct Watch {
     scope: Scope,
     prefix: Bytes,
     wait: PrefixWait,
+    cut_off: CutOff,
     /// The first record that is not read yet.
     next: Seq,
     /// The events that have been read and are being sent.
@@ -130,6 +135,8 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
         }
         tokio::select! {
             biased;
+            // Not an error event, which clients take as final: they call again, are refused, and ask another member.
+            why = &mut watch.cut_off => return Some((Ok(format!(": {}\n\n", why.message()).into()), None)),
             () = sleep_until(watch.comment_at) => continue,
             () = watch.wait.until_due(&watch.app, &mut watch.next) => {}
         }

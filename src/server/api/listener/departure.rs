@@ -17,7 +17,7 @@ use tokio::{
     time::{Sleep, sleep},
 };
 
-const GRACE: Duration = Duration::from_secs(1);
+const GRACE: Duration = Duration::from_millis(800);
 /// Of requests that are pipelined behind a search, this much is read ahead to find the end of the stream.
 const AHEAD_BYTES_MAX: usize = 64 << 10;
 

@@ -10,7 +10,7 @@ use crate::{
     },
     error::Result,
     memory::{Reservation, Share},
-    read::search::on_pool,
+    read::search::Caller,
     wire::json::write_string,
 };
 
@@ -72,10 +72,11 @@ impl Room {
 
 /// Runs the encoding of about `bytes` where it holds up no other request.
 pub async fn encode<T: Send + 'static>(
+    caller: &Caller,
     bytes: usize,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
-    if bytes <= INLINE_BYTES_MAX { work() } else { on_pool(work).await? }
+    if bytes <= INLINE_BYTES_MAX { work() } else { caller.run(work).await? }
 }
 
 /// Appends labels as an object.

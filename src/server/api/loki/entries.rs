@@ -6,13 +6,17 @@ use super::answer::{Part, Room, encode, write_comma, write_labels};
 use crate::{
     api::response::json::write_number,
     error::Result,
+    memory::Share,
     query::{LogQuery, Matcher},
-    read::search::{Filter, Hit},
+    read::search::{Caller, Filter, Hit},
     wire::json::write_string,
 };
 
 /// The member of an answer that tells the client to expect a third item in each entry.
 pub const CATEGORIZED: &str = r#""encodingFlags":["categorize-labels"],"#;
+
+/// One turn on a thread encodes labels up to this much work, about 20 ms.
+const TURN_WORK: u64 = 20_000_000;
 
 /// The filter whose hits have all that their entries show.
 pub fn entry_filter(query: LogQuery, is_categorized: bool) -> Filter {
@@ -24,17 +28,38 @@ pub fn entry_filter(query: LogQuery, is_categorized: bool) -> Filter {
 pub struct Encoder {
     matcher: Matcher,
     is_categorized: bool,
+    /// Whether labels cost no more than their lines do.
+    is_cheap: bool,
 }
 
 impl Encoder {
     pub fn new(query: &LogQuery, is_categorized: bool) -> Self {
-        Self { matcher: query.matcher(), is_categorized }
+        Self { matcher: query.matcher(), is_categorized, is_cheap: !query.has_stages() }
+    }
+
+    /// Runs `work` on some of `hits` where it holds up no other request, with the memory for the fields of the largest.
+    pub async fn turn<T: Send + 'static>(
+        mut self,
+        caller: &Caller,
+        mut hits: Vec<Hit>,
+        work: impl FnOnce(&mut Self, &mut Vec<Hit>) -> Result<T> + Send + 'static,
+    ) -> Result<(Self, Vec<Hit>, T)> {
+        let sizes = || hits.iter().map(|hit| hit.record.value.len());
+        let (largest, bytes) = (sizes().max().unwrap_or(0), sizes().sum());
+        let scratch = caller.reserve(Share::Fields, self.matcher.scratch_bytes(largest)).await?;
+        encode(caller, if self.is_cheap || hits.is_empty() { bytes } else { usize::MAX }, move || {
+            let result = work(&mut self, &mut hits);
+            self.matcher.end_step();
+            drop(scratch);
+            Ok((self, hits, result?))
+        })
+        .await
     }
 
     /// Replaces `labels` by those of the event's stream, and `entry` by its entry.
-    fn encode(&mut self, hit: &Hit, labels: &mut Vec<u8>, entry: &mut Vec<u8>) {
+    fn encode(&mut self, hit: &Hit, labels: &mut Vec<u8>, entry: &mut Vec<u8>) -> Result<()> {
         let event = hit.event();
-        let all = self.matcher.labels(&event);
+        let all = self.matcher.labels(&event)?;
         let is_of_stream = |(name, _): &&(String, String)| !self.is_categorized || name == "stream";
         labels.clear();
         write_labels(labels, all.iter().filter(is_of_stream));
@@ -60,17 +85,18 @@ impl Encoder {
             entry.push(b'}');
         }
         entry.push(b']');
+        Ok(())
     }
 
     /// A message of a tail with the first of `hits`, up to about `bytes_max`, and how many those are. Only neighbours share
     /// a stream: clients print in the order of the message, and resume at the last line that they have printed.
-    pub fn message(&mut self, hits: &[Hit], bytes_max: usize) -> (Vec<u8>, usize) {
+    pub fn message(&mut self, hits: &[Hit], bytes_max: usize) -> Result<(Vec<u8>, usize)> {
         let flags = if self.is_categorized { CATEGORIZED } else { "" };
         let mut out = format!(r#"{{{flags}"streams":["#).into_bytes();
         let (mut labels, mut last_labels, mut entry) = (Vec::new(), Vec::new(), Vec::new());
-        let mut count = 0;
+        let (mut count, work_max) = (0, self.matcher.work() + TURN_WORK);
         for hit in hits {
-            self.encode(hit, &mut labels, &mut entry);
+            self.encode(hit, &mut labels, &mut entry)?;
             if labels == last_labels {
                 out.push(b',');
             } else {
@@ -80,12 +106,12 @@ impl Encoder {
             }
             out.extend_from_slice(&entry);
             count += 1;
-            if out.len() >= bytes_max {
+            if out.len() >= bytes_max || self.matcher.work() >= work_max {
                 break;
             }
         }
         out.extend_from_slice(if count == 0 { b"]}" } else { b"]}]}" });
-        (out, count)
+        Ok((out, count))
     }
 }
 
@@ -93,10 +119,6 @@ fn write_stream_head(out: &mut Vec<u8>, labels: &[u8]) {
     out.extend_from_slice(br#"{"stream":"#);
     out.extend_from_slice(labels);
     out.extend_from_slice(br#","values":["#);
-}
-
-pub fn line_bytes(hits: &[Hit]) -> usize {
-    hits.iter().map(|hit| hit.record.value.len()).sum()
 }
 
 /// The result of a log query while it grows.
@@ -113,23 +135,31 @@ impl Streams {
     }
 
     /// # Errors
-    /// As [`Room::take`].
-    pub async fn add(mut self, hits: Vec<Hit>) -> Result<Self> {
-        encode(line_bytes(&hits), move || {
-            let (mut labels, mut entry) = (Vec::new(), Vec::new());
-            for hit in &hits {
-                self.encoder.encode(hit, &mut labels, &mut entry);
-                if let Some(entries) = self.entries.get_mut(&labels[..]) {
-                    self.room.take(1 + entry.len())?;
-                    entries.push([b",", &entry[..]].concat().into());
-                } else {
-                    self.room.take(labels.len() + entry.len())?;
-                    self.entries.insert(labels[..].into(), vec![entry[..].into()]);
+    /// As [`Room::take`] and [`Matcher::labels`].
+    pub async fn add(mut self, caller: &Caller, mut hits: Vec<Hit>) -> Result<Self> {
+        while !hits.is_empty() {
+            let Self { encoder, mut entries, mut room } = self;
+            let some = move |encoder: &mut Encoder, hits: &mut Vec<Hit>| {
+                let (mut labels, mut entry, mut count) = (Vec::new(), Vec::new(), 0);
+                let work_max = encoder.matcher.work() + TURN_WORK;
+                while count < hits.len() && encoder.matcher.work() < work_max {
+                    encoder.encode(&hits[count], &mut labels, &mut entry)?;
+                    if let Some(entries) = entries.get_mut(&labels[..]) {
+                        room.take(1 + entry.len())?;
+                        entries.push([b",", &entry[..]].concat().into());
+                    } else {
+                        room.take(labels.len() + entry.len())?;
+                        entries.insert(labels[..].into(), vec![entry[..].into()]);
+                    }
+                    count += 1;
                 }
-            }
-            Ok(self)
-        })
-        .await
+                hits.drain(..count);
+                Ok((entries, room))
+            };
+            let (encoder, rest, (entries, room)) = encoder.turn(caller, hits, some).await?;
+            (self, hits) = (Self { encoder, entries, room }, rest);
+        }
+        Ok(self)
     }
 
     /// The items of `result`.

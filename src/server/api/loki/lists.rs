@@ -14,11 +14,12 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::streams::list,
+        ops::{search::parse, streams::list},
     },
     error::Result,
+    memory::{Portion, Share},
     query::Selector,
-    read::Consistency,
+    read::{Consistency, search::Caller},
     wire::json::write_string,
 };
 
@@ -40,11 +41,12 @@ pub async fn values(
     name: Result<Path<String>, PathRejection>,
     params: Params,
 ) -> Reply {
-    let selectors = params.all("query").take(1).map(selector_of).collect::<Result<Vec<_>>>()?;
+    let selectors =
+        Selectors::parse(&app, &scope, params.all("query").take(1).collect(), selector_of).await?;
     if !name.is_ok_and(|name| *name == "stream") {
         return Ok(Room::new(&app, ADVICE).reply("[", Vec::new(), "]"));
     }
-    streams(&app, scope, &selectors, ["", ""]).await
+    streams(&app, scope, selectors, ["", ""]).await
 }
 
 /// `GET` and `POST /api/loki/api/v1/series`
@@ -58,21 +60,60 @@ pub async fn series(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: 
             malformed(format!("give at most {SELECTORS_MAX} selectors; =~ matches many streams")).into()
         );
     }
-    let selectors = texts.into_iter().map(Selector::parse).collect::<Result<Vec<_>>>()?;
-    streams(&app, scope, &selectors, [r#"{"stream":"#, "}"]).await
+    let selectors = Selectors::parse(&app, &scope, texts, Selector::parse).await?;
+    streams(&app, scope, selectors, [r#"{"stream":"#, "}"]).await
+}
+
+/// Parsed selectors with their memory.
+struct Selectors(Vec<(Selector, Portion)>);
+
+impl Selectors {
+    async fn parse(
+        app: &App,
+        scope: &Scope,
+        texts: Vec<&str>,
+        parser: fn(&str) -> Result<Selector>,
+    ) -> Result<Self> {
+        let mut selectors = Vec::new();
+        for text in texts {
+            selectors.push(parse(app, scope, Share::Queries, text, parser).await?);
+        }
+        Ok(Self(selectors))
+    }
+
+    /// The names that any selector matches, or all without one.
+    async fn choose(&self, caller: &Caller, mut names: Vec<String>) -> Result<Vec<String>> {
+        if self.0.is_empty() {
+            return Ok(names);
+        }
+        let mut chosen = Vec::new();
+        for selector in self.0.iter().map(|(selector, _)| selector.clone()).collect::<Vec<_>>() {
+            let split = caller.run(move || {
+                let matches: Result<Vec<bool>> = names.iter().map(|name| selector.matches(name)).collect();
+                selector.end_step();
+                matches.map(|matches| {
+                    names.into_iter().zip(matches).partition::<Vec<_>, _>(|(_, is_match)| *is_match)
+                })
+            });
+            let (matching, others) = split.await??;
+            chosen.extend(matching.into_iter().map(|(name, _)| name));
+            names = others.into_iter().map(|(name, _)| name).collect();
+        }
+        Ok(chosen)
+    }
 }
 
 /// The sorted names that any of the selectors matches, or all without one, each between `before` and `after`.
-async fn streams(app: &Arc<App>, scope: Scope, selectors: &[Selector], [before, after]: [&str; 2]) -> Reply {
+async fn streams(app: &Arc<App>, scope: Scope, selectors: Selectors, [before, after]: [&str; 2]) -> Reply {
     let (mut room, mut names) = (Room::new(app, ADVICE), Vec::new());
+    let caller = Caller::new(&scope, Arc::clone(app.memory()));
     let (mut last, mut consistency) = (None, Consistency::Linearizable);
     loop {
         let (page, next) = list(app, scope.clone(), last, usize::MAX, consistency).await?;
-        for name in page.iter().map(|summary| summary.stream.as_str()) {
-            if selectors.is_empty() || selectors.iter().any(|selector| selector.matches(name)) {
-                room.take(before.len() + name.len() + after.len())?;
-                names.push(name.to_owned());
-            }
+        let page = page.iter().map(|summary| summary.stream.as_str().to_owned()).collect();
+        for name in selectors.choose(&caller, page).await? {
+            room.take(before.len() + name.len() + after.len())?;
+            names.push(name);
         }
         let Some(next) = next else { break };
         // The first page's barrier holds for the others.

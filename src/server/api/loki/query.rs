@@ -18,9 +18,11 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::open,
+        ops::search::{open, parse, while_admitted},
         response::json,
     },
+    error::Result,
+    memory::Share,
     metrics::Operation,
     query::{LogQuery, MetricQuery, Query, Selector, Steps},
     read::{Consistency, search::Stats},
@@ -32,7 +34,8 @@ use crate::{
 /// 400 for a query that is not supported or whose answer is too large, and the barrier's refusals.
 pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        match Query::parse(params.query()?)? {
+        let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
+        match query {
             Query::Log(query) => find(&app, scope, query, &params).await,
             Query::Metric(query) => {
                 let range = params.range(now_ns(&app)?)?;
@@ -53,7 +56,8 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
 /// As [`range`], and 400 for a log query.
 pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        let Query::Metric(query) = Query::parse(params.query()?)? else {
+        let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
+        let Query::Metric(query) = query else {
             return Err(
                 malformed("an instant query is a metric query; send log queries to query_range").into()
             );
@@ -71,10 +75,11 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
 /// As [`range`].
 pub async fn stats(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        let selector = selector_of(params.query()?)?;
+        let (selector, _memory) = parse(&app, &scope, Share::Queries, params.query()?, selector_of).await?;
         let range = params.event_range(now_ns(&app)?)?;
-        let searcher = open(&app, scope, Consistency::Linearizable).await?;
-        let found = searcher.estimate(&selector, searcher.positions(range).await?).await?;
+        let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
+        let estimate = async { searcher.estimate(&selector, searcher.positions(range).await?).await };
+        let found = while_admitted(&app, scope, estimate).await?;
         json::ok(&json!({
             "streams": found.streams,
             "chunks": found.chunks,
@@ -86,7 +91,7 @@ pub async fn stats(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
 }
 
 /// The selector of any query, or `{}`.
-pub(super) fn selector_of(text: &str) -> crate::error::Result<Selector> {
+pub(super) fn selector_of(text: &str) -> Result<Selector> {
     Selector::parse(text).or_else(|error| match Query::parse(text)? {
         Query::Log(query) => Ok(query.selector().clone()),
         Query::Metric(query) => query.log().map(|query| query.selector().clone()).ok_or(error),
@@ -98,23 +103,28 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
     let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
     let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let mut streams = Streams::new(Encoder::new(&query, params.is_categorized), room);
-    let searcher = open(app, scope, Consistency::Linearizable).await?;
-    let filter = entry_filter(query, params.is_categorized);
-    let mut hits = searcher.hits(filter, searcher.positions(range).await?, order);
-    while left > 0 && !hits.is_done() {
-        let found = hits.next(left).await?;
-        left = left.saturating_sub(found.len());
-        streams = streams.add(found).await?;
-    }
+    let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
+    let filter = entry_filter(query, params.is_categorized).with_arrival(range.clone());
+    let mut hits = searcher.hits(filter, searcher.positions_towards(range, order).await?, order);
+    let search = async {
+        while left > 0 && !hits.is_done() {
+            let found = hits.next(left).await?;
+            left = left.saturating_sub(found.len());
+            streams = streams.add(searcher.caller(), found).await?;
+        }
+        Ok(streams)
+    };
+    let streams = while_admitted(app, scope, search).await?;
     let flags = if params.is_categorized { CATEGORIZED } else { "" };
     Ok(reply("streams", flags, streams.finish(), hits.stats(), began))
 }
 
 async fn count(app: &Arc<App>, scope: Scope, query: &MetricQuery, steps: Steps, shape: Shape) -> Reply {
     let began = Instant::now();
-    let (series, stats) = open(app, scope, Consistency::Linearizable).await?.count(query, steps).await?;
+    let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
+    let (series, stats) = while_admitted(app, scope, searcher.count(query, steps)).await?;
     let room = Room::new(app, "use a longer step, a shorter range, or fewer labels in sum by (…)");
-    Ok(reply(shape.name(), "", encode_series(series, shape, room).await?, stats, began))
+    Ok(reply(shape.name(), "", encode_series(searcher.caller(), series, shape, room).await?, stats, began))
 }
 
 fn reply(

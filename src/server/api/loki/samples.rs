@@ -6,7 +6,7 @@ use super::{
     answer::{Part, Room, encode, write_comma, write_labels},
     time::format_seconds,
 };
-use crate::{error::Result, query::Series};
+use crate::{error::Result, query::Series, read::search::Caller};
 
 /// About what a sample or a label takes as JSON.
 const ITEM_BYTES: usize = 32;
@@ -31,10 +31,15 @@ impl Shape {
 ///
 /// # Errors
 /// As [`Room::take`].
-pub async fn encode_series(mut all: Vec<Series>, shape: Shape, mut room: Room) -> Result<(Vec<Part>, Room)> {
+pub async fn encode_series(
+    caller: &Caller,
+    mut all: Vec<Series>,
+    shape: Shape,
+    mut room: Room,
+) -> Result<(Vec<Part>, Room)> {
     all.retain(|series| !series.samples.is_empty());
     let items: usize = all.iter().map(|series| series.labels.len() + series.samples.len()).sum();
-    encode(items * ITEM_BYTES, move || {
+    encode(caller, items * ITEM_BYTES, move || {
         let (mut parts, mut out) = (Vec::new(), Vec::new());
         for (index, series) in all.into_iter().enumerate() {
             out.clear();

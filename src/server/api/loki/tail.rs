@@ -10,12 +10,12 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{body::Body, extract::State};
 use bytes::Bytes;
+use futures_util::StreamExt;
 use hyper::http::request::Parts;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    answer::encode,
-    entries::{Encoder, entry_filter, line_bytes},
+    entries::{Encoder, entry_filter},
     handshake,
     params::{Params, malformed, now_ns},
 };
@@ -24,10 +24,13 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::open,
+        ops::{
+            cut_off::CutOff,
+            search::{open, parse, while_admitted},
+        },
     },
     error::{Code, Error, Result},
-    memory::{Share, attach},
+    memory::{Portion, Share, attach},
     query::{LogQuery, Query},
     read::{
         Consistency,
@@ -53,17 +56,23 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     app.guard.admit_websocket(&parts.uri, &parts.headers)?;
     let mut response = handshake::accept(&parts)?;
     let params = Params::parse(parts.uri.query().unwrap_or_default(), &parts.headers)?;
-    let Query::Log(query) = Query::parse(params.query()?)? else {
+    let (query, _memory) = parse(&app, &scope, Share::Tails, params.query()?, Query::parse).await?;
+    let Query::Log(query) = query else {
         return Err(malformed("a tail follows a log query; send metric queries to query_range").into());
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
     let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
-    let next = first_position(&searcher, &query, start_ns, limit).await?;
-    let is_categorized = params.is_categorized;
-    let tail = Tail { app, scope, searcher, query, is_categorized, next, hits: None, unsent: Vec::new() };
-    *response.body_mut() = Body::from_stream(futures_util::stream::try_unfold(tail, |mut tail| async move {
+    let next =
+        while_admitted(&app, scope.clone(), first_position(&searcher, &query, start_ns, limit)).await?;
+    let (is_categorized, hits, unsent) = (params.is_categorized, None, Vec::new());
+    let (filter, cut_off) =
+        (entry_filter(query.clone(), is_categorized), CutOff::new(&app, Consistency::Linearizable));
+    let tail = Tail { app, scope, searcher, query, filter, is_categorized, next, hits, unsent, _memory };
+    let messages = futures_util::stream::try_unfold(tail, |mut tail| async move {
         Ok::<_, Error>(tail.message().await?.map(|message| (message, tail)))
-    }));
+    });
+    // An end without a close frame makes `logcli` call again, and the call is then refused with the reason.
+    *response.body_mut() = Body::from_stream(messages.take_until(cut_off));
     Ok(response)
 }
 
@@ -92,6 +101,7 @@ struct Tail {
     scope: Scope,
     searcher: Searcher,
     query: LogQuery,
+    filter: Filter,
     is_categorized: bool,
     /// Every match before this position was sent.
     next: Seq,
@@ -99,6 +109,7 @@ struct Tail {
     hits: Option<Hits>,
     /// What that search has found and no message has had yet.
     unsent: Vec<Hit>,
+    _memory: Portion,
 }
 
 impl Tail {
@@ -150,15 +161,16 @@ impl Tail {
                 (self.next, self.hits) = (self.searcher.end(), None);
                 sleep(PAUSE).await;
             }
-            Some(hits) => self.unsent = hits.next(BATCH_EVENTS).await?,
+            Some(hits) => {
+                self.unsent = while_admitted(&self.app, self.scope.clone(), hits.next(BATCH_EVENTS)).await?
+            }
             None => {
                 self.searcher.advance(self.scope.clone());
-                let (positions, filter) =
-                    (self.next..self.searcher.end(), entry_filter(self.query.clone(), self.is_categorized));
+                let positions = self.next..self.searcher.end();
                 if positions.is_empty() {
                     let _ = timeout(RENEW_INTERVAL, self.searcher.written_beyond(self.next)).await;
                 } else {
-                    self.hits = Some(self.searcher.hits(filter, positions, Order::Ascending));
+                    self.hits = Some(self.searcher.hits(self.filter.clone(), positions, Order::Ascending));
                 }
             }
         }
@@ -166,19 +178,19 @@ impl Tail {
     }
 
     async fn encode_unsent(&mut self) -> Result<Bytes> {
-        let (mut hits, mut encoder) =
+        let (hits, encoder) =
             (std::mem::take(&mut self.unsent), Encoder::new(&self.query, self.is_categorized));
         let mut reservation = self.app.memory().reservation(Share::Exports);
-        let (message, last, rest) = encode(line_bytes(&hits), move || {
-            let (mut message, count) = encoder.message(&hits, MESSAGE_BYTES);
+        let turn = encoder.turn(self.searcher.caller(), hits, move |encoder, hits| {
+            let (mut message, count) = encoder.message(hits, MESSAGE_BYTES)?;
             message.shrink_to_fit();
             if !reservation.try_cover(message.len()) {
                 return Err(reservation.refuse());
             }
             let last = hits.drain(..count).next_back().map(|hit| hit.record.seq);
-            Ok((attach(message.into(), reservation), last, hits))
-        })
-        .await?;
+            Ok((attach(message.into(), reservation), last))
+        });
+        let (_, rest, (message, last)) = turn.await?;
         (self.next, self.unsent) = (last.map_or(self.next, |last| last.plus(1)), rest);
         Ok(message)
     }

@@ -18,6 +18,7 @@ use crate::{
     node::NodeInfo,
     pipeline::map::Progress,
     raft::Member,
+    sealed::LostRecords,
     time::LedgerTime,
     types::{NodeId, Seq},
     witness::Standing,
@@ -51,12 +52,13 @@ impl NodeView for NodeInfo {
                 sealed: self.sealed().0,
                 archived: self.archived().0,
                 mapped: mapping.map(|mapping| mapping.mapped().0),
-                lost: self.lost_records(),
+                lost: self.lost_records().count,
             },
             tree: TreeStatus { size: size.0, root: root.to_string() },
             writes: self.writes().into(),
             stages: stages.collect::<BTreeMap<_, _>>(),
             archive: archive::status(self),
+            integrity: super::integrity::status(self),
             clock: ClockStatus {
                 ahead_of_majority_ms: self.consensus().clocks().ahead_of_majority_ms(),
                 ledger_ahead_ms: ms(self.ledger_ahead_of_clock()),
@@ -85,6 +87,10 @@ impl NodeView for NodeInfo {
 
     fn ledger_time(&self) -> Option<LedgerTime> {
         Some(Self::ledger_time(self))
+    }
+
+    fn lost_records(&self) -> LostRecords {
+        Self::lost_records(self)
     }
 
     fn healthy(&self) -> Result<()> {

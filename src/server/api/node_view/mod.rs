@@ -1,16 +1,19 @@
 //! What the server asks of its node, and the shapes of the answers.
 
+mod integrity;
 mod live;
 
 use std::{collections::BTreeMap, time::Duration};
 
 use serde::Serialize;
 
+pub use self::integrity::IntegrityStatus;
 use crate::{
     cluster::vitals::CatchingUp,
     error::{Code, Error},
     metrics::MetricsSnapshot,
     node::{NoWrites, Reason},
+    sealed::LostRecords,
     time::LedgerTime,
     types::{NodeId, Seq},
 };
@@ -63,6 +66,10 @@ pub trait NodeView: Send + Sync {
     /// The time that a record would get now; `None` while the node starts.
     fn ledger_time(&self) -> Option<LedgerTime> {
         None
+    }
+    /// What a restore has left out of the ledger.
+    fn lost_records(&self) -> LostRecords {
+        LostRecords::default()
     }
     /// Whether the node can do its work, reads at least: what decides whether clients are sent here.
     ///
@@ -122,6 +129,8 @@ pub struct Status {
     pub stages: BTreeMap<&'static str, StageStatus>,
     /// Where segments are archived, and whether they can be.
     pub archive: ArchiveStatus,
+    /// What was verified, and when.
+    pub integrity: IntegrityStatus,
     /// Whether the clocks are right.
     pub clock: ClockStatus,
     /// Where the newest version of each sealed key is looked up.

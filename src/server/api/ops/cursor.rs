@@ -86,17 +86,17 @@ impl Cursor {
         let mut cursor =
             Self { app: Arc::clone(app), scope, stream, prefix, contains, kept: Arc::default(), left };
         if let Some(time) = since {
-            cursor.left.start = cursor.first_since(time).await?;
+            cursor.left.start = cursor.find_time(time).await?.start;
         }
         if let Some(time) = until {
-            cursor.left.end = cursor.first_since(time).await?;
+            cursor.left.end = cursor.find_time(time).await?.end;
         }
         Ok(cursor)
     }
 
-    async fn first_since(&self, time: TimestampMs) -> Result<Seq, Problem> {
+    async fn find_time(&self, time: TimestampMs) -> Result<Range<Seq>, Problem> {
         let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
-        Ok(blocking(&self.app, move |meter| reader.first_since(time, left.clone(), meter)).await?)
+        Ok(blocking(&self.app, move |meter| reader.find_time(time, left.clone(), meter)).await?)
     }
 
     /// The next wanted records: a few hundred kilobytes, or none while other records are passed.

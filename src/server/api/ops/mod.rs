@@ -6,6 +6,7 @@ pub mod append;
 pub mod audit;
 pub mod blocking;
 pub mod cursor;
+pub(crate) mod cut_off;
 pub mod key_proofs;
 pub mod keys;
 pub mod members;

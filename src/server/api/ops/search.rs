@@ -1,13 +1,46 @@
-//! Opens a search for a caller.
+//! Parses a caller's query, opens a search, and ends it when the caller loses the grant.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::sleep;
 
 use crate::{
     access::{Need, ReadKind, Scope},
     api::app::App,
     error::Result,
-    read::{Consistency, search::Searcher},
+    memory::{Portion, Share},
+    query::Parsed,
+    read::{
+        Consistency,
+        search::{Caller, Searcher},
+    },
 };
+
+/// A query up to this size is parsed in place, unless it has a regular expression.
+const INLINE_BYTES_MAX: usize = 512;
+/// How often a running search checks that its key is still valid.
+const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Parses a query where that holds up no other request, and reserves its memory from `share`.
+///
+/// # Errors
+/// The parser's, and [`Overloaded`](crate::error::Code::Overloaded) at once: a query that waited would keep its memory.
+pub async fn parse<T: Parsed + Send + 'static>(
+    app: &App,
+    scope: &Scope,
+    share: Share,
+    text: &str,
+    parser: fn(&str) -> Result<T>,
+) -> Result<(T, Portion)> {
+    let caller = Caller::new(scope, Arc::clone(app.memory()));
+    let is_cheap = text.len() <= INLINE_BYTES_MAX && !text.contains('~');
+    let (text, mut memory) = (text.to_owned(), caller.portion(share));
+    let work = move || {
+        let parsed = parser(&text)?;
+        if memory.try_cover(parsed.memory_bytes(&text)) { Ok((parsed, memory)) } else { Err(memory.refuse()) }
+    };
+    if is_cheap { work() } else { caller.run(work).await? }
+}
 
 /// Checks that the caller may read anything, passes the barrier, and counts a scan for the audit log.
 ///
@@ -18,4 +51,27 @@ pub async fn open(app: &Arc<App>, scope: Scope, consistency: Consistency) -> Res
     app.backend.barrier(consistency).await?;
     scope.count_read(ReadKind::Scan);
     Ok(app.backend.live()?.searcher(scope, app.memory()))
+}
+
+/// Runs a search for as long as its caller may read.
+///
+/// # Errors
+/// The search's own; 401 or 403 once the key is revoked.
+pub async fn while_admitted<T>(
+    app: &App,
+    mut scope: Scope,
+    search: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let revoked = async {
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            app.guard.renew(&mut scope);
+            scope.admit(Need::Read)?;
+        }
+    };
+    tokio::select! {
+        biased;
+        result = search => result,
+        refusal = revoked => refusal,
+    }
 }

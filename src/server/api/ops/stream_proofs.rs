@@ -15,7 +15,6 @@ use crate::{
     read::{
         Consistency,
         digests::{Digests, ProofRequest, prove_stream},
-        search::on_pool,
     },
     stream_name::StreamName,
     types::{Seq, TimestampMs},
@@ -62,8 +61,9 @@ pub async fn prove(
     };
     // The size of a proof is known only once it is made, so few are made at a time.
     let turn = app.memory().long_page_turns.acquire().await.ok();
+    let caller = searcher.caller().clone();
     let proof = prove_stream(&Digests::new(searcher), app.backend.proofs()?, request).await?;
-    let json = on_pool(move || serde_json::to_vec(&proof)).await?;
+    let json = caller.run(move || serde_json::to_vec(&proof)).await?;
     let json =
         json.map_err(|error| Error::new(Code::Internal, format!("building the answer failed: {error}")))?;
     let reservation = app.memory().reserve(Share::Exports, json.capacity()).await?;

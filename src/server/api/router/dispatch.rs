@@ -12,7 +12,7 @@ use hyper::{
 use hyper_util::service::TowerToHyperService;
 use tokio::time::Instant;
 
-use super::route;
+use super::{lost, route};
 use crate::{
     access::Scope,
     api::{
@@ -106,6 +106,7 @@ impl Server {
         if is_read && !response.headers().contains_key(CACHE_CONTROL) {
             response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
         }
+        lost::mark(self.app.node.lost_records(), route, is_read, &mut response);
         self.app.guard.finish(&caller, asked, &mut response);
         self.app.metrics.answered(route, asked.method, status);
         if !is_probe && (response.status().is_client_error() || response.status().is_server_error()) {

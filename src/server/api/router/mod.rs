@@ -3,6 +3,7 @@
 pub mod call;
 pub mod dispatch;
 mod guarded;
+mod lost;
 pub mod methods;
 pub mod route;
 mod row;

@@ -54,7 +54,8 @@ impl Manifest {
         if self.epoch == Epoch::FIRST {
             return Ok((0, Vec::new()));
         }
-        let forks = self.forks(&own).await?;
+        // The restore that made this node may have derived entries.
+        let forks = self.deriving().forks(&own).await?;
         if self.entry(SegmentId(0)).await?.is_some() {
             return Ok((0, forks));
         }
@@ -65,7 +66,7 @@ impl Manifest {
         // Of equal ones the newest, which comes first.
         good.sort_by_key(|fork| std::cmp::Reverse(fork.segments));
         for Fork { epoch, segments, .. } in good {
-            let earlier = Self { epoch: *epoch, ..self.clone() };
+            let earlier = Self { epoch: *epoch, ..self.deriving() };
             let entries = earlier.shared(*segments, &has_file).await?;
             if let Some(last) = entries.last() {
                 match self.carry_notes(&earlier, last.end_seq).await {

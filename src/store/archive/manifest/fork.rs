@@ -71,7 +71,7 @@ impl Manifest {
         let Some(last) = self.newest().await? else { return Ok(None) };
         // A manifest that a restored cluster had only begun to carry over has the rest of its entries, and not that
         // one.
-        if self.epoch > Epoch::FIRST && self.entry(SegmentId(0)).await?.is_none() {
+        if self.epoch > Epoch::FIRST && !self.has_begun().await? {
             return Ok(None);
         }
         let end = self.there(last).await?.end_seq;
@@ -105,6 +105,6 @@ impl Manifest {
 
     async fn there(&self, id: SegmentId) -> Result<Entry> {
         let missing = || self.gone(&layout::entry(self.epoch, id), "later ones are there");
-        self.entry(id).await?.ok_or_else(missing)
+        self.known_entry(id).await?.ok_or_else(missing)
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! Takes what the SDK gives up with, after its own tries; gives one of our five troubles. It decides by status and code
 //! alone, because messages differ from server to server.
+//!
+//! Only two answers say anything about an object: that there is no such key, and that it ends before a range. The store
+//! confirms both before they count (`confirm`). Every other answer, known or not, means "cannot tell".
 
 use aws_credential_types::provider::error::CredentialsError;
 use aws_sdk_s3::{
@@ -10,7 +13,7 @@ use aws_sdk_s3::{
 };
 
 use super::options::NO_CREDENTIALS;
-use crate::archive::store::{StoreError, Trouble};
+use crate::archive::store::{FROZEN, StoreError, Trouble};
 
 /// Whether a conditional write was refused because its condition does not hold, or another one was under way.
 pub(super) fn is_condition<E>(error: &SdkError<E, HttpResponse>) -> bool {
@@ -90,22 +93,37 @@ fn shortened(text: String) -> String {
 const AWAY: &str = "it does not answer: look at storage.s3.endpoint, the network (HTTPS_PROXY and NO_PROXY too) and the \
                     store, or try again later";
 
-const FROZEN: &str = "a lifecycle rule has moved the object to Glacier or another class that is not read at once: restore \
-                      the object, and take the archive out of that rule";
+const THROTTLED: &str = "the store limits the rate of requests: try again later";
+
+/// Whether the store has asked for fewer requests.
+pub(super) fn is_throttled(error: &StoreError) -> bool {
+    error.to_string().contains(THROTTLED)
+}
 
 fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
     match (status, code) {
         (_, "NoSuchBucket") => {
             (Trouble::Denied, "there is no such bucket: make it, or set storage.s3.bucket")
         }
-        (_, "BadDigest" | "XAmzContentSHA256Mismatch") => {
+        (_, "BadDigest" | "IncompleteBody" | "XAmzContentSHA256Mismatch") => {
             (Trouble::Away, "what was sent was spoiled on its way: it is sent again")
+        }
+        (429, _) | (503, "") | (_, "SlowDown" | "ThrottlingException" | "KMS.ThrottlingException") => {
+            (Trouble::Away, THROTTLED)
+        }
+        (..500, kms) if kms.starts_with("KMS.") => {
+            (Trouble::Denied, "enable the bucket's KMS key, and allow this access key to use it")
         }
         (_, "InvalidObjectState") => (Trouble::Denied, FROZEN),
         (_, "RequestTimeTooSkewed") => (Trouble::Denied, "set this machine's clock"),
         (
             _,
-            "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "NotSignedUp" | "ExpiredToken" | "InvalidToken",
+            "InvalidAccessKeyId"
+            | "SignatureDoesNotMatch"
+            | "NotSignedUp"
+            | "ExpiredToken"
+            | "InvalidToken"
+            | "TokenRefreshRequired",
         ) => (
             Trouble::Denied,
             "set storage.s3.access_key_id and storage.s3.secret_access_key, or AWS_ACCESS_KEY_ID and its like, to a valid key",
@@ -121,15 +139,19 @@ fn verdict(status: u16, code: &str) -> (Trouble, &'static str) {
         (401 | 403, _) => {
             (Trouble::Denied, "let this key list, read and write objects of the bucket, or take another key")
         }
-        (404, _) => (Trouble::NotFound, "there is no such object"),
+        // The answer to HEAD has no body, and the SDK calls it NotFound.
+        (404, "NoSuchKey" | "NotFound" | "") => (Trouble::NotFound, "there is no such object"),
         (416, _) => (Trouble::Broken, "the object is shorter than what was written"),
         (409 | 412, _) => (Trouble::Away, "another write was under way: try again"),
         (507, _) => (Trouble::Full, "make room in the store"),
-        (501, _) => (Trouble::Broken, "it lacks something that the archive needs of S3: take another store"),
-        (408 | 429 | 500.., _) | (_, "RequestTimeout" | "SlowDown") => {
-            (Trouble::Away, "it asks to be spared, or is not well: try again later")
+        (501, _) => (Trouble::Denied, "it lacks something that the archive needs of S3: take another store"),
+        (408 | 500.., _) | (_, "RequestTimeout") => {
+            (Trouble::Away, "the store has a temporary error: try again later")
         }
-        _ => (Trouble::Broken, "it does not take a request that S3 takes: look at storage.s3.endpoint"),
+        _ => (
+            Trouble::Denied,
+            "the store refuses the request: check that the credentials have not expired, and storage.s3.endpoint",
+        ),
     }
 }
 
@@ -141,6 +163,14 @@ mod tests {
     fn what_a_server_says_is_passed_on_in_part() {
         let error = std::io::Error::other("ä".repeat(1_000));
         assert_eq!(chain(&error).chars().count(), SAID_MAX + 1);
+    }
+
+    #[test]
+    fn an_unknown_error_says_nothing_about_the_object() {
+        for status in (100..600).filter(|status| *status != 416) {
+            let (trouble, _) = verdict(status, "SomethingNew");
+            assert!(!matches!(trouble, Trouble::Broken | Trouble::NotFound), "{status}");
+        }
     }
 
     #[test]
@@ -156,14 +186,21 @@ mod tests {
             (400, "RequestTimeout", Trouble::Away),
             (400, "BadDigest", Trouble::Away),
             (403, "InvalidObjectState", Trouble::Denied),
-            (501, "NotImplemented", Trouble::Broken),
+            (501, "NotImplemented", Trouble::Denied),
             (503, "SlowDown", Trouble::Away),
             (500, "InternalError", Trouble::Away),
             (429, "", Trouble::Away),
             (507, "", Trouble::Full),
             (409, "ConditionalRequestConflict", Trouble::Away),
             (416, "InvalidRange", Trouble::Broken),
-            (400, "InvalidArgument", Trouble::Broken),
+            (400, "InvalidArgument", Trouble::Denied),
+            (400, "", Trouble::Denied),
+            (400, "KMS.DisabledException", Trouble::Denied),
+            (400, "KMS.ThrottlingException", Trouble::Away),
+            (400, "IncompleteBody", Trouble::Away),
+            (404, "KMS.NotFoundException", Trouble::Denied),
+            (404, "NoSuchAccessPoint", Trouble::Denied),
+            (404, "NoSuchVersion", Trouble::Denied),
         ] {
             assert_eq!(verdict(status, code).0, trouble, "{status} {code}");
         }

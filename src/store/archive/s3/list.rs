@@ -16,7 +16,7 @@ impl S3Store {
         let doing = format!("listing {dir:?}");
         let broken = |what: &str| {
             let what = format!("{doing} in {} gave {what}: it does not list as S3 does", self.place);
-            StoreError::new(Trouble::Broken, what)
+            StoreError::new(Trouble::Denied, what)
         };
         let mut token = None;
         loop {
@@ -25,7 +25,7 @@ impl S3Store {
             let request = request.max_keys(PAGE_NAMES_MAX as i32).set_continuation_token(token.clone());
             let request = request.set_start_after(after.map(|after| format!("{start}{after}")));
             let request = request.customize().config_override(self.timed_to_answer());
-            let answer = self.ask(&doing, request.send()).await?;
+            let answer = self.ask(&doing, request.send()).await.map_err(super::confirm::of_listing)?;
             let keys = answer.contents().iter().filter_map(|object| object.key());
             let dirs = answer.common_prefixes().iter().filter_map(|prefix| prefix.prefix());
             if keys.clone().count() + dirs.clone().count() > PAGE_NAMES_MAX {

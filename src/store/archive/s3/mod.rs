@@ -47,6 +47,7 @@ use crate::config::S3Config;
 
 mod body;
 mod client;
+mod confirm;
 mod judge;
 mod list;
 mod options;
@@ -194,6 +195,39 @@ impl S3Store {
         Ok(Object { bytes: self.collect(name, answer, most).await?, version })
     }
 
+    /// Reads a range that is not empty.
+    async fn range(&self, name: &Name, offset: u64, bytes: u32) -> Result<Bytes> {
+        let (last, most) = (offset + u64::from(bytes) - 1, bytes.min(RANGE_BYTES_MAX) as usize);
+        let object = self.fetch(name, Some(format!("bytes={offset}-{last}")), most).await?;
+        if object.bytes.len() != bytes as usize {
+            let (place, came) = (&self.place, object.bytes.len());
+            let what =
+                format!("of {name} in {place} {bytes} bytes at {offset} were asked for, and {came} came");
+            return Err(StoreError::new(Trouble::Broken, what));
+        }
+        Ok(object.bytes)
+    }
+
+    async fn size(&self, name: &Name) -> Result<u64> {
+        let doing = format!("looking for {name}");
+        let request = self.client().head_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
+        let request = request.customize().config_override(self.timed_to_answer());
+        let answer = match self.in_time(&doing, 0, self.ask(&doing, request.send())).await {
+            // The answer to HEAD has no body, so only a read tells the store's reason.
+            Err(error) if error.trouble() == Trouble::Denied => {
+                let reason = Box::pin(self.range(name, 0, 1)).await.err();
+                return Err(reason.filter(|reason| reason.trouble() == Trouble::Denied).unwrap_or(error));
+            }
+            answer => answer?,
+        };
+        if is_frozen(&answer) {
+            return Err(moved_away(&doing, &self.place));
+        }
+        let bytes = answer.content_length().and_then(|bytes| u64::try_from(bytes).ok());
+        bytes
+            .ok_or_else(|| StoreError::new(Trouble::Denied, format!("{} gave no size of {name}", self.place)))
+    }
+
     /// The bytes of an answer, whatever it says how many they are.
     async fn collect(&self, name: &Name, mut answer: GetObjectOutput, most: usize) -> Result<Bytes> {
         let mut bytes = BytesMut::new();
@@ -219,7 +253,7 @@ impl S3Store {
         let version = e_tag.filter(|tag| !tag.is_empty()).map(|tag| Version(tag.to_owned()));
         version.ok_or_else(|| {
             let what = format!("{} gave no ETag for {name}: it cannot tell versions apart", self.place);
-            StoreError::new(Trouble::Broken, what)
+            StoreError::new(Trouble::Denied, what)
         })
     }
 }
@@ -271,7 +305,7 @@ impl Store for S3Store {
 
     fn get<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Object>> {
         Box::pin(async move {
-            let object = self.fetch(name, None, SMALL_BYTES_MAX).await?;
+            let object = self.confirmed(name, || self.fetch(name, None, SMALL_BYTES_MAX)).await?;
             self.version(name, Some(&object.version.0))?;
             Ok(object)
         })
@@ -285,41 +319,16 @@ impl Store for S3Store {
             if bytes == 0 {
                 return Ok(Bytes::new());
             }
-            let most = bytes.min(RANGE_BYTES_MAX) as usize;
-            let object = self.fetch(name, Some(format!("bytes={offset}-{last}")), most).await?;
-            if object.bytes.len() != bytes as usize {
-                let (place, came) = (&self.place, object.bytes.len());
-                let what =
-                    format!("of {name} in {place} {bytes} bytes at {offset} were asked for, and {came} came");
-                return Err(StoreError::new(Trouble::Broken, what));
-            }
-            Ok(object.bytes)
+            self.confirmed_range(name, last, || self.range(name, offset, bytes)).await
         })
     }
 
     fn head<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<u64>> {
-        Box::pin(async move {
-            let doing = format!("looking for {name}");
-            let request =
-                self.client().head_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
-            let request = request.customize().config_override(self.timed_to_answer());
-            let call = async {
-                let answer = self.ask(&doing, request.send()).await?;
-                if is_frozen(&answer) {
-                    return Err(moved_away(&doing, &self.place));
-                }
-                let bytes = answer.content_length().and_then(|bytes| u64::try_from(bytes).ok());
-                bytes.ok_or_else(|| {
-                    let what = format!("{} gave no size of {name}", self.place);
-                    StoreError::new(Trouble::Broken, what)
-                })
-            };
-            self.in_time(&doing, 0, call).await
-        })
+        Box::pin(self.confirmed(name, || self.size(name)))
     }
 
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
-        Box::pin(async move { self.in_time("listing", 0, self.page(dir, after)).await })
+        Box::pin(self.despite_throttling(move || self.in_time("listing", 0, self.page(dir, after))))
     }
 
     fn compare_and_set<'a>(

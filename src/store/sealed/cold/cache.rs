@@ -139,6 +139,20 @@ impl ColdCache {
         remove(&*self.io, &self.path)
     }
 
+    /// Empties the file if the disk has less than `free_bytes_min` free, and says how many bytes that has freed. Blocks.
+    pub fn give_way(&self, free_bytes_min: u64) -> u64 {
+        let Some(file) = self.kept.lock().file.clone() else { return 0 };
+        let dir = self.path.parent().unwrap_or(&self.path);
+        if !self.io.free_bytes(dir).is_ok_and(|free| free < free_bytes_min) {
+            return 0;
+        }
+        let mut kept = self.kept.lock();
+        kept.ring.clear();
+        let bytes = std::mem::take(&mut kept.file_bytes);
+        drop(kept);
+        without_blocking_others(bytes as usize, || file.set_len(0)).map_or(0, |()| bytes)
+    }
+
     /// Whether copies outlast the read that fetched them: the file is no smaller than the memory for pins can be.
     pub(crate) fn is_large(&self) -> bool {
         self.kept.lock().ring.bytes_max >= super::pins::MEMORY_BYTES_MAX as u64
@@ -314,6 +328,21 @@ mod tests {
         assert!((0..3).all(|n| !cache.has(block(n))), "a copy that the cache claims to have is not fetched");
         keep(1);
         assert_eq!(cache.get(block(1)).unwrap(), vec![7; 40]);
+    }
+
+    #[test]
+    fn a_disk_that_runs_short_gets_the_whole_file_back() {
+        let disk = SimIo::new(1);
+        disk.set_capacity(Some(1 << 30));
+        let io: Arc<dyn Io> = Arc::new(disk);
+        let cache = open(&io, 1_000, 0);
+        let keep = |n| cache.keep(&cache.reserve(block(n), 40).unwrap(), &[7; 40]);
+        let file_bytes = || io.open(&cache.path, OpenMode::Read).unwrap().len().unwrap();
+        (0..3).for_each(keep);
+        assert_eq!((cache.give_way(0), file_bytes()), (0, 120));
+        assert_eq!((cache.give_way(u64::MAX), file_bytes(), cache.has(block(1))), (120, 0, false));
+        keep(1);
+        assert_eq!((cache.get(block(1)).unwrap().len(), file_bytes()), (40, 40));
     }
 
     #[test]

@@ -44,9 +44,12 @@ use super::{
 };
 use crate::{
     archive::{
-        Epoch, ObjectRef, Store, StoreError, Trouble, layout, name::Name, object::read, progress::Failure,
+        Epoch, ObjectRef, Store, StoreError,
+        name::Name,
+        object::{check_archive_is_there, read},
+        progress::Failure,
     },
-    error::{Code, Error, Result},
+    error::{Code, Error, Lost, Result},
     memory::Limit,
     runtime::{Tasks, without_blocking_others},
     sealed::Sealed,
@@ -88,6 +91,9 @@ struct Inner {
     store: ColdStore,
     runtime: Handle,
     slots: Semaphore,
+    /// For [`RemoteBlocks::fetch_range`], so that many searches do not keep blocks waiting.
+    range_slots: Semaphore,
+    range_timed_out_at: Mutex<Option<Instant>>,
     memory: Memory,
     state: Mutex<State>,
     downloads: AtomicU64,
@@ -147,6 +153,8 @@ impl RemoteBlocks {
             store,
             runtime: Handle::current(),
             slots: Semaphore::new(limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
+            range_slots: Semaphore::new(2 * limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
+            range_timed_out_at: Mutex::default(),
             memory: Memory::new(limit.scale(MEMORY_BYTES_MAX, 2 * FETCH_BYTES_MAX)),
             state: Mutex::default(),
             downloads,
@@ -246,9 +254,14 @@ impl RemoteBlocks {
     /// A range of an object that a read can do without, unchecked. `None` after any failure, and at once while the archive is
     /// away. The breaker is left to the downloads of blocks that follow.
     pub async fn fetch_range(&self, name: &Name, range: Range<u64>) -> Option<Bytes> {
-        let store = self.0.store.as_ref().ok().filter(|_| self.0.away().is_none())?;
-        let _slot = timeout(STILL, self.0.slots.acquire()).await.ok()?.ok()?;
-        let bytes = timeout(STILL, read(&**store, name, range)).await.ok()?.ok()?;
+        let queued_at = Instant::now();
+        // A wait for a slot has no deadline, since a scan would cost more. One request that times out ends all waits.
+        let _slot = self.0.range_slots.acquire().await.ok()?;
+        let is_away = self.0.away().is_some() || *self.0.range_timed_out_at.lock() > Some(queued_at);
+        let store = self.0.store.as_ref().ok().filter(|_| !is_away)?;
+        let read = timeout(PATIENCE, read_soon(&**store, name, &range)).await;
+        let bytes =
+            read.inspect_err(|_| *self.0.range_timed_out_at.lock() = Some(Instant::now())).ok()?.ok()?;
         self.0.downloads.fetch_add(1, Relaxed);
         self.0.downloaded_bytes.fetch_add(bytes.len() as u64, Relaxed);
         Some(bytes)
@@ -497,7 +510,11 @@ impl Inner {
         if let Some((first, last)) = positions.map(RangeInclusive::into_inner) {
             what += &format!("; the affected records lie at positions {first} to {last}");
         }
-        Error::new(Code::Unavailable, what).retry_after(REST).of_damage(Some(block.segment))
+        let lost = if error.code() == Code::NotFound { Lost::Object } else { Lost::Block };
+        Error::new(Code::Unavailable, what)
+            .retry_after(REST)
+            .of_damage(Some(block.segment))
+            .of_loss(Some(lost))
     }
 
     /// Why what is cold cannot be read now.
@@ -537,18 +554,6 @@ async fn read_soon(store: &dyn Store, name: &Name, range: &Range<u64>) -> Result
             other.await
         }
         Either::Left((done, _)) | Either::Right((done, _)) => done,
-    }
-}
-
-/// An object is missing, or the archive that has it: a directory where nothing is mounted any more has neither.
-async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<()> {
-    match store.get(&layout::marker()).await {
-        Ok(_) => Ok(()),
-        Err(gone) if gone.trouble() == Trouble::NotFound => {
-            let what = format!("{error}, nor is the archive's marker there: is it mounted, and the same?");
-            Err(Error::new(Code::Io, what))
-        }
-        Err(away) => Err(away.into()),
     }
 }
 

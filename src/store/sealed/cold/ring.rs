@@ -107,6 +107,11 @@ impl Ring {
         self.bytes = 0;
     }
 
+    /// Begins again at the start of the file. Rooms that were given before are never filled.
+    pub(super) fn clear(&mut self) {
+        *self = Self { given: self.given, ..Self::new(self.bytes_max) };
+    }
+
     /// Where a copy is and how many bytes it has.
     pub(super) fn place(&self, block: ColdBlock) -> Option<(u64, u32)> {
         self.filled.get(&block).map(|room| (room.offset, room.bytes))
@@ -130,7 +135,7 @@ mod tests {
         #[test]
         fn no_copy_overlaps_another(
             bytes_max in 0u64..300,
-            steps in prop::collection::vec((0u32..40, 0u32..90, 0u8..10), 1..200),
+            steps in prop::collection::vec((0u32..40, 0u32..90, 0u8..30), 1..200),
         ) {
             let mut ring = Ring::new(bytes_max);
             let mut file = vec![None; bytes_max as usize];
@@ -139,6 +144,7 @@ mod tests {
                 let block = ColdBlock { segment: SegmentId(0), block: number };
                 match what {
                     0 => ring.forget(block),
+                    3 => ring.clear(),
                     1 => late.drain(..).for_each(|room| ring.fill(&room)),
                     _ => {
                         let Some(room) = ring.reserve(block, bytes) else {

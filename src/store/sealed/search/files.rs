@@ -124,6 +124,12 @@ impl SearchFilters {
         file.inspect_err(|_| self.make_due(segment.id(), Check::Pages)).ok()
     }
 
+    /// The size of a segment's whole file, by the head that is here.
+    #[must_use]
+    pub fn whole_bytes(&self, segment: &SegmentSummary) -> Option<u64> {
+        self.open(segment).ok().map(|opened| opened.head.file_bytes())
+    }
+
     /// Fails unless the disk has `free_bytes_min` free. A disk that does not say has.
     pub(super) fn check_room(&self, free_bytes_min: u64) -> Result<()> {
         match self.io.free_bytes(self.dir.parent().unwrap_or(&self.dir)) {

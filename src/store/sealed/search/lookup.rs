@@ -6,18 +6,20 @@ use std::{
     sync::atomic::Ordering::Relaxed,
 };
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::{Check, SearchFilters, Stored, files::Opened};
 use crate::{
-    archive::layout,
-    piece_filter::{Candidates, Lookup, Plan},
+    archive::{layout, name::Name, store::RANGE_BYTES_MAX},
+    piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan},
     sealed::{ListedSegment, Sealed, cold::fetch::RemoteBlocks},
     segment::SegmentSummary,
 };
 
-/// Pages that the first round of downloads fetches at once, which is enough for most ids. Each further round fetches twice as many.
-const FIRST_ROUND_PAGES: usize = 3;
+/// Pages that are fetched one by one. They rule out most segments for a whole value or for words; if a query needs more, the
+/// other pages are fetched as one range.
+const FIRST_PAGES: usize = 2;
 
 impl Sealed {
     /// The events of a segment that may match, as far as this disk says. Does not open the segment. Blocks.
@@ -34,7 +36,8 @@ impl Sealed {
             }),
         };
         match lookup {
-            Lookup::Remote if segment.stub().is_some() => Lookup::Remote,
+            // The archive may have the filter that this member lacks.
+            Lookup::Remote | Lookup::Scan if segment.stub().is_some() => Lookup::Remote,
             Lookup::Remote | Lookup::Scan => {
                 filters.scans.fetch_add(1, Relaxed);
                 Lookup::Scan
@@ -61,7 +64,8 @@ fn look_up(file: &Opened, plan: &Plan) -> io::Result<Lookup> {
 }
 
 impl SearchFilters {
-    /// The events of a segment that may match, by the local head and pages from the archive; `None` after any failure.
+    /// The events of a segment that may match, by its filter in the archive; `None` after any failure. That takes
+    /// three requests at most, and two more without the local head.
     pub async fn fetch_candidates(
         &self,
         remote: &RemoteBlocks,
@@ -79,27 +83,47 @@ impl SearchFilters {
         segment: &SegmentSummary,
         plan: &Plan,
     ) -> Option<Candidates> {
-        // The lookup that said `Remote` has just read the head, so this read does not wait for the disk.
-        let head = self.open(segment).ok()?.head;
         let name = layout::search_filter(segment.id(), &segment.digest);
-        let (mut pages, mut round_pages) = (BTreeMap::new(), FIRST_ROUND_PAGES);
-        loop {
-            let mut wanted = Vec::new();
-            let candidates = plan.candidates(&head, |number| {
-                let page = pages.get(&number).cloned();
-                if page.is_none() && wanted.len() < round_pages && !wanted.contains(&number) {
-                    wanted.push(number);
-                }
-                page
-            });
-            if wanted.is_empty() {
-                return Some(candidates);
-            }
-            let fetches = wanted.iter().map(|number| remote.fetch_range(&name, head.page_range(*number)));
-            for (page, number) in join_all(fetches).await.into_iter().zip(wanted) {
-                pages.insert(number, page.filter(|page| head.is_page(number, page))?);
-            }
-            round_pages *= 2;
+        // The lookup that said `Remote` has just read the head, so this read does not wait for the disk.
+        let head = match self.open(segment) {
+            Ok(file) => file.head,
+            Err(_) => fetch_head(remote, &name, segment).await?,
+        };
+        let mut pages = BTreeMap::new();
+        let first = plan.required_pages(&head, FIRST_PAGES);
+        let fetches = first.iter().map(|number| remote.fetch_range(&name, head.page_range(*number)));
+        for (page, number) in join_all(fetches).await.into_iter().zip(first) {
+            pages.insert(number, page.filter(|page| head.is_page(number, page))?);
         }
+        let mut lacks_pages = false;
+        let candidates = plan.candidates(&head, |number| {
+            lacks_pages |= !pages.contains_key(&number);
+            pages.get(&number).cloned()
+        });
+        if !lacks_pages {
+            return Some(candidates);
+        }
+        // Which pages a plan asks for depends on their content, so all are fetched. Of a huge filter, those beyond one request
+        // rule nothing out.
+        let start = head.head_bytes();
+        let end = head.file_bytes().min(start + u64::from(RANGE_BYTES_MAX));
+        let rest = remote.fetch_range(&name, start..end).await?;
+        let mut is_damaged = false;
+        let candidates = plan.candidates(&head, |number| match pages.entry(number) {
+            Entry::Occupied(entry) => Some(entry.get().clone()),
+            Entry::Vacant(entry) => {
+                let range = head.page_range(number);
+                let at = range.start.checked_sub(start)? as usize..(range.end - start) as usize;
+                let page = rest.slice_ref(rest.get(at)?);
+                is_damaged |= !head.is_page(number, &page);
+                Some(Bytes::clone(entry.insert(page)))
+            }
+        });
+        (!is_damaged).then_some(candidates)
     }
+}
+
+async fn fetch_head(remote: &RemoteBlocks, name: &Name, segment: &SegmentSummary) -> Option<Head> {
+    let prefix = remote.fetch_range(name, 0..HEAD_PREFIX_BYTES as u64).await?;
+    Head::decode(&remote.fetch_range(name, 0..Head::bytes_of(&prefix)? as u64).await?, &segment.digest)
 }

@@ -80,8 +80,8 @@ pub(super) async fn judge(
 fn taken(place: &str, entry: &Name, name: &Name) -> Error {
     let what = format!(
         "{entry} in {place} is missing, and perhaps later ones: {name} is there, which is written behind it only. Start \
-         a node of the cluster, which enters its segments again when it leads; if all are lost, take a copy of the \
-         archive, remove what its manifest does not name, and restore what is left"
+         a node of the cluster, which enters its segments again when it leads; if all are lost, scribe restore \
+         --skip-damaged derives the last entries from their objects"
     );
     Error::new(Code::Corrupt, what)
 }

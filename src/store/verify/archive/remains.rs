@@ -1,13 +1,34 @@
 //! What is left of an archive's damaged objects, for a restore that goes on without the rest.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
+
+use tokio::time::sleep;
 
 use super::Archived;
 use crate::{
-    archive::{Cold, Entry, Store, fetched},
+    archive::{Cold, Entry, Store, fetched, object::check_archive_is_there},
+    env::File,
     error::{Code, Error, Result},
     segment::{BlockCache, Loss, Segment, SegmentHead, SegmentSummary, format::LEVEL_COMPRESSED},
 };
+
+/// How long a store may hide an object before its records are given up.
+const SECOND_LOOK_AFTER: Duration = Duration::from_secs(1);
+
+/// Fetches an entry's object. [`Code::Corrupt`] means that the archive is there, and that two looks have found the damage.
+pub(super) async fn fetch(store: &dyn Store, entry: &Entry, skips_damage: bool) -> Result<Arc<dyn File>> {
+    if let Some(file) = unless_damaged(fetched::fetch(store, &entry.object).await)? {
+        return Ok(file);
+    }
+    if skips_damage {
+        sleep(SECOND_LOOK_AFTER).await;
+    }
+    let fetched = fetched::fetch(store, &entry.object).await;
+    if let Err(error) = &fetched {
+        check_archive_is_there(store, error).await?;
+    }
+    fetched
+}
 
 /// None where the error means that an object is damaged or gone.
 pub(super) fn unless_damaged<T>(read: Result<T>) -> Result<Option<T>> {
@@ -32,7 +53,7 @@ async fn salvage(store: &dyn Store, entry: &Entry, path: &Path) -> Result<Option
 pub(super) async fn cut_lost_end(store: &dyn Store, entries: &mut Vec<Entry>) -> Result<Vec<Loss>> {
     let mut lost = Vec::new();
     while let Some(last) = entries.last() {
-        if unless_damaged(fetched::fetch(store, &last.object).await)?.is_some() {
+        if unless_damaged(fetch(store, last, true).await)?.is_some() {
             break;
         }
         let salvaged = salvage(store, last, Path::new(last.object.name().as_str())).await?;

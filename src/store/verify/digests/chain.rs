@@ -1,6 +1,6 @@
 //! One stream's links, as far as marks have seen them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use super::{Restored, found::Cut};
 use crate::{
@@ -10,6 +10,9 @@ use crate::{
     },
     types::TimestampMs,
 };
+
+/// The pieces that a chain keeps, to compute its links again when it begins anew.
+const RECENT_PIECES_MAX: usize = 16;
 
 /// What all digests of a mark have to say.
 #[derive(Clone, Copy, Debug)]
@@ -31,11 +34,42 @@ pub(super) struct Chain {
     /// From which size on the link has this hash, ascending; none where events are missing. A round copies nothing: a link
     /// stays here if a mark came while it was the newest.
     hashes: Vec<(u64, Option<Hash>)>,
+    /// Its `start`, if that lies behind the ledger's first piece, and the size from which its links have that start.
+    pub later_start: (Option<u64>, u64),
+    /// All pieces of the segments that begin at `recent_from` or later.
+    recent: VecDeque<Cut>,
+    recent_from: u64,
 }
 
 impl Chain {
-    pub(super) fn new(is_lost: bool) -> Self {
-        Self { asked: Marks::new(), count: 0, hashes: vec![(0, (!is_lost).then(|| link_hash(None)))] }
+    /// `lost_at` is where the last segment begins that may have lost events of any stream.
+    pub(super) fn new(lost_at: Option<u64>) -> Self {
+        Self {
+            asked: Marks::new(),
+            count: 0,
+            hashes: vec![(0, lost_at.is_none().then(|| link_hash(None)))],
+            later_start: (None, 0),
+            recent: VecDeque::new(),
+            recent_from: lost_at.map_or(0, |lost| lost + 1),
+        }
+    }
+
+    /// Takes another `start` from position `first` on. The chain is lost if its pieces since `start` are no longer known.
+    pub(super) fn restart(&mut self, start: Option<u64>, first: u64, rounds: &Marks) {
+        self.later_start = (start, first);
+        let (start, mut link) = (start.unwrap_or(0), None);
+        self.count = 0;
+        for piece in self.recent.iter().filter(|piece| start <= piece.last_seq) {
+            self.count += piece.events;
+            link = Some(StreamLink::new(
+                self.count,
+                piece.last_seq,
+                piece.last_ms,
+                piece.root,
+                link_hash(link.as_ref()),
+            ));
+        }
+        self.push(first, (self.recent_from <= start).then(|| link_hash(link.as_ref())), rounds);
     }
 
     /// The hash of the link at a mark, if it is known.
@@ -49,6 +83,7 @@ impl Chain {
 
     /// Notes that events may be missing from this position on.
     pub(super) fn lose(&mut self, from: u64, rounds: &Marks) {
+        (self.recent, self.recent_from) = (VecDeque::new(), from + 1);
         self.push(from, None, rounds);
     }
 
@@ -68,6 +103,12 @@ impl Chain {
 
     /// Adds a piece: its cuts, of which the last is all of it.
     pub(super) fn extend(&mut self, cuts: &[Cut], rounds: &Marks) {
+        if self.recent.len() == RECENT_PIECES_MAX
+            && let Some(oldest) = self.recent.pop_front()
+        {
+            self.recent_from = oldest.last_seq + 1;
+        }
+        self.recent.extend(cuts.last());
         let (before, Some(previous)) = (self.count, self.hash_at(u64::MAX)) else { return };
         for cut in cuts {
             self.count = before.saturating_add(cut.events);

@@ -39,11 +39,14 @@ pub fn honest_bundles(vectors: &mut Vectors) {
     );
     let mut unknown = Ledger::new();
     unknown.round(at(24), Some(at(24)));
-    vectors.bundle("v2-unknown-stream", unknown.by_digests(Bound::Open, Bound::Open, &[0])).holds(
-        "a digest without a link",
-        "K W",
-        json!({ "records": 0, "ends": zeros, "stretch_secs": 0 }),
-    );
+    vectors
+        .bundle("v2-unknown-stream", unknown.by_digests(Bound::Open, Bound::Open, &[0]))
+        .holds(
+            "a digest without a link",
+            &format!("K W --since {}", iso(24)),
+            json!({ "records": 0, "ends": zeros, "stretch_secs": 0 }),
+        )
+        .open("witnessed since no time", "K W", "--since as a time");
     vectors.bundle("v2-not-closed", ledger.by_digests(BORDER, END, &[3])).open(
         "the last digest is before the end",
         "K",
@@ -172,7 +175,7 @@ pub fn changed_by_the_operator(vectors: &mut Vectors) {
     vectors
         .bundle(
             "v2-backdated",
-            with_file(&backdated, "consistency.json", without.consistency(honest(4).size())),
+            with_file(&backdated, "consistency.json", without.consistency(&[honest(4).size()])),
         )
         .holds("nothing shows it without a witness", "K", json!({ "records": 4 }))
         .holds("a kept checkpoint fixes none of it", "K --checkpoint kept-day-4", json!({ "fixed": 0 }))

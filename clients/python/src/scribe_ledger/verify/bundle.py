@@ -15,6 +15,7 @@ from ..proof.stream import Digest
 from ..proof.stream_range import Place
 from ..streams import check_name
 from .clock import format_time
+from .closing import End
 
 MANIFEST = "evidence.json"
 CHECKPOINT = "checkpoint"
@@ -41,6 +42,10 @@ class Bound(NamedTuple):
     def is_reached_by(self, place: Place) -> bool:
         """Whether a record is at the bound or past it."""
         return place[self.is_time] >= self.value
+
+    def is_at_most(self, other: Optional[Bound]) -> bool:
+        """Whether this is known to be at or before ``other``. A position and a time cannot be compared."""
+        return other is not None and self.is_time == other.is_time and self.value <= other.value
 
     def __str__(self) -> str:
         return format_time(self.value) if self.is_time else f"position {self.value}"
@@ -92,6 +97,9 @@ class Proven:
     ends: Optional[str] = None
     senders: Optional[Dict[str, int]] = None
     files: List[str] = field(default_factory=list)
+    #: In version 2: where digests begin, if not at position 0; and the ends that are claimed and asked for.
+    digests_start: Optional[Place] = None
+    range_ends: List[End] = field(default_factory=list)
 
     def covers_until(self, until: Bound) -> bool:
         """Whether all records after the range, future ones too, reach ``until``."""

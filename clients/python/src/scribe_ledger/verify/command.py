@@ -94,6 +94,8 @@ def _parser() -> ArgumentParser:
 def _asked(flags: Namespace) -> Asked:
     if not flags.witness and (flags.quorum is not None or flags.within is not None):
         raise ValueError("--quorum and --within need --witness")
+    if flags.until and flags.until != flags.since and flags.until.is_at_most(flags.since):
+        raise ValueError(f"--since ({flags.since}) is after --until ({flags.until}): swap them")
     listed, retired = flags.keys or ([], None)
     return Asked(
         keys=[*flags.key, *listed],
@@ -192,6 +194,8 @@ def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
     ]:
         if verdict[name] is not None:
             yield sentence.format(verdict[name])
+    if verdict["closed_by_checkpoint"] is not None:
+        yield f"your checkpoint {'closes' if verdict['closed_by_checkpoint'] else 'does not close'} the range"
     for sender, count in (verdict["senders"] or {}).items():
         yield f"{count} sent by {sender!r}" if sender else f"{count} without a sender"
     yield f"checkpoint: {verdict['size']} records of {verdict['origin']}, root {verdict['root']}"
@@ -199,6 +203,7 @@ def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
         yield f"signed by {key}" + (", which is retired" if key in (verdict["retired"] or ()) else "")
     yield from (f"cosigned by {name}" for name in verdict["cosigners"])
     yield "times are times of arrival by the ledger's clock, which is trusted never to go back"
+    yield f"still trusted: {verdict['trusted']}"
     yield from (f"not covered: {what}" for what in verdict["not_covered"])
 
 

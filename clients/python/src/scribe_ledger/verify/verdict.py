@@ -5,6 +5,7 @@ Whatever is wrong raises :class:`VerificationError` before anything that is mere
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -38,17 +39,51 @@ class Asked:
     within_ms: int
     now_ms: int
 
+    @property
+    def kept_size(self) -> int:
+        """The size of the largest kept checkpoint."""
+        return max((kept.size for kept in self.checkpoints), default=0)
+
 
 def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
     """The JSON verdict on a bundle that holds."""
-    keys = asked.keys or manifest.keys
-    check = version1.check if manifest.version == 1 else version2.check
-    proven = check(directory, manifest, keys, max((kept.size for kept in asked.checkpoints), default=0))
+    later_origin = _later_origin(directory, asked.keys)
+    # The bundle's own keys can show it wrong, but never right.
+    keys = asked.keys if asked.keys and not later_origin else manifest.keys
+    if manifest.version == 1:
+        proven = version1.check(directory, manifest, keys, asked.kept_size)
+    else:
+        proven = version2.check(directory, manifest, keys, asked.kept_size, asked.until)
     verdict = _Verdict(directory, proven, asked, keys)
     verdict.check_range()
-    if doubts := [*verdict.check_kept(), *verdict.doubts()]:
+    if doubts := [*verdict.check_kept(), *verdict.doubts(later_origin)]:
         raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
     return verdict.document()
+
+
+def _later_origin(directory: Path, keys: Sequence[VerifierKey]) -> Optional[str]:
+    """The checkpoint's origin, if it is of a later epoch than all keys. Otherwise fails if it names none of them."""
+    data = bundle.read_file(directory, bundle.CHECKPOINT)
+    with blaming(bundle.CHECKPOINT):
+        text, signatures = parse_note(data.decode(errors="surrogateescape"))
+    if not keys or any((key.name, key.id) == line[:2] for key in keys for line in signatures):
+        return None
+    origin, names = text.partition("\n")[0], [key.name for key in keys]
+    newest = max(names, key=_epoch)
+    # A restore draws a new cluster id, so only the epochs can be compared.
+    if 0 <= _epoch(newest) < _epoch(origin):
+        return origin
+    why = "from before a change of members or a restore" if origin in names else f"the wrong ones, of {newest}"
+    raise VerificationError(
+        f"{bundle.CHECKPOINT}: no known key has signed this checkpoint of {origin[:200]}. Either the evidence is "
+        f"forged, or your keys are {why}: get the ledger's current keys from a source you trust"
+    )
+
+
+def _epoch(origin: str) -> int:
+    """The epoch in a default origin, or -1."""
+    match = re.fullmatch("scribe/[0-9a-fA-F]{32}/([0-9]{1,9})", origin)
+    return int(match[1]) if match else -1
 
 
 def claim(proven: Proven) -> str:
@@ -88,6 +123,8 @@ class _Verdict:
             why = f"begins after {asked.since}"
         elif asked.until and proven.after and not proven.covers_until(asked.until):
             why = f"ends before {asked.until}"
+        elif asked.since and self._ends_before(asked.since):
+            why = f"ends before {asked.since}"
         elif asked.after and asked.after != proven.begins:
             why = f"does not continue {asked.after}, but {proven.begins}"
         else:
@@ -109,25 +146,40 @@ class _Verdict:
                     continue
                 with blaming(f"the evidence is of another history than the checkpoint of {kept.size} records"):
                     verify_consistency(old.size, new.size, old.root, new.root, hashes)
+            if any(end.precedes(kept) and not end.is_closed_under(kept.size) for end in self.proven.range_ends):
+                yield (
+                    f"whether the events were rewritten after the checkpoint of {kept.size} records: it is later than "
+                    "the events, but no digest under it closes the range. If the ledger had no such digest then, "
+                    "export without --digests"
+                )
 
-    def doubts(self) -> Iterator[str]:
+    def doubts(self, later_origin: Optional[str]) -> Iterator[str]:
         """What cannot be told, although nothing is wrong."""
         proven, asked, digest = self.proven, self.asked, self.digest
+        if later_origin:
+            yield (
+                f"who made this evidence: it is signed as {later_origin}, a later epoch than that of your keys. If "
+                "the ledger was restored, get its new keys from a source you trust"
+            )
         if not asked.keys:
             signers = ", ".join(map(str, self.signers))
             yield (
                 f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
                 "from a source you trust, and pass them with --key or --keys"
             )
-        for until in (asked.until, proven.manifest.until if digest else None):
+        for until in (asked.until, proven.manifest.until if digest else None, asked.since):
             if until and not proven.covers_until(until):
                 yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
-        if digest and digest.start:
+        if start := proven.digests_start:
             for since in [proven.manifest.since, *([asked.since] if asked.since else [])]:
-                if not since or since.value < (digest.start_ms if since.is_time else digest.start):
-                    yield f"what came before position {digest.start}, where digests begin. Export without --digests"
+                if not since or since.value < start[since.is_time]:
+                    yield f"what came before position {start[0]}, where digests begin. Export without --digests"
+        since = asked.since or proven.manifest.since
         if asked.quorum and self.witnessed_ms[-1] is None:
             yield "whether witnesses have seen this history: too few have cosigned it. Export it again later"
+        elif asked.quorum and digest and not (since and since.is_time):
+            # A false digest can give a position any time, and so can the claim if the auditor asks for a position.
+            yield "how soon the events were witnessed: the range does not begin at a time. Give --since as a time"
         elif asked.quorum and digest and self._stretch_ms() > asked.within_ms:
             yield (
                 f"whether the history was rewritten: witnesses saw some of it only after {self._stretch_ms() // 1000} "
@@ -162,12 +214,46 @@ class _Verdict:
             "retired": None if asked.retired is None else [str(key) for key in self.signers if key in asked.retired],
             "cosigners": [witness.name for witness in self.cosigners],
             "witnessed": _time(self.witnessed_ms[-1]),
-            "stretch_secs": -(-self._stretch_ms() // 1000) if asked.quorum else None,
+            "stretch_secs": self._stretch_secs() if asked.quorum else None,
             "fixed": proven.fixed if asked.checkpoints else None,
             "ledger_start": _time(proven.ledger_start_ms),
             "restored": _time(self._restored_ms()),
+            "closed_by_checkpoint": self._is_closed_by_kept(),
+            "trusted": self._trusted(),
             "not_covered": list(self._not_covered()),
         }
+
+    def _ends_before(self, since: Bound) -> bool:
+        manifest = self.proven.manifest
+        has_ended = not self.asked.until and manifest.until is not None and manifest.until.is_at_most(since)
+        return not since.is_at_most(manifest.since) and (has_ended or not self.proven.covers_until(since))
+
+    def _is_closed_by_kept(self) -> Optional[bool]:
+        size, leaf = self.asked.kept_size, self.proven.anchors[-1].leaf
+        if not self.asked.checkpoints:
+            return None
+        if self.digest:
+            return all(end.is_closed_under(size) for end in self.proven.range_ends)
+        return leaf is None or leaf.seq < size
+
+    def _trusted(self) -> str:
+        witnesses = " the witnesses,"
+        if self._is_closed_by_kept():
+            witnesses, when = "", "before you kept the checkpoint"
+        elif not self.asked.quorum:
+            witnesses, when = "", "before you got this evidence"
+        elif self.digest:
+            when = f"in their first {self._stretch_secs()} s (or ever, those before {_time(min(self.since_ms))})"
+        else:
+            when = f"before {_time(self.witnessed_ms[-1])}"
+        clock = "" if self.digest else ", and never to turn the ledger's clock back"
+        return (
+            f"the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records "
+            f"{when}{clock}"
+        )
+
+    def _stretch_secs(self) -> int:
+        return -(-self._stretch_ms() // 1000)
 
     def _witnessed_ms(self, checkpoint: Checkpoint) -> Optional[int]:
         quorum = self.asked.quorum
@@ -191,6 +277,9 @@ class _Verdict:
         """The longest time for which a part of the range was written and not yet witnessed."""
         proven = self.proven
         starts = [*self.since_ms, *([] if proven.first_ms is None else [proven.first_ms])]
+        if proven.before and self.asked.after and not self.asked.since:
+            # The range begins where the earlier one ended, however late the claim begins.
+            starts.append(proven.before[1])
         covered = min(starts, default=self.digest.time_ms if self.digest else proven.end_ms)
         stretch = 0
         for anchor, witnessed_ms in zip(proven.anchors, self.witnessed_ms):
@@ -222,8 +311,8 @@ class _Verdict:
             yield f"the records' times: {why}"
         if self.asked.quorum and not self.digest:
             yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
-        elif self.asked.quorum and not self.since_ms:
-            yield "whether events before the first line were removed later; give --since as a time"
+        if proven.digests_start and not proven.before:
+            yield f"events before position {proven.digests_start[0]}, where the stream's digests begin"
         if proven.internal_records:
             yield f"the values of {proven.internal_records} internal records (API keys, audit)"
         checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, bundle.CLOCK_WARNING, *proven.files}

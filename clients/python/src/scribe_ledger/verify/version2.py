@@ -27,11 +27,14 @@ from .bundle import (
     read_checkpoint,
     read_object,
 )
+from .closing import End
 from .lines import Lines
 
 
-def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept_size: int) -> Proven:
-    """As :func:`.version1.check`."""
+def check(
+    directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept_size: int, until: Optional[Bound] = None
+) -> Proven:
+    """As :func:`.version1.check`. ``until`` is the end that the auditor asks for."""
     stream = manifest.stream
     if stream is None or manifest.first_proof or manifest.last_proof:
         raise VerificationError(f"{MANIFEST}: version 2 names a stream, and has empty proofs")
@@ -47,6 +50,8 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
         events = StreamRange(replace(proof, digests=digests), stream, _bounds(manifest.since, manifest.until))
 
     proven = Proven(manifest, anchors, before=events.before, files=[PROOF])
+    claimed = manifest.until or Bound(last.size, is_time=False)
+    proven.range_ends = [End(bound, digests) for bound in {claimed, until or claimed}]
     senders: Counter[str] = Counter()
     with open_file(directory, RECORDS) as file:
         lines = Lines(file, RECORDS)
@@ -60,17 +65,25 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
                 raise lines.wrong(error.why) from error
             if proven.first_ms is None:
                 proven.first_ms = leaf.timestamp_ms
+            for end in proven.range_ends:
+                end.push((leaf.seq, leaf.timestamp_ms))
             senders[sender] += 1
             lines.advance()
     with blaming(f"{RECORDS} against {PROOF}"):
         proven.after = events.finish()
+    if proven.after:
+        for end in proven.range_ends:
+            end.push(proven.after)
 
+    # A false last digest must not hide what the true ones before it say of a late start or a restore.
+    start, start_ms = max(digest.start for digest in digests), max(digest.start_ms for digest in digests)
+    proven.restored_ms = max((each.restored_ms for each in digests if each.restored_ms is not None), default=None)
     proven.records, proven.senders = lines.number - 1, dict(sorted(senders.items()))
-    proven.start = events.before[0] + 1 if events.before else last.start
+    proven.start = events.before[0] + 1 if events.before else start
     proven.end, proven.end_ms = proven.after or (last.size, last.time_ms)
     proven.begins, proven.ends = events.begins.hex(), events.ends.hex()
-    proven.ledger_start_ms = None if last.start else last.start_ms
-    proven.restored_ms = last.restored_ms
+    proven.ledger_start_ms = None if start else start_ms
+    proven.digests_start = (start, start_ms) if start else None
     kept: List[int] = [digest.events - events.first for digest in digests if digest.receipt.leaf.seq < kept_size]
     proven.fixed = min(max(kept, default=0), proven.records)
     return proven

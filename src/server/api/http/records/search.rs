@@ -8,15 +8,20 @@ use crate::{
     access::{Act, Need, Scope},
     api::{
         app::App,
-        ops::{self, cursor::check_start},
+        ops::{
+            self,
+            cursor::check_start,
+            search::{parse, while_admitted},
+        },
         request::query::Query,
         response::problem::Problem,
     },
     error::{Code, Error, Result},
+    memory::{Portion, Share},
     query::{LogQuery, Selector, TimeField, quote},
     read::{
         Record,
-        search::{Filter, Hit, Hits, Order},
+        search::{Filter, Hit, Hits, Order, Searcher},
     },
     sender::{Sender, SenderRuns},
     types::Seq,
@@ -28,6 +33,10 @@ pub const PARAMETERS: [&str; 5] = ["query", "order", "time_field", "contains", "
 /// How long a page is filled before the caller is told how far the search has come.
 pub const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// Up to this limit, a page of the newest events is answered although the archive that could place `since` is away. Its `end`
+/// then lies too early, which misleads a released client that goes on without `since`; their pages are larger.
+const FEW_EVENTS: u64 = 100;
+
 /// A search whose range was fixed when it began.
 pub struct Search {
     pub hits: Hits,
@@ -35,6 +44,7 @@ pub struct Search {
     pub has_time_field: bool,
     app: Arc<App>,
     scope: Scope,
+    _memory: Option<Portion>,
 }
 
 fn malformed(why: impl Into<String>) -> Error {
@@ -46,11 +56,11 @@ fn text<'a>(query: &'a Query<'_>, name: &str) -> Result<Option<&'a str>> {
     text.map_err(|_| malformed(format!("query parameter {name:?} is not UTF-8")))
 }
 
-/// Which records the parameters select, but for their positions and times.
-fn filter(query: &Query<'_>, scope: &Scope) -> Result<Filter> {
+/// Which records the parameters select, but for their positions and times. `log` is the parameter `query`.
+fn filter(query: &Query<'_>, log: Option<LogQuery>, scope: &Scope) -> Result<Filter> {
     let prefix = query.text_or_b64("prefix")?.filter(|prefix| !prefix.is_empty());
-    let (mut log, prefix) = match (text(query, "query")?, query.stream("stream")?, prefix) {
-        (Some(text), None, None) => (LogQuery::parse(text)?, None),
+    let (mut log, prefix) = match (log, query.stream("stream")?, prefix) {
+        (Some(log), None, None) => (log, None),
         (None, Some(stream), None) => {
             scope.allow_below(stream.prefix())?;
             (LogQuery::new(Selector::parse(&format!("{{stream={}}}", quote(stream.as_str())))?), None)
@@ -84,6 +94,16 @@ pub fn split(hits: Vec<Hit>) -> (Vec<Record>, SenderRuns) {
     (hits.into_iter().map(|hit| hit.record).collect(), senders)
 }
 
+/// The positions of a range of times. With `may_start_early`, the archive is not needed for its start.
+async fn place(searcher: &Searcher, times: Range<i64>, may_start_early: bool) -> Result<Range<Seq>> {
+    match searcher.positions(times.clone()).await {
+        Err(error) if may_start_early && error.code() == Code::Unavailable => {
+            searcher.positions_towards(times, Order::Descending).await
+        }
+        positions => positions,
+    }
+}
+
 impl Search {
     /// Checks the parameters and the caller's grants, passes the barrier, and turns times of arrival into positions.
     pub async fn open(app: &Arc<App>, scope: Scope, query: &Query<'_>) -> Result<Self, Problem> {
@@ -92,7 +112,11 @@ impl Search {
             Some(b"desc") => Order::Descending,
             Some(_) => return Err(malformed("order is asc or desc").into()),
         };
-        let mut filter = filter(query, &scope)?;
+        let (log, _memory) = match text(query, "query")? {
+            Some(text) => Some(parse(app, &scope, Share::Queries, text, LogQuery::parse).await?).unzip(),
+            None => (None, None),
+        };
+        let mut filter = filter(query, log, &scope)?;
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let time_field = text(query, "time_field")?.map(TimeField::parse).transpose()?;
         let has_time_field = time_field.is_some();
@@ -109,32 +133,38 @@ impl Search {
         let mut positions = start..to.unwrap_or(searcher.end()).clamp(start, searcher.end());
         if arrival != (None, None) {
             let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
+            let times = arrival.0.map_or(0, ns)..arrival.1.map_or(i64::MAX, ns);
+            let is_ndjson = query.bytes("format") == Some(b"ndjson");
+            let wants_few = is_ndjson || query.number("limit")?.is_some_and(|limit| limit <= FEW_EVENTS);
             let Range { start, end } =
-                searcher.positions(arrival.0.map_or(0, ns)..arrival.1.map_or(i64::MAX, ns)).await?;
+                place(&searcher, times.clone(), order == Order::Descending && wants_few).await?;
+            filter = filter.with_arrival(times);
             positions.start = start.clamp(positions.start, positions.end);
             positions.end = end.clamp(positions.start, positions.end);
         }
         let hits = searcher.hits(filter, positions, order);
-        Ok(Self { hits, order, has_time_field, app: Arc::clone(app), scope })
+        Ok(Self { hits, order, has_time_field, app: Arc::clone(app), scope, _memory })
     }
 
     /// The next records, at most `limit`; none while others are passed. A long search ends when its caller loses the grant.
     pub async fn read(&mut self, limit: usize) -> Result<Vec<Hit>> {
-        let hits = self.hits.next(limit).await?;
+        let hits = while_admitted(&self.app, self.scope.clone(), self.hits.next(limit)).await?;
         self.app.guard.renew(&mut self.scope);
         self.scope.admit(Need::Read)?;
         hits.iter().try_for_each(|hit| self.scope.allow(Act::Read, &hit.record.key))?;
         Ok(hits)
     }
 
-    /// At most `limit` records; nothing more is read after `bytes_max` or [`PAGE_TIME_MAX`].
+    /// At most `limit` records; nothing more is read after `bytes_max`, or after [`PAGE_TIME_MAX`] once the search has advanced.
     pub async fn page(&mut self, limit: usize, bytes_max: usize) -> Result<Vec<Hit>> {
         let (began, mut records, mut bytes) = (Instant::now(), Vec::new(), 0);
-        while !self.hits.is_done()
-            && records.len() < limit
-            && bytes < bytes_max
-            && began.elapsed() < PAGE_TIME_MAX
-        {
+        let at_first = self.hits.left();
+        while !self.hits.is_done() && records.len() < limit && bytes < bytes_max {
+            // The next page is a new search: it would repeat all that has not moved the position.
+            let time_max = if self.hits.has_fetched_ahead() { 2 * PAGE_TIME_MAX } else { PAGE_TIME_MAX };
+            if began.elapsed() >= time_max && self.hits.left() != at_first {
+                break;
+            }
             let more = match self.read(limit - records.len()).await {
                 // The page gives its memory back sooner if it ends here.
                 Err(error) if error.code() == Code::Overloaded && !records.is_empty() => break,

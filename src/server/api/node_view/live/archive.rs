@@ -20,7 +20,7 @@ pub(super) fn status(node: &NodeInfo) -> ArchiveStatus {
         cache_bytes: node.cold().0.bytes,
         unarchived_records: unarchived.map(|unarchived| unarchived.records),
         unarchived_ms: unarchived.map(|unarchived| ms(unarchived.oldest)),
-        damaged_segments: archive.damaged_segments().into_iter().map(|id| id.0).collect(),
+        damaged_segments: node.damaged_in_archive().into_iter().map(|id| id.0).collect(),
         eviction_error: archive.eviction_error(),
         busy_ms: ms(archive.busy_for()),
     }
@@ -116,7 +116,7 @@ fn trouble(node: &NodeInfo) -> Vec<Stat> {
             (
                 "damaged_segments",
                 "Segments whose object in the archive is missing or damaged, and has not been replaced.",
-                archive.damaged_segments().len() as f64,
+                node.damaged_in_archive().len() as f64,
             ),
             (
                 "eviction_stalled_seconds",

@@ -35,6 +35,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
                 f64::from(node.digests_fail()),
             )],
         ),
+        crate::api::node_view::integrity::stats(node),
         clock(node),
         witnesses(node),
         network(node),

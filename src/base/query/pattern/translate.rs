@@ -1,62 +1,9 @@
-//! Regular expressions. LogQL has Go's syntax (RE2), which is translated here where the `regex` crate reads it differently.
+//! LogQL has Go's syntax (RE2), which is translated here where `regex-syntax` reads it differently.
 
 use std::fmt::Write;
 
-use regex::{Regex, RegexBuilder};
-
-use super::needs::Required;
-
-const COMPILED_BYTES_MAX: usize = 1 << 20;
-const NESTING_MAX: u32 = 64;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
-    /// Any part of a line.
-    Part,
-    /// A whole value, in which `.` also matches a line break.
-    Whole,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Pattern {
-    regex: Regex,
-    pub required: Required,
-}
-
-impl Pattern {
-    /// The error is the reason alone.
-    pub fn new(source: &str, extent: Extent) -> Result<Self, String> {
-        let source = translate(source);
-        // Parsed before it is anchored, so that `a)|(b` cannot close the group around it.
-        let parsed = regex_syntax::ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&source);
-        let tree = parsed.map_err(|error| match error {
-            regex_syntax::Error::Parse(error) => error.kind().to_string(),
-            regex_syntax::Error::Translate(error) => error.kind().to_string(),
-            _ => "invalid syntax".to_owned(),
-        })?;
-        let source = if extent == Extent::Whole { format!("^(?s:{source})$") } else { source };
-        let built = RegexBuilder::new(&source)
-            .size_limit(COMPILED_BYTES_MAX)
-            .dfa_size_limit(COMPILED_BYTES_MAX)
-            .build();
-        let regex = built.map_err(|error| match error {
-            regex::Error::CompiledTooBig(_) => "it is too large; use smaller repetition counts",
-            _ => "invalid syntax",
-        })?;
-        Ok(Self { regex, required: Required::of_pattern(&tree, extent) })
-    }
-
-    /// Bytes that are not UTF-8 count as U+FFFD, so `.*` passes over them.
-    pub fn is_match(&self, text: &[u8]) -> bool {
-        match str::from_utf8(text) {
-            Ok(text) => self.regex.is_match(text),
-            Err(_) => self.regex.is_match(&String::from_utf8_lossy(text)),
-        }
-    }
-}
-
-/// Invalid syntax is passed on, for the parser of `regex` to name.
-fn translate(mut rest: &str) -> String {
+/// Invalid syntax is passed on, for `regex-syntax` to name.
+pub(super) fn translate(mut rest: &str) -> String {
     let mut out = String::with_capacity(rest.len());
     while let Some(character) = take(&mut rest) {
         match character {

@@ -1,0 +1,132 @@
+//! Regular expressions, with limits on the work of compiling and of matching them.
+
+mod automaton;
+mod classes;
+mod translate;
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use regex_syntax::{
+    ast::parse::ParserBuilder,
+    hir::{Hir, Look, translate::TranslatorBuilder},
+};
+
+use self::automaton::{Automaton, States};
+use super::{
+    TEXT_BYTE_MEMORY,
+    needs::Required,
+    work::{Excess, Work},
+};
+
+const NESTING_MAX: u32 = 64;
+const TOO_LARGE: &str = "it is too large; use smaller repetition counts";
+
+/// The work that a selector's pattern may take in one step of a search, and what each name of a stream adds to that.
+const NAMES_WORK: u64 = 20_000_000;
+const NAME_WORK: u64 = 5_000;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Any part of a line.
+    Part,
+    /// A whole value, in which `.` also matches a line break.
+    Whole,
+}
+
+/// What the further patterns of one query may take.
+pub(super) struct Allowance {
+    class_steps: u64,
+    compiled_bytes: usize,
+    /// Of the literals that they require. A pattern beyond this helps to skip nothing.
+    literal_bytes: usize,
+}
+
+impl Default for Allowance {
+    fn default() -> Self {
+        Self { class_steps: 8_000_000, compiled_bytes: 2 << 20, literal_bytes: 32 << 10 }
+    }
+}
+
+/// A compiled pattern. Its clones share their memory.
+#[derive(Clone, Debug)]
+pub(super) struct Pattern(Arc<Compiled>);
+
+#[derive(Debug)]
+struct Compiled {
+    automaton: Automaton,
+    required: Required,
+    states: Mutex<Option<States>>,
+    names_work: Mutex<Work>,
+}
+
+impl Pattern {
+    /// The error is the reason alone.
+    pub fn new(source: &str, extent: Extent, allowance: &mut Allowance) -> Result<Self, String> {
+        let source = translate::translate(source);
+        let syntax = ParserBuilder::new().nest_limit(NESTING_MAX).build().parse(&source);
+        let syntax = syntax.map_err(|error| error.kind().to_string())?;
+        if !classes::spend(&syntax, &mut allowance.class_steps) {
+            return Err(
+                "the query's character classes take too much work to compile; use fewer \\p classes, or \
+                        leave out (?i) for large ones"
+                    .to_owned(),
+            );
+        }
+        let mut translator = TranslatorBuilder::new().dot_matches_new_line(extent == Extent::Whole).build();
+        let tree = translator.translate(&source, &syntax).map_err(|error| error.kind().to_string())?;
+        let mut required = Required::of_pattern(&tree, extent);
+        match allowance.literal_bytes.checked_sub(required.literal_bytes()) {
+            Some(left) => allowance.literal_bytes = left,
+            None => required = Required::Nothing,
+        }
+        let tree = match extent {
+            Extent::Part => tree,
+            Extent::Whole => Hir::concat(vec![Hir::look(Look::Start), tree, Hir::look(Look::End)]),
+        };
+        allowance.class_steps =
+            allowance.class_steps.checked_sub(classes::compile_steps(&tree)).ok_or(TOO_LARGE)?;
+        let automaton = Automaton::new(&tree).ok_or(TOO_LARGE)?;
+        allowance.compiled_bytes = (allowance.compiled_bytes.checked_sub(automaton.compiled_bytes()))
+            .ok_or("the query's patterns are too large together; use fewer, or smaller repetition counts")?;
+        let names_work = Mutex::new(Work::new(NAMES_WORK));
+        Ok(Self(Arc::new(Compiled { automaton, required, states: Mutex::default(), names_work })))
+    }
+
+    pub fn required(&self) -> Required {
+        self.0.required.clone()
+    }
+
+    /// The memory that the pattern keeps between the steps of a search.
+    pub fn memory_bytes(&self) -> usize {
+        let Compiled { automaton, required, .. } = &*self.0;
+        automaton.compiled_bytes() + automaton.kept_bytes_max() + TEXT_BYTE_MEMORY * required.literal_bytes()
+    }
+
+    /// Bytes that are not UTF-8 count as U+FFFD, so `.*` passes over them.
+    pub fn is_match(&self, text: &[u8], work: &mut Work) -> Result<bool, Excess> {
+        work.spend(text.len() / 4)?;
+        let (automaton, mut states) = (&self.0.automaton, self.0.states.lock());
+        let states = states.get_or_insert_with(|| automaton.states());
+        match str::from_utf8(text) {
+            Ok(text) => automaton.is_match(states, text, work),
+            Err(_) => {
+                work.spend(2 * text.len())?;
+                automaton.is_match(states, &String::from_utf8_lossy(text), work)
+            }
+        }
+    }
+
+    /// As [`Pattern::is_match`], for the name of a stream. One step of a search can ask about all of them.
+    pub fn matches_name(&self, name: &[u8]) -> Result<bool, Excess> {
+        let mut work = self.0.names_work.lock();
+        work.allow(NAME_WORK);
+        self.is_match(name, &mut work)
+    }
+
+    /// Ends a step of a search: frees what [`Pattern::memory_bytes`] does not count.
+    pub fn end_step(&self) {
+        self.0.states.lock().take_if(|states| states.memory_bytes() > self.0.automaton.kept_bytes_max());
+        *self.0.names_work.lock() = Work::new(NAMES_WORK);
+    }
+}

@@ -1,0 +1,62 @@
+//! `scribe verify --url … --all`: computes the signed root from every record that a server gives.
+
+use futures_util::{StreamExt, stream};
+
+use crate::{
+    cli::{
+        Failure,
+        export::parse::parse_records,
+        patience::until_answered,
+        visitor::{Trouble, get},
+    },
+    client::{Client, ClientError, RecordFilter},
+    error::Code,
+    proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf},
+    types::Record,
+    verify::{Distrust, RecordAnswer},
+};
+
+/// Single records that are asked for at once.
+const REQUESTS: usize = 16;
+
+pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<(), Trouble> {
+    let (filter, size, mut tree) = (RecordFilter::default(), checkpoint.size(), Frontier::default());
+    let mut transfer = client.record_lines(&filter, 0..size);
+    while let Some(lines) = until_answered(async || transfer.next().await).await.map_err(unread)? {
+        for Record { seq, op, timestamp_ms, key, value } in parse_records(&lines)?.0 {
+            if tree.size() < seq.0 {
+                add_internal(client, &mut tree, seq.0.min(size)).await?;
+            }
+            tree.append(Leaf::of(op, seq, timestamp_ms, &key, &value).hash());
+        }
+    }
+    add_internal(client, &mut tree, size).await?;
+    if tree.root() == *checkpoint.root() {
+        return Ok(());
+    }
+    Err(Distrust(format!(
+        "its {size} records have the root {}, and it has signed {}",
+        tree.root(),
+        checkpoint.root()
+    ))
+    .into())
+}
+
+/// Adds the records up to `end` one by one: a range leaves out the ledger's own.
+async fn add_internal(client: &Client, tree: &mut Frontier, end: u64) -> Result<(), Trouble> {
+    let ask = |seq| async move { get(client, &format!("/api/v1/records/{seq}")).await };
+    let mut answers = stream::iter(tree.size()..end).map(ask).buffered(REQUESTS);
+    while let Some(answer) = answers.next().await {
+        let RecordAnswer { seq, op, timestamp_ms, key, value } = RecordAnswer::read(answer.map_err(unread)?)?;
+        tree.append(Leaf::of(op, seq, timestamp_ms, &key, &value.unwrap_or_default()).hash());
+    }
+    Ok(())
+}
+
+/// A server that reports damage has answered the question.
+fn unread(error: ClientError) -> Trouble {
+    if error.slug() == Code::Corrupt.slug() {
+        return Failure::Failed(format!("the server cannot give all of its records: {error}")).into();
+    }
+    error.into()
+}

@@ -1,0 +1,59 @@
+//! Who searches: whose turn on the threads a piece of work takes, and whose part of the memory budget.
+
+use std::sync::Arc;
+
+use super::pool::{self, Owner};
+use crate::{
+    access::Scope,
+    error::Result,
+    memory::{Budget, Portion, Share},
+};
+
+/// The threads and the memory of one caller's searches. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    owner: Owner,
+    is_tenant: bool,
+    pub(super) budget: Arc<Budget>,
+}
+
+impl Caller {
+    /// Whoever has this scope.
+    #[must_use]
+    pub fn new(scope: &Scope, budget: Arc<Budget>) -> Self {
+        let name = if let Scope::Of(identity) = scope { identity.name.as_str() } else { "" };
+        Self { owner: Owner::Caller(name.into()), is_tenant: scope.tenant().is_some(), budget }
+    }
+
+    /// The node's rounds of digests, which share neither threads nor budget with searches.
+    pub(super) fn digests() -> Self {
+        Self { owner: Owner::Digests, is_tenant: false, budget: Arc::default() }
+    }
+
+    /// Runs a short piece of work, after those that this caller has queued before. Work whose future is dropped does not begin.
+    ///
+    /// # Errors
+    /// [`Internal`](crate::error::Code::Internal) when the work panicked; [`Overloaded`](crate::error::Code::Overloaded) when
+    /// the system has no threads.
+    pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        pool::run(&self.owner, work).await
+    }
+
+    /// An empty reservation.
+    #[must_use]
+    pub fn portion(&self, share: Share) -> Portion {
+        match &self.owner {
+            Owner::Caller(name) if self.is_tenant => self.budget.portion(share, Some(name)),
+            _ => self.budget.portion(share, None),
+        }
+    }
+
+    /// Reserves `bytes`.
+    ///
+    /// # Errors
+    /// As [`Portion::wait_for`].
+    pub async fn reserve(&self, share: Share, bytes: usize) -> Result<Portion> {
+        let mut portion = self.portion(share);
+        portion.cover(bytes).await.map(|()| portion)
+    }
+}

@@ -1,0 +1,148 @@
+//! The check of one segment, on this member's disk or in the archive.
+//!
+//! [`Segment::verify`] shows that a segment's records lead from its frontier to its root. That root has to be the one that the
+//! next segment begins with, and the newest root a part of the signed tree.
+
+use std::sync::Arc;
+
+use super::findings::Outcome;
+use crate::{
+    archive::store::is_frozen,
+    archiver::reread::Reread,
+    error::{Code, Error, Result},
+    proof::{Hash, consistency::verify_consistency, frontier::Frontier},
+    raft::Consensus,
+    read::Proofs,
+    sealed::{ListedSegment, Sealed},
+    segment::{BlockCache, Segment},
+    state::State,
+    threads::{behind_others, budget},
+    transfer::repair::Repairs,
+    types::SegmentId,
+};
+
+/// Records between two looks at whether clients wait.
+const PAUSE_EVERY_RECORDS: u64 = 256;
+
+/// What a scrub reads.
+#[derive(Debug)]
+pub enum Place {
+    /// This member's segments and stubs.
+    Local(Repairs, Box<Proofs>),
+    /// The archive, while this member leads.
+    Archive(Reread, Box<Consensus>),
+}
+
+impl Place {
+    pub(super) const fn name(&self) -> &'static str {
+        match self {
+            Self::Local(..) => "local",
+            Self::Archive(..) => "archive",
+        }
+    }
+
+    /// How many segments a pass would check now; none while passes are another member's.
+    pub(super) fn segments(&self, state: &State) -> Option<u64> {
+        let sealed = state.sealed().next_id().0;
+        match self {
+            Self::Local(..) => Some(sealed),
+            Self::Archive(_, consensus) => consensus.is_leader().then(|| state.archived().end.min(sealed)),
+        }
+    }
+
+    /// Whether another check would only repeat the downloads of a repair.
+    pub(super) fn is_being_mended(&self, id: SegmentId) -> bool {
+        matches!(self, Self::Archive(archive, _) if archive.is_being_mended(id))
+    }
+
+    /// Checks a segment, and has it repaired. An error means that no segment can be checked now.
+    pub(super) async fn check(&mut self, listed: Arc<ListedSegment>) -> Result<Outcome> {
+        match self {
+            Self::Local(repairs, proofs) => check_local(repairs, proofs, listed).await,
+            // The archive has the damaged original, whose loss the operator has accepted.
+            Self::Archive(..) if listed.flags().is_salvaged => Ok(Outcome::Salvaged),
+            Self::Archive(archive, _) => match archive.object(listed).await {
+                Ok(object) => behind_others(move || verify(&object)).await?.or_else(judge),
+                Err(error) => judge(error),
+            },
+        }
+    }
+}
+
+fn judge(error: Error) -> Result<Outcome> {
+    match error.code() {
+        _ if is_frozen(&error) => Ok(Outcome::Elsewhere),
+        Code::Unavailable => Err(error),
+        code if code == Code::Corrupt || error.damaged_segment().is_some() => {
+            Ok(Outcome::Damaged(error.to_string()))
+        }
+        _ => Ok(Outcome::Unreadable(error.to_string())),
+    }
+}
+
+async fn check_local(repairs: &Repairs, proofs: &Proofs, listed: Arc<ListedSegment>) -> Result<Outcome> {
+    let read = || {
+        let (sealed, proofs, listed) = (repairs.sealed().clone(), proofs.clone(), listed.clone());
+        behind_others(move || {
+            let segment = sealed.reopen(&listed)?;
+            let outcome = verify(&segment)?;
+            check_root(&sealed, &proofs, &segment).map(|()| outcome)
+        })
+    };
+    let outcome = match read().await? {
+        Err(damage) if damage.damaged_segment().is_some() => match repairs.repair(damage).await {
+            Ok(()) => read().await?,
+            Err(error) => Err(error),
+        },
+        read => read,
+    };
+    let outcome = outcome.or_else(judge)?;
+    if !matches!(outcome, Outcome::Unreadable(_)) {
+        repairs.note_scrubbed(listed.summary().id(), matches!(outcome, Outcome::Damaged(_)));
+    }
+    Ok(outcome)
+}
+
+fn verify(segment: &Segment) -> Result<Outcome> {
+    let mut records = 0_u64;
+    segment.verify(|_| {
+        records += 1;
+        if records.is_multiple_of(PAUSE_EVERY_RECORDS) {
+            budget::pause();
+        }
+    })?;
+    Ok(match segment.stub() {
+        Some(_) => Outcome::Elsewhere,
+        None if segment.is_salvaged() => Outcome::Salvaged,
+        None => Outcome::Verified,
+    })
+}
+
+/// Checks that the ledger goes on from a segment's root.
+fn check_root(sealed: &Sealed, proofs: &Proofs, segment: &Segment) -> Result<()> {
+    let (id, size, root) =
+        (segment.summary().id(), segment.summary().end_seq, Hash(segment.summary().root_after));
+    let is_true = if let Some(listed) = sealed.segment(SegmentId(id.0 + 1)) {
+        // A next segment that is damaged or lost is a finding of its own.
+        let next =
+            Segment::open_ends_in(&**sealed.io(), sealed.dir(), listed.summary().id(), BlockCache::scratch());
+        let next = next.ok().filter(|next| next.summary().digest == listed.summary().digest);
+        let frontier = next.and_then(|next| Frontier::decode(&next.summary().frontier_before).ok());
+        frontier.is_none_or(|frontier| frontier.root() == root)
+    } else {
+        let unsigned = || Error::new(Code::Unavailable, format!("no checkpoint covers segment {id} yet"));
+        let signed = proofs.checkpoint().filter(|signed| size <= signed.size).ok_or_else(unsigned)?;
+        // The proof may need hashes of an earlier segment, whose damage is not this one's.
+        let proof =
+            proofs.consistency(size, signed.size).map_err(|error| Error::new(Code::Io, error.message()))?;
+        size.0 == 0 || verify_consistency(size.0, signed.size.0, &root, &signed.root, &proof.hashes).is_ok()
+    };
+    if is_true {
+        return Ok(());
+    }
+    let what = format!(
+        "{} is whole, but not a part of the signed tree: stop this member, remove that file and segments/catalog, and start it",
+        segment.path().display()
+    );
+    Err(Error::new(Code::Corrupt, what))
+}

@@ -1,0 +1,118 @@
+//! Asks the store again before an answer counts as damage, and while the store throttles.
+//!
+//! A gateway may answer 404 for an object that it cannot reach, and a proxy may cut a range short. So an object is missing only
+//! if the listing lacks it too, and too short only if its size says so.
+
+use std::{future::Future, time::Duration};
+
+use bytes::Bytes;
+use tokio::time::{Instant, sleep};
+
+use super::{S3Store, judge::is_throttled};
+use crate::archive::{
+    layout,
+    name::Name,
+    store::{Result, Store, StoreError, Trouble},
+};
+
+/// Reads of an object about which the store contradicts itself.
+const READS_MAX: u32 = 6;
+
+/// The first pause between two reads; each further one is twice as long.
+const PAUSE_MIN: Duration = Duration::from_millis(50);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// An empty directory has an empty listing, so a 404 is about the bucket or the way there.
+pub(super) fn of_listing(error: StoreError) -> StoreError {
+    match error.trouble() {
+        Trouble::NotFound => StoreError::new(
+            Trouble::Denied,
+            format!("{error}: check storage.s3.endpoint and storage.s3.bucket"),
+        ),
+        _ => error,
+    }
+}
+
+fn contradicted(error: &StoreError, by: &str) -> StoreError {
+    StoreError::new(Trouble::Away, format!("{error}, but {by}: try again later"))
+}
+
+impl S3Store {
+    /// Repeats a throttled read for twice the time of an attempt. A node does not: its callers wait, and its stages retry.
+    pub(super) async fn despite_throttling<T, F: Future<Output = Result<T>>>(
+        &self,
+        read: impl Fn() -> F,
+    ) -> Result<T> {
+        let (deadline, mut pause) = (Instant::now() + 2 * self.options.attempt_timeout, PAUSE_MIN);
+        loop {
+            match Box::pin(read()).await {
+                Err(error)
+                    if is_throttled(&error) && !self.options.tells_silence && Instant::now() < deadline => {}
+                result => return result,
+            }
+            sleep(pause).await;
+            pause = (2 * pause).min(PAUSE_MAX);
+        }
+    }
+
+    /// Reads an object. [`Trouble::NotFound`] means that the listing lacks the object, too.
+    pub(super) async fn confirmed<T, F: Future<Output = Result<T>>>(
+        &self,
+        name: &Name,
+        read: impl Fn() -> F,
+    ) -> Result<T> {
+        let mut reads = 0;
+        loop {
+            let missing = match self.despite_throttling(&read).await {
+                // A search does without its filter.
+                Err(error)
+                    if error.trouble() == Trouble::NotFound
+                        && layout::parse_search_filter(name).is_none() =>
+                {
+                    error
+                }
+                result => return result,
+            };
+            let doubt = match self.despite_throttling(|| self.is_listed(name)).await {
+                Ok(false) => return Err(missing),
+                Ok(true) => contradicted(&missing, "the store lists the object"),
+                Err(error) if error.trouble() == Trouble::NotFound => of_listing(error),
+                Err(error) => return Err(error),
+            };
+            if reads + 1 == READS_MAX {
+                return Err(doubt);
+            }
+            sleep(PAUSE_MIN * (1 << reads)).await;
+            reads += 1;
+        }
+    }
+
+    /// Reads a range that ends with the byte at `last`. [`Trouble::Broken`] means that the object is shorter.
+    pub(super) async fn confirmed_range<F: Future<Output = Result<Bytes>>>(
+        &self,
+        name: &Name,
+        last: u64,
+        read: impl Fn() -> F,
+    ) -> Result<Bytes> {
+        let mut is_retry = false;
+        loop {
+            match self.confirmed(name, &read).await {
+                Err(error) if error.trouble() == Trouble::Broken && last < self.head(name).await? => {
+                    if std::mem::replace(&mut is_retry, true) {
+                        return Err(contradicted(&error, "the object has that range"));
+                    }
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn is_listed(&self, name: &Name) -> Result<bool> {
+        let (doing, key) = (format!("listing {name}"), self.key(name.as_str()));
+        let request =
+            self.client().list_objects_v2().bucket(&self.options.bucket).prefix(&key).delimiter("/");
+        let request = request.customize().config_override(self.timed_to_answer());
+        let answer = self.in_time(&doing, 0, self.ask(&doing, request.send())).await?;
+        Ok(answer.contents().iter().any(|object| object.key() == Some(&key)))
+    }
+}
