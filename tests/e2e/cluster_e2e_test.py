@@ -60,7 +60,8 @@ class ClusterTest(unittest.TestCase):
     def test_health(self) -> None:
         for node in self.nodes:
             self.assertEqual(node.json("/health"), {"status": "ok"})
-            self.assertTrue(node.json("/api/v1/status")["writes"]["accepted"])
+            # A follower repeats what the leader reported up to a second ago, which may be from before its election.
+            wait_for(partial(lambda node: node.json("/api/v1/status")["writes"]["accepted"], node))
 
     def test_connectivity(self) -> None:
         """Each node hears all others, and all follow the same leader."""
