@@ -87,8 +87,9 @@ impl Compression {
         Ok(match self {
             Self::None => bytes,
             Self::Gzip => {
+                // Level 1 of zlib-rs builds no Huffman tables.
                 let mut encoder =
-                    GzEncoder::new(Vec::with_capacity(bytes.len() / 4), flate2::Compression::fast());
+                    GzEncoder::new(Vec::with_capacity(bytes.len() / 4), flate2::Compression::new(2));
                 encoder.write_all(&bytes)?;
                 encoder.finish()?
             }

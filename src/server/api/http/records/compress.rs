@@ -18,7 +18,8 @@ impl Compressor {
         Ok(if zstd > 0.0 && zstd >= gzip {
             Self::Zstd(zstd::Encoder::new(Vec::new(), 1)?)
         } else if gzip > 0.0 {
-            Self::Gzip(Box::new(GzEncoder::new(Vec::new(), Compression::fast())))
+            // Level 1 of zlib-rs builds no Huffman tables.
+            Self::Gzip(Box::new(GzEncoder::new(Vec::new(), Compression::new(2))))
         } else {
             Self::Identity
         })
