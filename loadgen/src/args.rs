@@ -16,7 +16,7 @@ use crate::{
     run::Protocol,
     run::pacing::Arrivals,
     tune::{TuneArgs, profiles::ProfilesArgs},
-    workload::{keys::Order, requests::Format, values::Sizes},
+    workload::{forms::Form, keys::Order, requests::Format, values::Sizes},
 };
 
 /// Load generator and benchmark for Scribe Ledger; also verifies that no acknowledged write is lost.
@@ -290,8 +290,8 @@ pub struct BulkArgs {
 
 #[derive(Debug, Args)]
 pub struct Footprint {
-    /// At the end, seal, wait for the archive, and report the bytes kept and written for each record. Needs a node on
-    /// this machine.
+    /// At the end, seal, wait for the archive, and report the node's CPU time and the bytes kept and written for each
+    /// record. Needs a node on this machine.
     #[arg(long, conflicts_with_all = ["sweep", "warmup"])]
     pub storage: bool,
 }
@@ -306,6 +306,9 @@ pub struct EventsArgs {
     /// Events in one request.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub batch: u32,
+    /// The shipper's protocol.
+    #[arg(long, value_enum, default_value_t, conflicts_with_all = ["keyed", "print"])]
+    pub form: Form,
     #[command(flatten)]
     pub input: Input,
     #[command(flatten)]

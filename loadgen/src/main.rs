@@ -30,6 +30,7 @@ mod report;
 mod run;
 mod scrape;
 mod server;
+mod shipper;
 mod signals;
 mod storage;
 mod sweep;

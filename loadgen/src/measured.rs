@@ -138,7 +138,7 @@ pub struct ServerCost {
     pub storage: Option<Storage>,
 }
 
-/// Bytes for each record, once all records are sealed and archived.
+/// Bytes and CPU time for each record, once all records are sealed and archived.
 #[derive(Clone, Copy, Debug)]
 pub struct Storage {
     pub segments: f64,
@@ -149,6 +149,8 @@ pub struct Storage {
     pub data_dir: f64,
     /// What the node sent to its disks, for each record of the run.
     pub written: f64,
+    /// The CPU time of all the node's threads, in microseconds for each record of the run.
+    pub cpu_us: f64,
 }
 
 impl Storage {

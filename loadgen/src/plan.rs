@@ -20,9 +20,11 @@ use crate::{
         Http, Limit, Plan, Protocol, Workload,
         pacing::{Arrivals, Pace},
     },
+    shipper::Shipper,
     sweep::Search,
     workload::{
         Records,
+        forms::Form,
         keys::{Keys, Order},
         requests::{self, Format},
         values,
@@ -169,6 +171,14 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         }
         task.plan.corpus = Some(Arc::new(corpus));
     }
+    if args.form != Form::Ndjson {
+        let corpus =
+            task.plan.corpus.clone().ok_or("--form holds at most 1 GiB in memory; use a part of the file")?;
+        let batch = length.count.unwrap_or(u64::MAX).min(args.batch.into());
+        task.plan.shipper = Some(Arc::new(Shipper::prepare(args.form, &args.stream, corpus, batch)?));
+        let name = clap::ValueEnum::to_possible_value(&args.form);
+        task.about.extend(name.map(|name| ("form".to_owned(), name.get_name().into())));
+    }
     match &input.file {
         Some(file) => describe_input(&mut task, "file", file.display().to_string()),
         None => describe_input(
@@ -259,6 +269,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         append_batch: None,
         stream: None,
         corpus: None,
+        shipper: None,
         targets,
         leader_aware: common.leader_aware,
         connections: usize::from(common.connections.unwrap_or(if batch { 4 } else { 64 })),
@@ -460,6 +471,8 @@ mod tests {
             ("bulk --file f --count 5 --warmup 1", "--warmup"),
             ("events --keyed --verify", "--verify"),
             ("events --values", "--file"),
+            ("events --form loki --keyed", "--keyed"),
+            ("events --form event-list --shape text --count 1", "only JSON"),
             ("bulk --storage --warmup 1", "--warmup"),
             ("get --leader-aware", "any node"),
             ("get --journal j", "--journal"),

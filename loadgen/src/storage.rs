@@ -25,6 +25,7 @@ pub struct StorageWatch {
     process: Process,
     dir: PathBuf,
     written_bytes: u64,
+    cpu_secs: f64,
 }
 
 impl StorageWatch {
@@ -37,7 +38,13 @@ impl StorageWatch {
             let process = plan.server_pid.map(|pid| Process { pid });
             let process = process.or_else(|| Process::listening_at(target.address))?;
             let dir = process.data_dir().filter(|dir| dir.is_dir())?;
-            Some(Self { url: target.url(), process, dir, written_bytes: process.disk_bytes()? })
+            Some(Self {
+                url: target.url(),
+                process,
+                dir,
+                written_bytes: process.disk_bytes()?,
+                cpu_secs: process.cpu_secs()?,
+            })
         });
         found.ok_or_else(|| {
             "--storage needs a node that runs on this machine as this user; name it with --server-pid"
@@ -54,7 +61,8 @@ impl StorageWatch {
         let stored = settle(&client, stall).await.map_err(|why| format!("--storage: {why}"))?;
         wait_for_filters(&client, stall).await.map_err(|error| format!("--storage: {error}"))?;
         let each = |dir: &Path| bytes_in(dir) as f64 / stored.max(1) as f64;
-        let written = self.process.disk_bytes().ok_or("--storage: the node has ended")?;
+        let (written, cpu_secs) =
+            self.process.disk_bytes().zip(self.process.cpu_secs()).ok_or("--storage: the node has ended")?;
         // The archive gets the same filters a little later, so the node's stand in for them.
         let (archive, filters) = (self.dir.join("archive"), each(&self.dir.join("search")));
         // The archive's filters are measured once: an upload between two looks would be counted twice.
@@ -69,6 +77,7 @@ impl StorageWatch {
             archive: others + archived_filters,
             data_dir: each(&self.dir),
             written: written.saturating_sub(self.written_bytes) as f64 / records.max(1) as f64,
+            cpu_us: (cpu_secs - self.cpu_secs) * 1e6 / records.max(1) as f64,
         })
     }
 }

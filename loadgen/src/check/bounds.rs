@@ -15,6 +15,7 @@ pub enum What {
     DiskBytesPerRecord,
     KeptBytesPerRecord,
     WrittenBytesPerRecord,
+    CpuUsPerRecord,
     BesideRate,
     BesideP99Ms,
     AfterRate,
@@ -67,6 +68,7 @@ impl What {
             Self::DiskBytesPerRecord => "disk_bytes_per_record_max",
             Self::KeptBytesPerRecord => "kept_bytes_per_record_max",
             Self::WrittenBytesPerRecord => "written_bytes_per_record_max",
+            Self::CpuUsPerRecord => "cpu_us_per_record_max",
             Self::BesideRate => "beside_rate_min",
             Self::BesideP99Ms => "beside_p99_ms_max",
             Self::AfterRate => "after_rate_min",
@@ -105,6 +107,7 @@ impl What {
             | Self::DiskBytesPerRecord
             | Self::KeptBytesPerRecord
             | Self::WrittenBytesPerRecord
+            | Self::CpuUsPerRecord
             | Self::AgedStart
             | Self::AgedMemory
             | Self::AgedDescriptors
@@ -162,6 +165,7 @@ impl What {
             }
             Self::PeakRssMib => units::bytes((value * f64::from(1 << 20)) as u64),
             Self::ArchiveBehindSecs => units::seconds(value),
+            Self::CpuUsPerRecord => format!("{value:.1} µs"),
             Self::DiskBytesPerRecord | Self::KeptBytesPerRecord | Self::WrittenBytesPerRecord => {
                 format!("{} B", units::rate(value))
             }
@@ -180,6 +184,7 @@ impl What {
             Self::DiskBytesPerRecord => format!("disk {amount} a record"),
             Self::KeptBytesPerRecord => format!("kept {amount} a record"),
             Self::WrittenBytesPerRecord => format!("wrote {amount} a record"),
+            Self::CpuUsPerRecord => format!("CPU {amount} a record"),
             Self::BesideRate => format!("beside: rate {amount}"),
             Self::BesideP99Ms => format!("beside: p99 {amount}"),
             Self::AfterRate => format!("after: rate {amount}"),

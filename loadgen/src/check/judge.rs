@@ -126,6 +126,7 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
         What::DiskBytesPerRecord => tenths.last().map(Tenth::disk_bytes_per_record).and_then(counted),
         What::KeptBytesPerRecord => counted(measured.servers.first()?.storage?.kept()),
         What::WrittenBytesPerRecord => counted(measured.servers.first()?.storage?.written),
+        What::CpuUsPerRecord => counted(measured.servers.first()?.storage?.cpu_us),
         What::BesideRate => share(rate(&beside?.beside), rate(measured)),
         What::BesideP99Ms => p99_ms(&beside?.beside),
         What::AfterRate => share(rate(&beside?.after), rate(measured)),
@@ -259,8 +260,14 @@ mod tests {
     #[test]
     fn bytes_that_nothing_counted_pass_no_ceiling() {
         let mut run = flawless();
-        run.servers[0].storage =
-            Some(Storage { segments: 50.0, index: 1.0, archive: 50.0, data_dir: 200.0, written: 0.0 });
+        run.servers[0].storage = Some(Storage {
+            segments: 50.0,
+            index: 1.0,
+            archive: 50.0,
+            data_dir: 200.0,
+            written: 0.0,
+            cpu_us: 0.0,
+        });
         assert!(matches!(speed(&target("kept_bytes_per_record_max = 200"), &run, None), Outcome::Judged(_)));
         let Outcome::Broken(why) = speed(&target("written_bytes_per_record_max = 900"), &run, None) else {
             panic!()

@@ -46,6 +46,7 @@ pub struct Target {
     disk_bytes_per_record_max: Option<f64>,
     kept_bytes_per_record_max: Option<f64>,
     written_bytes_per_record_max: Option<f64>,
+    cpu_us_per_record_max: Option<f64>,
     beside_rate_min: Option<f64>,
     beside_p99_ms_max: Option<f64>,
     after_rate_min: Option<f64>,
@@ -74,6 +75,7 @@ pub struct Target {
     threads: Option<u16>,
     batch: Option<u32>,
     shape: Option<String>,
+    form: Option<String>,
     key_bytes: Option<u32>,
     value_bytes: Option<u32>,
     keys: Option<String>,
@@ -181,6 +183,7 @@ impl Target {
             (What::DiskBytesPerRecord, self.disk_bytes_per_record_max, None),
             (What::KeptBytesPerRecord, self.kept_bytes_per_record_max, None),
             (What::WrittenBytesPerRecord, self.written_bytes_per_record_max, None),
+            (What::CpuUsPerRecord, self.cpu_us_per_record_max, None),
             (What::BesideRate, self.beside_rate_min, None),
             (What::BesideP99Ms, self.beside_p99_ms_max, None),
             (What::AfterRate, self.after_rate_min, None),
@@ -209,6 +212,14 @@ impl Target {
     pub fn grows(&self) -> Option<What> {
         let of_growth = [What::LastTenthRate, What::ArchiveBehindSecs, What::DiskBytesPerRecord];
         self.bounds().into_iter().map(|(what, ..)| what).find(|what| of_growth.contains(what))
+    }
+
+    /// Whether a bound is of what `--storage` measures.
+    fn needs_storage(&self) -> bool {
+        self.kept_bytes_per_record_max
+            .or(self.written_bytes_per_record_max)
+            .or(self.cpu_us_per_record_max)
+            .is_some()
     }
 
     /// Whether the workload writes.
@@ -257,6 +268,7 @@ impl Target {
             flag("batch", quickly(self.batch.map(u64::from), 100));
         }
         flag("shape", self.shape.clone());
+        flag("form", self.form.clone());
         flag("key-bytes", text(self.key_bytes.map(u64::from)));
         flag("value-bytes", text(self.value_bytes.map(u64::from)));
         flag("keys", self.keys.clone());
@@ -266,7 +278,12 @@ impl Target {
         flag("consistency", self.consistency.clone());
         flag("seed", text(self.seed));
         if quick {
-            flag("count", Some(if bulk { QUICK_RECORDS_BULK } else { QUICK_RECORDS }.to_string()));
+            flag(
+                "count",
+                Some(
+                    if bulk && self.form.is_none() { QUICK_RECORDS_BULK } else { QUICK_RECORDS }.to_string(),
+                ),
+            );
         } else {
             flag("rate", self.rate.map(|rate| rate.to_string()));
             flag("count", text(self.count));
@@ -276,7 +293,7 @@ impl Target {
         if self.fill {
             arguments.push("--fill".to_owned());
         }
-        if !quick && self.kept_bytes_per_record_max.or(self.written_bytes_per_record_max).is_some() {
+        if !quick && self.needs_storage() {
             arguments.push("--storage".to_owned());
         }
         if quick && self.writes() {

@@ -162,6 +162,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         append_batch: None,
         stream: None,
         corpus: None,
+        shipper: None,
         seed,
         server_pid: None,
         keep: false,

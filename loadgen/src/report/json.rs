@@ -86,6 +86,7 @@ fn server(server: &ServerCost) -> Json {
             "kept": storage.kept(), "segments": storage.segments, "index": storage.index, "archive": storage.archive,
             "data_dir": storage.data_dir, "written": storage.written,
         })),
+        "cpu_us_per_record": server.storage.map(|storage| storage.cpu_us),
         "syncs": server.syncs,
         "records": server.records,
         "stages": server.stages.iter().map(stage).collect::<Vec<_>>(),

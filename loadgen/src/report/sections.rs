@@ -212,6 +212,10 @@ fn server_section(out: &mut String, server: &ServerCost, machine: &Machine) {
         "bytes written a record until all were archived",
         server.storage.map(|storage| units::rate(storage.written)),
     );
+    known(
+        "CPU a record until all were archived",
+        server.storage.map(|storage| format!("{:.2} µs", storage.cpu_us)),
+    );
     known("fsyncs", server.syncs.map(units::count));
     known("records a fsync", server.records_per_sync().map(units::rate));
     known("data on", server.file_system.clone());

@@ -151,6 +151,10 @@ fn cost(out: &mut Lines, server: &ServerCost, machine: &Machine) {
     if let Some(storage) = server.storage {
         out.row("  kept", &super::kept(storage));
         out.row("  written", &format!("{:.0} bytes a record until all were archived", storage.written));
+        out.row(
+            "  CPU",
+            &format!("{:.2} µs a record until all were sealed, filtered and archived", storage.cpu_us),
+        );
     }
     if let Some(syncs) = server.syncs {
         let each = server

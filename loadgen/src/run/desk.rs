@@ -179,6 +179,12 @@ impl Desk {
         let Flight { asked, .. } = *flight;
         let seq = match asked {
             Asked::Read | Asked::Learn { .. } | Asked::Write { .. } => head.seq,
+            Asked::Batch { .. }
+                if let Some(shipper) = &self.shared.plan.shipper
+                    && !shipper.form.tells_positions() =>
+            {
+                shipper.form.is_stored(body).then_some(0)
+            }
             Asked::Batch { count, .. } => {
                 let answer = serde_json::from_slice::<BatchAnswer>(body).ok();
                 answer.filter(|answer| answer.count == count).map(|answer| answer.first_seq)

@@ -288,6 +288,10 @@ impl Lane {
             Work::Put { write, condition, .. } => {
                 requests::put(&plan.records, *write, *condition, authority, &mut self.out);
             }
+            Work::Bulk { first, count } if let Some(shipper) = &plan.shipper => {
+                let body = shipper.body(*first, *count);
+                requests::post(&shipper.path, &shipper.headers(), &body, authority, &mut self.out);
+            }
             Work::Bulk { first, count } if let Some(corpus) = &plan.corpus => {
                 let (format, bytes) = (plan.workload.format(), corpus.body_bytes(*first, *count));
                 requests::batch_head(plan.stream.as_ref(), format, bytes, authority, &mut self.out);

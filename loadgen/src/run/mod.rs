@@ -50,6 +50,7 @@ use crate::{
     measured::Measured,
     observe::Observer,
     peer::Peer,
+    shipper::Shipper,
     signals::{Signal, Signals},
     workload::{Records, requests::Format},
 };
@@ -140,6 +141,8 @@ pub struct Plan {
     pub stream: Option<StreamName>,
     /// Bulk requests carry these lines.
     pub corpus: Option<Arc<Corpus>>,
+    /// The lines are sent in another form than NDJSON.
+    pub shipper: Option<Arc<Shipper>>,
     /// An open loop; without it, a closed one.
     pub pace: Option<Pace>,
     pub limit: Limit,

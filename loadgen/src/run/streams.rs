@@ -281,6 +281,13 @@ fn build(
                 request = request.header(name, value);
             }
         }
+        Work::Bulk { first, count } if let Some(shipper) = &plan.shipper => {
+            (path, body) = (shipper.path.clone().into(), shipper.body(*first, *count).into());
+            request = request.method(Method::POST);
+            for (name, value) in shipper.headers() {
+                request = request.header(name, value);
+            }
+        }
         Work::Bulk { .. } | Work::Piece(_) => {
             let format = plan.workload.format();
             path = requests::batch_path(plan.stream.as_ref()).into();

@@ -1,4 +1,5 @@
 //! Reads a stream back in pages, and compares each acknowledged event with the one at its position.
+//! Where a shipper's answers have no positions, each event has to be there as often as it was acknowledged.
 
 use std::{
     collections::BTreeMap,
@@ -22,6 +23,8 @@ use crate::{
     lines::Chunks,
     measured::{Latencies, Truth},
     run::Plan,
+    shipper::Shipper,
+    workload::forms::Form,
 };
 
 const PAGE_EVENTS: usize = 10_000;
@@ -30,12 +33,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The events that a run sends, by their numbers.
 enum Sent {
     Prepared(Arc<Corpus>),
+    Shipped(Arc<Shipper>),
     /// The hash of each line. A run may go through the file several times.
     File(Vec<u64>),
 }
 
 impl Sent {
     fn of(plan: &Plan) -> Result<Self, String> {
+        if let Some(shipper) = &plan.shipper {
+            return Ok(Self::Shipped(Arc::clone(shipper)));
+        }
         if let Some(corpus) = &plan.corpus {
             return Ok(Self::Prepared(Arc::clone(corpus)));
         }
@@ -56,7 +63,12 @@ impl Sent {
         match self {
             Self::File(hashes) => hashes[(number % hashes.len() as u64) as usize],
             Self::Prepared(corpus) => hash(corpus.event(number)),
+            Self::Shipped(shipper) => hash(shipper.event(number)),
         }
+    }
+
+    fn form(&self) -> Form {
+        if let Self::Shipped(shipper) = self { shipper.form } else { Form::Ndjson }
     }
 }
 
@@ -70,6 +82,8 @@ struct Comparison {
     sent: Sent,
     /// The first event number and the count of each acknowledged request, by its first position.
     acknowledged: BTreeMap<u64, (u64, u64)>,
+    /// How many acknowledged events without a position have each hash and have not been seen.
+    unplaced: BTreeMap<u64, u64>,
     /// How many events of unknown outcome have each hash and have not been seen.
     unknown: BTreeMap<u64, u64>,
     /// Counts an acknowledged event as lost until it is seen.
@@ -81,20 +95,27 @@ impl Comparison {
         let writes = Writes::new(entries, writes_end)?;
         let mut truth =
             Truth { acknowledged: writes.acknowledged(), lost: writes.acknowledged(), ..Truth::default() };
-        let (mut acknowledged, mut unknown) = (BTreeMap::new(), BTreeMap::new());
+        let (mut acknowledged, mut unplaced, mut unknown) =
+            (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for entry in entries {
-            if let Entry::Acked { first, count, seq } = *entry {
+            let Entry::Acked { first, count, seq } = *entry else { continue };
+            if sent.form().tells_positions() {
                 acknowledged.insert(seq, (first, count.into()));
+            } else {
+                for number in first..first + u64::from(count) {
+                    *unplaced.entry(sent.hash(number)).or_default() += 1;
+                }
             }
         }
         for number in writes.unknown() {
             *unknown.entry(sent.hash(number)).or_default() += 1;
             truth.unknown += 1;
         }
-        Ok(Self { sent, acknowledged, unknown, truth })
+        Ok(Self { sent, acknowledged, unplaced, unknown, truth })
     }
 
-    fn see(&mut self, seq: u64, event: &[u8]) {
+    fn see(&mut self, seq: u64, stored: &[u8]) {
+        let Some(event) = &self.sent.form().sent_event(stored) else { return };
         if let Some((start, (first, count))) = self.acknowledged.range(..=seq).next_back()
             && seq - start < *count
         {
@@ -106,6 +127,9 @@ impl Comparison {
                     self.truth.shown.push(format!("event {number} at seq {seq} differs from what was sent"));
                 }
             }
+        } else if let Some(left @ 1..) = self.unplaced.get_mut(&hash(event)) {
+            *left -= 1;
+            self.truth.lost -= 1;
         } else if let Some(left @ 1..) = self.unknown.get_mut(&hash(event)) {
             *left -= 1;
             self.truth.unknown_present += 1;
@@ -171,5 +195,18 @@ mod tests {
         }
         let Truth { acknowledged, lost, wrong, unknown, unknown_present, .. } = comparison.truth;
         assert_eq!((acknowledged, lost, wrong, unknown, unknown_present), (3, 1, 1, 2, 1));
+    }
+
+    #[test]
+    fn without_positions_a_duplicate_does_not_stand_in_for_a_lost_event() {
+        let corpus = Arc::new(Corpus::prepare(&crate::corpus::Input::default(), 1, 3).unwrap().unwrap());
+        let shipper = Shipper::prepare(Form::Loki, &"s".parse().unwrap(), corpus.clone(), 3).unwrap();
+        let acknowledged = [Entry::Acked { first: 0, count: 3, seq: 0 }];
+        let mut comparison = Comparison::new(Sent::Shipped(Arc::new(shipper)), &acknowledged, 3).unwrap();
+        for (seq, number) in [(5, 2), (6, 0), (7, 0)] {
+            let stored = json!({"line": str::from_utf8(corpus.event(number)).unwrap()});
+            comparison.see(seq, stored.to_string().as_bytes());
+        }
+        assert_eq!((comparison.truth.acknowledged, comparison.truth.lost), (3, 1));
     }
 }

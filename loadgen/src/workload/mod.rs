@@ -3,6 +3,7 @@
 //! Pure. The n-th write's key and value follow from the seed and n alone, whoever sends it and when.
 
 pub mod events;
+pub mod forms;
 pub mod keys;
 pub mod random;
 pub mod requests;

@@ -108,6 +108,17 @@ pub fn batch_head(
     out.extend_from_slice(b"\r\n\r\n");
 }
 
+/// Appends a whole `POST`.
+pub fn post(path: &str, headers: &[(&str, String)], body: &[u8], authority: &str, out: &mut Vec<u8>) {
+    let _ = write!(out, "POST {path}");
+    end_of_head(authority, Some(body.len()), out);
+    for (name, value) in headers {
+        let _ = write!(out, "{name}: {value}\r\n");
+    }
+    out.extend_from_slice(b"\r\n");
+    out.extend_from_slice(body);
+}
+
 /// Bytes of the batch that carries `count` writes from `first` on.
 pub fn batch_bytes(records: &Records, format: Format, first: u64, count: u64) -> usize {
     let sizes = records.values.sizes;

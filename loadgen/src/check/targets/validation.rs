@@ -34,10 +34,10 @@ impl Target {
         }
         self.check_own_workload(Kind::Age, "age", "aged_*", &What::OF_AGE)?;
         self.check_own_workload(Kind::Search, "search", "search_*", &What::OF_SEARCH)?;
-        let has_byte_bound = self.kept_bytes_per_record_max.or(self.written_bytes_per_record_max).is_some();
-        if has_byte_bound && !matches!(self.kind, Kind::Events | Kind::Bulk) {
+        if self.needs_storage() && !matches!(self.kind, Kind::Events | Kind::Bulk) {
             return Err(
-                "bytes kept and written are measured only for kind = \"events\" and \"bulk\"".to_owned()
+                "CPU time and bytes kept and written are measured only for kind = \"events\" and \"bulk\""
+                    .to_owned(),
             );
         }
         self.check_growth()?;
