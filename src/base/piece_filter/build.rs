@@ -5,8 +5,10 @@
 use std::{mem, ops::Range};
 
 use super::{
+    BlockPieces,
+    escapes::take_escaped_words,
     format::{self, ROWS_MIN},
-    pieces::{ROWS_MAX, drain_pieces, fold, place},
+    pieces::{BATCH_BYTES, ROWS_MAX, drain_pieces, place},
 };
 use crate::{query::unescape_line, types::Seq};
 
@@ -24,9 +26,6 @@ const SPAN_BYTES_MAX: usize = 4 << 20;
 
 /// An event of this size starts a span: it may fill the filter, and the events before it would then be read in vain.
 const OWN_SPAN_BYTES: usize = 512 << 10;
-
-/// Short events are cut into pieces in batches of this size.
-const BATCH_BYTES: usize = 4 << 10;
 
 /// A span that is complete: ordinals, or positions from the segment's first one.
 #[derive(Debug)]
@@ -91,13 +90,24 @@ impl Spans {
         }
     }
 
+    /// Adds a block as a whole. False, with nothing added, if the span may have to end within the block.
+    fn add_whole(&mut self, first_ordinal: u32, block: &BlockPieces) -> bool {
+        let mut filter = *self.open.filter;
+        let pieces =
+            self.open.pieces + block.pieces.iter().filter(|piece| insert(&mut filter, **piece)).count();
+        if pieces >= PIECES_MAX || block.bytes >= OWN_SPAN_BYTES {
+            return false;
+        }
+        let first = if self.open.events.is_empty() { first_ordinal } else { self.open.events.start };
+        self.open.events = first..first_ordinal + block.events;
+        (*self.open.filter, self.open.pieces) = (filter, pieces);
+        self.open_bytes += block.bytes;
+        true
+    }
+
     fn flush(&mut self) {
         let (filter, mut new) = (&mut *self.open.filter, 0);
-        drain_pieces(&mut self.batch, |piece| {
-            let (row, bits) = place(piece);
-            new += usize::from(filter[row] & bits != bits);
-            filter[row] |= bits;
-        });
+        drain_pieces(&mut self.batch, |piece| new += usize::from(insert(filter, piece)));
         self.open.pieces += new;
     }
 
@@ -116,16 +126,13 @@ impl Spans {
     }
 }
 
-/// Takes the next words that touch an escape off the front of a line. Decoding changes no other word.
-fn take_escaped_words<'a>(line: &mut &'a [u8]) -> Option<&'a [u8]> {
-    let mut end = memchr::memchr(b'\\', line)?;
-    let start = line[..end].iter().rposition(|byte| fold(*byte) == 0).map_or(0, |gap| gap + 1);
-    while let Some(&byte) = line.get(end).filter(|byte| **byte == b'\\' || fold(**byte) != 0) {
-        end += if byte == b'\\' { 2 } else { 1 };
-    }
-    let (taken, rest) = line.split_at(end.min(line.len()));
-    *line = rest;
-    Some(&taken[start..])
+/// Sets the bits of a piece. True if one of them was not set before.
+#[inline]
+fn insert(filter: &mut [u64; ROWS_MAX], piece: u64) -> bool {
+    let (row, bits) = place(piece);
+    let is_new = filter[row] & bits != bits;
+    filter[row] |= bits;
+    is_new
 }
 
 /// Makes the filter file of one segment.
@@ -146,6 +153,26 @@ impl Builder {
 
     /// Adds the keyless events of the next block, the first of which has this ordinal.
     pub fn add_block<'a>(&mut self, first_ordinal: u32, lines: impl Iterator<Item = &'a [u8]>) {
+        let lines: Vec<_> = lines.collect();
+        self.add_pieces(first_ordinal, &BlockPieces::of(lines.iter().copied()), lines.into_iter());
+    }
+
+    /// As [`Builder::add_block`], given the pieces of `lines`.
+    pub fn add_pieces<'a>(
+        &mut self,
+        first_ordinal: u32,
+        pieces: &BlockPieces,
+        lines: impl Iterator<Item = &'a [u8]>,
+    ) {
+        if self.keyless.add_whole(first_ordinal, pieces) {
+            self.keyless.close_if_full();
+        } else {
+            self.add_one_by_one(first_ordinal, lines);
+        }
+    }
+
+    /// The definition of what [`Builder::add_block`] does, and the way to find a span's end within a block.
+    pub(super) fn add_one_by_one<'a>(&mut self, first_ordinal: u32, lines: impl Iterator<Item = &'a [u8]>) {
         for (ordinal, line) in (first_ordinal..).zip(lines) {
             self.keyless.add(ordinal, line);
         }

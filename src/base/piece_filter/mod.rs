@@ -8,7 +8,9 @@
 //! A filter may name events that do not match, and never leaves out one that does. `docs/internals/search.md` has the reasons.
 //! `sealed::search` owns the files.
 
+mod block;
 mod build;
+mod escapes;
 mod format;
 mod pieces;
 mod plan;
@@ -18,6 +20,7 @@ mod tests;
 use std::ops::Range;
 
 pub use self::{
+    block::BlockPieces,
     build::Builder,
     format::{HEAD_PREFIX_BYTES, Head, VERSION},
     plan::Plan,

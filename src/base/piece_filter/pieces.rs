@@ -10,6 +10,9 @@ pub(super) const ROWS_MAX: usize = 1_024;
 /// Text is searched for pieces in chunks of this size, with one bit for each byte.
 const CHUNK_BYTES: usize = 64;
 
+/// Short events are cut into pieces in batches of this size.
+pub(super) const BATCH_BYTES: usize = 4 << 10;
+
 const TOP_BITS: u64 = 0x8080_8080_8080_8080;
 
 /// A byte as pieces have it: 0 between words, and otherwise in lower case with the top bit set.

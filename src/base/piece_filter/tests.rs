@@ -67,6 +67,25 @@ proptest! {
     }
 
     #[test]
+    fn a_block_has_the_pieces_of_its_lines_in_the_order_in_which_they_first_come(
+        fields in vec(line(), 1..8), picks in vec(vec(any::<Index>(), 0..8), 0..12),
+    ) {
+        let join = |picks: &Vec<Index>| picks.iter().map(|pick| &pick.get(&fields)[..]).collect::<Vec<_>>().join(&b',');
+        let lines: Vec<_> = picks.iter().map(join).collect();
+        let (mut expected, mut decoded) = (Vec::new(), Vec::new());
+        for line in &lines {
+            unescape_line(line, &mut decoded);
+            drain_pieces(&mut [line, &[0][..], &decoded].concat(), |piece| expected.push(piece));
+        }
+        let mut found = BlockPieces::of(lines.iter().map(Vec::as_slice)).pieces;
+        for pieces in [&mut found, &mut expected] {
+            let mut seen = std::collections::BTreeSet::new();
+            pieces.retain(|piece| seen.insert(*piece));
+        }
+        prop_assert_eq!(found, expected);
+    }
+
+    #[test]
     fn any_substring_passes_raw_or_decoded_and_in_any_case(
         lines in vec(line(), 1..6), which: Index, cuts in vec(any::<(Index, Index)>(), 20),
     ) {
@@ -114,6 +133,18 @@ proptest! {
         }
         let found = look_up(&file.into(), &Needs::Value(id(3).into_bytes())).unwrap_or_default();
         prop_assert!(found.keyless.iter().all(|span| span.start <= span.end));
+    }
+}
+
+#[test]
+fn whole_blocks_give_the_file_that_single_events_give() {
+    let lines = events_with_ids(12_000);
+    for block_events in [7, 1_500, 1_560, 3_100, 3_300, 5_000] {
+        let mut builder = Builder::new(DIGEST, FIRST);
+        for (first, block) in (0..).step_by(block_events).zip(lines.chunks(block_events)) {
+            builder.add_one_by_one(first, block.iter().map(Vec::as_slice));
+        }
+        assert!(builder.finish() == file_of(&lines, block_events), "{block_events} events a block");
     }
 }
 

@@ -1,0 +1,43 @@
+//! Lists the pieces of one block of events, apart from any span, so that blocks can be worked on side by side.
+
+use super::{
+    escapes::take_changed_words,
+    pieces::{BATCH_BYTES, drain_pieces},
+};
+use crate::query::unescape_line;
+
+/// The pieces of a block in their order. Repeats may be left out: they change neither a filter nor its count of pieces.
+#[derive(Debug, Default)]
+pub struct BlockPieces {
+    pub(super) pieces: Vec<u64>,
+    pub(super) events: u32,
+    pub(super) bytes: usize,
+}
+
+impl BlockPieces {
+    /// Of these events, each raw and then decoded.
+    #[must_use]
+    pub fn of<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Self {
+        let mut block = Self::default();
+        let (mut text, mut words, mut decoded) = (Vec::new(), Vec::new(), Vec::new());
+        for line in lines {
+            block.events += 1;
+            block.bytes += line.len();
+            let start = text.len();
+            text.extend_from_slice(line);
+            let mut rest = &text[start..];
+            while let Some(escaped) = take_changed_words(&mut rest) {
+                unescape_line(escaped, &mut words);
+                decoded.extend_from_slice(&words);
+                decoded.push(0);
+            }
+            text.push(0);
+            text.append(&mut decoded);
+            if text.len() >= BATCH_BYTES {
+                drain_pieces(&mut text, |piece| block.pieces.push(piece));
+            }
+        }
+        drain_pieces(&mut text, |piece| block.pieces.push(piece));
+        block
+    }
+}
