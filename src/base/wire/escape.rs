@@ -10,6 +10,17 @@ pub fn write_json(out: &mut Vec<u8>, text: &str) {
     write::<true>(out, text.as_bytes());
 }
 
+/// Appends the inside of a string in an event that the server writes. Bytes that are no UTF-8 stay, and backspace and form
+/// feed are spelled `\u0008` and `\u000c`.
+pub fn write_event_text(out: &mut Vec<u8>, mut text: &[u8]) {
+    while let Some(at) = memchr::memchr2(0x08, 0x0c, text) {
+        write::<true>(out, &text[..at]);
+        out.extend_from_slice(if text[at] == 0x08 { b"\\u0008" } else { b"\\u000c" });
+        text = &text[at + 1..];
+    }
+    write::<true>(out, text);
+}
+
 /// Appends the inside of a quoted CSV cell (RFC 4180).
 pub fn write_csv(out: &mut Vec<u8>, text: &str) {
     write::<false>(out, text.as_bytes());
@@ -161,6 +172,18 @@ mod tests {
             let expected = serde_json::to_string(&text).unwrap();
             prop_assert_eq!(&written(|out| write_json(out, &text)), &expected);
             prop_assert_eq!(&written(|out| write_portably::<true>(out, text.as_bytes())), &expected);
+        }
+
+        #[test]
+        fn event_text_is_escaped_byte_by_byte(text in prop::collection::vec(prop_oneof![0u8..40, any::<u8>()], 0..80)) {
+            let escaped = |byte: &u8| match byte {
+                b'"' | b'\\' | b'\n' | b'\r' | b'\t' => byte.escape_ascii().collect(),
+                ..b' ' => format!("\\u{byte:04x}").into_bytes(),
+                _ => vec![*byte],
+            };
+            let mut out = Vec::new();
+            write_event_text(&mut out, &text);
+            prop_assert_eq!(out, text.iter().flat_map(escaped).collect::<Vec<_>>());
         }
 
         #[test]

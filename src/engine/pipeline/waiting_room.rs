@@ -115,6 +115,25 @@ impl Seat {
         Ok(())
     }
 
+    /// As [`Seat::cover`], for a request that holds room already. False if it would have to wait.
+    pub fn try_cover(&mut self, bytes: usize) -> bool {
+        if bytes <= self.covered_bytes {
+            return true;
+        }
+        let (more, mut units) = (bytes / UNIT_BYTES - self.covered_bytes / UNIT_BYTES, None);
+        if more > 0 && self.overdraft.is_none() {
+            let share = Arc::clone(&self.ingest.waiting_room().share);
+            let Ok(taken) = share.try_acquire_many_owned(more as u32) else { return false };
+            units = Some(taken);
+        }
+        if self.permit.as_mut().is_none_or(|permit| permit.cover(bytes).is_err()) {
+            return false;
+        }
+        self.share.extend(units);
+        self.covered_bytes = bytes;
+        true
+    }
+
     /// Waits for the permit to submit a draft of `bytes` with.
     ///
     /// # Errors

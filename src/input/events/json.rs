@@ -13,6 +13,9 @@ use crate::wire::json::plain_bytes;
 /// A value that is nested deeper counts as broken. Go's decoder, and so Kubernetes, stops at 10,000.
 pub const DEPTH_MAX: usize = 16_384;
 
+/// Text is escaped in steps of this size, so that an event is refused soon after it gets too large.
+pub(super) const ESCAPE_STEP_BYTES: usize = 16 << 10;
+
 /// Why a text does not begin with a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stop {

@@ -14,15 +14,15 @@ mod protobuf;
 #[cfg(test)]
 mod tests;
 
-use std::{borrow::Cow, fmt::Display, io::Write};
+use std::{borrow::Cow, fmt::Display};
 
 use chrono::{DateTime, Datelike, Timelike, Utc};
 
-use super::split::Emit;
+use super::{json::ESCAPE_STEP_BYTES, split::Emit};
 use crate::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
-    wire::json::plain_bytes,
+    wire::escape::write_event_text,
 };
 
 /// The most labels of a stream, and the most metadata of an entry: sorting takes memory for each. Loki allows 15 and 128.
@@ -92,7 +92,7 @@ impl Encoding {
                 } else {
                     protobuf::entry(bytes)?
                 })?;
-                emit(&event.0, str::from_utf8(&event.0).is_ok())
+                emit(&event.0, event.0.is_ascii() || str::from_utf8(&event.0).is_ok())
             }
         })
     }
@@ -177,9 +177,16 @@ impl Event {
         if !(0..=9999).contains(&year) {
             return Err(malformed(format_args!("an entry is from the year {year}")));
         }
-        let mut place = &mut self.0[TIME_AT..];
-        // The time has the width of its place.
-        let _ = write!(place, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{nanos:09}");
+        let mut at = TIME_AT;
+        for (mut number, width) in
+            [(year as u32, 4), (month, 2), (day, 2), (hour, 2), (minute, 2), (second, 2), (nanos, 9)]
+        {
+            for digit in self.0[at..at + width].iter_mut().rev() {
+                *digit = b'0' + (number % 10) as u8;
+                number /= 10;
+            }
+            at += width + 1;
+        }
         self.put(br#","line":"#)?;
         self.string(&line)?;
         if !metadata.0.is_empty() {
@@ -203,32 +210,28 @@ impl Event {
         self.put(b"}")
     }
 
-    fn string(&mut self, mut text: &[u8]) -> Result<()> {
+    fn string(&mut self, text: &[u8]) -> Result<()> {
         self.put(b"\"")?;
-        loop {
-            let (plain, rest) = text.split_at(plain_bytes(text));
-            self.put(plain)?;
-            let Some((&byte, rest)) = rest.split_first() else { return self.put(b"\"") };
-            let hex = |digit: u8| b"0123456789abcdef"[usize::from(digit)];
-            match byte {
-                b'"' | b'\\' => self.put(&[b'\\', byte]),
-                b'\n' => self.put(b"\\n"),
-                b'\r' => self.put(b"\\r"),
-                b'\t' => self.put(b"\\t"),
-                _ => self.put(&[b'\\', b'u', b'0', b'0', hex(byte >> 4), hex(byte & 15)]),
-            }?;
-            text = rest;
+        for step in text.chunks(ESCAPE_STEP_BYTES) {
+            self.check_room(step.len())?;
+            write_event_text(&mut self.0, step);
         }
+        self.put(b"\"")
     }
 
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
-        if self.0.len() + bytes.len() > VALUE_BYTES_MAX {
+        self.check_room(bytes.len())?;
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn check_room(&self, more_bytes: usize) -> Result<()> {
+        if self.0.len() + more_bytes > VALUE_BYTES_MAX {
             return Err(Error::new(
                 Code::TooLarge,
                 format!("an entry has more than {VALUE_BYTES_MAX} bytes as JSON"),
             ));
         }
-        self.0.extend_from_slice(bytes);
         Ok(())
     }
 }

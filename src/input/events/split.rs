@@ -143,6 +143,15 @@ impl Splitter {
         self.held_bytes() >= self.retry_len
     }
 
+    /// No more events than this are held. Far cheaper than [`Splitter::preview`].
+    pub fn held_events_max(&self) -> usize {
+        // Each event but the last ends with or before one of these bytes. Broken JSON may add one more to a line.
+        let ends =
+            |byte: &u8| u8::from((*byte == b',') | (*byte | 0x20 == b'}')) + 2 * u8::from(*byte <= b'\r');
+        let chunks = self.input.text(false).bytes.chunks(64);
+        2 + chunks.map(|chunk| usize::from(chunk.iter().map(ends).sum::<u8>())).sum::<usize>()
+    }
+
     /// Shows the events that [`Splitter::split`] would give.
     pub fn preview(&self, is_end: bool, emit: &mut Emit<'_>) -> Result<()> {
         self.state.clone().split(self.input.text(is_end), &self.options, emit).map(drop)

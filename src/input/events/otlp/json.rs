@@ -1,16 +1,11 @@
 //! OTLP JSON, cut into events without printing any value again.
 
-use std::borrow::Cow;
-use std::fmt;
-
-use serde::Deserializer;
-use serde::de::{self, MapAccess, SeqAccess, Visitor};
-use serde_json::value::RawValue;
+use serde::de::IgnoredAny;
 
 use super::EVENT_END;
 use super::schema::ENVELOPES;
 use crate::error::{Error, Result};
-use crate::events::json::is_json;
+use crate::events::json::{DEPTH_MAX, Scanner, is_json};
 use crate::events::split::Emit;
 
 /// Emits each log record of a request in OTLP JSON. Returns `false`, with nothing emitted, for any other body.
@@ -22,14 +17,15 @@ use crate::events::split::Emit;
 /// Only those of `emit`.
 pub fn split_json(body: &[u8], emit: &mut Emit<'_>) -> Result<bool> {
     let body = body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body);
-    let text = masked(body);
-    let mut request = Request { body, text: &text, event: Vec::new() };
-    // The first pass only checks the shape, because an event cannot be taken back.
-    let outcome = request.split(&text, 0, &mut |_| Ok(())).and_then(|()| {
-        request.event.clear();
-        request.split(&text, 0, &mut |event| emit(event, is_json(event)))
-    });
-    match outcome {
+    let mut request = Request {
+        body,
+        scanner: Scanner::new(body, true),
+        is_checked: false,
+        has_late_field: Default::default(),
+        has_invalid_value: false,
+        event: Vec::new(),
+    };
+    match request.check_and_split(emit) {
         Ok(()) => Ok(true),
         Err(Stop::NotOtlp) => Ok(false),
         Err(Stop::Refused(error)) => Err(error),
@@ -41,116 +37,133 @@ enum Stop {
     Refused(Error),
 }
 
-/// The body with `?` for each byte that is not UTF-8: the parser accepts that, and offsets stay the same.
-fn masked(body: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = std::str::from_utf8(body) {
-        return Cow::Borrowed(text);
-    }
-    let mut text = String::with_capacity(body.len());
-    for chunk in body.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().iter().map(|_| '?'));
-    }
-    Cow::Owned(text)
-}
-
 /// Whether a quoted key is the field's name, in camel case or, as collectors also accept, in snake case.
-fn is_name(key: &str, name: &str) -> bool {
-    let letters = key.trim_matches('"').bytes().filter(|&byte| byte != b'_');
+fn is_name(key: &[u8], name: &str) -> bool {
+    let letters = key.iter().filter(|byte| !matches!(byte, b'_' | b'"'));
     letters.map(|byte| byte.to_ascii_lowercase()).eq(name.bytes().map(|byte| byte.to_ascii_lowercase()))
 }
 
 struct Request<'a> {
     body: &'a [u8],
-    /// The masked body, of which every parsed part is a slice.
-    text: &'a str,
+    scanner: Scanner<'a>,
+    /// The first walk only checks the shape, because an event cannot be taken back.
+    is_checked: bool,
+    /// By level: some envelope has a field after its list, which the list's events need.
+    has_late_field: [bool; ENVELOPES.len()],
+    has_invalid_value: bool,
     event: Vec<u8>,
 }
 
 impl<'a> Request<'a> {
-    /// Emits the records in a value that lies within `level` envelopes.
-    fn split(
-        &mut self,
-        json: &'a str,
-        level: usize,
-        emit: &mut impl FnMut(&[u8]) -> Result<()>,
-    ) -> Result<(), Stop> {
-        let Some(&(envelope, _, list_name)) = ENVELOPES.get(level) else {
-            self.copy(json);
-            self.event.extend_from_slice(EVENT_END);
-            return emit(&self.event).map_err(Stop::Refused);
-        };
-        let (mut list, mut has_unknown_field) = (None, false);
-        self.event.push(b'{');
-        children(json, '{', |key, value| {
-            if is_name(key, list_name) {
-                return if list.replace(value).is_none() { Ok(()) } else { Err(Stop::NotOtlp) };
+    fn check_and_split(&mut self, emit: &mut Emit<'_>) -> Result<(), Stop> {
+        self.split(0, emit)?;
+        if self.scanner.peek().is_ok() {
+            return Err(Stop::NotOtlp);
+        }
+        (self.scanner.at, self.is_checked) = (0, true);
+        self.split(0, emit)
+    }
+
+    /// Emits the records in the next value, which lies within `level` envelopes.
+    fn split(&mut self, level: usize, emit: &mut Emit<'_>) -> Result<(), Stop> {
+        let Some(&(envelope, _, list_name)) = ENVELOPES.get(level) else { return self.record(emit) };
+        let defers_list = self.is_checked && self.has_late_field[level];
+        let (mut list_at, mut has_unknown_field) = (None, false);
+        self.copy(&[b"{"]);
+        self.children(*b"{}", |this| {
+            let key = this.value()?;
+            if !key.starts_with(b"\"") || !this.takes(b':') || this.scanner.peek().is_err() {
+                return Err(Stop::NotOtlp);
             }
+            if is_name(key, list_name) {
+                return match list_at.replace(this.scanner.at) {
+                    Some(_) => Err(Stop::NotOtlp),
+                    None if defers_list || this.scanner.peek() == Ok(b'n') => this.value().map(drop),
+                    None => this.list(level, emit),
+                };
+            }
+            this.has_late_field[level] |= list_at.is_some();
             has_unknown_field |= !envelope.fields().iter().any(|field| is_name(key, field.1));
-            self.copy(key);
-            self.event.push(b':');
-            self.copy(value);
-            self.event.push(b',');
+            let value = this.value()?;
+            this.copy(&[key, b":", value, b","]);
             Ok(())
         })?;
-        let Some(list) = list.filter(|&list| list != "null") else {
+        match list_at.filter(|at| !self.body[*at..].starts_with(b"null")) {
             // No record would carry the unknown field, which may be all that the sender has to say.
-            return if has_unknown_field { Err(Stop::NotOtlp) } else { Ok(()) };
-        };
-        self.event.push(b'"');
-        self.event.extend_from_slice(list_name.as_bytes());
-        self.event.extend_from_slice(b"\":[");
+            None if has_unknown_field => return Err(Stop::NotOtlp),
+            Some(at) if defers_list => {
+                let end = std::mem::replace(&mut self.scanner.at, at);
+                self.list(level, emit)?;
+                self.scanner.at = end;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn list(&mut self, level: usize, emit: &mut Emit<'_>) -> Result<(), Stop> {
+        self.copy(&[b"\"", ENVELOPES[level].2.as_bytes(), b"\":["]);
         let shared_len = self.event.len();
-        children(list, '[', |_, element| {
-            self.event.truncate(shared_len);
-            self.split(element, level + 1, emit)
+        self.children(*b"[]", |this| {
+            this.event.truncate(shared_len);
+            this.split(level + 1, emit)
         })
     }
 
-    /// Appends the sender's bytes of a part of the text.
-    fn copy(&mut self, part: &str) {
-        let start = part.as_ptr().addr() - self.text.as_ptr().addr();
-        for line in self.body[start..start + part.len()].split(|byte| matches!(byte, b'\n' | b'\r')) {
-            self.event.extend_from_slice(line);
+    fn record(&mut self, emit: &mut Emit<'_>) -> Result<(), Stop> {
+        let record = self.value()?;
+        if !self.is_checked {
+            return Ok(());
         }
-    }
-}
-
-/// Calls `each` with the raw keys and values of an object, or with an empty key and the elements of an array.
-fn children<'a>(
-    json: &'a str,
-    opening: char,
-    mut each: impl FnMut(&'a str, &'a str) -> Result<(), Stop>,
-) -> Result<(), Stop> {
-    if !json.trim_start().starts_with(opening) {
-        return Err(Stop::NotOtlp);
-    }
-    let mut stop = Stop::NotOtlp;
-    let mut parser = serde_json::Deserializer::from_str(json);
-    let visitor = Children(|key: &'a str, value: &'a str| each(key, value).map_err(|why| stop = why));
-    parser.deserialize_any(visitor).and_then(|()| parser.end()).map_err(|_| stop)
-}
-
-struct Children<F>(F);
-
-impl<'a, F: FnMut(&'a str, &'a str) -> Result<(), ()>> Visitor<'a> for Children<F> {
-    type Value = ();
-
-    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object or an array")
+        self.copy(&[record, EVENT_END]);
+        // Valid parts make a valid event, unless the envelopes nest it too deep.
+        let is_valid = !self.has_invalid_value && self.event.len() < DEPTH_MAX || is_json(&self.event);
+        emit(&self.event, is_valid).map_err(Stop::Refused)
     }
 
-    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
-        while let Some((key, value)) = map.next_entry::<&RawValue, &RawValue>()? {
-            (self.0)(key.get(), value.get()).map_err(|()| de::Error::custom("stopped"))?;
+    /// Takes an object or an array. `each` takes one member or element.
+    fn children(
+        &mut self,
+        [opener, closer]: [u8; 2],
+        mut each: impl FnMut(&mut Self) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        if !self.takes(opener) {
+            return Err(Stop::NotOtlp);
+        }
+        let mut is_first = true;
+        while !self.takes(closer) {
+            if !std::mem::take(&mut is_first) && !self.takes(b',') {
+                return Err(Stop::NotOtlp);
+            }
+            each(self)?;
         }
         Ok(())
     }
 
-    fn visit_seq<A: SeqAccess<'a>>(mut self, mut elements: A) -> Result<(), A::Error> {
-        while let Some(element) = elements.next_element::<&RawValue>()? {
-            (self.0)("", element.get()).map_err(|()| de::Error::custom("stopped"))?;
+    fn takes(&mut self, token: u8) -> bool {
+        self.scanner.peek() == Ok(token) && self.scanner.token().is_ok()
+    }
+
+    /// Takes a value. Its strings need not be Unicode, but a control character or an unknown escape makes the body no OTLP.
+    fn value(&mut self) -> Result<&'a [u8], Stop> {
+        let start = self.scanner.at;
+        if let Ok((value, true)) = self.scanner.value() {
+            return Ok(value);
         }
-        Ok(())
+        let mut values = serde_json::Deserializer::from_slice(&self.body[start..]).into_iter::<IgnoredAny>();
+        let Some(Ok(_)) = values.next() else { return Err(Stop::NotOtlp) };
+        (self.scanner.at, self.has_invalid_value) = (start + values.byte_offset(), true);
+        Ok(self.body[start..self.scanner.at].trim_ascii_start())
+    }
+
+    /// Appends to the event, without line breaks.
+    fn copy(&mut self, parts: &[&[u8]]) {
+        for mut part in parts.iter().copied().filter(|_| self.is_checked) {
+            while let Some(at) = memchr::memchr2(b'\n', b'\r', part) {
+                self.event.extend_from_slice(&part[..at]);
+                part = &part[at + 1..];
+            }
+            self.event.extend_from_slice(part);
+        }
     }
 }

@@ -6,9 +6,11 @@ use base64::engine::general_purpose::STANDARD;
 use super::EVENT_END;
 use super::schema::{ENVELOPES, FIELDS_MAX, Message, Type};
 use crate::error::{Code, Error, Result};
+use crate::events::json::ESCAPE_STEP_BYTES;
 use crate::events::protobuf::{Wire, walk_fields};
 use crate::events::split::Emit;
 use crate::types::VALUE_BYTES_MAX;
+use crate::wire::escape::write_event_text;
 
 /// How deep values nest. A level takes up to four levels of JSON, and common parsers stop at 128.
 pub(super) const VALUE_DEPTH_MAX: usize = 24;
@@ -173,21 +175,11 @@ impl Event {
     }
 
     fn text(&mut self, bytes: &[u8]) -> Result<()> {
-        self.is_utf8 &= std::str::from_utf8(bytes).is_ok();
+        self.is_utf8 &= bytes.is_ascii() || std::str::from_utf8(bytes).is_ok();
         self.put("\"");
-        for &byte in bytes {
-            match byte {
-                b'"' | b'\\' => self.put([b'\\', byte]),
-                b'\n' => self.put("\\n"),
-                b'\r' => self.put("\\r"),
-                b'\t' => self.put("\\t"),
-                _ if byte < b' ' => {
-                    self.put("\\u00");
-                    self.put(hex(byte));
-                    self.check_room(0)?;
-                }
-                _ => self.json.push(byte),
-            }
+        for step in bytes.chunks(ESCAPE_STEP_BYTES) {
+            write_event_text(&mut self.json, step);
+            self.check_room(0)?;
         }
         self.put("\"");
         Ok(())

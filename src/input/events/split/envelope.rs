@@ -10,6 +10,10 @@ pub(super) const LOOK_AHEAD_BYTES: usize = 1 << 20;
 /// How many objects deep a warning looks for an array of objects.
 const SUSPECT_DEPTH_MAX: usize = 3;
 
+/// What each request of kube-apiserver begins with.
+pub(super) const AUDIT_LIST_HEAD: &[u8] =
+    br#"{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{},"items":["#;
+
 const RECORDS: &[u8] = br#""Records""#;
 const ITEMS: &[u8] = br#""items""#;
 const KIND: &[u8] = br#""kind""#;
@@ -52,7 +56,7 @@ pub(super) struct Opening<'a> {
 }
 
 impl Opening<'_> {
-    fn new(kind: Kind, at: usize) -> Self {
+    pub fn new(kind: Kind, at: usize) -> Self {
         Self { envelope: Envelope { kind, depth: 1 }, at, other_field: None }
     }
 }

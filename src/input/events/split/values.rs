@@ -58,6 +58,11 @@ impl State {
         {
             return Ok(self.open(text, opening, field));
         }
+        if text.bytes[at..].starts_with(envelope::AUDIT_LIST_HEAD)
+            && let Some(opening) = audit_list(text, at)?
+        {
+            return Ok(self.open(text, opening, Kind::EventList.field()));
+        }
         let mut scanner = text.scanner(at);
         let (scanned, end) = (scanner.value(), scanner.at);
         if end - at > envelope::LOOK_AHEAD_BYTES
@@ -231,6 +236,19 @@ impl State {
         }
         Ok(end)
     }
+}
+
+/// Judges a request of kube-apiserver by one scan, once its line is complete. Any other object is left to the general rules.
+fn audit_list(text: Text<'_>, at: usize) -> Result<Option<Opening<'static>>, Halt> {
+    let rest = &text.bytes[at..];
+    if !text.is_whole && rest.len() <= envelope::LOOK_AHEAD_BYTES && !spans_lines(rest) {
+        return Err(Halt::Cut);
+    }
+    let items = at + envelope::AUDIT_LIST_HEAD.len() - 1;
+    let is_list = text.scan(items, Scanner::value).is_ok_and(|(_, end)| {
+        text.bytes[end..].starts_with(b"}\n") || text.is_whole && text.bytes[end..] == *b"}"
+    });
+    Ok(is_list.then(|| Opening::new(Kind::EventList, items)))
 }
 
 /// Whether the first element of an array is an object.

@@ -30,6 +30,8 @@ use crate::{
 
 /// Bytes that are split before their events are paid for. Lines of one character expand eighty times.
 const STEP_BYTES: usize = 16 << 10;
+/// Up to this size, an envelope takes room for the most events that it can have, instead of being measured.
+const ESTIMATED_BYTES_MAX: usize = 2 << 20;
 /// Room that is taken at the first chunk, as a multiple of it: a sender that announces much has to send some of it first.
 const FIRST_ROOM_CHUNKS: usize = 256;
 /// Once this part of an announced body has arrived, all of it is allocated: a buffer that grows is copied into fresh pages.
@@ -233,7 +235,7 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
     media_type(headers).starts_with("application/cloudevents")
 }
 
-/// Splits what a splitter holds. A large envelope gives all its events at once, so they are measured first.
+/// Splits what a splitter holds. A large envelope gives all its events at once, so they get their room first.
 async fn split_held(
     splitter: &mut Splitter,
     bulk: &mut Option<Bulk>,
@@ -241,7 +243,10 @@ async fn split_held(
     append: &mut Append<'_>,
 ) -> Result<()> {
     let held_bytes = splitter.held_bytes();
-    if held_bytes > 2 * STEP_BYTES {
+    let is_covered = held_bytes <= 2 * STEP_BYTES
+        || held_bytes <= ESTIMATED_BYTES_MAX
+            && append.try_cover_split(held_bytes, splitter.held_events_max());
+    if !is_covered {
         append.cover_measured(held_bytes, |emit| splitter.preview(is_end, emit)).await?;
     }
     without_blocking_others(held_bytes, || {

@@ -20,6 +20,9 @@ use crate::{
 /// A request up to this size is copied, so that it can be submitted again if the pipeline refuses it.
 const RESUBMITTED_BYTES_MAX: usize = 1 << 20;
 
+/// A body that expands more than so many times is measured first, so that one which is too large takes little memory.
+const UNMEASURED_FACTOR_MAX: usize = 16;
+
 /// Whether a request without an idempotency key is recognised by its events when it comes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dedup {
@@ -108,31 +111,60 @@ impl<'a> Append<'a> {
         self.draft.push(event)
     }
 
-    /// Adds the events of `held_bytes` that may expand to far more: `split` runs once to measure them, and again when there
-    /// is room for them.
+    /// Adds the events of `held_bytes` that may expand to far more: they take room as they come. If room runs out,
+    /// the rest is only measured, and `split` runs again when there is room for it.
     pub async fn push_measured(
         &mut self,
         held_bytes: usize,
         split: impl Fn(&mut Emit<'_>) -> Result<()>,
     ) -> Result<()> {
-        let bytes = self.cover_measured(held_bytes, &split).await?;
-        without_blocking_others(bytes, || split(&mut |event, is_json| self.push(event, is_json)))
+        self.cover(held_bytes).await?;
+        self.allocate((2 * held_bytes).min(RESUBMITTED_BYTES_MAX));
+        let unmeasured_max = self.draft.bytes() + held_bytes.saturating_mul(UNMEASURED_FACTOR_MAX);
+        let (mut pushed, mut left_bytes) = (0_usize, 0);
+        without_blocking_others(held_bytes, || {
+            split(&mut |event, is_json| {
+                let bytes = self.draft.bytes() + left_bytes + self.overhead_bytes + event.len();
+                if left_bytes == 0 && bytes <= unmeasured_max && self.seat.try_cover(held_bytes + bytes) {
+                    pushed += 1;
+                    return self.push(event, is_json);
+                }
+                left_bytes = bytes - self.draft.bytes();
+                check_size(bytes, self.bytes_max)
+            })
+        })?;
+        if left_bytes == 0 {
+            return Ok(());
+        }
+        self.cover(held_bytes + left_bytes).await?;
+        self.draft.reserve(left_bytes);
+        let mut seen = 0;
+        without_blocking_others(self.draft.bytes() + left_bytes, || {
+            split(&mut |event, is_json| {
+                seen += 1;
+                if seen > pushed { self.push(event, is_json) } else { Ok(()) }
+            })
+        })
     }
 
-    /// Waits for room for the events that `split` gives, and returns their size.
+    /// Takes room for `held_bytes` and for up to `events` that are cut from them, if that needs no wait.
+    pub fn try_cover_split(&mut self, held_bytes: usize, events: usize) -> bool {
+        self.seat.try_cover(self.draft.bytes() + 2 * held_bytes + events * self.overhead_bytes)
+    }
+
+    /// Waits for room for the events that `split` gives.
     pub async fn cover_measured(
         &mut self,
         held_bytes: usize,
         split: impl FnOnce(&mut Emit<'_>) -> Result<()>,
-    ) -> Result<usize> {
+    ) -> Result<()> {
         let mut bytes = 0;
         let mut measure = |event: &[u8], _| {
             bytes += self.overhead_bytes + event.len();
             check_size(self.draft.bytes() + bytes, self.bytes_max)
         };
         without_blocking_others(held_bytes, || split(&mut measure))?;
-        self.cover(held_bytes + bytes).await?;
-        Ok(bytes)
+        self.cover(held_bytes + bytes).await
     }
 
     /// Waits until the events are durable. Nothing is written for a request without events.
