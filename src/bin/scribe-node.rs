@@ -48,6 +48,14 @@ mod allocator {
         }
     }
 
+    /// Keeps freed memory for a minute, unless [`release`] is called. An option that an operator has set stays.
+    pub fn keep_until_released() {
+        let [(purge_delay, default), _] = RESERVES;
+        if mi_option_get(purge_delay) == default {
+            mi_option_set(purge_delay, 60_000);
+        }
+    }
+
     /// Returns freed memory to the system.
     pub fn release() {
         // mimalloc does nothing for a thread that has never allocated.
@@ -101,6 +109,8 @@ fn main() -> ExitCode {
         if Limit(settings.extra.memory_limit).is_small() {
             allocator::keep_no_reserves();
             forgo_huge_pages();
+        } else {
+            allocator::keep_until_released();
         }
         release_under_pressure(allocator::release, settings.config.memory_release_mark())
             .map_err(|error| Error::io("starting a thread", &error))?;

@@ -1,8 +1,10 @@
 //! Keeps the allocator from holding much more than the node uses.
 //!
-//! mimalloc keeps freed memory for a second, in huge pages, which is what makes a bulk load fast. Under hundreds of large
-//! answers on many threads, that doubled the resident memory. So while a share of the budget is more than half used, the
-//! process takes no huge pages and returns freed memory at once.
+//! The allocator keeps freed memory, in huge pages, which is what makes a bulk load fast: the kernel clears every page that it
+//! hands out anew. One thread returns that memory once a second, except during such a load, so no request pays for it.
+//!
+//! Under hundreds of large answers on many threads, the reserve doubled the resident memory. So while a share of the budget is
+//! more than half used, the process takes no huge pages and returns freed memory at once.
 //!
 //! Large writes leave as much behind: 300 MiB with 60,000 events a request. So freed memory is also returned whenever the
 //! process grows above a mark.
@@ -20,7 +22,7 @@ use std::{
     time::Duration,
 };
 
-use crate::threads::rest;
+use crate::threads::{budget, rest};
 
 const RELEASE_EVERY: Duration = Duration::from_millis(10);
 
@@ -33,6 +35,10 @@ const LOOK_QUIET: Duration = Duration::from_millis(50);
 
 /// Growth that is worth another release. A process that needs all it has is left alone.
 const GROWTH_BYTES: u64 = 8 << 20;
+
+/// Between two releases without pressure, and the bytes of log within that time that make a bulk load.
+const IDLE_RELEASE_EVERY: Duration = Duration::from_secs(1);
+const LOAD_BYTES: u64 = 4 << 20;
 
 static IS_PRESSED: AtomicBool = AtomicBool::new(false);
 static RELEASER: OnceLock<Thread> = OnceLock::new();
@@ -82,10 +88,18 @@ pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> 
 /// Watches the resident size until there is pressure.
 fn release_above(mark_bytes: u64, release: fn()) {
     let (mut seen, mut lowest) = (0, 0);
+    let (mut waited, mut logged) = (Duration::ZERO, budget::logged_bytes());
     while !IS_PRESSED.load(Relaxed) {
+        if waited >= IDLE_RELEASE_EVERY {
+            if budget::logged_bytes() - logged < LOAD_BYTES {
+                release();
+            }
+            (waited, logged) = (Duration::ZERO, budget::logged_bytes());
+        }
         let Some(resident) = resident_bytes() else {
             // No /proc, or no descriptor left.
-            thread::park_timeout(Duration::from_secs(1));
+            release();
+            thread::park_timeout(IDLE_RELEASE_EVERY);
             continue;
         };
         lowest = resident.min(lowest);
@@ -93,8 +107,9 @@ fn release_above(mark_bytes: u64, release: fn()) {
             release();
             lowest = resident_bytes().unwrap_or(resident);
         }
-        thread::park_timeout(if resident == seen { LOOK_QUIET } else { LOOK_BUSY });
-        seen = resident;
+        let pause = if resident == seen { LOOK_QUIET } else { LOOK_BUSY };
+        thread::park_timeout(pause);
+        (seen, waited) = (resident, waited + pause);
     }
 }
 

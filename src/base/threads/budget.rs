@@ -49,6 +49,9 @@ static ANSWERED_IN_BULK: AtomicU64 = AtomicU64::new(0);
 /// Small entries that went into its logs: all that a follower sees of clients who wait.
 static SMALL_ENTRIES: AtomicU64 = AtomicU64::new(0);
 
+/// Bytes of all entries that went into its logs.
+static LOGGED_BYTES: AtomicU64 = AtomicU64::new(0);
+
 thread_local! {
     /// Of a thread that stands behind others: when it began the slice that it is in.
     static SLICE_BEGAN: Cell<Option<Begin>> = const { Cell::new(None) };
@@ -102,6 +105,12 @@ pub fn note_answer(is_bulk: bool) {
 /// An entry goes into a log.
 pub fn note_entry(bytes: usize) {
     SMALL_ENTRIES.fetch_add(u64::from(bytes <= SMALL_ENTRY_BYTES), Relaxed);
+    LOGGED_BYTES.fetch_add(bytes as u64, Relaxed);
+}
+
+/// Bytes of the entries so far.
+pub(crate) fn logged_bytes() -> u64 {
+    LOGGED_BYTES.load(Relaxed)
 }
 
 /// Whether the calling thread stands behind others; in a simulation none does.
