@@ -2,6 +2,7 @@
 
 use super::{
     escapes::take_changed_words,
+    fields::SeenFields,
     pieces::{BATCH_BYTES, drain_pieces},
 };
 use crate::query::unescape_line;
@@ -18,13 +19,13 @@ impl BlockPieces {
     /// Of these events, each raw and then decoded.
     #[must_use]
     pub fn of<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Self {
-        let mut block = Self::default();
+        let (mut block, mut seen) = (Self::default(), SeenFields::new());
         let (mut text, mut words, mut decoded) = (Vec::new(), Vec::new(), Vec::new());
         for line in lines {
             block.events += 1;
             block.bytes += line.len();
             let start = text.len();
-            text.extend_from_slice(line);
+            seen.append_new(line, &mut text);
             let mut rest = &text[start..];
             while let Some(escaped) = take_changed_words(&mut rest) {
                 unescape_line(escaped, &mut words);

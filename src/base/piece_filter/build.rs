@@ -138,17 +138,16 @@ fn insert(filter: &mut [u64; ROWS_MAX], piece: u64) -> bool {
 /// Makes the filter file of one segment.
 #[derive(Debug)]
 pub struct Builder {
-    digest: [u8; 32],
     first_seq: Seq,
     keyless: Spans,
     keyed: Spans,
 }
 
 impl Builder {
-    /// For the segment with this digest and first position.
+    /// For the segment with this first position.
     #[must_use]
-    pub fn new(digest: [u8; 32], first_seq: Seq) -> Self {
-        Self { digest, first_seq, keyless: Spans::new(), keyed: Spans::new() }
+    pub fn new(first_seq: Seq) -> Self {
+        Self { first_seq, keyless: Spans::new(), keyed: Spans::new() }
     }
 
     /// Adds the keyless events of the next block, the first of which has this ordinal.
@@ -186,14 +185,14 @@ impl Builder {
         self.keyed.close_if_full();
     }
 
-    /// The file. Its filters have fewer rows where no span needs them all, as in a small segment.
+    /// The file, for the segment with this digest. Its filters have fewer rows where no span needs them all, as in a small segment.
     #[must_use]
-    pub fn finish(mut self) -> Vec<u8> {
+    pub fn finish(mut self, digest: &[u8; 32]) -> Vec<u8> {
         self.keyless.close();
         self.keyed.close();
         let (keyless, keyed) = (&self.keyless.closed, &self.keyed.closed);
         let pieces = keyless.iter().chain(keyed).map(|span| span.pieces).max().unwrap_or(0);
         let rows = pieces.div_ceil(PIECES_PER_ROW).next_power_of_two().clamp(ROWS_MIN, ROWS_MAX);
-        format::encode(&self.digest, self.first_seq, rows, keyless, keyed)
+        format::encode(digest, self.first_seq, rows, keyless, keyed)
     }
 }

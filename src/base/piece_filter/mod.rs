@@ -11,6 +11,7 @@
 mod block;
 mod build;
 mod escapes;
+mod fields;
 mod format;
 mod pieces;
 mod plan;

@@ -8,7 +8,7 @@ pub(super) const PIECE_BYTES: usize = 8;
 pub(super) const ROWS_MAX: usize = 1_024;
 
 /// Text is searched for pieces in chunks of this size, with one bit for each byte.
-const CHUNK_BYTES: usize = 64;
+pub(super) const CHUNK_BYTES: usize = 64;
 
 /// Short events are cut into pieces in batches of this size.
 pub(super) const BATCH_BYTES: usize = 4 << 10;
@@ -55,9 +55,7 @@ pub(super) fn drain_pieces(text: &mut Vec<u8>, mut visit: impl FnMut(u64)) {
     let (mut rest, mut before) = (&text[..], (0, 0));
     while let Some(chunk) = rest.first_chunk::<{ CHUNK_BYTES + PIECE_BYTES }>() {
         let bytes_at = |at: usize| u64::from_le_bytes(*chunk[at..].first_chunk().unwrap_or(&[0; 8]));
-        // The product gathers the top bits of 8 bytes in its highest byte.
-        let word_bits = |at| ((bytes_at(at) & TOP_BITS).wrapping_mul(0x0002_0408_1020_4081) >> 56) << at;
-        let words = (0..8).fold(0, |words, nth| words | word_bits(nth * 8));
+        let words = chunk.first_chunk().map_or(0, top_bits);
         let mut starts = piece_starts(words, before);
         before = (words, starts);
         while starts != 0 {
@@ -69,6 +67,29 @@ pub(super) fn drain_pieces(text: &mut Vec<u8>, mut visit: impl FnMut(u64)) {
         rest = &rest[CHUNK_BYTES..];
     }
     text.clear();
+}
+
+/// The top bit of each byte.
+#[inline(always)]
+pub(super) fn top_bits(chunk: &[u8; CHUNK_BYTES]) -> u64 {
+    #[cfg(target_arch = "x86_64")]
+    return chunk.as_chunks::<16>().0.iter().rev().fold(0, |bits, bytes| {
+        use std::arch::x86_64::{_mm_loadu_si128, _mm_movemask_epi8};
+        #[allow(unsafe_code)]
+        // SAFETY: every x86-64 has SSE2, `bytes` has the 16 bytes, and the load needs no alignment.
+        let mask = unsafe { _mm_movemask_epi8(_mm_loadu_si128(bytes.as_ptr().cast())) };
+        bits << 16 | mask as u64
+    });
+    #[cfg(not(target_arch = "x86_64"))]
+    top_bits_portably(chunk)
+}
+
+#[cfg(any(test, not(target_arch = "x86_64")))]
+#[inline]
+pub(super) fn top_bits_portably(chunk: &[u8; CHUNK_BYTES]) -> u64 {
+    // The product gathers the top bits of 8 bytes in its highest byte.
+    let gather = |bytes| (u64::from_le_bytes(bytes) & TOP_BITS).wrapping_mul(0x0002_0408_1020_4081) >> 56;
+    chunk.as_chunks().0.iter().rev().fold(0, |bits, bytes| bits << 8 | gather(*bytes))
 }
 
 /// The bytes of a chunk at which pieces start, given those that belong to `words`, and both masks of the chunk before.

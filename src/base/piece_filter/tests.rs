@@ -14,11 +14,11 @@ const FIRST: Seq = Seq(1_000);
 
 /// The file of keyless events in blocks of this many.
 fn file_of(lines: &[Vec<u8>], block_events: usize) -> Bytes {
-    let mut builder = Builder::new(DIGEST, FIRST);
+    let mut builder = Builder::new(FIRST);
     for (at, block) in lines.chunks(block_events).enumerate() {
         builder.add_block((at * block_events) as u32, block.iter().map(Vec::as_slice));
     }
-    builder.finish().into()
+    builder.finish(&DIGEST).into()
 }
 
 /// `None` where a search would scan.
@@ -57,6 +57,11 @@ fn line() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
+    #[test]
+    fn top_bits_are_the_same_on_every_processor(chunk: [u8; 64]) {
+        prop_assert_eq!(pieces::top_bits(&chunk), pieces::top_bits_portably(&chunk));
+    }
+
     #[test]
     fn pieces_are_the_words_cut_at_every_eighth_byte(text in vec(line(), 0..4).prop_map(|lines| lines.concat())) {
         let folded: Vec<u8> = text.iter().copied().map(fold).collect();
@@ -140,11 +145,11 @@ proptest! {
 fn whole_blocks_give_the_file_that_single_events_give() {
     let lines = events_with_ids(12_000);
     for block_events in [7, 1_500, 1_560, 3_100, 3_300, 5_000] {
-        let mut builder = Builder::new(DIGEST, FIRST);
+        let mut builder = Builder::new(FIRST);
         for (first, block) in (0..).step_by(block_events).zip(lines.chunks(block_events)) {
             builder.add_one_by_one(first, block.iter().map(Vec::as_slice));
         }
-        assert!(builder.finish() == file_of(&lines, block_events), "{block_events} events a block");
+        assert!(builder.finish(&DIGEST) == file_of(&lines, block_events), "{block_events} events a block");
     }
 }
 
@@ -174,13 +179,13 @@ fn a_block_of_too_many_pieces_is_split_and_a_small_segment_has_a_small_file() {
 #[test]
 fn huge_events_lose_no_match_and_leave_their_neighbours_out() {
     let overfull: String = (0..20_000).map(id).collect();
-    let mut builder = Builder::new(DIGEST, FIRST);
+    let mut builder = Builder::new(FIRST);
     for (number, line) in
         [(0, &b"before"[..]), (2, overfull.as_bytes()), (4, &vec![b'x'; 5 << 20]), (6, b"after")]
     {
         builder.add_keyed(FIRST.plus(number), line);
     }
-    let file = Bytes::from(builder.finish());
+    let file = Bytes::from(builder.finish(&DIGEST));
     let found = look_up(&file, &Needs::Text(id(19_999).into_bytes())).unwrap();
     assert_eq!(found.keyed, [FIRST.plus(2)..FIRST.plus(3), FIRST.plus(4)..FIRST.plus(5)]);
     assert!(file.len() < 40 << 10);

@@ -98,7 +98,8 @@ impl Seal {
         let commitments = self.tree.commitments(first, end);
         let mut commitments = commitments.iter().peekable();
         let mut writer = SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams())?
-            .compressing(self.packing);
+            .compressing(self.packing)
+            .filtering();
         writer.reserve(leaves.len());
         let mut leaves = leaves.iter();
         let mut next = first;
@@ -122,7 +123,7 @@ impl Seal {
         }
         writer.annotate(&closed.notes(), &closed.leases)?;
         let bytes = |hashes: &[crate::proof::Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
-        writer.finish(FinishInfo {
+        let (_, filter) = writer.finish_with_filter(FinishInfo {
             first_log: closed.first_log,
             last_log: closed.last_log,
             frontier_before: &frontier_before.encode(),
@@ -132,6 +133,9 @@ impl Seal {
             idempotency: &closed.answers,
             boundary: &closed.boundary,
         })?;
+        if let Some(filter) = filter {
+            sealed.search_filters().offer(closed.id, filter);
+        }
         Ok(())
     }
 }

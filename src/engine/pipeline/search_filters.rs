@@ -1,4 +1,4 @@
-//! Builds the search filters of sealed segments, newest first.
+//! Stores the search filters that the seal has built, and builds those of old, fetched and repaired segments, newest first.
 //!
 //! Nobody waits for this stage, and none of its failures stops the node: a segment without a filter is scanned.
 

@@ -1,4 +1,5 @@
-//! Blocks on their way into a file: gathered, hashed and compressed on all cores, and written in order by a second thread.
+//! Blocks on their way into a file: gathered, then encoded, hashed, compressed and cut into the search filter's pieces on all
+//! cores, and written in order by a second thread.
 
 use std::{io, mem, path::PathBuf};
 
@@ -6,16 +7,20 @@ use super::{
     Packing,
     codec::Codec,
     contents::{BlockSum, Kind, Place},
+    events::Content,
     format::{ALIGN_BYTES, HEADER_BYTES, align},
 };
 use crate::{
     env::Appender,
     error::{Error, Result},
+    piece_filter::{BlockPieces, Builder},
     threads::{Behind, parallel},
 };
 
 /// Blocks gather up to this size: work for many cores, and still in the processor's cache.
 const GATHERED_BYTES_MAX: usize = 1 << 20;
+
+const EVENT_BLOCKS_PER_CORE: usize = 4;
 
 const ZEROS: &[u8] = &[0; ALIGN_BYTES as usize];
 
@@ -33,8 +38,10 @@ pub(super) struct Sink {
     path: PathBuf,
     pub(super) packing: Packing,
     /// Blocks that are not written yet: kind, first record and bytes.
-    gathered: Vec<(Kind, u32, Vec<u8>)>,
+    gathered: Vec<(Kind, u32, Content)>,
     gathered_bytes: usize,
+    /// Gets the keyless events.
+    pub(super) search_filter: Option<Builder>,
     pub(super) sums: Vec<BlockSum>,
     pub(super) places: Vec<Place>,
 }
@@ -53,6 +60,7 @@ impl Sink {
             packing: Packing::None,
             gathered,
             gathered_bytes: 0,
+            search_filter: None,
             sums,
             places,
         };
@@ -73,7 +81,7 @@ impl Sink {
     /// Appends a block that lies somewhere.
     pub(super) fn block(&mut self, kind: Kind, first: u32, block: &[u8]) -> Result<()> {
         if block.len() < GATHERED_BYTES_MAX {
-            return self.owned_block(kind, first, block.to_vec());
+            return self.owned_block(kind, first, Content::Bytes(block.to_vec()));
         }
         // A large block is never copied whole.
         self.flush()?;
@@ -86,8 +94,12 @@ impl Sink {
     }
 
     /// Appends a block.
-    pub(super) fn owned_block(&mut self, kind: Kind, first: u32, block: Vec<u8>) -> Result<()> {
-        self.gathered_bytes += block.len();
+    pub(super) fn owned_block(&mut self, kind: Kind, first: u32, block: Content) -> Result<()> {
+        self.gathered_bytes += match &block {
+            Content::Bytes(bytes) => bytes.len(),
+            // These take no memory yet, so enough of them gather to keep every core busy.
+            Content::Events(_) => GATHERED_BYTES_MAX.div_ceil(EVENT_BLOCKS_PER_CORE * parallel::width()),
+        };
         self.gathered.push((kind, first, block));
         if self.gathered_bytes >= GATHERED_BYTES_MAX { self.flush() } else { Ok(()) }
     }
@@ -96,10 +108,21 @@ impl Sink {
     pub(super) fn flush(&mut self) -> Result<()> {
         let (gathered, packing) = (mem::take(&mut self.gathered), self.packing);
         self.gathered_bytes = 0;
-        let packed = parallel::map(&gathered, |(kind, first, block)| pack(packing, *kind, *first, block));
+        let wants_pieces = self.search_filter.is_some();
+        let packed = parallel::map(&gathered, |(kind, first, block)| {
+            let bytes = block.bytes();
+            let pieces = match block {
+                Content::Events(events) if wants_pieces => BlockPieces::of(events.lines()),
+                _ => BlockPieces::default(),
+            };
+            (pack(packing, *kind, *first, &bytes), pieces)
+        });
         let mut blocks = Vec::with_capacity(gathered.len());
-        for ((.., block), (sum, packed)) in gathered.into_iter().zip(packed) {
-            let (codec, stored) = packed.unwrap_or((Codec::None, block));
+        for ((_, first, block), ((sum, packed), pieces)) in gathered.into_iter().zip(packed) {
+            if let (Some(filter), Content::Events(events)) = (&mut self.search_filter, &block) {
+                filter.add_pieces(first, &pieces, events.lines());
+            }
+            let (codec, stored) = packed.unwrap_or_else(|| (Codec::None, block.into_bytes()));
             let offset = align(self.offset);
             self.enter(sum, codec, offset, stored.len());
             let zeros = &ZEROS[..(offset - self.offset) as usize];

@@ -20,7 +20,7 @@ use super::{
     LEAVES_PER_BLOCK, Packing, RECORDS_MAX, RecordRef, SegmentHead, SegmentSummary,
     block_index::plain_end,
     contents::{Contents, Facts, Kind, Places},
-    events::EventEncoder,
+    events::{Content, EventEncoder},
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     key_block::PackedVersion,
     key_table::KeyTable,
@@ -32,7 +32,8 @@ use super::{
 use crate::{
     env::{Appender, Io, OpenMode},
     error::{Code, Error, Result},
-    stream_name::StreamName,
+    piece_filter::Builder,
+    stream_name::{StreamName, is_event},
     types::{KEY_BYTES_MAX, LogId, Op, TimestampMs, VALUE_BYTES_MAX},
 };
 
@@ -145,6 +146,13 @@ impl SegmentWriter {
         self
     }
 
+    /// Builds the search filter of a segment of version 2 on the way, for [`SegmentWriter::finish_with_filter`].
+    #[must_use]
+    pub fn filtering(mut self) -> Self {
+        self.sink.search_filter = self.events.is_some().then(|| Builder::new(self.head.first_seq));
+        self
+    }
+
     /// Makes room for the keys of so many records, so that they are not moved as they come.
     pub fn reserve(&mut self, records: usize) {
         if self.events.is_none() {
@@ -196,6 +204,11 @@ impl SegmentWriter {
     }
 
     fn push_keyed(&mut self, record: &RecordRef<'_>, leaf_hash: &[u8; LEAF_HASH_BYTES]) -> Result<()> {
+        if let Some(filter) = &mut self.sink.search_filter
+            && is_event(record.op, record.key, record.seq)
+        {
+            filter.add_keyed(record.seq, record.value);
+        }
         let mut value_block = None;
         if record.value.len() > INLINE_VALUE_BYTES_MAX {
             value_block = Some(self.sink.next_block());
@@ -247,7 +260,7 @@ impl SegmentWriter {
         let first = self.keyed - self.block.len() as u32;
         // The archive has a few pointers more than its parts.
         let block = archive(&self.block, Vec::with_capacity(self.block.bytes() + 64))?;
-        self.sink.owned_block(Kind::Records, first, block)?;
+        self.sink.owned_block(Kind::Records, first, Content::Bytes(block))?;
         self.block.clear();
         Ok(())
     }
@@ -290,7 +303,15 @@ impl SegmentWriter {
     /// # Errors
     /// [`Code::Io`] when the disk fails. Either the segment is not there or it is whole; a failed sync is
     /// never tried again, and the caller has to stop as for the log.
-    pub fn finish(mut self, info: FinishInfo<'_>) -> Result<SegmentSummary> {
+    pub fn finish(self, info: FinishInfo<'_>) -> Result<SegmentSummary> {
+        self.finish_with_filter(info).map(|(summary, _)| summary)
+    }
+
+    /// As [`SegmentWriter::finish`], and gives the file of the search filter, if one was built.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::finish`].
+    pub fn finish_with_filter(mut self, info: FinishInfo<'_>) -> Result<(SegmentSummary, Option<Vec<u8>>)> {
         self.close_records()?;
         if info.idempotency.len() > IDEMPOTENCY_BYTES_MAX {
             return Err(self.too_large("idempotency outcomes"));
@@ -325,7 +346,8 @@ impl SegmentWriter {
             .map_err(|error| Error::io(format!("naming {}", self.path.display()), &error))?;
         // From here on this process finds the segment; after the next line every one does.
         sync_dir_of(&*self.io, &self.path)?;
-        Ok(summary)
+        let filter = self.sink.search_filter.take().map(|filter| filter.finish(&summary.digest));
+        Ok((summary, filter))
     }
 
     fn too_large(&self, what: &str) -> Error {

@@ -1,4 +1,4 @@
-//! Builds the filter of one segment, in steps of about one block.
+//! Builds the filter of one segment, in steps of about one block, unless the seal has built it.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
@@ -33,6 +33,7 @@ impl Build {
         free_bytes_min: u64,
     ) -> Result<Option<Self>> {
         let (summary, is_cold) = (segment.summary(), segment.stub().is_some());
+        let offered = filters.known.lock().offered.remove(&summary.id());
         if !filters.can_have(summary.id()) {
             return Ok(None);
         }
@@ -42,13 +43,18 @@ impl Build {
             Stored::Missing if is_cold && segment.flags().has_streams => return Ok(None),
             Stored::Head(_) | Stored::Missing => {}
         }
+        if let Some(file) = offered {
+            filters.store(summary, &file, free_bytes_min)?;
+            filters.built.fetch_add(1, Relaxed);
+            return Ok(None);
+        }
         let lines = EventLines::new(segment.open()?)?;
-        let builder = Builder::new(summary.digest, summary.head.first_seq);
+        let builder = Builder::new(summary.head.first_seq);
         if lines.is_done() {
             filters.set(summary.id(), Stored::NoEvents);
             // An old ledger has many such segments. An empty filter saves each start from reading their key tables.
             if summary.head.feature_level < LEVEL_STREAMS {
-                filters.store(summary, &builder.finish(), free_bytes_min)?;
+                filters.store(summary, &builder.finish(&summary.digest), free_bytes_min)?;
             }
             return Ok(None);
         }
@@ -66,7 +72,8 @@ impl Build {
     pub fn step(mut self, filters: &SearchFilters) -> Result<Option<Self>> {
         budget::pause();
         if self.lines.is_done() {
-            filters.store(self.segment.summary(), &self.builder.finish(), self.free_bytes_min)?;
+            let summary = self.segment.summary();
+            filters.store(summary, &self.builder.finish(&summary.digest), self.free_bytes_min)?;
             filters.built.fetch_add(1, Relaxed);
             return Ok(None);
         }

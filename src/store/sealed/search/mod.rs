@@ -5,7 +5,7 @@
 //! ```
 //!
 //! Nothing of a file stays open or in memory: a lookup opens it, and reads its head and a few pages. The stage
-//! `pipeline::search_filters` builds the files, and `archiver::search_filters` moves them to and from the archive.
+//! `pipeline::search_filters` writes the files, and `archiver::search_filters` moves them to and from the archive.
 
 mod build;
 mod files;
@@ -25,6 +25,9 @@ use parking_lot::Mutex;
 pub use self::{build::Build, files::Check};
 use super::{ListedSegment, Sealed, may_have_keyed_events};
 use crate::{data_dir::files::SEARCH_DIR, env::Io, types::SegmentId};
+
+/// With this much waiting to be stored, a further file is dropped and built again later.
+const OFFERED_BYTES_MAX: usize = 8 << 20;
 
 /// What this node has of a segment's filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +71,8 @@ struct Known {
     stored: BTreeMap<SegmentId, Option<Stored>>,
     /// The segments that the stage has to look at.
     due: BTreeMap<SegmentId, Check>,
+    /// Files from the seal that the stage has not stored yet.
+    offered: BTreeMap<SegmentId, Vec<u8>>,
     bytes: u64,
     changes: u64,
 }
@@ -106,6 +111,14 @@ impl SearchFilters {
         if may_have_events && !flags.is_salvaged {
             self.known.lock().stored.entry(summary.id()).or_default();
             self.make_due(summary.id(), Check::Head);
+        }
+    }
+
+    /// Takes the file of a segment that is about to be installed. The stage stores it, so the seal neither waits nor fails.
+    pub fn offer(&self, id: SegmentId, file: Vec<u8>) {
+        let offered = &mut self.known.lock().offered;
+        if offered.values().map(Vec::len).sum::<usize>() < OFFERED_BYTES_MAX {
+            offered.insert(id, file);
         }
     }
 

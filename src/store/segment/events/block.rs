@@ -9,11 +9,14 @@
 //! zero. Its rank is the distance of its first event from the segment's first position of that millisecond. Lengths above
 //! [`INLINE_VALUE_BYTES_MAX`] are refused; 0xFFFE and 0xFFFF are reserved for values that have expired.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{put_varint, take_varint, take_varints};
+use super::{
+    put_varint, take_varint, take_varints,
+    values::{ValueAt, Values},
+};
 use crate::{segment::INLINE_VALUE_BYTES_MAX, types::TimestampMs};
 
 /// The most bytes of a block, as [`BlockBuilder::bytes`] counts. Audit events take twice the disk in blocks of 16 KiB.
@@ -32,24 +35,35 @@ struct TimeRun {
 }
 
 /// A block that is being filled.
-#[derive(Debug, Default)]
-pub(super) struct BlockBuilder<'a> {
+#[derive(Debug)]
+pub struct BlockBuilder {
+    stripe: Arc<Values>,
     runs: Vec<TimeRun>,
-    values: Vec<&'a [u8]>,
+    values: Vec<ValueAt>,
     bytes: usize,
 }
 
-impl<'a> BlockBuilder<'a> {
+impl BlockBuilder {
+    /// An empty block, for some of these values.
+    pub(super) const fn new(stripe: Arc<Values>) -> Self {
+        Self { stripe, runs: Vec::new(), values: Vec::new(), bytes: 0 }
+    }
+
+    /// The values of its events.
+    pub fn lines(&self) -> impl ExactSizeIterator<Item = &[u8]> {
+        self.values.iter().map(|at| self.stripe.get(*at))
+    }
+
     /// About its encoded size.
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(super) const fn has_room(&self, value: &[u8]) -> bool {
-        self.bytes + value.len() + LENGTH_BYTES + RUN_BYTES <= EVENT_BLOCK_BYTES
+    pub(super) const fn has_room(&self, value: ValueAt) -> bool {
+        self.bytes + value.bytes() + LENGTH_BYTES + RUN_BYTES <= EVENT_BLOCK_BYTES
     }
 
-    pub(super) fn push(&mut self, timestamp_ms: TimestampMs, rank: u32, value: &'a [u8]) {
+    pub(super) fn push(&mut self, timestamp_ms: TimestampMs, rank: u32, value: ValueAt) {
         match self.runs.last_mut() {
             Some(run) if run.timestamp_ms == timestamp_ms && run.rank + run.count == rank => run.count += 1,
             _ => {
@@ -58,11 +72,10 @@ impl<'a> BlockBuilder<'a> {
             }
         }
         self.values.push(value);
-        self.bytes += value.len() + LENGTH_BYTES;
+        self.bytes += value.bytes() + LENGTH_BYTES;
     }
 
-    /// The number of its events and its bytes. The builder is empty afterwards.
-    pub(super) fn take(&mut self) -> (u32, Vec<u8>) {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes + 32);
         put_varint(&mut out, self.runs.len() as u64);
         self.runs.iter().for_each(|run| put_varint(&mut out, run.count));
@@ -73,14 +86,10 @@ impl<'a> BlockBuilder<'a> {
             before = run.timestamp_ms;
         }
         self.runs.iter().for_each(|run| put_varint(&mut out, run.rank));
-        out.extend(self.values.iter().map(|value| value.len() as u8));
-        out.extend(self.values.iter().map(|value| (value.len() >> 8) as u8));
-        self.values.iter().for_each(|value| out.extend_from_slice(value));
-        let events = self.values.len() as u32;
-        self.runs.clear();
-        self.values.clear();
-        self.bytes = 0;
-        (events, out)
+        out.extend(self.values.iter().map(|value| value.bytes() as u8));
+        out.extend(self.values.iter().map(|value| (value.bytes() >> 8) as u8));
+        self.lines().for_each(|value| out.extend_from_slice(value));
+        out
     }
 }
 
@@ -183,9 +192,11 @@ mod tests {
                 (prop_oneof![0u64..3, any::<u64>()], 0u32..4, prop::collection::vec(any::<u8>(), 0..300)), 1..40,
             ),
         ) {
-            let mut builder = BlockBuilder::default();
-            events.iter().for_each(|(time, rank, value)| builder.push(*time, *rank, value));
-            let (count, bytes) = builder.take();
+            let mut values = Values::default();
+            let placed: Vec<_> = events.iter().map(|(time, rank, value)| (*time, *rank, values.push(value))).collect();
+            let mut builder = BlockBuilder::new(values.into());
+            placed.into_iter().for_each(|(time, rank, value)| builder.push(time, rank, value));
+            let (count, bytes) = (events.len() as u32, builder.encode());
             prop_assert!(EventBlock::decode(bytes.clone().into(), count as usize + 1).is_err());
             let block = EventBlock::decode(bytes.into(), count as usize).unwrap();
             for (slot, (time, rank, value)) in (0..).zip(&events) {

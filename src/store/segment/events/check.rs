@@ -78,9 +78,9 @@ fn compare(
     expected: &mut VecDeque<Block>,
     made: impl Iterator<Item = Encoded>,
 ) -> Result<()> {
-    for (kind, first, bytes) in made {
+    for (kind, first, content) in made {
         let at = expected.pop_front().ok_or_else(|| segment.no_block())?;
-        if (at.kind, at.first) != (kind, first) || !at.is(&bytes) {
+        if (at.kind, at.first) != (kind, first) || !at.is(&content.bytes()) {
             return Err(segment.corrupt(at.offset, OTHER_BLOCKS));
         }
     }

@@ -3,7 +3,7 @@
 //! Holds one stripe. A verifier makes the blocks anew in the same way and compares hashes, so every rule in here is a part of
 //! the format.
 
-use std::{mem, ops::Range};
+use std::{borrow::Cow, mem, sync::Arc};
 
 use bytes::Bytes;
 
@@ -14,6 +14,7 @@ use super::{
     runs::{self, Run},
     senders::SendersBuilder,
     streams,
+    values::{ValueAt, Values},
 };
 use crate::{
     proof::{Hash, stream::Pages},
@@ -28,8 +29,32 @@ pub const STRIPE_BYTES: usize = 4 << 20;
 /// A stream with this many bytes in a stripe shares no block. Smaller ones share a block until it has as many.
 const OWN_BLOCK_BYTES: usize = 64 << 10;
 
-/// A block: its kind, its first number or ordinal, and its bytes.
-pub(in crate::segment) type Encoded = (Kind, u32, Vec<u8>);
+/// A block: its kind, its first number or ordinal, and its content.
+pub(in crate::segment) type Encoded = (Kind, u32, Content);
+
+/// What a block holds.
+#[derive(Debug)]
+pub enum Content {
+    Bytes(Vec<u8>),
+    /// Encoded on demand, by the thread that then hashes and compresses it.
+    Events(BlockBuilder),
+}
+
+impl Content {
+    pub fn bytes(&self) -> Cow<'_, [u8]> {
+        match self {
+            Self::Bytes(bytes) => bytes.into(),
+            Self::Events(block) => block.encode().into(),
+        }
+    }
+
+    pub fn into_bytes(self) -> Vec<u8> {
+        match self {
+            Self::Bytes(bytes) => bytes,
+            Self::Events(block) => block.encode(),
+        }
+    }
+}
 
 /// A keyless event of the open stripe.
 #[derive(Debug)]
@@ -37,8 +62,7 @@ struct Event {
     stream: u32,
     rank: u32,
     timestamp_ms: TimestampMs,
-    /// Its place among the stripe's values.
-    value: Range<u32>,
+    value: ValueAt,
 }
 
 /// Makes the blocks of one segment.
@@ -59,7 +83,7 @@ pub struct EventEncoder {
     stripe_bytes: usize,
     runs: Vec<(u32, u32)>,
     events: Vec<Event>,
-    values: Vec<u8>,
+    values: Values,
     senders: SendersBuilder,
     /// Blocks that are complete, in file order. The caller takes them out.
     pub(in crate::segment) ready: Vec<Encoded>,
@@ -82,7 +106,7 @@ impl EventEncoder {
             stripe_bytes: 0,
             runs: Vec::new(),
             events: Vec::new(),
-            values: Vec::new(),
+            values: Values::default(),
             senders: SendersBuilder::default(),
             ready: Vec::new(),
         }
@@ -121,9 +145,8 @@ impl EventEncoder {
             if value_bytes <= INLINE_VALUE_BYTES_MAX {
                 part.keyless += 1;
                 stream = place as u32 + 1;
-                let (at, rank) = (self.values.len() as u32, self.records - self.millisecond.1);
-                self.values.extend_from_slice(value);
-                self.events.push(Event { stream, rank, timestamp_ms, value: at..self.values.len() as u32 });
+                let (value, rank) = (self.values.push(value), self.records - self.millisecond.1);
+                self.events.push(Event { stream, rank, timestamp_ms, value });
             }
         }
         match self.runs.last_mut() {
@@ -157,25 +180,26 @@ impl EventEncoder {
     fn close_stripe(&mut self) {
         let Self { events, values, ready, .. } = self;
         events.sort_by_key(|event| event.stream);
-        let (mut block, mut ordinal) = (BlockBuilder::default(), self.events_before);
-        let mut close = |block: &mut BlockBuilder<'_>| {
+        let values = Arc::new(values.take());
+        let (mut block, mut ordinal) = (BlockBuilder::new(Arc::clone(&values)), self.events_before);
+        let mut close = |block: &mut BlockBuilder| {
             if block.bytes() > 0 {
-                let (count, bytes) = block.take();
-                ready.push((Kind::Events, ordinal, bytes));
+                let count = block.lines().len() as u32;
+                let full = mem::replace(block, BlockBuilder::new(Arc::clone(&values)));
+                ready.push((Kind::Events, ordinal, Content::Events(full)));
                 ordinal += count;
             }
         };
         for stream in events.chunk_by(|a, b| a.stream == b.stream) {
-            let is_large = stream.iter().map(|event| event.value.len()).sum::<usize>() >= OWN_BLOCK_BYTES;
+            let is_large = stream.iter().map(|event| event.value.bytes()).sum::<usize>() >= OWN_BLOCK_BYTES;
             if is_large {
                 close(&mut block);
             }
             for event in stream {
-                let value = &values[event.value.start as usize..event.value.end as usize];
-                if !block.has_room(value) {
+                if !block.has_room(event.value) {
                     close(&mut block);
                 }
-                block.push(event.timestamp_ms, event.rank, value);
+                block.push(event.timestamp_ms, event.rank, event.value);
             }
             if is_large || block.bytes() >= OWN_BLOCK_BYTES {
                 close(&mut block);
@@ -183,12 +207,15 @@ impl EventEncoder {
         }
         close(&mut block);
         let (first, events_before) = (self.stripe_first, self.events_before);
-        ready.push((Kind::Senders, first, mem::take(&mut self.senders).encode()));
-        ready.push((Kind::Runs, first, runs::encode(first - events_before, events_before, &self.runs)));
+        ready.push((Kind::Senders, first, Content::Bytes(mem::take(&mut self.senders).encode())));
+        ready.push((
+            Kind::Runs,
+            first,
+            Content::Bytes(runs::encode(first - events_before, events_before, &self.runs)),
+        ));
         (self.stripe_first, self.events_before, self.stripe_bytes) = (self.records, ordinal, 0);
         self.runs.clear();
         events.clear();
-        values.clear();
     }
 
     /// The blocks that are not taken out yet, and those of the segment's end.
@@ -201,7 +228,7 @@ impl EventEncoder {
         }
         let blocks = || (0..).step_by(STREAMS_PER_BLOCK).zip(self.streams.chunks(STREAMS_PER_BLOCK));
         for (first, parts) in blocks() {
-            self.ready.push((Kind::Streams, first, streams::encode(parts, self.first_seq)));
+            self.ready.push((Kind::Streams, first, Content::Bytes(streams::encode(parts, self.first_seq))));
         }
         let mut pieces = self.pieces.into_iter();
         for (first, parts) in blocks() {
@@ -209,9 +236,9 @@ impl EventEncoder {
             for (part, piece) in parts.iter().zip(&mut pieces) {
                 pieces::put_row(piece, part.last_timestamp_ms, &mut block);
             }
-            self.ready.push((Kind::Pieces, first, block));
+            self.ready.push((Kind::Pieces, first, Content::Bytes(block)));
         }
-        self.ready.push((Kind::Tail, 0, self.tail.into_flattened()));
+        self.ready.push((Kind::Tail, 0, Content::Bytes(self.tail.into_flattened())));
         Ok(self.ready)
     }
 }

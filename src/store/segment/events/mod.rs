@@ -27,11 +27,12 @@ mod senders;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod values;
 
 pub(super) use self::{
     block::EVENT_BLOCK_BYTES,
     check::EventCheck,
-    encoder::{EventEncoder, STRIPE_BYTES},
+    encoder::{Content, EventEncoder, STRIPE_BYTES},
     read::KeptSenders,
     runs::{Run, Stripe},
     senders::Senders,

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use crate::{
     env::{Io, OpenMode, read_small},
     error::Code,
+    piece_filter::Builder,
     proof::{Hash, growth::Growth, leaf::Leaf},
     segment::*,
     sim::{SimIo, SimRng},
@@ -67,8 +68,10 @@ fn write(records: &[Record], packing: Packing) -> Vec<u8> {
     let head =
         SegmentHead { id: SegmentId(1), first_seq: Seq(FIRST), feature_level: 7, segment_bytes: 1 << 26 };
     let streams: BTreeSet<_> = records.iter().filter_map(stream_of).collect();
-    let mut writer =
-        SegmentWriter::create_with(Arc::new(io.clone()), path, head, &streams).unwrap().compressing(packing);
+    let mut writer = SegmentWriter::create_with(Arc::new(io.clone()), path, head, &streams)
+        .unwrap()
+        .compressing(packing)
+        .filtering();
     let mut tree = Growth::default();
     (0..FIRST / 256).for_each(|_| tree.append_tile(Hash::default(), |_, _| ()));
     (0..FIRST % 256).for_each(|_| tree.append(Hash::default(), |_, _| ()));
@@ -97,8 +100,23 @@ fn write(records: &[Record], packing: Packing) -> Vec<u8> {
         idempotency: &[],
         boundary: b"boundary",
     };
-    writer.finish(info).unwrap();
-    read_small(&io, path, u64::MAX).unwrap()
+    let (summary, filter) = writer.finish_with_filter(info).unwrap();
+    let file = read_small(&io, path, u64::MAX).unwrap();
+    assert!(
+        filter == Some(filter_from_file(&file).finish(&summary.digest)),
+        "the seal builds another filter"
+    );
+    file
+}
+
+fn filter_from_file(file: &[u8]) -> Builder {
+    let (mut lines, mut builder) =
+        (super::EventLines::new(open(file).unwrap().into()).unwrap(), Builder::new(Seq(FIRST)));
+    while lines.next_block(|first, lines| builder.add_block(first, lines)).unwrap() {}
+    while !lines.is_done() {
+        lines.next_keyed(|seq, line| builder.add_keyed(seq, line)).unwrap();
+    }
+    builder
 }
 
 fn open(bytes: &[u8]) -> crate::Result<Segment> {
