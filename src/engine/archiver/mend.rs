@@ -177,8 +177,8 @@ async fn upload(
     usual: Packing,
 ) -> Result<bool> {
     let segment = file.open()?;
-    // The object may have been packed by another configuration, or from another member's file.
-    let others = [Packing::AsSealed, Packing::Fast, Packing::Best, Packing::None]
+    // The object may have been packed by another configuration or release, or from another member's file.
+    let others = [Packing::AsSealed, Packing::Fast, Packing::FormerFast, Packing::Best, Packing::None]
         .into_iter()
         .chain((1..=9).map(Packing::Zstd));
     for packing in [usual].into_iter().chain(others.filter(|other| *other != usual)) {

@@ -18,26 +18,20 @@ use super::{
 };
 use crate::{
     error::{Code, Error, Result},
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        key::Signer,
-        leaf::{Leaf, NO_VALUE, leaf_hash_pair},
-        sha256_pair::sha256_pair,
-    },
+    proof::{Hash, checkpoint::Checkpoint, key::Signer, leaf},
     segment::COMMITMENT_BYTES_MIN,
     state::{Span, State},
     threads::{Priority, parallel},
     trace::Timeline,
     tree::{HighWater, HighWaterMark, ShowCheckpoint, Signed, Tree, ValueCommitment},
-    types::{Op, Seq},
+    types::Seq,
 };
 
 /// Records hashed at a time by each core: about a millisecond.
 const SPAN_RECORDS: usize = 4_096;
 
 /// Records that a thread takes of those at once.
-const PART_RECORDS: usize = 512;
+const PART_RECORDS: usize = 256;
 
 /// While records flow, the newest checkpoint is never much older than this.
 const SIGN_EVERY: Duration = Duration::from_millis(50);
@@ -195,34 +189,13 @@ fn hash_records(span: &Span) -> (Vec<Hash>, Vec<ValueCommitment>) {
     (hashes.concat(), commitments.concat())
 }
 
-/// The same for one part of the records, two at a time.
+/// The same for one part of the records.
 fn hash_part(span: &Span, start: usize) -> (Vec<Hash>, Vec<ValueCommitment>) {
-    let count = PART_RECORDS.min(span.len() - start);
-    let (mut hashes, mut commitments) = (Vec::with_capacity(count), Vec::new());
-    let mut note = |leaf: &Leaf, value: &[u8]| {
-        if value.len() >= COMMITMENT_BYTES_MIN {
-            commitments.push((leaf.seq, leaf.value_commit));
-        }
-    };
-    let mut records = span.iter_from(start).take(count);
-    while let Some(first @ (seq, timestamp_ms, op)) = records.next() {
-        let Some(second @ (_, _, next)) = records.next() else {
-            let leaf = Leaf::of(op.op, seq, timestamp_ms, op.key, op.value);
-            note(&leaf, op.value);
-            hashes.push(leaf.hash());
-            break;
-        };
-        let (keys, values) = (sha256_pair([op.key, next.key]), sha256_pair([op.value, next.value]));
-        let leaves = std::array::from_fn(|n| {
-            let (seq, timestamp_ms, op) = [first, second][n];
-            let value_commit = if op.op == Op::Put { values[n] } else { NO_VALUE };
-            Leaf { op: op.op, seq, timestamp_ms, key_commit: keys[n], value_commit }
-        });
-        note(&leaves[0], op.value);
-        note(&leaves[1], next.value);
-        hashes.extend(leaf_hash_pair(&leaves));
-    }
-    (hashes, commitments)
+    let records = span.iter_from(start).take(PART_RECORDS);
+    let records: Vec<_> = records.map(|(seq, time, op)| (op.op, seq, time, op.key, op.value)).collect();
+    let (leaves, hashes) = leaf::hash_records(&records);
+    let large = leaves.iter().zip(records).filter(|(_, (.., value))| value.len() >= COMMITMENT_BYTES_MIN);
+    (hashes, large.map(|(leaf, _)| (leaf.seq, leaf.value_commit)).collect())
 }
 
 impl Worker for Prove {

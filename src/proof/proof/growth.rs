@@ -76,8 +76,8 @@ impl Growth {
         let (before, rest) = leaves.split_at(to_next_tile.min(leaves.len()));
         let (tiles, after) = rest.as_chunks::<{ WIDTH as usize }>();
         before.iter().for_each(|leaf| self.append(*leaf, &mut closed));
-        for mut tile in tiles.iter().copied() {
-            let root = subtree_root(&mut tile);
+        for tile in tiles {
+            let root = subtree_root(tile);
             closed(1, root);
             self.append_at(1, root, &mut closed);
         }

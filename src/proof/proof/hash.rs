@@ -12,7 +12,7 @@ use super::{
     encoding::{from_base64, shortened, to_base64},
     error::ProofError,
     sha256::sha256_two_blocks,
-    sha256_pair::sha256_pair,
+    sha256_pair::sha256_each,
 };
 
 /// Size of a hash, in bytes.
@@ -77,15 +77,14 @@ pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
     Hash(sha256_two_blocks(&node_message(left, right)))
 }
 
-/// The root of a complete subtree, from a power of two of hashes at one height. They are overwritten.
-pub(super) fn subtree_root(mut hashes: &mut [Hash]) -> Hash {
+/// The root of a complete subtree, from a power of two of hashes at one height.
+pub(super) fn subtree_root(hashes: &[Hash]) -> Hash {
+    let (mut hashes, mut nodes) = (hashes.to_vec(), Vec::new());
     while hashes.len() > 2 {
-        let half = hashes.len() / 2;
-        for at in (0..half).step_by(2) {
-            let node = |at: usize| node_message(&hashes[2 * at], &hashes[2 * at + 1]);
-            [hashes[at], hashes[at + 1]] = sha256_pair([&node(at), &node(at + 1)]);
-        }
-        hashes = &mut hashes[..half];
+        nodes.clear();
+        nodes.extend(hashes.as_chunks().0.iter().map(|[left, right]| node_message(left, right)));
+        hashes.clear();
+        sha256_each(&nodes, &mut hashes);
     }
     hashes.get(1).map_or(hashes[0], |right| node_hash(&hashes[0], right))
 }

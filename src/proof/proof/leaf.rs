@@ -18,7 +18,7 @@ use super::{
     error::ProofError,
     hash::{HASH_BYTES, Hash, LEAF_PREFIX},
     sha256::sha256_two_blocks,
-    sha256_pair::sha256_pair,
+    sha256_pair::sha256_each,
 };
 use crate::types::{Op, Seq, TimestampMs};
 
@@ -124,11 +124,27 @@ pub fn leaf_hash(leaf: &[u8; LEAF_BYTES]) -> Hash {
     Hash(sha256_two_blocks(&leaf_message(leaf)))
 }
 
-/// The hashes of two leaves, in little more than the time of one.
+/// The leaves of many records, as [`Leaf::of`] takes them, and their hashes. Much faster than one by one.
 #[doc(hidden)]
-pub fn leaf_hash_pair(leaves: &[Leaf; 2]) -> [Hash; 2] {
-    sha256_pair([&leaf_message(&leaves[0].encode()), &leaf_message(&leaves[1].encode())])
+#[must_use]
+pub fn hash_records(records: &[RecordParts<'_>]) -> (Vec<Leaf>, Vec<Hash>) {
+    let (keys, values): (Vec<_>, Vec<_>) = records.iter().map(|(.., key, value)| (*key, *value)).unzip();
+    let mut hashes = Vec::with_capacity(2 * records.len());
+    sha256_each(&keys, &mut hashes);
+    sha256_each(&values, &mut hashes);
+    let commits = hashes.iter().zip(&hashes[records.len()..]);
+    let leaves = records.iter().zip(commits).map(|(&(op, seq, timestamp_ms, ..), (&key_commit, &value))| {
+        Leaf { op, seq, timestamp_ms, key_commit, value_commit: if op == Op::Put { value } else { NO_VALUE } }
+    });
+    let leaves: Vec<_> = leaves.collect();
+    let messages: Vec<_> = leaves.iter().map(|leaf| leaf_message(&leaf.encode())).collect();
+    hashes.clear();
+    sha256_each(&messages, &mut hashes);
+    (leaves, hashes)
 }
+
+/// A record's operation, position, time, key and value.
+type RecordParts<'a> = (Op, Seq, TimestampMs, &'a [u8], &'a [u8]);
 
 #[inline]
 fn leaf_message(leaf: &[u8; LEAF_BYTES]) -> [u8; 1 + LEAF_BYTES] {

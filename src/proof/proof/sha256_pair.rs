@@ -17,6 +17,18 @@ pub fn sha256_pair(messages: [&[u8]; 2]) -> [Hash; 2] {
     messages.map(Hash::of)
 }
 
+/// Appends the SHA-256 of each message. Faster than pairs: messages of one length go side by side, and their paddings are
+/// written long before they are read.
+pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("sha") && is_x86_feature_detected!("sse4.1") {
+        #[allow(unsafe_code)]
+        // SAFETY: the processor has the features that the function is compiled for.
+        return unsafe { x86::hash_each(messages, out) };
+    }
+    out.extend(messages.iter().map(|message| Hash::of(message.as_ref())));
+}
+
 #[cfg(target_arch = "x86_64")]
 mod x86 {
     use std::arch::x86_64::{
@@ -46,6 +58,12 @@ mod x86 {
         [0x748f_82ee, 0x78a5_636f, 0x84c8_7814, 0x8cc7_0208],
         [0x90be_fffa, 0xa450_6ceb, 0xbef9_a3f7, 0xc671_78f2],
     ];
+
+    /// Messages that are padded before any of them is hashed.
+    const GROUP_MESSAGES: usize = 64;
+
+    /// Longer messages count as equally long.
+    const PAIRED_BLOCKS_MAX: usize = 47;
 
     /// The working variables as the instructions want them: A, B, E, F and C, D, G, H.
     type State = [__m128i; 2];
@@ -81,13 +99,56 @@ mod x86 {
         let (mut first, mut second) = (Padded::EMPTY, Padded::EMPTY);
         first.fill(messages[0]);
         second.fill(messages[1]);
+        hash_padded(&first, &second)
+    }
+
+    #[target_feature(enable = "sha,sse4.1")]
+    pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
+        for group in messages.chunks(GROUP_MESSAGES) {
+            let mut padded = [Padded::EMPTY; GROUP_MESSAGES];
+            padded.iter_mut().zip(group).for_each(|(padded, message)| padded.fill(message.as_ref()));
+            let start = out.len();
+            out.resize(start + group.len(), Hash::default());
+            hash_group(&padded[..group.len()], &mut out[start..]);
+        }
+    }
+
+    #[target_feature(enable = "sha,sse4.1")]
+    fn hash_group(messages: &[Padded<'_>], out: &mut [Hash]) {
+        // By number of blocks: the message that waits for a partner.
+        let mut waiting = [None::<usize>; PAIRED_BLOCKS_MAX + 1];
+        for (second, message) in messages.iter().enumerate() {
+            let place = &mut waiting[message.blocks.min(PAIRED_BLOCKS_MAX)];
+            match place.take() {
+                Some(first) => [out[first], out[second]] = hash_padded(&messages[first], message),
+                None => *place = Some(second),
+            }
+        }
+        let mut rest = waiting.into_iter().flatten();
+        while let Some(first) = rest.next() {
+            match rest.next() {
+                Some(second) => [out[first], out[second]] = hash_padded(&messages[first], &messages[second]),
+                None => out[first] = finish(initial(), &messages[first], 0),
+            }
+        }
+    }
+
+    #[inline]
+    #[target_feature(enable = "sha,sse4.1")]
+    fn initial() -> State {
         let [a, b, c, d, e, f, g, h] = INITIAL;
-        let mut states = [[vector([f, e, b, a]), vector([h, g, d, c])]; 2];
+        [vector([f, e, b, a]), vector([h, g, d, c])]
+    }
+
+    #[inline]
+    #[target_feature(enable = "sha,sse4.1")]
+    fn hash_padded(first: &Padded<'_>, second: &Padded<'_>) -> [Hash; 2] {
+        let mut states = [initial(); 2];
         let together = first.blocks.min(second.blocks);
         for number in 0..together {
             states = compress(states, [first.block(number), second.block(number)]);
         }
-        [finish(states[0], &first, together), finish(states[1], &second, together)]
+        [finish(states[0], first, together), finish(states[1], second, together)]
     }
 
     /// Hashes the blocks from `next` on alone.
@@ -168,6 +229,19 @@ mod tests {
                 let messages = [&bytes[..first], &bytes[first % 7..][..second]];
                 assert_eq!(sha256_pair(messages), messages.map(Hash::of), "{first} and {second} bytes");
             }
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn many_messages_are_hashed_as_the_sha2_crate_does(
+            lengths in proptest::collection::vec(proptest::prop_oneof![0usize..200, 0usize..4_000], 0..150),
+        ) {
+            let bytes: Vec<u8> = (0..200u8).flat_map(|n| Hash::of(&[n]).0).collect();
+            let messages: Vec<_> = lengths.iter().enumerate().map(|(at, len)| &bytes[at..][..*len]).collect();
+            let mut hashes = vec![Hash::EMPTY_ROOT];
+            sha256_each(&messages, &mut hashes);
+            assert_eq!(hashes[1..], messages.into_iter().map(Hash::of).collect::<Vec<_>>());
         }
     }
 }

@@ -46,6 +46,8 @@ pub enum Packing {
     Zstd(u8),
     /// By zstd at the speed of a bulk load, with checksums.
     Fast,
+    /// [`Packing::Fast`] as release 0.1.1 had it, to pack one of its objects again under the same name.
+    FormerFast,
     /// By zstd for the least disk, with checksums.
     Best,
     /// For a copy: blocks of [`Packing::Fast`] and [`Packing::Best`] as they are, and others as [`Packing::Fast`].
@@ -60,6 +62,9 @@ const FAST_EVENTS_LEVEL: i32 = 1;
 
 /// That level's shortest match. One more than its default is 5 % faster on JSON, and leaves 4 % less.
 const FAST_EVENTS_MATCH_MIN: u32 = 7;
+
+/// A table of this many bits stays in the processor's first cache, unlike that of the level's default.
+const FAST_EVENTS_HASH_LOG: u32 = 12;
 
 /// On blocks of 16 KiB level 15 gains another 5 %, for eight times the CPU.
 const BEST_LEVEL: i32 = 9;
@@ -165,12 +170,15 @@ impl Packing {
             Self::Lz4 => (Codec::Lz4, lz4_flex::block::compress(block)),
             Self::Zstd(level) => (Codec::Zstd, zstd::bulk::compress(block, i32::from(level)).ok()?),
             _ if kind.is_hashes() => return None,
-            Self::Fast | Self::AsSealed if kind.is_of_streams() => {
-                (Codec::Zstd, with_checksum(block, FAST_EVENTS_LEVEL, hash)?)
+            Self::Best => (Codec::Zstd, with_checksum(block, BEST_LEVEL, 0, hash)?),
+            _ if kind.is_of_streams() => {
+                let hash_log = if self == Self::FormerFast { 0 } else { FAST_EVENTS_HASH_LOG };
+                (Codec::Zstd, with_checksum(block, FAST_EVENTS_LEVEL, hash_log, hash)?)
             }
-            Self::Fast | Self::AsSealed if is_noise(block) => return None,
-            Self::Fast | Self::AsSealed => (Codec::Zstd, with_checksum(block, FAST_LEVEL, hash)?),
-            Self::Best => (Codec::Zstd, with_checksum(block, BEST_LEVEL, hash)?),
+            _ if is_noise(block) => return None,
+            Self::Fast | Self::FormerFast | Self::AsSealed => {
+                (Codec::Zstd, with_checksum(block, FAST_LEVEL, 0, hash)?)
+            }
         };
         (stored.len() < block.len()).then_some((codec, stored))
     }
@@ -193,10 +201,11 @@ fn is_noise(block: &[u8]) -> bool {
     block.len() >= 1 << 10 && places.filter(repeats).nth(REPEATS_MIN - 1).is_none()
 }
 
-fn with_checksum(block: &[u8], level: i32, hash: &[u8; 32]) -> Option<Vec<u8>> {
+fn with_checksum(block: &[u8], level: i32, hash_log: u32, hash: &[u8; 32]) -> Option<Vec<u8>> {
     let compress = |compressor: &mut Compressor<'_>| {
         compressor.set_compression_level(level)?;
         // Zero is the level's default.
+        compressor.set_parameter(CParameter::HashLog(hash_log))?;
         compressor.set_parameter(CParameter::MinMatch(if level == FAST_EVENTS_LEVEL {
             FAST_EVENTS_MATCH_MIN
         } else {
