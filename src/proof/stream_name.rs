@@ -142,6 +142,7 @@ pub fn seq_digits(seq: Seq) -> [u8; SEQ_DIGITS] {
 
 /// The position that a key names, if the key ends in a slash and 16 lower-case hex digits.
 #[must_use]
+#[inline]
 pub fn seq_in_key(key: &[u8]) -> Option<Seq> {
     let ([.., b'/'], digits) = key.split_last_chunk::<SEQ_DIGITS>()? else { return None };
     let seq = digits.iter().try_fold(0, |seq, digit| match digit {

@@ -107,6 +107,9 @@ impl Seal {
             let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
             let span = closed.span(next, count_max);
             for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
+                if let Some(entry) = span.entry_beginning_at(n) {
+                    writer.share(entry);
+                }
                 let value_commitment = commitments.next_if(|(at, _)| *at == seq).map(|(_, commit)| &commit.0);
                 let record = RecordRef {
                     seq,

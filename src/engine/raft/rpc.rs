@@ -8,7 +8,13 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use rkyv::{
-    Archive, Serialize, api::high::HighSerializer, rancor, ser::allocator::ArenaHandle, util::AlignedVec,
+    Archive, Place, Serialize,
+    api::high::HighSerializer,
+    rancor,
+    ser::{Allocator, Writer, allocator::ArenaHandle},
+    util::AlignedVec,
+    vec::{ArchivedVec, VecResolver},
+    with::{ArchiveWith, SerializeWith},
 };
 
 use super::{
@@ -66,7 +72,26 @@ enum WireRequest {
 #[derive(Archive, Serialize)]
 struct WireEntry {
     id: (u64, u64),
-    payload: Vec<u8>,
+    #[rkyv(with = Shared)]
+    payload: Bytes,
+}
+
+/// Archives shared bytes as a `Vec<u8>`.
+struct Shared;
+
+impl ArchiveWith<Bytes> for Shared {
+    type Archived = ArchivedVec<u8>;
+    type Resolver = VecResolver;
+
+    fn resolve_with(bytes: &Bytes, resolver: VecResolver, out: Place<Self::Archived>) {
+        ArchivedVec::resolve_from_len(bytes.len(), resolver, out);
+    }
+}
+
+impl<S: rancor::Fallible + Allocator + Writer + ?Sized> SerializeWith<Bytes, S> for Shared {
+    fn serialize_with(bytes: &Bytes, serializer: &mut S) -> Result<VecResolver, S::Error> {
+        ArchivedVec::<u8>::serialize_from_slice(&bytes[..], serializer)
+    }
 }
 
 #[derive(Archive, Serialize)]
@@ -141,8 +166,7 @@ impl Request {
                     .into_iter()
                     .map(|entry| {
                         let id = to_pair(entry.log_id);
-                        codec::encode_entry(entry)
-                            .map(|entry| WireEntry { id, payload: entry.payload.into() })
+                        codec::encode_entry(entry).map(|entry| WireEntry { id, payload: entry.payload })
                     })
                     .collect::<Result<_>>()?,
             },

@@ -160,6 +160,13 @@ impl SegmentWriter {
         }
     }
 
+    /// The values of the next events are not copied if they lie in this buffer.
+    pub fn share(&mut self, buffer: &Bytes) {
+        if let Some(events) = &mut self.events {
+            events.share(buffer.clone());
+        }
+    }
+
     /// Appends the next record with its leaf hash.
     ///
     /// # Errors

@@ -16,6 +16,7 @@
 //! so they are side tables that name the operation they belong to instead of a field in every head. A group without
 //! operations has, in place of its key hash, the [`Owner`] of the next group.
 
+mod blob;
 mod events;
 mod senders;
 mod view;
@@ -24,7 +25,7 @@ use bytes::Bytes;
 use rkyv::{Archive, Serialize};
 use smallvec::SmallVec;
 
-use self::senders::SenderTable;
+use self::{blob::Blob, senders::SenderTable};
 pub use self::{
     events::EventDraft,
     view::{BatchView, OpView},
@@ -82,22 +83,40 @@ pub struct Batch {
     ops: Vec<OpHead>,
     conditions: Vec<OpCondition>,
     groups: Vec<IdempotencyGroup>,
+    /// Empty: [`Batch::encode`] puts `blobs` in its place.
     blob: Vec<u8>,
+    #[rkyv(with = rkyv::with::Skip)]
+    blobs: Vec<Blob>,
+    #[rkyv(with = rkyv::with::Skip)]
+    blob_bytes: usize,
     #[rkyv(with = rkyv::with::Skip)]
     senders: SenderTable,
 }
 
 /// One client request while its body is being decoded: atomic, in order, not yet proposed.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Draft {
     ops: Vec<OpHead>,
-    blob: Vec<u8>,
+    blob: Blob,
     condition: Option<Condition>,
     idempotency_key: Option<String>,
     owner: Option<Owner>,
     sender: Option<Box<str>>,
     /// From [`Draft::keep_content_hash`], until the content changes.
     kept_hash: Option<blake3::Hash>,
+}
+
+impl Clone for Draft {
+    /// The copy's buffer can become an entry as it is.
+    fn clone(&self) -> Self {
+        Self {
+            ops: self.ops.clone(),
+            blob: self.blob.for_entry(self.ops.len(), self.blob.len()),
+            idempotency_key: self.idempotency_key.clone(),
+            sender: self.sender.clone(),
+            ..*self
+        }
+    }
 }
 
 impl Draft {
@@ -111,7 +130,7 @@ impl Draft {
     /// known size does not move what it has decoded.
     #[must_use]
     pub fn with_capacity(ops: usize, bytes: usize) -> Self {
-        Self { ops: Vec::with_capacity(ops), blob: Vec::with_capacity(bytes), ..Self::default() }
+        Self { ops: Vec::with_capacity(ops), blob: Blob::with_capacity(bytes), ..Self::default() }
     }
 
     /// Appends a put.
@@ -371,21 +390,20 @@ impl Batch {
             self.senders.push(first_op..first_op + draft.len() as u32, sender.as_bytes());
         }
         if self.ops.is_empty() {
-            // The common bulk case: one request is the whole batch and nothing is moved.
             self.ops = draft.ops;
-            self.blob = draft.blob;
-            return first_op;
+        } else {
+            let shift = u32::try_from(self.blob_bytes).unwrap_or(u32::MAX);
+            self.ops.extend(draft.ops.iter().map(|head| OpHead { offset: head.offset + shift, ..*head }));
         }
-        let shift = u32::try_from(self.blob.len()).unwrap_or(u32::MAX);
-        self.ops.extend(draft.ops.iter().map(|head| OpHead { offset: head.offset + shift, ..*head }));
-        self.blob.extend_from_slice(&draft.blob);
+        self.blob_bytes += draft.blob.len();
+        self.blobs.push(draft.blob);
         first_op
     }
 
     /// Whether one more request of this many bytes still fits the format.
     #[must_use]
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.blob.len() + bytes <= REQUEST_BYTES_MAX
+        self.blob_bytes + bytes <= REQUEST_BYTES_MAX
     }
 
     /// How many operations the batch holds.
@@ -403,7 +421,7 @@ impl Batch {
     /// Its size in bytes, as [`Draft::bytes`] counts.
     #[must_use]
     pub fn bytes(&self) -> usize {
-        self.blob.len() + self.ops.len() * size_of::<OpHead>()
+        self.blob_bytes + self.ops.len() * size_of::<OpHead>()
     }
 
     /// Closes it with the leader's time and gives the bytes that the log will carry.
@@ -412,8 +430,9 @@ impl Batch {
     /// [`Code::Internal`] when the archive cannot be built, which only a lack of memory can cause.
     pub fn encode(mut self, timestamp_ms: TimestampMs) -> Result<Bytes> {
         self.timestamp_ms = timestamp_ms;
-        let room = self.bytes() + self.groups.len() * size_of::<IdempotencyGroup>() + 256;
-        entry::encode_behind(KIND_BATCH, &self.senders.encode(), &self, room)
+        let room = blob::tables_bytes(self.ops.len()) + size_of_val(&self.groups[..]);
+        let tables = entry::encode_behind(KIND_BATCH, &self.senders.encode(), &self, room)?;
+        Ok(blob::insert(&tables, self.blobs))
     }
 }
 
@@ -471,7 +490,7 @@ mod tests {
         for part in [&b"va"[..], b"", b"lue"] {
             parts.extend_value(part).unwrap();
         }
-        assert_eq!((&whole.ops, &whole.blob), (&parts.ops, &parts.blob));
+        assert_eq!((&whole.ops, &*whole.blob), (&parts.ops, &*parts.blob));
         assert_eq!(Draft::new().extend_value(b"x").unwrap_err().code(), Code::Internal);
         parts.delete(b"b").unwrap();
         assert_eq!(parts.extend_value(b"x").unwrap_err().code(), Code::Internal);

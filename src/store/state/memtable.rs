@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! records   seq → record, sharing the entries' bytes; each points to its key's version before it
-//! newest    key → its newest position in here (tombstones kept)
+//! newest    key → its newest position in here (tombstones kept); an event needs no row, since its key names its position
 //! keys      keys written here for the first time, sorted when scanned
 //! ```
 //!
@@ -11,6 +11,11 @@
 //! finds a key missing here looks on in the layer below ([`View`](super::view::View)).
 //!
 //! Readers take no lock. They may find records of an entry that is half applied, and pass over them by their position.
+
+use std::{
+    ops::Range,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 
@@ -22,7 +27,10 @@ use super::{
     record::{Record, Versions},
     records::{NO_SEQ, Records, Span},
 };
-use crate::types::{Op, Seq, TimestampMs};
+use crate::{
+    stream_name::seq_in_key,
+    types::{Op, Seq, TimestampMs},
+};
 
 /// The records of one segment in memory, by position and by key.
 #[derive(Debug)]
@@ -31,6 +39,8 @@ pub struct Memtable {
     records: Records,
     newest: Newest,
     keys: KeyOrder,
+    /// A key names a later position of this memtable. The event there may be its next version, so events get rows from now on.
+    has_early_key: AtomicBool,
     pub(super) notes: Notes,
 }
 
@@ -51,6 +61,7 @@ impl Memtable {
             records: Records::from(first_seq),
             newest,
             keys: KeyOrder::default(),
+            has_early_key: AtomicBool::new(false),
             notes: Notes::default(),
         }
     }
@@ -92,11 +103,19 @@ impl Memtable {
             self.records.prefetch(number, hint);
             self.records.has_key(number, key)
         };
-        let mut seq = self.records.seq(self.newest.get(key, is_key)?);
+        let mut seq = self.records.seq(self.newest.get(key, is_key).or_else(|| self.event_of(key))?);
         while seq >= position.0 {
             seq = older(&self.records, seq)?;
         }
         Some(seq)
+    }
+
+    /// The number of the record at the position that a key names, if that record has the key.
+    #[inline]
+    fn event_of(&self, key: &[u8]) -> Option<u32> {
+        let seq =
+            seq_in_key(key).filter(|seq| (self.first_seq.0..self.records.next_seq()).contains(&seq.0))?;
+        Some((seq.0 - self.first_seq.0) as u32).filter(|number| self.records.has_key(*number, key))
     }
 
     /// The newest version of a key below `position`, tombstones included.
@@ -157,6 +176,15 @@ impl<'a> Source<'a> {
         Self { batch, timestamp_ms, number: None, is_entry_kept: false }
     }
 
+    /// Its number among `records`.
+    #[inline]
+    fn keep_in(&mut self, records: &Records) -> u32 {
+        *self.number.get_or_insert_with(|| {
+            let is_first_view = !std::mem::replace(&mut self.is_entry_kept, true);
+            records.push_batch(self.timestamp_ms, self.batch.clone(), is_first_view)
+        })
+    }
+
     /// The source for another view of the same entry, which is sure to be kept.
     pub fn part<'p>(&mut self, view: &'p BatchView) -> Source<'p> {
         let is_entry_kept = std::mem::replace(&mut self.is_entry_kept, true);
@@ -191,11 +219,13 @@ impl Appending<'_> {
             let next = (op as usize + 1..view.ops_end()).take(PREFETCHED_OPS);
             self.newest.prefetch(next.map(|op| view.op(op).key));
         }
-        let batch = *source.number.get_or_insert_with(|| {
-            let is_first_view = !std::mem::replace(&mut source.is_entry_kept, true);
-            records.push_batch(source.timestamp_ms, view.clone(), is_first_view)
-        });
+        let batch = source.keep_in(records);
+        let ahead = seq_in_key(key).and_then(|named| named.0.checked_sub(records.next_seq() + 1));
+        if ahead.is_some_and(|ahead| ahead < u32::MAX.into()) {
+            self.table.has_early_key.store(true, Relaxed);
+        }
         let append = |prev: Option<u32>| {
+            let prev = prev.or_else(|| self.table.event_of(key));
             let number = records.push(batch, op, prev);
             if prev.is_none() {
                 self.first_versions.push(records.seq(number));
@@ -204,6 +234,16 @@ impl Appending<'_> {
         };
         let hint = Records::hint(batch, op, view.key_offset(op as usize));
         self.newest.replace(key, hint, |number| records.has_key(number, key), append);
+    }
+
+    /// Appends operations whose keys name the positions that they get.
+    pub fn push_events(&mut self, source: &mut Source<'_>, ops: Range<u32>) {
+        let (view, records) = (source.batch, &self.table.records);
+        if self.table.has_early_key.load(Relaxed) {
+            return ops.for_each(|op| self.push(source, op, view.op(op as usize).key));
+        }
+        let batch = source.keep_in(records);
+        self.first_versions.extend(ops.map(|op| records.seq(records.push(batch, op, None))));
     }
 
     /// Ends it; gives the position the next record will get.
@@ -247,5 +287,34 @@ mod tests {
                 assert_eq!(found.map(|record| (record.seq, record.value.to_vec())), expected);
             }
         });
+    }
+
+    proptest::proptest! {
+        /// A step is an event, or a put of the key of an event nearby.
+        #[test]
+        fn events_and_puts_of_their_keys_are_versions_of_one_key(
+            steps in proptest::collection::vec(proptest::option::weighted(0.3, -6i64..3), 1..30),
+        ) {
+            let (table, mut keys) = (Memtable::new(Seq(100), 7), Vec::new());
+            for (seq, step) in (100..).zip(steps) {
+                let key = crate::stream_name::key_of(b"s/", Seq((seq + step.unwrap_or(0)) as u64));
+                let (mut batch, mut draft) = (Batch::default(), Draft::new());
+                draft.put(&key, b"").unwrap();
+                batch.append(draft);
+                let batch = BatchView::open(batch.encode(1).unwrap()).unwrap();
+                let (mut into, mut source) = (table.append(), Source::new(&batch, 1));
+                if step.is_some() { into.push(&mut source, 0, &key) } else { into.push_events(&mut source, 0..1) }
+                into.finish();
+                keys.push((key, Seq(seq as u64)));
+            }
+            for (key, _) in &keys {
+                for end in (100..132).map(Seq) {
+                    let versions = keys.iter().rev().filter(|(other, seq)| other == key && *seq < end);
+                    assert!(table.positions_below(key, end).eq(versions.map(|(_, seq)| *seq)));
+                }
+            }
+            let distinct: std::collections::BTreeMap<_, _> = keys.into_iter().collect();
+            assert_eq!(table.key_runs().concat().len(), distinct.len());
+        }
     }
 }

@@ -12,6 +12,8 @@ use std::sync::{
     },
 };
 
+use bytes::Bytes;
+
 use crate::{
     state::{
         batch::{BatchView, OpView},
@@ -97,8 +99,17 @@ impl Span {
         Record { seq: self.first_seq.plus(n as u64), op: op.op, timestamp_ms: *timestamp_ms, key, value }
     }
 
+    /// The bytes of the entry that begins at a place below [`Span::len`], if one does.
+    #[must_use]
+    #[inline]
+    pub fn entry_beginning_at(&self, n: usize) -> Option<&Bytes> {
+        let batch = self.slots[n].0;
+        (n == 0 || self.slots[n - 1].0 != batch).then(|| self.batches[batch as usize].1.buffer())
+    }
+
     /// Who sent the record at a place below [`Span::len`], if it is an event.
     #[must_use]
+    #[inline]
     pub fn sender(&self, n: usize) -> &[u8] {
         let (batch, op) = self.slots[n];
         self.batches[batch as usize].1.sender(op)

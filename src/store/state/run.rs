@@ -83,10 +83,10 @@ impl Run<'_> {
     /// Appends events, which have no conditions.
     fn append_events(&mut self, ops: Range<u32>) {
         let events = self.source.batch.numbered_events(ops.clone(), Seq(self.into.next_seq()));
-        let mut source = self.source.part(&events);
+        self.into.push_events(&mut self.source.part(&events), ops.clone());
         for number in ops {
             let op = events.op(number as usize);
-            self.into.push(&mut source, number, op.key);
+
             self.record_bytes += (op.key.len() + op.value.len()) as u64;
         }
     }

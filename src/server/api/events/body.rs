@@ -72,15 +72,21 @@ pub async fn read(
     };
     let mut next = body.next().await?;
     let mut memory = append.reserve_decoder(coding.memory_bytes(next.as_deref().unwrap_or_default())).await?;
-    let mut events = Events { protocol, headers, append, format: Some(format), read: Read::default() };
+    let mut events = Events {
+        protocol,
+        headers,
+        append,
+        format: Some(format),
+        read: Read::default(),
+        taken: 0,
+        unallocated: announced,
+    };
     let (mut decoder, mut received, mut decoded) = (Decoder::new(coding)?, 0, 0);
     // Keys and heads come on top of the values.
     let expected = announced + announced / 4;
     while let Some(chunk) = next {
         if received == 0 {
             events.append.expect(expected.min(chunk.len() * FIRST_ROOM_CHUNKS)).await?;
-        } else if received < announced / TRUSTED_PART && received + chunk.len() >= announced / TRUSTED_PART {
-            events.append.allocate(expected);
         }
         received += chunk.len();
         decoder.feed(chunk);
@@ -110,12 +116,23 @@ pub struct Events<'a, 'r> {
     /// None between two files.
     format: Option<Format>,
     read: Read,
+    /// Bytes of content so far, and the announced size until it is allocated.
+    taken: usize,
+    unallocated: usize,
 }
 
 impl Events<'_, '_> {
     pub async fn push(&mut self, piece: &[u8]) -> Result<()> {
         let format = self.format.get_or_insert_with(|| Format::of(self.protocol, self.headers));
         for step in piece.chunks(STEP_BYTES) {
+            self.taken += step.len();
+            // The events so far tell how many there will be.
+            if self.taken >= self.unallocated.min(2 * STEP_BYTES).max(self.unallocated / TRUSTED_PART)
+                && self.unallocated > 0
+                && !matches!(format, Format::Whole(_))
+            {
+                self.append.allocate(std::mem::take(&mut self.unallocated));
+            }
             format.push(step, self.append).await?;
             tokio::task::consume_budget().await;
         }

@@ -89,17 +89,14 @@ impl<'a> Append<'a> {
         }
     }
 
-    /// Waits for room for about `bytes` of events, and allocates it.
+    /// Waits for room for about `bytes` of events.
     pub async fn expect(&mut self, bytes: usize) -> Result<()> {
-        let bytes = bytes.min(self.seat.bytes_max() / 16);
-        self.seat.cover(bytes).await?;
-        self.draft.reserve(bytes);
-        Ok(())
+        self.seat.cover(bytes.min(self.seat.bytes_max() / 16)).await
     }
 
-    /// Allocates for `bytes` in all, which take room only as they come.
-    pub fn allocate(&mut self, bytes: usize) {
-        self.draft.reserve(bytes.saturating_sub(self.draft.bytes()));
+    /// Allocates for `value_bytes` in all, which take room only as they come.
+    pub fn allocate(&mut self, value_bytes: usize) {
+        self.draft.reserve_entry(value_bytes);
     }
 
     /// Adds an event; the caller reserves its memory.
@@ -119,7 +116,7 @@ impl<'a> Append<'a> {
         split: impl Fn(&mut Emit<'_>) -> Result<()>,
     ) -> Result<()> {
         self.cover(held_bytes).await?;
-        self.allocate((2 * held_bytes).min(RESUBMITTED_BYTES_MAX));
+        self.draft.reserve((2 * held_bytes).min(RESUBMITTED_BYTES_MAX));
         let unmeasured_max = self.draft.bytes() + held_bytes.saturating_mul(UNMEASURED_FACTOR_MAX);
         let (mut pushed, mut left_bytes) = (0_usize, 0);
         without_blocking_others(held_bytes, || {
@@ -196,7 +193,9 @@ impl<'a> Append<'a> {
             let is_copied = dedup == Dedup::IfPossible
                 || draft.bytes() <= RESUBMITTED_BYTES_MAX.min(seat.bytes_max() / 4);
             let permit = seat.take_permit(draft.bytes() * if is_copied { 2 } else { 1 }).await?;
-            let (copy, began) = (is_copied.then(|| draft.clone()), Instant::now());
+            // The clone is submitted, because its buffer becomes the entry without a further copy.
+            let copy = is_copied.then(|| draft.clone()).map(|clone| std::mem::replace(&mut draft, clone));
+            let began = Instant::now();
             let problem = match write::submit(app, scope, Box::new(permit), draft, options.clone()).await {
                 Ok(done) => {
                     if !done.written.replayed {

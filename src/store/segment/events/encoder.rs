@@ -112,6 +112,11 @@ impl EventEncoder {
         }
     }
 
+    /// The next values need no copy if they lie in this buffer.
+    pub fn share(&mut self, buffer: Bytes) {
+        self.values.share(buffer);
+    }
+
     /// Takes the next record, and says whether it is a keyless event. `value` is the value's size and, unless that is above
     /// [`INLINE_VALUE_BYTES_MAX`], its bytes.
     pub fn push(

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 
-use super::{BatchView, Draft};
+use super::{BatchView, Draft, OpHead};
 use crate::{
     error::Result,
     stream_name::{SEQ_DIGITS, StreamName, seq_digits},
@@ -16,6 +16,9 @@ use crate::{
 
 /// The mark in the head of an event.
 pub(super) const EVENT: u8 = 1;
+
+/// The size of an event before any has been seen.
+const USUAL_EVENT_BYTES: usize = 256;
 
 /// A request that appends events to one stream.
 #[derive(Debug)]
@@ -34,6 +37,18 @@ impl EventDraft {
     /// Makes room for this many more bytes.
     pub fn reserve(&mut self, bytes: usize) {
         self.draft.reserve(bytes);
+    }
+
+    /// Makes room for an entry with `value_bytes` in all, in events that are about as large as those so far.
+    pub fn reserve_entry(&mut self, value_bytes: usize) {
+        let (Draft { ops, blob, .. }, key_bytes) = (&mut self.draft, self.placeholder_key.len());
+        let bytes_so_far = blob.len() - ops.len() * key_bytes;
+        let events =
+            value_bytes.div_ceil(bytes_so_far.checked_div(ops.len()).unwrap_or(USUAL_EVENT_BYTES).max(1));
+        // Tiny events at the start must not allocate many times the body.
+        let events = (events + events / 4).min(value_bytes / (key_bytes + size_of::<OpHead>()));
+        ops.reserve(events.saturating_sub(ops.len()));
+        *blob = blob.for_entry(events, (value_bytes + events * key_bytes).max(blob.len()));
     }
 
     /// Appends an event.

@@ -121,6 +121,11 @@ impl BatchView {
         self.bytes.len()
     }
 
+    /// What its values lie in.
+    pub(in crate::state) const fn buffer(&self) -> &Bytes {
+        &self.bytes
+    }
+
     /// Size of the entry without its table of senders.
     pub(in crate::state) fn archive_bytes(&self) -> usize {
         self.bytes.len() - self.heads_at
