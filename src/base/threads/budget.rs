@@ -13,7 +13,7 @@ use std::{
 
 use tokio::time::Instant;
 
-use super::rest;
+use super::{parallel, rest};
 
 /// A thread works for so long before it looks whether clients wait.
 const SLICE: Duration = Duration::from_millis(2);
@@ -27,7 +27,8 @@ const SMALL_ENTRY_BYTES: usize = 32 << 10;
 /// For each part of the time that it works, a thread rests so many parts beside many clients.
 const REST_PARTS: u32 = 7;
 
-/// Beside a bulk load, a thread of the lowest priority rests so many times as long as it works.
+/// Beside a bulk load, a thread of the lowest priority rests so many times as long as it works. Only on a machine with
+/// too few cores for [`parallel`] work: elsewhere it would fall behind beside idle cores.
 const REST_PARTS_BESIDE_LOAD: u32 = 3;
 
 /// Bulk requests a second that make a load.
@@ -147,7 +148,7 @@ pub fn pause() {
         return;
     }
     let answered = Answers::now();
-    rest(rest_after(worked, answered.since(looked), now - looked_at, is_last));
+    rest(rest_after(worked, answered.since(looked), now - looked_at, is_last && parallel::width() == 1));
     SLICE_BEGAN.set(Some(Begin { at: Instant::now(), looked: (now, answered), ..begin }));
 }
 

@@ -57,6 +57,9 @@ struct Admission {
     founding: OnceLock<Founding>,
 }
 
+/// Requests that lay out their own entry. Smaller ones may share an entry, and many larger ones at once would take much memory.
+const PREPARED_BYTES: std::ops::Range<usize> = 256 << 10..4 << 20;
+
 /// Room in the pipeline for one request; given back when it is answered or given up.
 #[derive(Debug)]
 pub struct Permit {
@@ -223,9 +226,12 @@ impl Permit {
         }
         self.admission.check_first_record().await?;
         self.cover(draft.bytes())?;
-        // Each request hashes for itself: `batch` is one task for all.
+        // Each request hashes and copies for itself: `batch` is one task for all.
         if draft.lacks_content_hash() {
             entry_work(draft.bytes(), || draft.keep_content_hash());
+        }
+        if PREPARED_BYTES.contains(&draft.bytes()) {
+            entry_work(draft.bytes(), || draft.prepare_entry());
         }
         waiting("room", self.admission.unsealed.wait_for_room(Size::of(draft.bytes()))).await?;
         let (reply, answer) = oneshot::channel();

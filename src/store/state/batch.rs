@@ -175,6 +175,13 @@ impl Draft {
         self.blob.reserve_exact(bytes);
     }
 
+    /// Does the copy that [`Batch::encode`] would do if this request were its only one.
+    pub fn prepare_entry(&mut self) {
+        if !self.blob.fits(blob::tables_bytes(self.ops.len())) {
+            self.blob = self.blob.for_entry(self.ops.len(), self.blob.len());
+        }
+    }
+
     /// Appends a delete. A key that was never written is fine: the tombstone is recorded all the same.
     ///
     /// # Errors
