@@ -75,6 +75,14 @@ impl Splitter {
         Self { state: Box::new(State::new(options.layout)), options, input: Box::default(), retry_len: 0 }
     }
 
+    /// A splitter that spends no time on looking for what [`Splitter::take_warnings`] would give.
+    #[must_use]
+    pub fn without_warnings(layout: Layout) -> Self {
+        let mut splitter = Self::new(layout);
+        splitter.state.report.mute();
+        splitter
+    }
+
     /// Bytes that were taken and are in no event yet.
     #[must_use]
     pub fn held_bytes(&self) -> usize {

@@ -94,6 +94,10 @@ impl Report {
         }
     }
 
+    pub fn mute(&mut self) {
+        self.given = u32::MAX;
+    }
+
     pub fn end(&mut self) {
         if let Some(path) = self.suspect.take().filter(|_| self.event_count == 1) {
             self.possible_envelope(&path);

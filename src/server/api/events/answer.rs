@@ -66,11 +66,20 @@ pub fn version(stream: &StreamName) -> Response {
     json::reply(StatusCode::OK, document.to_string().into_bytes())
 }
 
+#[derive(serde::Serialize)]
+struct Positions {
+    first_seq: Option<u64>,
+    last_seq: Option<u64>,
+    count: u64,
+    not_json: u64,
+}
+
 fn positions(done: Option<&Done>, EventCounts { events, not_json, .. }: EventCounts) -> Vec<u8> {
     let first_seq = done.map(|done| done.written.first_seq.0);
     let last_seq = first_seq.map(|first| first + events - 1);
-    let answer = serde_json::json!({ "first_seq": first_seq, "last_seq": last_seq, "count": events, "not_json": not_json });
-    let mut answer = answer.to_string().into_bytes();
+    // Numbers cannot fail to serialize.
+    let mut answer =
+        serde_json::to_vec(&Positions { first_seq, last_seq, count: events, not_json }).unwrap_or_default();
     if let Some(receipts) = done.and_then(|done| done.receipts.as_ref()) {
         answer.pop();
         receipts.write_both(&mut answer);

@@ -170,7 +170,9 @@ impl Format {
             ["text/plain", "ndjson", "jsonl", "jsonlines"].iter().any(|name| media_type.ends_with(name));
         match protocol {
             Protocol::OtlpJson | Protocol::OtlpProtobuf | Protocol::Loki(_) => Self::Whole(Vec::new()),
-            Protocol::Elasticsearch => Self::Text(Splitter::new(Layout::Lines), Some(Bulk::default())),
+            Protocol::Elasticsearch => {
+                Self::Text(Splitter::without_warnings(Layout::Lines), Some(Bulk::default()))
+            }
             Protocol::Plain if media_type == FRAMES => Self::Frames(Vec::new()),
             Protocol::Plain if headers.contains_key("ce-id") && !is_cloud_event(headers) => {
                 Self::Whole(Vec::new())
@@ -178,9 +180,9 @@ impl Format {
             Protocol::Plain | Protocol::SplunkRaw if is_lines => {
                 let layout =
                     if media_type.ends_with("text/plain") { Layout::Lines } else { Layout::JsonLines };
-                Self::Text(Splitter::new(layout), None)
+                Self::Text(Splitter::without_warnings(layout), None)
             }
-            _ => Self::Text(Splitter::new(Layout::Detect), None),
+            _ => Self::Text(Splitter::without_warnings(Layout::Detect), None),
         }
     }
 
@@ -283,7 +285,7 @@ fn split_undeclared_otlp(body: &[u8], emit: &mut Emit<'_>) -> Result<()> {
     if otlp::split_protobuf(body, stop_at_first).is_err_and(|error| error.code() == Code::Conflict) {
         return otlp::split_protobuf(body, emit);
     }
-    let mut splitter = Splitter::new(Layout::Detect);
+    let mut splitter = Splitter::without_warnings(Layout::Detect);
     body.chunks(STEP_BYTES).try_for_each(|piece| splitter.push(piece, emit))?;
     splitter.finish(emit)
 }

@@ -47,15 +47,20 @@ use crate::{
 /// # Errors
 /// The problem that [`refusal`] translates.
 pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Request) -> Reply {
+    append(&app, &scope, request).await
+}
+
+/// [`post`] without the router. The caller has checked that `scope` may write.
+pub(crate) async fn append(app: &App, scope: &Scope, request: Request) -> Reply {
     let (parts, body) = request.into_parts();
     let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
     let appended = app.timed(Operation::Batch, async {
         let target = Target::of(parts.uri.path());
         let stream =
-            if target.is_fixed { fixed::stream(&scope, &parts.headers)? } else { target.stream.parse()? };
+            if target.is_fixed { fixed::stream(scope, &parts.headers)? } else { target.stream.parse()? };
         scope.allow(Act::Create, stream.prefix())?;
         let protocol = target.protocol(&parts.headers).ok_or_else(no_such_suffix)?;
-        receive(&app, &scope, &stream, protocol, &parts, &mut body).await
+        receive(app, scope, &stream, protocol, &parts, &mut body).await
     });
     match appended.await {
         Ok(response) => Ok(response),

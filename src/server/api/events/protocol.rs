@@ -1,5 +1,7 @@
 //! Which protocol a sender speaks, by the suffix that it adds to the stream's URL.
 
+use std::borrow::Cow;
+
 use hyper::{HeaderMap, header::CONTENT_TYPE};
 
 use crate::events::loki::Encoding;
@@ -71,7 +73,12 @@ impl<'a> Target<'a> {
 }
 
 /// The content type in lower case, without parameters; empty if there is none.
-pub fn media_type(headers: &HeaderMap) -> String {
+pub fn media_type(headers: &HeaderMap) -> Cow<'_, str> {
     let value = headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
+    let name = value.split(';').next().unwrap_or_default().trim();
+    if name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        name.to_ascii_lowercase().into()
+    } else {
+        name.into()
+    }
 }

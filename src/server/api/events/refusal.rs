@@ -34,6 +34,8 @@ use crate::{
     wire::IDEMPOTENCY_KEY,
 };
 
+const ELASTIC_PRODUCT: hyper::header::HeaderName =
+    hyper::header::HeaderName::from_static("x-elastic-product");
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// `google.rpc.Status`, the error of OTLP.
@@ -83,7 +85,7 @@ impl Sender {
         log: &RefusalLog,
         totals: &EventTotals,
     ) -> Response {
-        response.headers_mut().insert("x-elastic-product", HeaderValue::from_static("Elasticsearch"));
+        response.headers_mut().insert(ELASTIC_PRODUCT, const { HeaderValue::from_static("Elasticsearch") });
         let Some(Slug(slug)) = response.extensions().get().copied().filter(|_| self.is_write) else {
             return response;
         };

@@ -14,10 +14,13 @@ use tokio::time::Instant;
 
 use super::{lost, route};
 use crate::{
-    access::Scope,
+    access::{Need, Scope},
     api::{
         app::App,
-        events::refusal::{RefusalLog, Sender},
+        events::{
+            self,
+            refusal::{RefusalLog, Sender},
+        },
         grpc,
         guard::Caller,
         http::{keys, ui},
@@ -76,7 +79,8 @@ impl Server {
         // themselves back.
         let (answered, steps) = {
             // Pinned in place: every async wrapper that takes a future by value copies its kilobytes once more.
-            let dispatch = pin!(self.dispatch(&mut caller, is_probe, is_key, sender.is_some(), request));
+            let dispatch =
+                pin!(self.dispatch(&mut caller, is_probe, is_key, sender.is_some(), route, request));
             let answer = AssertUnwindSafe(dispatch).catch_unwind();
             match self.slow.is_on() || traced.is_some() {
                 true => noting(answer).await,
@@ -128,6 +132,7 @@ impl Server {
         is_probe: bool,
         is_key: bool,
         is_sender: bool,
+        route: &str,
         mut request: Request<Bd>,
     ) -> Response<Body>
     where
@@ -162,6 +167,14 @@ impl Server {
             account.authenticate();
         }
         let mut request = request.map(|body| caller.metered(body));
+        // Events bypass the router, as keys do. The router refuses a caller who may not write.
+        if route.starts_with(route::STREAM)
+            && request.method() == Method::POST
+            && caller.scope.admit(Need::Write).is_ok()
+        {
+            let appended = Box::pin(events::append(&self.app, &caller.scope, request.map(route::boxed)));
+            return appended.await.unwrap_or_else(IntoResponse::into_response);
+        }
         if !is_key {
             request.extensions_mut().insert(caller.scope.clone());
             // Boxed by axum anyway; nothing of it weighs on the raw path's future.

@@ -43,6 +43,9 @@ use crate::{
     error::Code,
 };
 
+/// What the routes of a stream begin with. Each is a [`sender_row`].
+pub(crate) const STREAM: &str = "/api/v1/events/{stream}";
+
 /// A path that takes events.
 fn sender_row(path: &'static str) -> Row {
     row(path).post(Need::Write, events::post).put(Need::Write, events::post)
