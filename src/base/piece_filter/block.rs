@@ -20,20 +20,18 @@ impl BlockPieces {
     #[must_use]
     pub fn of<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Self {
         let (mut block, mut seen) = (Self::default(), SeenFields::new());
-        let (mut text, mut words, mut decoded) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut text, mut decoded) = (Vec::with_capacity(2 * BATCH_BYTES), Vec::new());
         for line in lines {
             block.events += 1;
             block.bytes += line.len();
-            let start = text.len();
-            seen.append_new(line, &mut text);
-            let mut rest = &text[start..];
-            while let Some(escaped) = take_changed_words(&mut rest) {
-                unescape_line(escaped, &mut words);
-                decoded.extend_from_slice(&words);
-                decoded.push(0);
-            }
+            let mut rest = seen.new_part(line);
+            text.extend_from_slice(rest);
             text.push(0);
-            text.append(&mut decoded);
+            while let Some(words) = take_changed_words(&mut rest) {
+                unescape_line(words, &mut decoded);
+                text.extend_from_slice(&decoded);
+                text.push(0);
+            }
             if text.len() >= BATCH_BYTES {
                 drain_pieces(&mut text, |piece| block.pieces.push(piece));
             }
