@@ -48,11 +48,11 @@ mod allocator {
         }
     }
 
-    /// Keeps freed memory for a minute, unless [`release`] is called. An option that an operator has set stays.
+    /// Keeps freed memory for an hour, unless [`release`] is called. An option that an operator has set stays.
     pub fn keep_until_released() {
         let [(purge_delay, default), _] = RESERVES;
         if mi_option_get(purge_delay) == default {
-            mi_option_set(purge_delay, 60_000);
+            mi_option_set(purge_delay, 3_600_000);
         }
     }
 

@@ -1,7 +1,8 @@
 //! Keeps the allocator from holding much more than the node uses.
 //!
 //! The allocator keeps freed memory, in huge pages, which is what makes a bulk load fast: the kernel clears every page that it
-//! hands out anew. One thread returns that memory once a second, except during such a load, so no request pays for it.
+//! hands out anew. That memory is returned when the process has grown by a reserve, and when writes pause. It is not returned
+//! right after a load: a hypervisor that takes back some hundred MiB stalls the disk, and every write, for up to 200 ms.
 //!
 //! Under hundreds of large answers on many threads, the reserve doubled the resident memory. So while a share of the budget is
 //! more than half used, the process takes no huge pages and returns freed memory at once.
@@ -36,9 +37,12 @@ const LOOK_QUIET: Duration = Duration::from_millis(50);
 /// Growth that is worth another release. A process that needs all it has is left alone.
 const GROWTH_BYTES: u64 = 8 << 20;
 
-/// Between two releases without pressure, and the bytes of log within that time that make a bulk load.
+/// Growth that is worth a release below the mark.
+const RESERVE_BYTES: u64 = 48 << 20;
+
+/// Between two releases while writes pause, and the most bytes of log within that time.
 const IDLE_RELEASE_EVERY: Duration = Duration::from_secs(1);
-const LOAD_BYTES: u64 = 4 << 20;
+const IDLE_BYTES_MAX: u64 = 32 << 10;
 
 static IS_PRESSED: AtomicBool = AtomicBool::new(false);
 static RELEASER: OnceLock<Thread> = OnceLock::new();
@@ -91,7 +95,7 @@ fn release_above(mark_bytes: u64, release: fn()) {
     let (mut waited, mut logged) = (Duration::ZERO, budget::logged_bytes());
     while !IS_PRESSED.load(Relaxed) {
         if waited >= IDLE_RELEASE_EVERY {
-            if budget::logged_bytes() - logged < LOAD_BYTES {
+            if budget::logged_bytes() - logged <= IDLE_BYTES_MAX {
                 release();
             }
             (waited, logged) = (Duration::ZERO, budget::logged_bytes());
@@ -115,7 +119,7 @@ fn release_above(mark_bytes: u64, release: fn()) {
 
 /// `lowest` is the smallest resident size since the last release.
 const fn is_worth_a_release(resident: u64, lowest: u64, mark_bytes: u64) -> bool {
-    resident > mark_bytes && resident > lowest + GROWTH_BYTES
+    resident > lowest + if resident > mark_bytes { GROWTH_BYTES } else { RESERVE_BYTES }
 }
 
 fn resident_bytes() -> Option<u64> {
@@ -171,10 +175,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_growth_above_the_mark_is_released() {
+    fn growth_above_the_mark_or_beyond_the_reserve_is_released() {
         let mark = 800 << 20;
-        assert!(!is_worth_a_release(mark, 0, mark));
-        assert!(is_worth_a_release(mark + 1, mark / 2, mark));
+        assert!(!is_worth_a_release(mark, mark - RESERVE_BYTES, mark));
+        assert!(is_worth_a_release(RESERVE_BYTES + 1, 0, mark));
+        assert!(is_worth_a_release(mark + 1, mark - GROWTH_BYTES, mark));
         assert!(!is_worth_a_release(2 * mark, 2 * mark - GROWTH_BYTES, mark));
         assert_eq!(resident_bytes().is_some(), cfg!(target_os = "linux"));
     }
