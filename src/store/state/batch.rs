@@ -94,7 +94,7 @@ pub struct Batch {
 }
 
 /// One client request while its body is being decoded: atomic, in order, not yet proposed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Draft {
     ops: Vec<OpHead>,
     blob: Blob,
@@ -104,19 +104,6 @@ pub struct Draft {
     sender: Option<Box<str>>,
     /// From [`Draft::keep_content_hash`], until the content changes.
     kept_hash: Option<blake3::Hash>,
-}
-
-impl Clone for Draft {
-    /// The copy's buffer can become an entry as it is.
-    fn clone(&self) -> Self {
-        Self {
-            ops: self.ops.clone(),
-            blob: self.blob.for_entry(self.ops.len(), self.blob.len()),
-            idempotency_key: self.idempotency_key.clone(),
-            sender: self.sender.clone(),
-            ..*self
-        }
-    }
 }
 
 impl Draft {
@@ -173,6 +160,13 @@ impl Draft {
     /// Makes room for this many more key and value bytes, and for no more than them.
     pub fn reserve(&mut self, bytes: usize) {
         self.blob.reserve_exact(bytes);
+    }
+
+    /// The same request, whose keys and values are not copied before it goes into an entry.
+    #[must_use]
+    pub fn share(&mut self) -> Self {
+        self.blob.make_shared();
+        self.clone()
     }
 
     /// Does the copy that [`Batch::encode`] would do if this request were its only one.

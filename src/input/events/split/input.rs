@@ -33,6 +33,13 @@ struct LineEnds {
 
 impl Input {
     pub fn push(&mut self, piece: &[u8]) {
+        if self.encoding.is_none()
+            && self.start.is_empty()
+            && leading_nuls(piece) == 0
+            && let Some(encoding) = Encoding::detect(piece, false)
+        {
+            (self.encoding, self.converter) = (Some(encoding), ToUtf8::new(encoding));
+        }
         if self.encoding.is_some() {
             return self.append(piece);
         }

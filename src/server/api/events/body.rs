@@ -129,9 +129,11 @@ impl Events<'_, '_> {
             // The events so far tell how many there will be.
             if self.taken >= self.unallocated.min(2 * STEP_BYTES).max(self.unallocated / TRUSTED_PART)
                 && self.unallocated > 0
-                && !matches!(format, Format::Whole(_))
             {
-                self.append.allocate(std::mem::take(&mut self.unallocated));
+                match (&mut *format, std::mem::take(&mut self.unallocated)) {
+                    (Format::Whole(held), bytes) => held.reserve_exact(bytes.saturating_sub(held.len())),
+                    (_, bytes) => self.append.allocate(bytes),
+                }
             }
             format.push(step, self.append).await?;
             tokio::task::consume_budget().await;

@@ -17,7 +17,7 @@ use crate::{
     stream_name::{SEQ_DIGITS, StreamName},
 };
 
-/// A request up to this size is copied, so that it can be submitted again if the pipeline refuses it.
+/// A request up to this size is kept beside its entry, so that it can be submitted again if the pipeline refuses it.
 const RESUBMITTED_BYTES_MAX: usize = 1 << 20;
 
 /// A body that expands more than so many times is measured first, so that one which is too large takes little memory.
@@ -193,9 +193,7 @@ impl<'a> Append<'a> {
             let is_copied = dedup == Dedup::IfPossible
                 || draft.bytes() <= RESUBMITTED_BYTES_MAX.min(seat.bytes_max() / 4);
             let permit = seat.take_permit(draft.bytes() * if is_copied { 2 } else { 1 }).await?;
-            // The clone is submitted, because its buffer becomes the entry without a further copy.
-            let copy = is_copied.then(|| draft.clone()).map(|clone| std::mem::replace(&mut draft, clone));
-            let began = Instant::now();
+            let (copy, began) = (is_copied.then(|| draft.share()), Instant::now());
             let problem = match write::submit(app, scope, Box::new(permit), draft, options.clone()).await {
                 Ok(done) => {
                     if !done.written.replayed {

@@ -17,15 +17,17 @@ const ROOT_BYTES: usize = size_of::<ArchivedBatch>();
 /// An entry stays in memory until it is sealed, so at most one part in so many of its buffer may be unused.
 const UNUSED_PARTS: usize = 16;
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Blob {
     buffer: Vec<u8>,
     start: usize,
+    /// The content, if it is shared with another blob; `buffer` is empty then.
+    shared: Option<Bytes>,
 }
 
 impl Blob {
     pub(super) fn with_capacity(bytes: usize) -> Self {
-        Self { buffer: Vec::with_capacity(bytes), start: 0 }
+        Self { buffer: Vec::with_capacity(bytes), ..Self::default() }
     }
 
     /// A copy with room for an entry of `ops` operations, whose keys and values take `bytes`. A small request shares its
@@ -35,7 +37,13 @@ impl Blob {
         let mut buffer = Vec::with_capacity(start + bytes + ROOT_BYTES);
         buffer.resize(start, 0);
         buffer.extend_from_slice(self);
-        Self { buffer, start }
+        Self { buffer, start, shared: None }
+    }
+
+    /// From now on a clone copies nothing.
+    pub(super) fn make_shared(&mut self) {
+        let Self { buffer, start, shared } = std::mem::take(self);
+        self.shared = shared.or_else(|| Some(Bytes::from(buffer).slice(start..)));
     }
 
     /// Whether the buffer can become an entry with tables of this size.
@@ -48,6 +56,9 @@ impl Blob {
 
     #[inline]
     pub(super) fn extend_from_slice(&mut self, bytes: &[u8]) {
+        if let Some(shared) = self.shared.take() {
+            self.buffer.extend_from_slice(&shared);
+        }
         self.buffer.extend_from_slice(bytes);
     }
 
@@ -61,7 +72,7 @@ impl Deref for Blob {
 
     #[inline]
     fn deref(&self) -> &[u8] {
-        &self.buffer[self.start..]
+        self.shared.as_deref().unwrap_or_else(|| &self.buffer[self.start..])
     }
 }
 
@@ -76,7 +87,7 @@ pub(super) fn insert(entry: &[u8], mut blobs: Vec<Blob>) -> Bytes {
     let (tables, root) = entry.split_at(entry.len() - ROOT_BYTES);
     let is_alone = blobs.len() == 1;
     let (mut buffer, start) = match blobs.pop_if(|blob| is_alone && blob.fits(tables.len())) {
-        Some(Blob { mut buffer, start }) => {
+        Some(Blob { mut buffer, start, .. }) => {
             buffer[start - tables.len()..start].copy_from_slice(tables);
             (buffer, start - tables.len())
         }
@@ -119,7 +130,13 @@ mod tests {
                 values.iter().for_each(|bytes| draft.put(b"key", &vec![*bytes as u8; *bytes]).unwrap());
                 draft.set_idempotency_key("retry".into());
                 draft.set_sender(Some("s".repeat(*sender_bytes)));
-                batch.append(draft.clone());
+                let mut retry = draft.share();
+                if sender_bytes % 2 == 0 {
+                    retry.put(b"more", b"").unwrap();
+                }
+                retry.prepare_entry();
+                prop_assert!(retry.operations().take(draft.len()).eq(draft.operations()));
+                batch.append(retry);
             }
             batch.blob = batch.blobs.iter().flat_map(|blob| blob.to_vec()).collect();
             let expected = encode_behind(KIND_BATCH, &batch.senders.encode(), &batch, 0).unwrap();
