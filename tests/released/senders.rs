@@ -2,6 +2,10 @@
 
 use std::fs;
 
+use scribe_ledger::{
+    env::real::RealIo,
+    segment::{BlockCache, Packing, Segment},
+};
 use serde_json::Value;
 use support::{
     process::Spec,
@@ -39,4 +43,19 @@ fn events_keep_their_senders_and_digests_go_on() {
     assert_eq!(senders("digests"), ["ann 900", "bob 60"]);
     run("export --stream audit --digests --evidence later --checkpoint digests/checkpoint");
     assert_eq!(senders("later --checkpoint digests/checkpoint"), ["ann 902", "bob 65"]);
+}
+
+/// A member of this release seals the same segment with other parameters of zstd, and must be able to mend the object.
+#[test]
+fn an_object_can_be_packed_again_under_its_name() {
+    let home = tempfile::tempdir().unwrap();
+    let objects = unpack_of("6f4bde6", "senders", home.path()).join("archive/epoch-0000000001/segments");
+    let (mut count, io) = (0, RealIo::new());
+    for path in fs::read_dir(objects).unwrap().map(|entry| entry.unwrap().path()) {
+        let (segment, mut packed) = (Segment::open(&io, &path, BlockCache::scratch()).unwrap(), Vec::new());
+        segment.pack_object(None, Packing::FormerFast, &mut packed).unwrap();
+        assert!(packed == fs::read(&path).unwrap(), "{}", path.display());
+        count += 1;
+    }
+    assert_eq!(count, 3);
 }

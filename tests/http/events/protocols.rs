@@ -117,6 +117,17 @@ fn lokis_encodings_store_the_same_event() {
 }
 
 #[test]
+fn a_push_that_is_decoded_in_two_rounds_stores_each_entry_once() {
+    let (_home, node) = start(&[]);
+    let entries: Vec<_> = (0..90).map(|n| json!(["1", n.to_string()])).collect();
+    let push = json!({ "streams": [{ "stream": { "a": "b".repeat(5_000) }, "values": entries }] });
+    node.post(&format!("{STREAM}/loki/api/v1/push"), &push).is(204);
+    let stored = values(&node);
+    assert_eq!(stored.len(), 90);
+    assert!(stored.iter().enumerate().all(|(n, event)| event.ends_with(&format!(r#""line":"{n}"}}"#))));
+}
+
+#[test]
 fn a_loki_push_is_refused_whole() {
     let (_home, node) = start(&[("LIMITS_MAX_BATCH_REQUEST_BYTES", "1MiB")]);
     let path = format!("{STREAM}/loki/api/v1/push");

@@ -23,6 +23,12 @@ fn run(options: &Options, body: &[u8], piece_bytes: usize) -> Outcome {
         }
     }
     splitter.end(emit).unwrap();
+    if body.len() < 100_000 {
+        let mut whole = Splitter::new(options.layout);
+        whole.hold(body);
+        whole.input.end();
+        assert!(events.len() <= whole.held_events_max(), "{}", body.escape_ascii());
+    }
     (events, splitter.take_warnings(), splitter.form())
 }
 
@@ -321,5 +327,14 @@ fn an_event_that_is_nested_too_deeply_is_kept_as_text() {
     for (depth, is_json) in [(DEPTH_MAX, true), (DEPTH_MAX + 1, false)] {
         let event = format!("{}1{}", r#"{"a":"#.repeat(depth), "}".repeat(depth)).into_bytes();
         assert!(split(Layout::Detect, &event, 7) == [(event, is_json)]);
+    }
+}
+
+#[test]
+fn the_list_of_kube_apiserver_is_opened_only_if_it_is_whole() {
+    let (options, head) = (Options::default(), str::from_utf8(envelope::AUDIT_LIST_HEAD).unwrap());
+    check(&options, format!("{head}{{}},1]}}\n{head}2]}}{head}]}}{head}3]}}"), "{}|1|2|3", None);
+    for (mark, end) in [("!", "{},{"), ("!", "{}]} said"), ("", r#"{}],"items":[]}"#)] {
+        check(&options, format!("{head}{end}\n"), format!("{mark}{head}{end}"), None);
     }
 }
