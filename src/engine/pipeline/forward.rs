@@ -101,9 +101,14 @@ impl Forward {
     /// [`Code::NoQuorum`] and the leader's own refusals, when it is provably in no log;
     /// [`Code::OutcomeUnknown`] when it may be.
     pub async fn deliver(&self, batch: Bytes) -> Result<Outcome> {
+        self.deliver_since(batch, Instant::now()).await
+    }
+
+    /// As [`Forward::deliver`], for requests that have waited behind other entries: that time counts as waiting for a leader.
+    pub(super) async fn deliver_since(&self, batch: Bytes, since: Instant) -> Result<Outcome> {
         let begin = Instant::now();
         // Since when nobody is found who leads.
-        let mut leaderless = begin;
+        let mut leaderless = since;
         // The ledger counts it as waited for until this returns.
         let is_batch = !is_seal_entry(&batch);
         let numbered = is_batch.then(|| self.numbers.give()).flatten();

@@ -222,13 +222,14 @@ impl Gathering {
         } else {
             return None;
         };
+        let since = lane.backlog.front().map_or(now, |oldest| oldest.since);
         let (batch, waiting) = lane.take(bounds, now);
         match size {
             Size::Small => self.crowd = self.crowd.max(waiting.len()),
             Size::Large => self.crowd /= 2,
         }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
-        Some(Closed { batch, waiting, alone, size })
+        Some(Closed { batch, waiting, alone, since, size })
     }
 
     /// An entry in flight has been answered.
@@ -452,5 +453,15 @@ mod tests {
             assert_eq!(gathering.wake_at(), Some(now));
         }
         assert_eq!(std::iter::from_fn(|| gathering.close(now)).count(), 4, "the crowd is forgotten");
+    }
+
+    /// On a follower that was cut off, a write waited for a leader behind another entry, and then as long again.
+    #[test]
+    fn an_entry_has_waited_since_its_oldest_request_came() {
+        let (mut gathering, gauge, first) = (Gathering::new(BOUNDS), Gauge::new("batch"), Instant::now());
+        let later = first + Duration::from_secs(10);
+        gathering.add(write(1), &gauge, first);
+        gathering.add(write(1), &gauge, later);
+        assert_eq!(gathering.close(later).unwrap().since, first);
     }
 }

@@ -86,6 +86,8 @@ pub struct Closed {
     pub waiting: Vec<Waiting>,
     /// Whether it holds one request and no other is in the stage or in flight.
     pub alone: bool,
+    /// When the oldest of them came.
+    pub since: Instant,
     /// Of which size the requests are.
     pub size: Size,
 }

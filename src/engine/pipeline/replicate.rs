@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use super::{
     entry_clock::EntryClock,
@@ -60,7 +61,7 @@ impl Replicate {
 
     /// Proposes a batch. Every request in it will be answered exactly once.
     pub async fn propose(&self, closed: Closed) {
-        let Closed { batch, waiting, alone, size } = closed;
+        let Closed { batch, waiting, alone, since, size } = closed;
         let Inner { consensus, state, clock, settled, gauge, .. } = &*self.0;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
@@ -78,14 +79,14 @@ impl Replicate {
         };
         let waiting = Arc::new(Mutex::new(InFlight::new(size, waiting)));
         if !leads {
-            self.clone().forward(entry, waiting, stay);
+            self.clone().forward(entry, since, waiting, stay);
             return;
         }
         self.note_in_flight(&waiting);
         let (this, again) = (self.clone(), entry.clone());
         let answered = move |result| match result {
             // This member lost the lead between the question and the proposal.
-            Err(Refusal::NotLeader { .. }) => this.forward(again, waiting, stay),
+            Err(Refusal::NotLeader { .. }) => this.forward(again, Instant::now(), waiting, stay),
             Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
             Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
         };
@@ -98,11 +99,11 @@ impl Replicate {
         in_flight.push(Arc::downgrade(waiting));
     }
 
-    fn forward(self, entry: Bytes, waiting: Arc<Mutex<InFlight>>, stay: Stay) {
+    fn forward(self, entry: Bytes, since: Instant, waiting: Arc<Mutex<InFlight>>, stay: Stay) {
         let tasks = self.0.tasks.clone();
         // A task that panics here completes no entry, and `batch` would wait for ever.
         tasks.let_run("forward", async move {
-            let result = self.0.forward.deliver(entry).await;
+            let result = self.0.forward.deliver_since(entry, since).await;
             self.complete(&waiting, result, stay);
         });
     }
