@@ -69,7 +69,8 @@ function list(found) {
  *
  * @param {string} text
  */
-const sentence = (text) => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}${/[.!?]$/.test(text) ? '' : '.'}`;
+const sentence = (text) =>
+  `${text.replace(/^[a-z](?!\S*[/_])/, (first) => first.toUpperCase())}${/[.!?]$/.test(text) ? '' : '.'}`;
 
 /**
  * The recovery point, in words.

@@ -32,7 +32,7 @@ pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<()
     }
     add_internal(client, &mut tree, size).await?;
     if tree.root() == *checkpoint.root() {
-        return Ok(());
+        return check_reported_damage(client).await;
     }
     Err(Distrust(format!(
         "its {size} records have the root {}, and it has signed {}",
@@ -40,6 +40,17 @@ pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<()
         checkpoint.root()
     ))
     .into())
+}
+
+/// A server may give good records from its cache while their stored copies are damaged. Not every key may read the status.
+async fn check_reported_damage(client: &Client) -> Result<(), Trouble> {
+    let status = client.get_json("/api/v1/status").await.unwrap_or_default();
+    let integrity = &status["integrity"];
+    if integrity["state"] != "damaged" {
+        return Ok(());
+    }
+    let summary = integrity["summary"].as_str().unwrap_or_default().escape_debug();
+    Err(Failure::Failed(format!("all records lead to the signed root, but the server reports that a stored copy is damaged ({summary})")).into())
 }
 
 /// Adds the records up to `end` one by one: a range leaves out the ledger's own.

@@ -81,10 +81,13 @@ fn damage_in_both_copies_is_reported_until_one_comes_back() {
     let object =
         home.path().join("archive").join(node.get("/api/v1/segments").json()[0]["object"].as_str().unwrap());
     node.stop();
+    // The records stay in the caches.
+    node = node.spec.clone().with(&[("STORAGE_SCRUB_SECS", "3")]).start_ready();
+    verify(0, "--all");
     flip(&file_of(&node, 0, "seg"), 70, 1);
     flip(&object, 70, 1);
-    node.restart();
     wait_says(&node, "1 segment on this member and 1 segment in the archive");
+    assert!(verify(1, "--all").contains("is damaged"));
     node.stop();
 
     // No pass is due now.

@@ -114,9 +114,9 @@ impl Facts {
             None => {}
         }
         let reports = || self.local.iter().chain(self.archive.iter().filter(|_| self.leads));
-        notes.extend(
-            reports().filter_map(|report| Some(format!("cannot verify now: {}", report.error.as_ref()?))),
-        );
+        for (place, report) in ["this member", "the archive"].into_iter().zip(reports()) {
+            notes.extend(report.error.as_ref().map(|error| format!("cannot verify {place} now: {error}")));
+        }
         let is_overdue =
             reports().any(|report| report.age.as_secs() > 2 * report.interval.as_secs() + OVERDUE_SLACK_SECS);
         notes.extend(is_overdue.then(|| "the next pass is overdue".to_owned()));
