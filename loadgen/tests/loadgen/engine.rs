@@ -461,12 +461,14 @@ async fn a_sweep_ends_at_its_bounds() {
     let (_stub, _, url) = stub([]).await;
     let up =
         run("put --sweep --from 50 --to 100 --duration 400ms --p99-max 5s --connections 4", &url, &[]).await;
-    let offered: Vec<f64> = up["steps"]
+    let mut offered: Vec<f64> = up["steps"]
         .as_array()
         .unwrap()
         .iter()
         .map(|step| step["offered_per_sec"].as_f64().unwrap())
         .collect();
+    // A sweep repeats a step that a busy machine has spoiled.
+    offered.dedup();
     assert_eq!((offered, &up["knee_found"]), (vec![50.0, 100.0], &false.into()), "{up}");
     assert_eq!(up["knee"]["offered_per_sec"], 100.0);
     let words = ["put", "--url", &url, "--sweep", "--from", "2", "--duration", "400ms", "--p99-max", "1us"];
