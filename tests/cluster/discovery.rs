@@ -130,7 +130,14 @@ async fn nodes_of_one_machine_hear_each_other_come_change_and_go() {
 
     let was = three.discovery.local_addr();
     three.discovery.stop().await;
-    drop(UdpSocket::bind(was).expect("its port is free again"));
+    // A process that another test is starting has a copy of the socket until it has run `exec`.
+    timeout(PATIENCE, async {
+        while UdpSocket::bind(was).is_err() {
+            sleep(INTERVAL).await;
+        }
+    })
+    .await
+    .expect("its port is free again");
     one.hears(&[2]).await;
     two.hears(&[1]).await;
     let mut three = Node::start(3, port).await;
