@@ -10,19 +10,16 @@
 //!
 //! Leaf hashes and key table are made anew for that, so this is also how an object gets back the blocks that it leaves out.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    ops::ControlFlow,
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
 use super::{
-    Caching, LEAF_HASH_BYTES, RecordWalk, Segment,
+    Caching, LEAF_HASH_BYTES, Segment,
     block_index::Block,
     codec::Codec,
     contents::Kind,
-    events::EventCheck,
+    events::{EventCheck, KeptBlocks, Run},
     format::HEADER_BYTES,
     key_block::PackedVersion,
     key_table::KeyTable,
@@ -34,13 +31,16 @@ use crate::{
         Hash,
         frontier::Frontier,
         growth::Growth,
-        leaf::{Leaf, NO_VALUE},
+        leaf::{Leaf, NO_VALUE, hash_records},
     },
+    stream_name::{SEQ_DIGITS, seq_digits},
     types::{Op, Seq},
 };
 
 /// More blocks of leaf hashes than the records of one block can fill.
 const LEAF_BLOCKS_AHEAD_MAX: usize = 8;
+
+const HASHED_AT_ONCE: u32 = 1_024;
 
 impl Segment {
     /// Checks every byte of the file as it is now, and that what it holds belongs together. `on_leaf` gets the
@@ -84,7 +84,7 @@ impl Segment {
             first_timestamp_ms: 0,
             last_timestamp_ms: 0,
         };
-        let (mut end, mut events) = (HEADER_BYTES as u64, RecordWalk::new(&segment, Caching::Bypass));
+        let (mut end, mut events) = (HEADER_BYTES as u64, KeptBlocks::default());
         for (number, at) in (0..).zip(&entries) {
             segment.check_zeros(end, at.offset)?;
             walk.block(number, at, &mut events)?;
@@ -92,7 +92,7 @@ impl Segment {
         }
         segment.check_zeros(end, end.next_multiple_of(super::format::ALIGN_BYTES))?;
         walk.pass_events(&mut events)?;
-        let _ = self.derived.set(walk.finish()?);
+        let _ = self.derived.set(walk.finish(&events)?);
         Ok(())
     }
 
@@ -203,7 +203,7 @@ struct Walk<'a, F> {
 }
 
 impl<F: FnMut(&Hash)> Walk<'_, F> {
-    fn block(&mut self, number: u32, at: &Block, events: &mut RecordWalk<'_>) -> Result<()> {
+    fn block(&mut self, number: u32, at: &Block, events: &mut KeptBlocks) -> Result<()> {
         let segment = self.segment;
         match at.kind {
             Kind::Value => self.values.push_back((number, Hash::of(&segment.load(number)?))),
@@ -254,24 +254,58 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     }
 
     /// Goes through the keyless events up to the next keyed record.
-    fn pass_events(&mut self, walk: &mut RecordWalk<'_>) -> Result<()> {
+    fn pass_events(&mut self, kept: &mut KeptBlocks) -> Result<()> {
         let (segment, end) = (self.segment, self.segment.summary().records() as u32);
         while let Some(check) = self.events.as_mut().filter(|_| self.records < end) {
-            check.prepare(self.records)?;
-            let run = walk.kept.first_run(segment, &(self.records..end))?;
+            check.prepare(self.records, kept)?;
+            let run = kept.first_run(segment, &(self.records..end))?;
             if run.is_keyed() {
                 return if run.ordinal == self.keyed { Ok(()) } else { Err(segment.no_block()) };
             }
-            let mut outcome = Ok(());
-            let _ = walk.visit_events(run, (None, end), &mut |event| {
-                let head = (event.op, event.timestamp_ms, event.key);
-                outcome =
-                    self.record(head, (event.value.len(), event.value), Hash::of(event.value)).map(drop);
-                if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-            })?;
-            outcome.map_err(|what| segment.corrupt(HEADER_BYTES as u64, what))?;
+            self.pass_block(run, kept)?;
         }
         Ok(())
+    }
+
+    /// Goes through the first events of a run, within one block. They are hashed together, which is faster.
+    fn pass_block(&mut self, run: Run, kept: &mut KeptBlocks) -> Result<()> {
+        let segment = self.segment;
+        let (ordinals, block) = kept.block(segment, run.ordinal, Caching::Bypass)?.clone();
+        let end = run.ordinals().end.min(ordinals.end).min(run.ordinal.saturating_add(HASHED_AT_ONCE));
+        let slots = run.ordinal - ordinals.start..end - ordinals.start;
+        let seqs = (self.next_seq().0..).map(Seq).take(slots.len());
+        let prefix = kept.prefix(segment, run.stream)?;
+        let key_bytes = prefix.len() + SEQ_DIGITS;
+        let mut keys = Vec::with_capacity(slots.len() * key_bytes);
+        for seq in seqs.clone() {
+            keys.extend_from_slice(prefix);
+            keys.extend_from_slice(&seq_digits(seq));
+        }
+        if let Some(events) = &mut self.events {
+            events.share(block.share(block.values(slots.clone())));
+        }
+        let events = seqs.zip(keys.chunks(key_bytes)).zip(slots.map(|slot| block.event(slot)));
+        let records: Vec<_> =
+            events.map(|((seq, key), (time, value))| (Op::Put, seq, time, key, value)).collect();
+        let (_, hashes) = hash_records(&records);
+        for ((op, _, time, key, value), hash) in records.into_iter().zip(&hashes) {
+            self.record((op, time, key), (value.len(), value), hash)
+                .map_err(|what| segment.corrupt(HEADER_BYTES as u64, what))?;
+        }
+        self.grow(&hashes);
+        Ok(())
+    }
+
+    fn next_seq(&self) -> Seq {
+        self.segment.summary().head.first_seq.plus(self.records.into())
+    }
+
+    fn grow(&mut self, leaves: &[Hash]) {
+        self.tree.extend(leaves, |level, root| match level {
+            1 => self.subtrees.push(root.0),
+            2 => self.high_subtrees.push(root.0),
+            _ => {}
+        });
     }
 
     fn keyed_record(&mut self, row: &Row<'_>) -> Result<(), &'static str> {
@@ -293,35 +327,32 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
             return Err("there are more keyed records than the runs say");
         }
         self.keys.push(row.key, PackedVersion::new(self.records, row.op));
-        let hash = self.record((row.op, row.timestamp_ms, row.key), value, value_commit)?;
+        let Row { op, timestamp_ms, key, .. } = *row;
+        let hash =
+            Leaf { op, seq: self.next_seq(), timestamp_ms, key_commit: Hash::of(key), value_commit }.hash();
+        self.record((op, timestamp_ms, key), value, &hash)?;
+        self.grow(&[hash]);
         self.hashes.extend_from_slice(&hash.0);
         self.keyed += 1;
         Ok(())
     }
 
-    /// Counts the next record of either kind, and gives its leaf hash.
+    /// Counts the next record of either kind.
     fn record(
         &mut self,
         head: (Op, u64, &[u8]),
         value: (usize, &[u8]),
-        value_commit: Hash,
-    ) -> Result<Hash, &'static str> {
+        hash: &Hash,
+    ) -> Result<(), &'static str> {
         let (op, timestamp_ms, key) = head;
         if timestamp_ms < self.last_timestamp_ms {
             return Err("a record's time is before that of the one before it");
         }
-        let seq = Seq(self.segment.summary().head.first_seq.0 + u64::from(self.records));
-        let hash = Leaf { op, seq, timestamp_ms, key_commit: Hash::of(key), value_commit }.hash();
+
         if let Some(events) = &mut self.events {
             events.push(self.records, head, value, &hash.0)?;
         }
-        (self.on_leaf)(&hash);
-        let Self { tree, subtrees, high_subtrees, .. } = self;
-        tree.append(hash, |level, root| match level {
-            1 => subtrees.push(root.0),
-            2 => high_subtrees.push(root.0),
-            _ => {}
-        });
+        (self.on_leaf)(hash);
         if self.records == 0 {
             self.first_timestamp_ms = timestamp_ms;
         }
@@ -329,14 +360,14 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
         self.records += 1;
         self.deletes += u32::from(op == Op::Delete);
         self.raw_bytes += (key.len() + value.0) as u64;
-        Ok(hash)
+        Ok(())
     }
 
     /// Compares what only the end of the file can tell. Gives the blocks that the file leaves out.
-    fn finish(mut self) -> Result<BTreeMap<u32, Bytes>> {
+    fn finish(mut self, kept: &KeptBlocks) -> Result<BTreeMap<u32, Bytes>> {
         let segment = self.segment;
         let directory = &segment.directory;
-        self.events.map(EventCheck::finish).transpose()?;
+        self.events.map(|events| events.finish(kept)).transpose()?;
         let mut key_blocks = 0;
         let table = self.keys.write(|expected| {
             let number = segment.key_block(key_blocks)?;

@@ -76,7 +76,23 @@ impl BlockBuilder {
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = Vec::with_capacity(self.bytes + 32);
+        let mut out = self.encode_head(self.bytes + 32);
+        self.lines().for_each(|value| out.extend_from_slice(value));
+        out
+    }
+
+    /// Whether it would be encoded as this block.
+    pub(super) fn is(&self, block: &EventBlock) -> bool {
+        let head = self.encode_head(0);
+        let Some(mut rest) = block.bytes.strip_prefix(&head[..]) else { return false };
+        let is_next = |value: &[u8]| {
+            rest.split_off(..value.len()).is_some_and(|next| std::ptr::eq(next, value) || next == value)
+        };
+        self.lines().all(is_next) && rest.is_empty()
+    }
+
+    fn encode_head(&self, capacity: usize) -> Vec<u8> {
+        let mut out = Vec::with_capacity(capacity);
         put_varint(&mut out, self.runs.len() as u64);
         self.runs.iter().for_each(|run| put_varint(&mut out, run.count));
         let mut before = 0;
@@ -88,7 +104,6 @@ impl BlockBuilder {
         self.runs.iter().for_each(|run| put_varint(&mut out, run.rank));
         out.extend(self.values.iter().map(|value| value.bytes() as u8));
         out.extend(self.values.iter().map(|value| (value.bytes() >> 8) as u8));
-        self.lines().for_each(|value| out.extend_from_slice(value));
         out
     }
 }

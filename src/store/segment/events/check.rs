@@ -2,7 +2,9 @@
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
-use super::{EventEncoder, Senders, encoder::Encoded};
+use bytes::Bytes;
+
+use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
 use crate::{
     error::Result,
     segment::{LEAF_HASH_BYTES, Segment, block_index::Block},
@@ -42,8 +44,8 @@ impl<'a> EventCheck<'a> {
     }
 
     /// Compares the blocks that are complete, and loads the senders of the run that begins with this record.
-    pub fn prepare(&mut self, number: u32) -> Result<()> {
-        compare(self.segment, &mut self.expected, self.encoder.ready.drain(..))?;
+    pub fn prepare(&mut self, number: u32, kept: &KeptBlocks) -> Result<()> {
+        compare(self.segment, kept, &mut self.expected, self.encoder.ready.drain(..))?;
         if !self.senders.1.contains(&number) {
             self.senders = self.segment.senders(number)?;
         }
@@ -62,25 +64,36 @@ impl<'a> EventCheck<'a> {
         self.encoder.push(head, value, leaf_hash, senders.at(number - numbers.start)).map(drop)
     }
 
-    pub fn finish(mut self) -> Result<()> {
+    /// As [`EventEncoder::share`].
+    pub fn share(&mut self, buffer: Bytes) {
+        self.encoder.share(buffer);
+    }
+
+    pub fn finish(mut self, kept: &KeptBlocks) -> Result<()> {
         let segment = self.segment;
         let rest = self
             .encoder
             .finish()
             .map_err(|what| segment.corrupt_block(segment.directory.streams.start, what))?;
-        compare(segment, &mut self.expected, rest.into_iter())?;
+        compare(segment, kept, &mut self.expected, rest.into_iter())?;
         self.expected.front().map_or(Ok(()), |at| Err(segment.corrupt(at.offset, OTHER_BLOCKS)))
     }
 }
 
 fn compare(
     segment: &Segment,
+    kept: &KeptBlocks,
     expected: &mut VecDeque<Block>,
     made: impl Iterator<Item = Encoded>,
 ) -> Result<()> {
     for (kind, first, content) in made {
         let at = expected.pop_front().ok_or_else(|| segment.no_block())?;
-        if (at.kind, at.first) != (kind, first) || !at.is(&content.bytes()) {
+        let is_equal = match (&content, kept.get(first)) {
+            // A kept block passed its hash when it was loaded.
+            (Content::Events(made), Some(loaded)) => made.is(loaded),
+            _ => at.is(&content.bytes()),
+        };
+        if (at.kind, at.first) != (kind, first) || !is_equal {
             return Err(segment.corrupt(at.offset, OTHER_BLOCKS));
         }
     }

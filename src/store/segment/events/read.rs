@@ -116,10 +116,15 @@ impl KeptBlocks {
         Ok(&self.blocks[at])
     }
 
+    /// The block with an event, if it is kept.
+    pub(super) fn get(&self, ordinal: u32) -> Option<&EventBlock> {
+        let at = self.blocks.partition_point(|(ordinals, _)| ordinals.end <= ordinal);
+        self.blocks.get(at).filter(|(ordinals, _)| ordinals.contains(&ordinal)).map(|(_, block)| &**block)
+    }
+
     /// Whether the block with an event is kept.
     pub(in crate::segment) fn has(&self, ordinal: u32) -> bool {
-        let at = self.blocks.partition_point(|(ordinals, _)| ordinals.end <= ordinal);
-        self.blocks.get(at).is_some_and(|(ordinals, _)| ordinals.contains(&ordinal))
+        self.get(ordinal).is_some()
     }
 
     /// Loads the blocks of the kept stripe that a walk over `numbers` needs, of one stream or of all, unless the disk has
