@@ -1,7 +1,7 @@
 //! Keeps the allocator from holding much more than the node uses.
 //!
 //! The allocator keeps freed memory, in huge pages, which is what makes a bulk load fast: the kernel clears every page that it
-//! hands out anew. That memory is returned when the process has grown by a reserve, and when writes pause. It is not returned
+//! hands out anew. That memory is returned when the process has a reserve more than it has needed, and when writes pause. It is not returned
 //! right after a load: a hypervisor that takes back some hundred MiB stalls the disk, and every write, for up to 200 ms.
 //!
 //! Under hundreds of large answers on many threads, the reserve doubled the resident memory. So while a share of the budget is
@@ -91,12 +91,13 @@ pub fn release_under_pressure(release: fn(), mark_bytes: u64) -> io::Result<()> 
 
 /// Watches the resident size until there is pressure.
 fn release_above(mark_bytes: u64, release: fn()) {
-    let (mut seen, mut lowest) = (0, 0);
+    let (mut seen, mut needed) = (0, Needed::default());
     let (mut waited, mut logged) = (Duration::ZERO, budget::logged_bytes());
     while !IS_PRESSED.load(Relaxed) {
         if waited >= IDLE_RELEASE_EVERY {
             if budget::logged_bytes() - logged <= IDLE_BYTES_MAX {
                 release();
+                needed.most = 0;
             }
             (waited, logged) = (Duration::ZERO, budget::logged_bytes());
         }
@@ -106,10 +107,11 @@ fn release_above(mark_bytes: u64, release: fn()) {
             thread::park_timeout(IDLE_RELEASE_EVERY);
             continue;
         };
-        lowest = resident.min(lowest);
-        if is_worth_a_release(resident, lowest, mark_bytes) {
+        needed.least = resident.min(needed.least);
+        if needed.is_exceeded(resident, mark_bytes) {
             release();
-            lowest = resident_bytes().unwrap_or(resident);
+            let least = resident_bytes().unwrap_or(resident);
+            needed = Needed { least, most: needed.most.max(least) };
         }
         let pause = if resident == seen { LOOK_QUIET } else { LOOK_BUSY };
         thread::park_timeout(pause);
@@ -117,9 +119,19 @@ fn release_above(mark_bytes: u64, release: fn()) {
     }
 }
 
-/// `lowest` is the smallest resident size since the last release.
-const fn is_worth_a_release(resident: u64, lowest: u64, mark_bytes: u64) -> bool {
-    resident > lowest + if resident > mark_bytes { GROWTH_BYTES } else { RESERVE_BYTES }
+/// What the process has needed, in resident bytes.
+#[derive(Default)]
+struct Needed {
+    /// The smallest size since the last release.
+    least: u64,
+    /// The largest size after a release, since writes last paused. A load swings by a segment or two, and reuses that memory.
+    most: u64,
+}
+
+impl Needed {
+    fn is_exceeded(&self, resident: u64, mark_bytes: u64) -> bool {
+        resident > if resident > mark_bytes { self.least + GROWTH_BYTES } else { self.most + RESERVE_BYTES }
+    }
 }
 
 fn resident_bytes() -> Option<u64> {
@@ -177,6 +189,9 @@ mod tests {
     #[test]
     fn growth_above_the_mark_or_beyond_the_reserve_is_released() {
         let mark = 800 << 20;
+        let is_worth_a_release =
+            |resident, least, mark| Needed { least, most: least }.is_exceeded(resident, mark);
+        assert!(!Needed { least: 0, most: mark }.is_exceeded(mark, mark));
         assert!(!is_worth_a_release(mark, mark - RESERVE_BYTES, mark));
         assert!(is_worth_a_release(RESERVE_BYTES + 1, 0, mark));
         assert!(is_worth_a_release(mark + 1, mark - GROWTH_BYTES, mark));
