@@ -156,8 +156,10 @@ impl Splitter {
         // Each event but the last ends with or before one of these bytes. Broken JSON may add one more to a line.
         let ends =
             |byte: &u8| u8::from((*byte == b',') | (*byte | 0x20 == b'}')) + 2 * u8::from(*byte <= b'\r');
-        let chunks = self.input.text(false).bytes.chunks(64);
-        2 + chunks.map(|chunk| usize::from(chunk.iter().map(ends).sum::<u8>())).sum::<usize>()
+        // Chunks of a fixed size, which the compiler vectorizes.
+        let (chunks, rest) = self.input.text(false).bytes.as_chunks::<64>();
+        let in_chunks = chunks.iter().map(|chunk| usize::from(chunk.iter().map(ends).sum::<u8>()));
+        2 + in_chunks.sum::<usize>() + usize::from(rest.iter().map(ends).sum::<u8>())
     }
 
     /// Shows the events that [`Splitter::split`] would give.
