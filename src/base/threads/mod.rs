@@ -41,6 +41,8 @@ pub enum Priority {
     Equal,
     /// The thread gets about a quarter of a core that another thread wants, too.
     Less,
+    /// The thread gets half as much as one with [`Priority::Less`].
+    Lesser,
     /// The thread gets about a tenth of a core that another thread wants, too.
     Low,
     /// The thread gets next to nothing of a core that another thread wants.
@@ -56,6 +58,7 @@ pub fn give_way_to_others(priority: Priority) {
     let nice = match priority {
         Priority::Equal => return,
         Priority::Less => 5,
+        Priority::Lesser => 8,
         Priority::Low => 10,
         Priority::Lowest => 19,
     };

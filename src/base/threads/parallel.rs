@@ -22,7 +22,7 @@ use super::Priority;
 const CORES_MIN: usize = 3;
 
 /// By priority; each is started by its first caller.
-static POOLS: [OnceLock<Option<ThreadPool>>; 4] = [const { OnceLock::new() }; 4];
+static POOLS: [OnceLock<Option<ThreadPool>>; 5] = [const { OnceLock::new() }; 5];
 
 thread_local! {
     static PRIORITY: Cell<Priority> = const { Cell::new(Priority::Equal) };

@@ -64,7 +64,9 @@ impl Pool {
         let threads = ThreadPoolBuilder::new()
             .num_threads(threads)
             .thread_name(move |_| name.into())
-            .start_handler(|_| give_way_to_others(Priority::Less))
+            .start_handler(move |_| {
+                give_way_to_others(if is_for_digests { Priority::Less } else { Priority::Lesser })
+            })
             .build()
             .map_err(|error| {
                 Error::new(Code::Overloaded, format!("cannot start the threads of searches: {error}"))
