@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["env", "config"],
             &["access", "query"],
             &["memory", "sender"],
-            &["runtime", "threads", "steps", "planted", "wire"],
+            &["runtime", "threads", "steps", "planted", "spelling", "wire"],
             &["options", "feature_level", "log_target"],
         ],
     ),

@@ -20,6 +20,7 @@ pub mod runtime;
 pub mod sender;
 #[cfg(feature = "simulation")]
 pub mod sim;
+mod spelling;
 pub mod steps;
 pub mod threads;
 pub mod tls;

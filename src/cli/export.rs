@@ -47,7 +47,7 @@ use super::{
 use crate::{
     client::{Client, RecordFilter},
     config::value::parse_size,
-    query::Query,
+    query::{Query, View},
     stream_name::StreamName,
     terminal,
 };
@@ -96,6 +96,15 @@ pub(super) struct ExportArgs {
     /// Apply --since and --until to this JSON field of the events, such as eventTime.
     #[arg(long, value_name = "PATH", group = "by_position", conflicts_with = "prefix")]
     time_field: Option<String>,
+    /// The zone of times in --time-field that name none, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", requires = "time_field", allow_hyphen_values = true)]
+    time_zone: Option<String>,
+    /// Select and order events by their arrival, the default, or by their own time, as `scribe search` does.
+    #[arg(long, value_parser = ["arrival", "time"], group = "by_position", conflicts_with_all = ["prefix", "evidence"])]
+    by: Option<String>,
+    /// What --query sees of Loki's pushes: stored, the default, or line. Events are exported as they are stored.
+    #[arg(long, requires = "query")]
+    view: Option<View>,
     /// Write only the values, one on each line.
     #[arg(long)]
     values: bool,
@@ -123,9 +132,10 @@ fn split_size(text: &str) -> Result<u64, &'static str> {
 }
 
 impl ExportArgs {
-    const fn is_records(&self) -> bool {
+    fn is_records(&self) -> bool {
         self.records
             || self.senders
+            || self.by.is_some()
             || self.stream.is_some()
             || self.since.is_some()
             || self.until.is_some()
@@ -133,8 +143,12 @@ impl ExportArgs {
             || self.is_search()
     }
 
-    const fn is_search(&self) -> bool {
-        self.query.is_some() || self.time_field.is_some()
+    fn is_by_time(&self) -> bool {
+        self.by.as_deref() == Some("time")
+    }
+
+    fn is_search(&self) -> bool {
+        self.query.is_some() || self.time_field.is_some() || self.is_by_time()
     }
 
     fn filter(&self) -> RecordFilter {
@@ -183,6 +197,9 @@ impl ExportArgs {
             since: self.since(),
             until: self.until(),
             time_field: self.time_field.clone(),
+            time_zone: self.time_zone.clone(),
+            view: self.view.unwrap_or_default(),
+            by_time: self.is_by_time(),
         })
     }
 }

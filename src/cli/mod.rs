@@ -33,6 +33,7 @@ mod reload;
 mod restore;
 mod search;
 mod selection;
+mod stream_settings;
 mod streams;
 mod verify;
 mod visitor;
@@ -209,8 +210,11 @@ enum Call {
     Watch(watch::WatchArgs),
     /// Search events by text or LogQL, follow the matches, or count them.
     Search(search::SearchArgs),
-    /// List the event streams, each with its first and last event.
-    Streams,
+    /// List the event streams, each with its first and last event, or change their settings.
+    Streams {
+        #[command(subcommand)]
+        command: Option<stream_settings::Command>,
+    },
     /// Show the node's positions, role and stages.
     Status,
     /// Run a health check; exits 1 if the node is unhealthy.
@@ -307,7 +311,8 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::History(args) => records::history(client, printer, args).await,
         Call::Watch(args) => watch::run(client, printer, args).await,
         Call::Search(args) => search::run(client, printer, args).await,
-        Call::Streams => streams::run(client, printer).await,
+        Call::Streams { command: Some(command) } => stream_settings::run(client, printer, command).await,
+        Call::Streams { command: None } => streams::run(client, printer).await,
         Call::Status => Ok(printer.status(&client.status().await?)?),
         Call::Health => match client.readiness().await {
             // A 503 is an answer to the question of health, not a failed call.

@@ -236,15 +236,41 @@ impl<W: Write> Printer<W> {
     }
 
     /// One match of a search: time of arrival, position, stream and the whole event.
-    pub(super) fn event(&mut self, event: &Record, sender: Sender<'_>) -> io::Result<()> {
+    pub(super) fn event(
+        &mut self,
+        event: &Record,
+        sender: Sender<'_>,
+        own_time: Option<u64>,
+        line: &[u8],
+    ) -> io::Result<()> {
+        let time = Iso(own_time.unwrap_or(event.timestamp_ms));
         if self.format == Format::Json {
-            return self.record_json(event, sender);
+            let mut object = Self::record_object(event, sender);
+            if own_time.is_some() {
+                object.extend(
+                    [("time", time), ("arrived", Iso(event.timestamp_ms))]
+                        .map(|(name, time)| (name.to_owned(), time.to_string().into())),
+                );
+            }
+            if line != event.value {
+                insert_bytes(&mut object, "line", line);
+            }
+            return self.line(&Json::Object(object));
         }
-        let (time, stream) = (Iso(event.timestamp_ms), stream_of(event).unwrap_or("-"));
-        writeln!(self.out, "{time}  {:>9}  {stream}  {}", event.seq.0, printable(&event.value, usize::MAX))
+        writeln!(
+            self.out,
+            "{time}  {:>9}  {}  {}",
+            event.seq.0,
+            stream_of(event).unwrap_or("-"),
+            printable(line, usize::MAX)
+        )
     }
 
     fn record_json(&mut self, record: &Record, sender: Sender<'_>) -> io::Result<()> {
+        self.line(&Json::Object(Self::record_object(record, sender)))
+    }
+
+    fn record_object(record: &Record, sender: Sender<'_>) -> Map<String, Json> {
         let Record { seq, op, timestamp_ms, key, value } = record;
         let mut object = Map::new();
         object.insert("seq".to_owned(), seq.0.into());
@@ -256,7 +282,7 @@ impl<W: Write> Printer<W> {
         }
         object.extend(stream_of(record).map(|stream| ("stream".to_owned(), stream.into())));
         object.extend(sender.text().map(|name| ("sender".to_owned(), name.into())));
-        self.line(&Json::Object(object))
+        object
     }
 
     /// Shows what was printed so far.

@@ -18,7 +18,7 @@ use super::{
 use crate::{
     client::{Client, RecordFilter},
     duration::parse_span,
-    query::Query,
+    query::{Query, SettingsTable, View},
     stream_name::StreamName,
 };
 
@@ -33,7 +33,7 @@ Without --since and --limit, every match is printed. The exit code is 1 if nothi
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct SearchArgs {
-    /// Plain text, a LogQL log or metric query, or stages such as '| json | user="ann"'. Case counts.
+    /// Plain text, a LogQL log or metric query, or stages such as '| json | user="ann"'.
     #[arg(required_unless_present_any = ["stream", "since", "until", "follow", "limit"])]
     query: Option<String>,
     /// Search only this stream, instead of all that you may read.
@@ -42,15 +42,27 @@ pub(super) struct SearchArgs {
     /// Take QUERY as plain text, whatever it looks like.
     #[arg(long, short = 'F')]
     text: bool,
-    /// From this time of arrival (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
+    /// Ignore case in text, line filters and field filters.
+    #[arg(long, short = 'i')]
+    ignore_case: bool,
+    /// What the query sees of Loki's pushes: line, the default for LogQL, or stored, the default for plain text.
+    #[arg(long)]
+    view: Option<View>,
+    /// From this time (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
     #[arg(long, value_name = "TIME|SEQ")]
     since: Option<Moment>,
-    /// Up to this time of arrival or position, exclusive.
+    /// Up to this time or position, exclusive.
     #[arg(long, value_name = "TIME|SEQ")]
     until: Option<Moment>,
     /// Apply --since and --until to this JSON field of the events, such as eventTime.
     #[arg(long, value_name = "PATH")]
     time_field: Option<String>,
+    /// The zone of times in --time-field that name none, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", requires = "time_field", allow_hyphen_values = true)]
+    time_zone: Option<String>,
+    /// Go by the time of arrival, also in streams that have a time field. --follow always does.
+    #[arg(long, conflicts_with = "time_field")]
+    arrival: bool,
     /// Stop after this many events.
     #[arg(long, short = 'n', value_parser = positive)]
     limit: Option<usize>,
@@ -82,18 +94,43 @@ pub(super) async fn run<W: Write>(
     let (typed, stream) = (args.query.as_deref().unwrap_or_default(), args.stream.as_ref());
     let question =
         if args.text { Question::of_text(typed, stream)? } else { Question::read(typed, stream, "--text")? };
-    let selection = Selection {
+    let question = if args.ignore_case { question.ignoring_case()? } else { question };
+    let is_metric = matches!(question.query, Query::Metric(_));
+    let mut selection = Selection {
         selector: question.selector(),
         since: args.since,
         until: args.until,
         time_field: args.time_field.clone(),
+        time_zone: args.time_zone.clone(),
+        view: args.view.unwrap_or(if question.is_text { View::Stored } else { View::Line }),
+        by_time: is_metric && args.time_field.is_some(),
     };
     selection.check()?;
     question.warn();
-    match &question.query {
-        Query::Log(_) if args.step.is_some() => Err(Failure::Usage(
+    if is_metric {
+        counts::check(&args)?;
+    } else if args.step.is_some() {
+        return Err(Failure::Usage(
             "--step needs a metric query, such as count_over_time({stream=\"audit\"} [1h])".to_owned(),
-        )),
+        ));
+    }
+    match within_rate_limit(|| client.stream_settings()).await.map(SettingsTable) {
+        // A server before 0.1.2 has neither settings nor views.
+        Err(error) if matches!(error.status(), Some(400 | 404)) && selection.by_time => {
+            return Err(Failure::Usage(
+                "the server is too old to count by --time-field: upgrade it".to_owned(),
+            ));
+        }
+        Err(error) if matches!(error.status(), Some(400 | 404)) => {
+            selection.view = args.view.unwrap_or_default()
+        }
+        Err(error) => return Err(error.into()),
+        Ok(_) if args.arrival || args.follow || args.time_field.is_some() => {}
+        Ok(settings) => {
+            selection.by_time = question.query.logs().iter().any(|log| settings.has_times_for(log.selector()))
+        }
+    }
+    match &question.query {
         Query::Log(_) => events::run(client, printer, &args, &question, &selection).await,
         Query::Metric(metric) => {
             counts::run(client, printer, &args, (&question.logql, metric), &selection).await

@@ -10,13 +10,13 @@ use super::{
 };
 use crate::{
     client::{Client, RecordFilter, SearchQuery},
-    query::{Query, Selector, quote},
+    query::{Query, Selector, View, ignoring_case, quote},
     stream_name::StreamName,
 };
 
 /// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.
 static LOGQL: LazyLock<Option<Regex>> = LazyLock::new(|| {
-    Regex::new(r"(?s)^\s*(?:[a-z_(][^{]*\(\s*|\(\s*)?\{\s*(?:stream\b|[A-Za-z_][A-Za-z0-9_.]*\s*(?:=|!=|!~)|\}\s*[|!\[])").ok()
+    Regex::new(r"(?s)^\s*(?:[0-9.]+\s*[-+*/]\s*)?(?:[a-z_(][^{]*\(\s*|\(\s*)?\{\s*(?:stream\b|[A-Za-z_][A-Za-z0-9_.]*\s*(?:=|!=|!~)|\}\s*[|!\[])").ok()
 });
 
 /// A query in LogQL, as it is sent and as it is parsed.
@@ -25,7 +25,7 @@ pub(super) struct Question {
     pub logql: String,
     pub query: Query,
     /// Whether what was typed was taken as plain text.
-    is_text: bool,
+    pub is_text: bool,
 }
 
 impl Question {
@@ -64,7 +64,12 @@ impl Question {
         Ok(Self { logql, query, is_text: false })
     }
 
-    /// Warns of a field that is always empty.
+    pub(super) fn ignoring_case(self) -> Result<Self, Failure> {
+        let logql = ignoring_case(&self.logql).map_err(|error| Failure::Usage(error.message().to_owned()))?;
+        Ok(Self { is_text: self.is_text, ..Self::parse(logql)? })
+    }
+
+    /// Warns of a sender that is not excluded.
     pub(super) fn warn(&self) {
         self.query.warning().into_iter().for_each(|warning| bar::say(&format!("warning: {warning}")));
     }
@@ -77,14 +82,18 @@ impl Question {
                     .to_owned(),
             );
         }
+        let words: Vec<_> = typed.split_whitespace().map(|word| format!("|= {}", quote(word))).collect();
+        if self.is_text && words.len() > 1 {
+            return Some(format!(
+                "this was searched for as one phrase, and case counts without -i; for words in any order, search for {}",
+                words.join(" ")
+            ));
+        }
         self.query.advice_if_empty()
     }
 
     pub(super) fn selector(&self) -> Option<Selector> {
-        match &self.query {
-            Query::Log(log) => Some(log.selector().clone()),
-            Query::Metric(metric) => metric.log().map(|log| log.selector().clone()),
-        }
+        self.query.log().map(|log| log.selector().clone())
     }
 }
 
@@ -99,13 +108,17 @@ fn selector(stream: Option<&StreamName>) -> String {
 }
 
 /// The streams and the range of a command.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
     /// None where records that are not events count, too.
     pub selector: Option<Selector>,
     pub since: Option<Moment>,
     pub until: Option<Moment>,
     pub time_field: Option<String>,
+    pub time_zone: Option<String>,
+    pub view: View,
+    /// Whether range and order go by own times.
+    pub by_time: bool,
 }
 
 impl Selection {
@@ -118,7 +131,7 @@ impl Selection {
         if is_reversed {
             return Err(Failure::Usage("--since is after --until".to_owned()));
         }
-        if self.time_field.is_some() && !self.has_time() {
+        if self.time_field.is_some() && !self.has_time() && !self.by_time {
             let why = "--time-field needs a time such as 2026-03-01 in --since or --until, where a number is a position; it does not change the order";
             return Err(Failure::Usage(why.to_owned()));
         }
@@ -130,7 +143,11 @@ impl Selection {
     }
 
     pub(super) fn is_by_arrival(&self) -> bool {
-        self.has_time() && self.time_field.is_none()
+        self.has_time() && !self.has_own_times()
+    }
+
+    pub(super) const fn has_own_times(&self) -> bool {
+        self.by_time || self.time_field.is_some()
     }
 
     /// Warns of a wrong clock, which it returns, and of a position beyond the end. `filter` has to be within the
@@ -149,8 +166,17 @@ impl Selection {
         (query.from, query.since_ms) = self.since.map_or((None, None), Moment::split);
         (query.to, query.until_ms) = self.until.map_or((None, None), Moment::split);
         query.time_field.clone_from(&self.time_field);
+        (query.time_zone, query.view, query.by_time) = (self.time_zone.clone(), self.view, self.by_time);
         query
     }
+}
+
+/// Prints the server's advice. Only the first page that has any counts, since later ones repeat it.
+pub(super) fn warn_once(warnings: &[String], has_warned: &mut bool) {
+    for warning in warnings.iter().take_while(|_| !*has_warned) {
+        bar::say(&format!("warning: {}", crate::terminal::escape(warning.as_bytes())));
+    }
+    *has_warned |= !warnings.is_empty();
 }
 
 /// Warns of the matches that `--time-field` has left out.

@@ -19,8 +19,8 @@ use crate::{
 /// An explanation is not worth a longer wait.
 const EXPLAIN_WITHIN: Duration = Duration::from_secs(5);
 
-const ARRIVAL: &str =
-    "--since and --until select by time of arrival; for a time within the events, use --time-field";
+const ARRIVAL: &str = "--since and --until select by time of arrival; for a time within the events, use --time-field, or \
+                       scribe streams set and in an export --by time. Evidence always goes by arrival";
 
 pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> Result<(), Failure> {
     let streams = client.streams().await?;
@@ -128,13 +128,12 @@ fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
     let (Some(first), Some(last)) =
         (selected().min_by_key(|info| info.first_seq), selected().max_by_key(|info| info.last_seq))
     else {
-        let why = "no stream that you may read is selected; scribe streams lists them. The only label of a selector is \
-                   stream: filter by other fields with | json";
+        let why = "no stream that you may read is selected; scribe streams lists them";
         return Some(why.to_owned());
     };
     let is_reached = |moment, seq, time| match moment {
         Moment::Seq(bound) => Some(seq >= bound),
-        Moment::Time(bound) => selection.time_field.is_none().then_some(time >= bound),
+        Moment::Time(bound) => (!selection.has_own_times()).then_some(time >= bound),
     };
     let whose =
         selector.only_stream().map_or("the selected streams".to_owned(), |name| format!("stream {name}"));

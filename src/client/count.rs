@@ -5,10 +5,44 @@ use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 use serde::Deserialize;
 
 use super::{
-    Client, ClientError, PathWithQuery, answers,
+    Client, ClientError, PathWithQuery, View, answers,
     error::{BAD_ANSWER, BAD_CALL},
 };
 use crate::types::TimestampMs;
+
+/// A metric query, with what it sees and the time that it counts by.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct CountQuery {
+    /// A LogQL metric query.
+    pub query: String,
+    /// What the query sees of entries that came by Loki's push.
+    pub view: View,
+    /// Whether events are counted by their streams' time fields instead of their arrival.
+    pub by_time: bool,
+    /// Counts by this JSON field instead, and leaves out events without a readable time.
+    pub time_field: Option<String>,
+    /// The zone of times in `time_field` that name none.
+    pub time_zone: Option<String>,
+}
+
+impl CountQuery {
+    /// Counts stored events by their arrival.
+    #[must_use]
+    pub fn new(query: impl Into<String>) -> Self {
+        Self { query: query.into(), view: View::Stored, by_time: false, time_field: None, time_zone: None }
+    }
+}
+
+/// The result of a [`CountQuery`].
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Counts {
+    /// The series that have samples.
+    pub series: Vec<Series>,
+    /// The server's advice, as on a field that no sampled event has.
+    pub warnings: Vec<String>,
+}
 
 /// The samples of one set of labels.
 #[derive(Clone, Debug, PartialEq)]
@@ -22,6 +56,8 @@ pub struct Series {
 
 #[derive(Deserialize)]
 struct RawAnswer {
+    #[serde(default)]
+    warnings: Vec<String>,
     data: RawData,
 }
 
@@ -49,6 +85,18 @@ impl Client {
     /// 400 for a query that the server does not support, or a result that is too large; [`BAD_CALL`] at a release without
     /// search; otherwise as [`ClientError`] says.
     pub async fn count(&self, query: &str, at_ms: Option<TimestampMs>) -> Result<Vec<Series>, ClientError> {
+        Ok(self.count_with(&CountQuery::new(query), at_ms).await?.series)
+    }
+
+    /// As [`Client::count`], with options and warnings.
+    ///
+    /// # Errors
+    /// As [`Client::count`].
+    pub async fn count_with(
+        &self,
+        query: &CountQuery,
+        at_ms: Option<TimestampMs>,
+    ) -> Result<Counts, ClientError> {
         let mut path = PathWithQuery::new("/api/loki/api/v1/query");
         if let Some(time) = at_ms {
             path.add("time", just_before(time).as_bytes());
@@ -66,6 +114,19 @@ impl Client {
         times_ms: RangeInclusive<TimestampMs>,
         step: Duration,
     ) -> Result<Vec<Series>, ClientError> {
+        Ok(self.count_range_with(&CountQuery::new(query), times_ms, step).await?.series)
+    }
+
+    /// As [`Client::count_range`], with options and warnings.
+    ///
+    /// # Errors
+    /// As [`Client::count_range`].
+    pub async fn count_range_with(
+        &self,
+        query: &CountQuery,
+        times_ms: RangeInclusive<TimestampMs>,
+        step: Duration,
+    ) -> Result<Counts, ClientError> {
         let (start, end) = times_ms.into_inner();
         let step_ms = u64::try_from(step.as_millis()).unwrap_or(u64::MAX);
         if step_ms < 1_000 {
@@ -85,10 +146,17 @@ impl Client {
     async fn series(
         &self,
         mut path: PathWithQuery,
-        query: &str,
+        query: &CountQuery,
         time_of: impl Fn(f64) -> TimestampMs,
-    ) -> Result<Vec<Series>, ClientError> {
-        path.add("query", query.as_bytes());
+    ) -> Result<Counts, ClientError> {
+        path.add("query", query.query.as_bytes());
+        path.add("view", query.view.name().as_bytes());
+        path.add("by", if query.by_time || query.time_field.is_some() { b"time" } else { b"arrival" });
+        for (name, value) in [("time_field", &query.time_field), ("time_zone", &query.time_zone)] {
+            if let Some(value) = value {
+                path.add(name, value.as_bytes());
+            }
+        }
         let answer = self.get_slow(&path.text).await;
         let answer = answer.map_err(|error| match error.slug() {
             // A release without these routes takes their paths for keys.
@@ -103,7 +171,11 @@ impl Client {
             let samples = raw.value.into_iter().chain(raw.values).map(sample).collect::<Result<_, _>>()?;
             Ok(Series { labels: raw.metric, samples })
         };
-        answers::parse::<RawAnswer>("a count", &answer.body)?.data.result.into_iter().map(series).collect()
+        let RawAnswer { data, warnings } = answers::parse("a count", &answer.body)?;
+        Ok(Counts {
+            series: data.result.into_iter().map(series).collect::<Result<_, ClientError>>()?,
+            warnings,
+        })
     }
 }
 

@@ -34,6 +34,7 @@ mod records;
 mod search;
 mod slow;
 mod stream;
+mod stream_settings;
 mod watch;
 
 use std::{
@@ -54,7 +55,7 @@ use serde_json::Value as Json;
 
 pub use self::{
     answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},
-    count::Series,
+    count::{CountQuery, Counts, Series},
     credentials::{API_KEY_VARIABLE, find_api_key},
     error::ClientError,
     path::{KeyPath, is_reserved, kv_path},
@@ -73,11 +74,14 @@ use self::{
     exchange::{Pool, pool},
     failover::Failover,
 };
-pub use crate::tls::{ClientTls, TlsFiles};
 use crate::{
     options::{Condition, Consistency},
     types::Seq,
     wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
+};
+pub use crate::{
+    query::{StreamSettings, View},
+    tls::{ClientTls, TlsFiles},
 };
 
 /// How long one call may take, from connecting to the answer's last byte, unless set otherwise.

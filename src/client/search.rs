@@ -2,14 +2,16 @@
 
 use std::ops::Range;
 
+use serde::Deserialize;
+
 use super::{
-    Answer, Client, ClientError, answers,
+    Answer, Client, ClientError, View, answers,
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
     stream::RawPage,
 };
 use crate::{
     sender::{Sender, SenderRuns},
-    time::Iso,
+    time::{Iso, parse_time},
     types::{Record, Seq, TimestampMs},
     wire::SCRIBE_END,
 };
@@ -35,6 +37,14 @@ pub struct SearchQuery {
     pub time_field: Option<String>,
     /// Whether the last event to arrive comes first.
     pub newest_first: bool,
+    /// The zone of times in `time_field` that name none.
+    pub time_zone: Option<String>,
+    /// What the query sees of entries that came by Loki's push. The events are returned as they are stored.
+    pub view: View,
+    /// Whether range and order go by the events' own times: by `time_field`, or else by their streams' settings.
+    pub by_time: bool,
+    /// Where a search by time goes on: see [`Search::cursor`].
+    pub cursor: Option<String>,
 }
 
 impl SearchQuery {
@@ -49,6 +59,10 @@ impl SearchQuery {
             until_ms: None,
             time_field: None,
             newest_first: false,
+            time_zone: None,
+            view: View::Stored,
+            by_time: false,
+            cursor: None,
         }
     }
 }
@@ -73,6 +87,13 @@ pub struct Search {
     remaining: Option<Range<Seq>>,
     senders: SenderRuns,
     without_time: u64,
+    times: Vec<TimestampMs>,
+    warnings: Vec<String>,
+}
+
+#[derive(Deserialize)]
+struct RawTime<'a> {
+    time: &'a str,
 }
 
 impl Client {
@@ -85,6 +106,8 @@ impl Client {
             remaining: None,
             senders: SenderRuns::default(),
             without_time: 0,
+            times: Vec::new(),
+            warnings: Vec::new(),
         }
     }
 }
@@ -112,10 +135,22 @@ impl Search {
         let (events, names): (Vec<_>, Vec<_>) = events.collect::<Result<_, _>>()?;
         let (next, end) = (Seq(page.next), Seq(page.end));
         let remaining = if self.query.newest_first { end..next } else { next..end };
-        if events.len() > limit || !self.is_in_order(&events, &remaining) {
+        let time_of = |record: &str| parse_time(serde_json::from_str::<RawTime<'_>>(record).ok()?.time);
+        let times =
+            page.records.iter().take_while(|_| self.query.by_time).filter_map(|record| time_of(record.get()));
+        self.times = times.collect();
+        let is_in_order = match self.query.by_time {
+            true => {
+                self.times.len() == events.len()
+                    && (remaining.is_empty() || page.cursor.is_some() && page.cursor != self.query.cursor)
+            }
+            false => self.is_in_order(&events, &remaining),
+        };
+        if events.len() > limit || !is_in_order {
             return Err(ClientError::local(BAD_ANSWER, "a page of the search is repeated or out of order"));
         }
         self.remaining = Some(remaining);
+        (self.query.cursor, self.warnings) = (page.cursor, page.warnings);
         let senders = names.iter().map(|name| Sender::named(name.as_deref().unwrap_or_default().as_bytes()));
         self.senders = events.iter().map(|event| event.seq).zip(senders).collect();
         self.without_time = self.without_time.saturating_add(page.without_time);
@@ -126,6 +161,24 @@ impl Search {
     #[must_use]
     pub const fn senders(&self) -> &SenderRuns {
         &self.senders
+    }
+
+    /// The own times of the last page's events, in a search [by time](SearchQuery::by_time).
+    #[must_use]
+    pub fn times(&self) -> &[TimestampMs] {
+        &self.times
+    }
+
+    /// The server's advice with the last page, as on a field that no sampled event has.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Where an unfinished search by time goes on.
+    #[must_use]
+    pub fn cursor(&self) -> Option<&str> {
+        self.query.cursor.as_deref()
     }
 
     /// The positions that have not been searched yet; `None` before the first page.
@@ -158,6 +211,10 @@ impl Search {
             ("since", query.since_ms.map(|time| Iso(time).to_string())),
             ("until", query.until_ms.map(|time| Iso(time).to_string())),
             ("time_field", query.time_field.clone()),
+            ("time_zone", query.time_zone.clone()),
+            ("view", (query.view != View::Stored).then(|| query.view.name().to_owned())),
+            ("by", query.by_time.then(|| "time".to_owned())),
+            ("cursor", query.cursor.clone()),
             ("order", query.newest_first.then(|| "desc".to_owned())),
         ] {
             if let Some(value) = value {

@@ -84,6 +84,9 @@ pub(super) struct RawPage<'a> {
     pub end: u64,
     #[serde(default)]
     pub without_time: u64,
+    pub cursor: Option<String>,
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 impl Client {

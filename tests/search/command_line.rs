@@ -38,20 +38,20 @@ impl Site {
 
     /// Standard output and standard error.
     #[track_caller]
-    fn scribe(&self, arguments: &[&str], code: i32) -> (String, String) {
+    pub fn scribe(&self, arguments: &[&str], code: i32) -> (String, String) {
         let output = self.command(arguments).output().unwrap();
         exits_with(&output, code);
         (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap())
     }
 
     #[track_caller]
-    fn says(&self, arguments: &[&str], code: i32, expected: &str) {
+    pub fn says(&self, arguments: &[&str], code: i32, expected: &str) {
         let (_, said) = self.scribe(arguments, code);
         assert!(said.contains(expected), "{arguments:?}: {said}");
     }
 
     #[track_caller]
-    fn found(&self, arguments: &[&str]) -> String {
+    pub fn found(&self, arguments: &[&str]) -> String {
         self.scribe(&[&["search", "--values"], arguments].concat(), 0).0
     }
 }
@@ -176,7 +176,6 @@ fn wrong_use_is_refused_before_a_server_is_asked() {
         (&["search", "a", "--since", "1h", "--step", "1m"], "needs a metric query"),
         (&["search", "a", "--since", "2026-03-01T12:00"], "time zone"),
         (&["search", count, "--follow"], "takes no --follow"),
-        (&["search", count, "--since", "1h", "--time-field", "t"], "takes no --time-field"),
         (&["search", count, "--since", "7"], "needs a time"),
         (&["export", "--query", count], "takes a log query"),
         (&["export", "--query", "a", "--evidence", "dir"], "cannot prove a search complete"),
@@ -261,7 +260,14 @@ fn an_empty_result_is_explained() {
     }
     assert_eq!(site.scribe(&["search", "b"], 1), (String::new(), "scribe: no events match\n".to_owned()));
     site.says(&["search", r#"user="ann""#], 1, "searched for as plain text");
-    site.says(&["search", r#"| user!="ann""#], 0, "no | json or | logfmt comes before the field user");
+    site.says(
+        &["search", r#"| user!="ann""#],
+        0,
+        "the field user, and no | json or | logfmt comes before it",
+    );
+    site.says(&["search", "a b"], 1, "as one phrase");
+    assert_eq!(site.found(&["-i", "A"]), "a\n");
+    append(&site.node, "audit", r#"{"tags":["red"]}"#);
     site.says(&["search", r#"| json | tags="red""#], 1, "json skips arrays");
     for arguments in [["watch", "--stream", "audti"], ["watch", "--prefix", "audti/"]] {
         let said = take(&Running::start(&mut site.command(&arguments)).errors, 1);
@@ -389,6 +395,7 @@ fn a_scan_outlasts_the_timeout_while_its_server_is_alive() {
     let (probed, probes) = crossbeam_channel::unbounded();
     let busy = mock(move |request| match request.contains("/livez") {
         true => (probed.send(()).map_or(500, |()| 200), ""),
+        false if request.contains("/api/v1/streams") => (200, r#"{"settings":[]}"#),
         false => {
             assert_eq!(probes.iter().take(2).count(), 2);
             (200, r#"{"records":[{"key":"a/0000000000000000","value":"late","seq":0}],"next":1,"end":1}"#)

@@ -230,7 +230,7 @@ fn a_refusal_says_what_to_change() {
         ("query_range", &[app, ("limit", "10001")], "1 to 10000"),
         ("query_range", &[app, ("direction", "up")], "forward or backward"),
         ("query_range", &[app, ("start", "yesterday")], "RFC 3339"),
-        ("query_range", &[("query", "{stream=\"app\"} | line_format `x`")], "line_format"),
+        ("query_range", &[("query", "{stream=\"app\"} | distinct x")], "distinct"),
         ("query_range", &[count, ("step", "0")], "positive"),
         ("query_range", &[count, ("step", "1ms")], "step"),
         (

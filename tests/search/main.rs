@@ -6,5 +6,7 @@ mod costs;
 mod filters;
 mod loki;
 mod manual;
+mod own_times;
+mod pushes;
 mod records;
 mod tail;

@@ -137,7 +137,7 @@ fn check_searches(node: &Node, written: &[Written]) {
     assert!(pages(node, by_own_time, "asc", 999) == (expected, without.len() as u64));
 }
 
-fn count_names(dir: &Path, suffix: &str) -> usize {
+pub fn count_names(dir: &Path, suffix: &str) -> usize {
     let names = fs::read_dir(dir.join("segments")).unwrap().map(|entry| entry.unwrap().file_name());
     names.filter(|name| name.to_str().unwrap().ends_with(suffix)).count()
 }
@@ -192,7 +192,7 @@ fn wrong_parameters_are_named() {
     let home = tempfile::tempdir().unwrap();
     let node = Spec::new(home.path(), 1).start_ready();
     for (search, named) in [
-        (format!("query={}", escaped(r#"{stream="a"} | line_format "x""#)), "line_format"),
+        (format!("query={}", escaped(r#"{stream="a"} | distinct x"#)), "distinct"),
         (format!("stream=a&query={}", escaped(r#"{stream="a"}"#)), "leave out stream"),
         ("order=newest".into(), "asc or desc"),
         ("order=desc&from=5".into(), "nothing at 5"),

@@ -239,6 +239,13 @@ impl Grants {
         self.0.iter().any(|grant| grant.right.allows(act) && grant.is_for(key))
     }
 
+    /// Whether this may be done to any key that begins with a prefix.
+    #[must_use]
+    pub fn allow_some_below(&self, act: Act, prefix: &[u8]) -> bool {
+        let mut granted = self.0.iter().filter_map(|grant| grant.prefix.as_deref());
+        self.allow(act, prefix) || granted.any(|own| own.starts_with(prefix) && self.allow(act, own))
+    }
+
     /// The prefix of the `append` grant, if there is exactly one such grant and it has a prefix.
     pub fn only_append_prefix(&self) -> Option<&[u8]> {
         let mut appends = self.0.iter().filter(|grant| grant.right == Append);

@@ -17,7 +17,12 @@ use super::{
     schema::{Held, Key, SECTIONS, all_keys, environment_name, find, find_extra, is_section},
     value::{digits, parse_host, two_readings, within_quotes},
 };
-use crate::error::{Code, Error, Result};
+#[doc(hidden)]
+pub use crate::spelling::nearest;
+use crate::{
+    error::{Code, Error, Result},
+    spelling::LIKENESS_MIN,
+};
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq)]
@@ -363,19 +368,6 @@ pub(super) fn nearest_variable(variable: &str) -> Option<String> {
         .filter_map(|(key, spelling)| Some((key, likeness(spelling)?)))
         .max_by(|(_, a), (_, b)| a.total_cmp(b))
         .map(|(key, _)| environment_name(key.name))
-}
-
-/// Names less alike than this have nothing to do with one another: better no advice than a far-fetched one.
-const LIKENESS_MIN: f64 = 0.5;
-
-/// The candidate most like a text, if one is like it at all.
-#[doc(hidden)]
-pub fn nearest<'a>(text: &str, candidates: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    candidates
-        .map(|candidate| (candidate, strsim::normalized_damerau_levenshtein(text, candidate)))
-        .filter(|(_, likeness)| *likeness >= LIKENESS_MIN)
-        .max_by(|(_, a), (_, b)| a.total_cmp(b))
-        .map(|(candidate, _)| candidate)
 }
 
 /// All layers merged: the configuration, and where each value came from.

@@ -1,7 +1,7 @@
 //! Lists the pieces of one block of events, apart from any span, so that blocks can be worked on side by side.
 
 use super::{
-    escapes::take_changed_words,
+    escapes::{push_words_of_pushed_line, take_changed_words},
     fields::SeenFields,
     pieces::{BATCH_BYTES, drain_pieces},
 };
@@ -32,6 +32,7 @@ impl BlockPieces {
                 text.extend_from_slice(&decoded);
                 text.push(0);
             }
+            push_words_of_pushed_line(line, &mut text);
             if text.len() >= BATCH_BYTES {
                 drain_pieces(&mut text, |piece| block.pieces.push(piece));
             }

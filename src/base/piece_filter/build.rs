@@ -1,12 +1,12 @@
 //! Groups the events of a segment into spans, and makes a Bloom filter of each span's pieces.
 //!
-//! The same events give the same file on every member.
+//! The same events and settings give the same file on every member.
 
 use std::{mem, ops::Range};
 
 use super::{
-    BlockPieces,
-    escapes::take_escaped_words,
+    BlockPieces, Outline,
+    escapes::{push_words_of_pushed_line, take_escaped_words},
     format::{self, ROWS_MIN},
     pieces::{BATCH_BYTES, ROWS_MAX, drain_pieces, place},
 };
@@ -82,6 +82,7 @@ impl Spans {
             self.batch.extend_from_slice(&self.unescaped);
             self.batch.push(0);
         }
+        push_words_of_pushed_line(line, &mut self.batch);
         if self.batch.len() >= BATCH_BYTES {
             self.flush();
             if self.open.pieces >= PIECES_MAX {
@@ -141,13 +142,15 @@ pub struct Builder {
     first_seq: Seq,
     keyless: Spans,
     keyed: Spans,
+    /// Goes into the head.
+    pub outline: Outline,
 }
 
 impl Builder {
     /// For the segment with this first position.
     #[must_use]
     pub fn new(first_seq: Seq) -> Self {
-        Self { first_seq, keyless: Spans::new(), keyed: Spans::new() }
+        Self { first_seq, keyless: Spans::new(), keyed: Spans::new(), outline: Outline::default() }
     }
 
     /// Adds the keyless events of the next block, the first of which has this ordinal.
@@ -193,6 +196,6 @@ impl Builder {
         let (keyless, keyed) = (&self.keyless.closed, &self.keyed.closed);
         let pieces = keyless.iter().chain(keyed).map(|span| span.pieces).max().unwrap_or(0);
         let rows = pieces.div_ceil(PIECES_PER_ROW).next_power_of_two().clamp(ROWS_MIN, ROWS_MAX);
-        format::encode(digest, self.first_seq, rows, keyless, keyed)
+        format::encode(digest, self.first_seq, rows, keyless, keyed, &self.outline.encode())
     }
 }

@@ -3,6 +3,7 @@
 use memchr::memchr;
 
 use super::pieces::fold;
+use crate::query::{Pushed, find_pair, unescape_line};
 
 /// Takes the next words that touch an escape off the front of a line. Decoding changes no other word.
 pub(super) fn take_escaped_words<'a>(line: &mut &'a [u8]) -> Option<&'a [u8]> {
@@ -22,16 +23,28 @@ pub(super) fn take_changed_words<'a>(line: &mut &'a [u8]) -> Option<&'a [u8]> {
 }
 
 fn backslash_before_letter(text: &[u8]) -> Option<usize> {
-    const STEP: usize = 32;
-    // No branches, so that the compiler can vectorize the steps: JSON in a string has a backslash in every six bytes.
-    let is_match = |first: u8, second: u8| (first == b'\\') & (second > b'a');
-    let mut at = 0;
-    while let Some(chunk) = text[at..].first_chunk::<{ STEP + 1 }>()
-        && !(0..STEP).fold(false, |found, n| found | is_match(chunk[n], chunk[n + 1]))
+    find_pair(text, |first, second| (first == b'\\') & (second > b'a'))
+}
+
+/// Appends the words of a pushed line that change when the line's own escapes are decoded, each with a zero behind it.
+#[inline]
+pub(super) fn push_words_of_pushed_line(event: &[u8], out: &mut Vec<u8>) {
+    let has_inner_escape =
+        || find_pair(event, |first, second| (first == b'\\') & (second == b'\\')).is_some();
+    if event.starts_with(br#"{"time":""#)
+        && backslash_before_letter(event).is_some()
+        && has_inner_escape()
+        && let Some(pushed) = Pushed::of(event)
     {
-        at += STEP;
+        let (mut line, mut decoded) = (Vec::with_capacity(event.len()), Vec::new());
+        pushed.decode_line(&mut line);
+        let mut rest = &line[..];
+        while let Some(words) = take_changed_words(&mut rest) {
+            unescape_line(words, &mut decoded);
+            out.extend_from_slice(&decoded);
+            out.push(0);
+        }
     }
-    text[at..].windows(2).position(|pair| is_match(pair[0], pair[1])).map(|found| at + found)
 }
 
 fn take_words_around<'a>(line: &mut &'a [u8], escape: usize) -> &'a [u8] {

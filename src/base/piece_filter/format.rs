@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! head   | magic 8 | version 4 | rows 4 | keyless spans 4 | keyed spans 4 | first position 8 | segment's digest 32 |
-//!        | start 4, end 4 of each span | hash 16 of each page | hash 16 of the head |
+//!        | size of the outline 4 | outline | start 4, end 4 of each span | hash 16 of each page | hash 16 of the head |
 //! pages  | row 0: word 0 of each span's filter, 8 bytes each | row 1 | …
 //! ```
 //!
@@ -11,14 +11,24 @@
 
 use std::ops::Range;
 
-use super::{Candidates, build::Span, pieces::ROWS_MAX};
+use super::{Candidates, Outline, build::Span, pieces::ROWS_MAX};
 use crate::types::Seq;
 
 /// The version of the file, of the rules for pieces and spans, and of `query::unescape_line`.
-pub const VERSION: u32 = 1;
+///
+/// Version 1 has no outline, and decodes the escapes of a pushed line only once.
+pub const VERSION: u32 = 2;
+
+/// The versions that are read, newest first.
+pub const VERSIONS: [u32; 2] = [VERSION, 1];
 
 /// The start of a head, which says how long it is.
-pub const HEAD_PREFIX_BYTES: usize = 64;
+pub const HEAD_PREFIX_BYTES: usize = 68;
+
+/// What the heads of all versions begin with.
+const FIXED_BYTES: usize = 64;
+
+const OUTLINE_BYTES_MAX: usize = 16 << 20;
 
 /// The fewest rows of a file, and of a page.
 pub(super) const ROWS_MIN: usize = 16;
@@ -45,6 +55,9 @@ fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
 /// The sizes of a file.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
+    version: u32,
+    /// With its size.
+    outline_bytes: usize,
     rows: usize,
     keyless: usize,
     spans: usize,
@@ -55,9 +68,12 @@ impl Shape {
         let number = |at| u32_at(prefix, at).map(|number| number as usize);
         let (rows, keyless) = (number(12)?, number(16)?);
         let spans = keyless.checked_add(number(20)?)?;
-        let is_ours = prefix.starts_with(MAGIC) && u32_at(prefix, 8)? == VERSION;
+        let version = u32_at(prefix, 8)?;
+        let outline_bytes = if version == 1 { 0 } else { size_of::<u32>() + number(FIXED_BYTES)? };
+        let is_ours =
+            prefix.starts_with(MAGIC) && VERSIONS.contains(&version) && outline_bytes <= OUTLINE_BYTES_MAX;
         let fits = rows.is_power_of_two() && (ROWS_MIN..=ROWS_MAX).contains(&rows) && spans <= SPANS_MAX;
-        (is_ours && fits).then_some(Self { rows, keyless, spans })
+        (is_ours && fits).then_some(Self { version, outline_bytes, rows, keyless, spans })
     }
 
     const fn row_bytes(self) -> usize {
@@ -77,7 +93,7 @@ impl Shape {
     }
 
     fn head_bytes(self) -> usize {
-        HEAD_PREFIX_BYTES + self.spans * SPAN_BYTES + (self.pages() + 1) * HASH_BYTES
+        FIXED_BYTES + self.outline_bytes + self.spans * SPAN_BYTES + (self.pages() + 1) * HASH_BYTES
     }
 }
 
@@ -88,8 +104,15 @@ pub(super) fn encode(
     rows: usize,
     keyless: &[Span],
     keyed: &[Span],
+    outline: &[u8],
 ) -> Vec<u8> {
-    let shape = Shape { rows, keyless: keyless.len(), spans: keyless.len() + keyed.len() };
+    let shape = Shape {
+        version: VERSION,
+        outline_bytes: size_of::<u32>() + outline.len(),
+        rows,
+        keyless: keyless.len(),
+        spans: keyless.len() + keyed.len(),
+    };
     let spans = || keyless.iter().chain(keyed);
     let mut file = Vec::with_capacity(shape.head_bytes() + rows * shape.row_bytes());
     file.resize(shape.head_bytes(), 0);
@@ -105,6 +128,8 @@ pub(super) fn encode(
     );
     head.extend(first_seq.0.to_le_bytes());
     head.extend(digest);
+    head.extend((outline.len() as u32).to_le_bytes());
+    head.extend(outline);
     head.extend(spans().flat_map(|span| [span.events.start, span.events.end]).flat_map(u32::to_le_bytes));
     head.extend(file[shape.head_bytes()..].chunks(shape.page_bytes().max(1)).flat_map(hash));
     head.extend(hash(&head));
@@ -117,15 +142,22 @@ pub(super) fn encode(
 pub struct Head {
     shape: Shape,
     first_seq: Seq,
+    outline: Vec<u8>,
     spans: Vec<Range<u32>>,
     page_hashes: Vec<[u8; HASH_BYTES]>,
 }
 
 impl Head {
-    /// The size of the head that starts with these [`HEAD_PREFIX_BYTES`] bytes; `None` if none of this version does.
+    /// The size of the head that starts with these [`HEAD_PREFIX_BYTES`] bytes; `None` if none of a known version does.
     #[must_use]
     pub fn bytes_of(prefix: &[u8]) -> Option<usize> {
         Shape::read(prefix).map(Shape::head_bytes)
+    }
+
+    /// As [`Head::bytes_of`], for the whole file.
+    #[must_use]
+    pub fn file_bytes_of(prefix: &[u8]) -> Option<usize> {
+        Shape::read(prefix).map(|shape| shape.head_bytes() + shape.rows * shape.row_bytes())
     }
 
     /// Reads the head that `bytes` start with; `None` if it is damaged, or of another version or segment.
@@ -133,7 +165,8 @@ impl Head {
     pub fn decode(bytes: &[u8], digest: &[u8; 32]) -> Option<Self> {
         let shape = Shape::read(bytes)?;
         let (head, head_hash) = bytes.get(..shape.head_bytes())?.split_last_chunk()?;
-        let (prefix, rest) = head.split_at(HEAD_PREFIX_BYTES);
+        let (prefix, rest) = head.split_at(FIXED_BYTES);
+        let (outline, rest) = rest.split_at(shape.outline_bytes);
         if hash(head) != *head_hash || !prefix.ends_with(digest) {
             return None;
         }
@@ -148,9 +181,22 @@ impl Head {
         (ascend(keyless) && ascend(keyed)).then_some(Self {
             shape,
             first_seq: Seq(first_seq),
+            outline: outline.get(size_of::<u32>()..).unwrap_or_default().to_vec(),
             spans,
             page_hashes,
         })
+    }
+
+    /// One of [`VERSIONS`].
+    #[must_use]
+    pub const fn version(&self) -> u32 {
+        self.shape.version
+    }
+
+    /// The labels and times of the segment; none in version 1.
+    #[must_use]
+    pub fn outline(&self) -> Option<Outline> {
+        Outline::decode(&self.outline)
     }
 
     /// The size of the head.

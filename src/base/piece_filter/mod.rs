@@ -13,6 +13,8 @@ mod build;
 mod escapes;
 mod fields;
 mod format;
+mod outline;
+mod outliner;
 mod pieces;
 mod plan;
 #[cfg(test)]
@@ -23,7 +25,9 @@ use std::ops::Range;
 pub use self::{
     block::BlockPieces,
     build::Builder,
-    format::{HEAD_PREFIX_BYTES, Head, VERSION},
+    format::{HEAD_PREFIX_BYTES, Head, VERSION, VERSIONS},
+    outline::{Outline, StreamLabels, Zone},
+    outliner::{Outlined, Outliner},
     plan::Plan,
 };
 use crate::types::Seq;

@@ -19,6 +19,11 @@ enum Test {
     Piece(u64),
     All(Vec<Test>),
     Any(Vec<Test>),
+    /// A test of pushed lines, and the weaker one for version 1, which passes every span that may have such a line.
+    OfLine {
+        test: Box<Test>,
+        of_version_1: Box<Test>,
+    },
 }
 
 impl Plan {
@@ -39,12 +44,11 @@ impl Plan {
     /// Up to `count` pages that each rule spans out by themselves, the most selective first. A single word has none.
     #[must_use]
     pub fn required_pages(&self, head: &Head, count: usize) -> Vec<usize> {
-        let tests = if let Test::All(tests) = &self.0 { tests } else { std::slice::from_ref(&self.0) };
-        let page = |test: &Test| match test {
-            Test::Piece(piece) => Some(head.find_row(place(*piece).0).0),
-            Test::All(_) | Test::Any(_) => None,
-        };
-        let mut pages: Vec<_> = tests.iter().filter_map(page).take(count).collect();
+        let mut pieces = Vec::new();
+        self.0.required_pieces(head, &mut pieces);
+        pieces.sort_by_key(|piece| Reverse(*piece));
+        let mut pages: Vec<_> =
+            pieces.iter().take(count).map(|piece| head.find_row(place(*piece).0).0).collect();
         pages.dedup();
         pages
     }
@@ -59,6 +63,20 @@ impl Test {
             Needs::Value(value) => Self::of_text(value, true),
             Needs::All(needs) => Self::all(needs.iter().filter_map(Self::of)),
             Needs::Any(needs) => Self::any(needs.iter().map(Self::of)),
+            Needs::InPushedLine(needs) => {
+                let test = Self::of(needs)?;
+                let of_version_1 = Self::Any(vec![test.clone(), Self::of(&Needs::pushed())?]).into();
+                Some(Self::OfLine { test: test.into(), of_version_1 })
+            }
+        }
+    }
+
+    fn required_pieces(&self, head: &Head, pieces: &mut Vec<u64>) {
+        match self {
+            Self::Piece(piece) => pieces.push(*piece),
+            Self::All(tests) => tests.iter().for_each(|test| test.required_pieces(head, pieces)),
+            Self::OfLine { test, .. } if head.version() > 1 => test.required_pieces(head, pieces),
+            Self::OfLine { .. } | Self::Any(_) => {}
         }
     }
 
@@ -112,6 +130,9 @@ impl Test {
                 });
             }
             Self::All(tests) => tests.iter().for_each(|test| test.retain(spans, head, page)),
+            Self::OfLine { test, of_version_1 } => {
+                if head.version() > 1 { test } else { of_version_1 }.retain(spans, head, page)
+            }
             Self::Any(tests) => {
                 let mut failed = spans.clone();
                 for test in tests {

@@ -7,7 +7,7 @@ use super::{
     pieces::{drain_pieces, fold, piece_of},
     *,
 };
-use crate::query::{Needs, unescape_line};
+use crate::query::{Needs, SettingsTable, unescape_line};
 
 const DIGEST: [u8; 32] = [7; 32];
 const FIRST: Seq = Seq(1_000);
@@ -172,7 +172,8 @@ fn an_id_leaves_one_span_of_whole_blocks() {
 fn a_block_of_too_many_pieces_is_split_and_a_small_segment_has_a_small_file() {
     let spans = |file: &Bytes| Head::decode(file, &DIGEST).unwrap().spans();
     assert_eq!(spans(&file_of(&events_with_ids(8_000), 8_000)), 3);
-    assert!(file_of(&events_with_ids(20), 20).len() < 256);
+    let outline_bytes = size_of::<u32>() + super::Outline::default().encode().len();
+    assert!(file_of(&events_with_ids(20), 20).len() < 256 + outline_bytes);
     assert_eq!(spans(&file_of(&[], 1)), 0);
 }
 
@@ -206,5 +207,76 @@ fn short_fragments_and_open_alternatives_have_no_plan() {
 fn version_1_is_as_it_was_released() {
     let mut lines = events_with_ids(4_000);
     lines.push(br#"Jos\u00e9 \ud83d\ude00 \ud83d a\nb\tc\\u0041 \x \"q\" \u12 A_b.c-d"#.to_vec());
-    assert_eq!((VERSION, &blake3::hash(&file_of(&lines, 500)).to_hex()[..16]), (1, "57922206c3d8bb07"));
+    assert_eq!(&blake3::hash(&as_version_1(&file_of(&lines, 500))).to_hex()[..16], "57922206c3d8bb07");
+}
+
+/// The same pages, behind a head without an outline.
+fn as_version_1(file: &[u8]) -> Bytes {
+    let (outline_bytes, end) =
+        (u32::from_le_bytes(file[64..68].try_into().unwrap()) as usize, Head::bytes_of(file).unwrap());
+    let head = [&file[..8], &[1, 0, 0, 0], &file[12..64], &file[68 + outline_bytes..end - 16]].concat();
+    [&head, &blake3::hash(&head).as_bytes()[..16], &file[end..]].concat().into()
+}
+
+fn pushed(app: &str, line: &str) -> Vec<u8> {
+    format!(
+        r#"{{"time":"2026-01-02T03:04:05.000000006Z","labels":{{"app":"{app}"}},"line":{}}}"#,
+        serde_json::json!(line)
+    )
+    .into()
+}
+
+#[test]
+fn a_pushed_line_is_decoded_twice_and_version_1_does_not_judge_it() {
+    let needs = |value: &str| Needs::InPushedLine(Needs::Value(value.into()).into());
+    let (file, plain) =
+        (file_of(&[pushed("a", r#"{"user":"Jos\u00e9"}"#)], 1), file_of(&events_with_ids(1), 1));
+    assert!(passes(&file, &needs("José"), 0) && !passes(&file, &needs("Zoë"), 0));
+    assert!(
+        passes(&as_version_1(&file), &needs("Zoë"), 0) && !passes(&as_version_1(&plain), &needs("Zoë"), 0)
+    );
+}
+
+fn settings(json: &str) -> SettingsTable {
+    serde_json::from_str(json).unwrap()
+}
+
+/// The outline that a file has. Each event arrives at second 5.
+fn outline_of(settings: SettingsTable, events: &[(&str, Vec<u8>)]) -> Outline {
+    let (mut outliner, mut builder) = (Outliner::new(settings.into()), Builder::new(FIRST));
+    for (seq, (stream, value)) in (0..).zip(events) {
+        let key = format!("{stream}/{seq:016x}");
+        outliner.add(Outlined::of(crate::types::Op::Put, Seq(seq), 5_000, key.as_bytes(), value).as_slice());
+    }
+    builder.outline = outliner.finish();
+    Head::decode(&builder.finish(&DIGEST), &DIGEST).unwrap().outline().unwrap()
+}
+
+#[test]
+fn an_outline_tells_only_the_times_that_it_was_made_for() {
+    let then = settings(r#"{"a*":{"time_field":"t"},"ab":{}}"#);
+    let outline = outline_of(
+        then.clone(),
+        &[("a", br#"{"t":100}"#.into()), ("a", b"none".into()), ("ab", br#"{"t":200}"#.into())],
+    );
+    let zones = |stream, now: &SettingsTable, second: i64| {
+        outline
+            .zones([stream].into_iter(), now, &(second * 1_000_000_000..(second + 1) * 1_000_000_000))
+            .map(|zones| zones.len())
+    };
+    assert_eq!([5, 50, 100, 200].map(|second| zones("a", &then, second)), [1, 0, 1, 0].map(Some));
+    assert_eq!([5, 100].map(|second| zones("ab", &then, second)), [1, 0].map(Some));
+    assert_eq!(zones("ab", &settings(r#"{"a*":{"time_field":"t"}}"#), 200), None);
+    assert_eq!(zones("a", &settings(r#"{"a":{"time_field":"t","time_zone":"UTC"}}"#), 50), None);
+}
+
+#[test]
+fn too_many_label_sets_cost_only_their_own_stream() {
+    let mut events: Vec<_> = (0..3_000).map(|n| ("many", pushed(&id(n), ""))).collect();
+    events.extend([("few", pushed("a", "")), ("few", b"plain".into()), ("plain", b"plain".into())]);
+    let outline = outline_of(SettingsTable::default(), &events);
+    let listed: Vec<_> =
+        outline.streams.iter().map(|stream| (stream.name.as_str(), stream.is_complete)).collect();
+    assert_eq!((listed, outline.has_all_streams), (vec![("few", true), ("many", false)], true));
+    assert_eq!(outline.streams[0].sets().count(), 2);
 }

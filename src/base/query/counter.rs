@@ -1,15 +1,19 @@
 //! Counts events for a metric query.
 //!
 //! The starts and ends of all windows cut time into intervals. An event is added to one cell, that of its series and
-//! interval, however many windows cover it; `samples` then slides the window over the cells.
+//! interval, however many windows cover it; `windows` then slides the window over the cells.
+
+use std::ops::Range;
 
 use hashbrown::HashMap;
 
 use super::{
-    matcher::{Event, Matcher, Output},
-    metric::{Function, MetricQuery, Operation, Source},
+    matcher::{Event, Matcher},
+    metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
+    plan::Output,
     refusal,
-    samples::{self, Budget, Cell, SERIES_MAX, Series, Table, Window},
+    samples::{self, Budget, SERIES_MAX, Series},
+    windows::{Cell, Slider},
 };
 use crate::error::Result;
 
@@ -19,6 +23,9 @@ pub const STEPS_MAX: i64 = 11_000;
 /// What a series and a cell take beside the labels, with their share of tables that have just grown.
 const SERIES_BYTES: usize = 160;
 const CELL_BYTES: usize = 80;
+
+/// What an unwrapped value takes, with spare capacity and its copy in a window.
+const VALUE_BYTES: usize = 32;
 
 /// The times of the samples: `start_ns + k * step_ns`, up to and including `end_ns`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +39,7 @@ pub struct Steps {
 }
 
 impl Steps {
-    fn times(self) -> Result<Vec<i64>> {
+    pub(super) fn times(self) -> Result<Vec<i64>> {
         let (start, step) = (i128::from(self.start_ns), i128::from(self.step_ns));
         let count = match i128::from(self.end_ns) - start {
             0 => 0,
@@ -57,9 +64,13 @@ pub struct Counter {
     /// None for a constant.
     matcher: Option<Matcher>,
     /// An innermost `sum` is applied while counting, so its input series never exist.
-    output: Output,
+    grouping: Grouping,
+    /// The labels that operations group by.
+    named: Vec<String>,
     operations: Vec<Operation>,
-    windows: Vec<Window>,
+    times: Vec<i64>,
+    /// The intervals of each sample.
+    windows: Vec<Range<usize>>,
     edges: Vec<i64>,
     is_wanted: Vec<bool>,
     last_interval: usize,
@@ -67,48 +78,50 @@ pub struct Counter {
     series: HashMap<Vec<u8>, usize>,
     /// Events and their bytes, by interval and series.
     cells: HashMap<(usize, usize), (u64, u64)>,
+    /// See [`Cell::values`].
+    values: HashMap<(usize, usize), Vec<f64>>,
     budget: Budget,
 }
 
 impl Counter {
-    /// A counter that takes about `memory_max` bytes at most, its result included.
+    /// A counter for one of the [parts](MetricQuery::parts) of a query, that takes about `memory_max` bytes at most, its result included.
     ///
     /// # Errors
     /// [`Code::Malformed`](crate::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
     pub fn new(query: &MetricQuery, steps: Steps, memory_max: usize) -> Result<Self> {
-        let (by, operations) = match (&query.source, query.operations.as_slice()) {
-            (Source::Events { .. }, [Operation::Sum { by }, outer @ ..]) => (Some(by.clone()), outer),
-            (_, all) => (None, all),
-        };
-        let grouped = match operations.first() {
-            Some(Operation::Count { by: names }) if by.is_none() => names.clone(),
-            _ => Vec::new(),
-        };
-        let output = by.map_or(Output::AllAnd(grouped), Output::Only);
+        let (grouping, operations) = query.innermost_grouping();
+        let named = query.named_labels();
+        let mut read = if let Grouping::By(names) = &grouping { names.clone() } else { named.clone() };
+        read.extend(query.range().and_then(|range| Some(range.unwrap.clone()?.0)));
+        let output =
+            if matches!(grouping, Grouping::By(_)) { Output::Only(read) } else { Output::AllAnd(read) };
         let times = steps.times()?;
         // A sample counts `(time - range, time]`. A constant has no edges, and so empty windows.
-        let bounds = |time: i64| match query.source {
-            Source::Events { range_ns, .. } => {
-                Some([time.saturating_sub(range_ns - 1), time.saturating_add(1)])
-            }
-            Source::Constant(_) => None,
+        let bounds = |time: i64| {
+            query.range().map(|LogRange { range_ns, offset_ns, .. }| {
+                let time = time.saturating_sub(*offset_ns);
+                [time.saturating_sub(range_ns - 1), time.saturating_add(1)]
+            })
         };
         let mut edges: Vec<_> = times.iter().filter_map(|time| bounds(*time)).flatten().collect();
         edges.sort_unstable();
         edges.dedup();
         let mut is_wanted = Vec::new();
         let mut windows = Vec::with_capacity(times.len());
-        for time_ns in times {
+        for &time_ns in &times {
             let [start, end] =
                 bounds(time_ns).unwrap_or_default().map(|bound| edges.partition_point(|edge| *edge < bound));
             is_wanted.resize(start.max(is_wanted.len()), false);
             is_wanted.resize(end, true);
-            windows.push(Window { time_ns, intervals: start..end });
+            windows.push(start..end);
         }
         Ok(Self {
             source: query.source.clone(),
             matcher: query.log().map(|log| Matcher::new(log, &output)),
-            output,
+            grouping,
+            named,
+            times,
+            values: HashMap::new(),
             operations: operations.to_vec(),
             windows,
             edges,
@@ -134,11 +147,17 @@ impl Counter {
         self.is_wanted.get(interval) == Some(&true)
     }
 
-    /// False if the number of events of each stream decides the result.
+    /// False if the number of plain events of each stream decides their part of the result.
     #[must_use]
     pub fn needs_lines(&self) -> bool {
-        matches!(self.source, Source::Events { function: Function::Bytes, .. })
+        matches!(&self.source, Source::Events(range) if range.function == Function::Bytes || range.unwrap.is_some())
             || self.matcher.as_ref().is_some_and(|matcher| !matcher.reads_only_stream())
+    }
+
+    /// Whether events with labels or metadata from their shipper have to be [added](Self::add) one by one in any case.
+    #[must_use]
+    pub fn needs_labels(&self) -> bool {
+        self.matcher.as_ref().is_some_and(Matcher::reads_labels)
     }
 
     /// Whether a filter or a grouping reads [`Event::sender`].
@@ -182,30 +201,58 @@ impl Counter {
     ///
     /// # Errors
     /// As [`add`](Self::add), and for too many samples.
-    pub fn finish(self) -> Result<Vec<Series>> {
-        let mut keys = vec![Vec::new(); self.series.len()];
+    pub fn finish(mut self) -> Result<Vec<Series>> {
+        let mut keys = vec![Vec::new(); self.series.len().max(1)];
         for (key, series) in self.series {
             keys[series] = key;
         }
-        let cells = self.cells.into_iter();
-        let cells =
-            cells.map(|((interval, series), (events, bytes))| Cell { interval, series, events, bytes });
-        let table = Table { keys, cells: cells.collect() };
-        samples::evaluate(&self.source, &self.operations, &self.windows, table, self.budget)
+        if let Source::Events(range) = &self.source
+            && range.function == Function::Absent
+        {
+            let labels = std::collections::BTreeMap::from_iter(range.log.selector.equalities());
+            labels.iter().for_each(|(name, value)| {
+                samples::push_label(&mut keys[0], name.as_bytes(), value.as_bytes())
+            });
+        }
+        let numbers = samples::sort_and_merge(&mut keys);
+        let cells = self.cells.into_iter().map(|(at @ (interval, series), (events, bytes))| Cell {
+            interval,
+            series: numbers[series],
+            events,
+            bytes,
+            values: self.values.remove(&at).unwrap_or_default(),
+        });
+        let mut slider = Slider::new(cells.collect());
+        samples::evaluate(&self.operations, &self.times, keys, self.budget, |step, vector| {
+            Ok((slider.advance(&self.windows[step]) || step == 0).then(|| match &self.source {
+                Source::Events(range) => slider.read(range, vector),
+                Source::Constant(value) => {
+                    *vector = vec![(0, *value)];
+                    1
+                }
+                Source::Join(_) => unreachable!("a counter is for one part of a query"),
+            }))
+        })
     }
 
     fn add_times(&mut self, time_ns: i64, event: &Event<'_>, times: u64) -> Result<()> {
         let Some(interval) = self.interval_of(time_ns) else { return Ok(()) };
-        let Some(matcher) = &mut self.matcher else { return Ok(()) };
-        let Some(fields) = matcher.fields(event)? else { return Ok(()) };
+        let (Some(matcher), Source::Events(range)) = (&mut self.matcher, &self.source) else { return Ok(()) };
+        let Some((fields, line_bytes)) = matcher.fields(event)? else { return Ok(()) };
+        let (function, unwrapped) = (range.function, range.unwrap.as_ref().map_or("", |(name, _)| name));
+        let value = range.unwrap.as_ref().and_then(|(name, unit)| unit.parse(fields.get(name)));
+        if range.unwrap.is_some() && value.is_none() {
+            return Ok(());
+        }
         self.key.clear();
-        match &self.output {
-            Output::Only(by) => by
+        match &self.grouping {
+            Grouping::By(by) => by
                 .iter()
                 .for_each(|name| samples::push_label(&mut self.key, name.as_bytes(), fields.get(name))),
-            Output::AllAnd(also) => {
-                fields.listed(also).for_each(|(name, value)| samples::push_label(&mut self.key, name, value))
-            }
+            without => fields
+                .listed(&self.named)
+                .filter(|label| without.keeps(label.name) && label.name != unwrapped.as_bytes())
+                .for_each(|label| samples::push_label(&mut self.key, label.name, label.value)),
         }
         let series = match self.series.get(&self.key) {
             Some(series) => *series,
@@ -214,7 +261,17 @@ impl Counter {
         let known = self.cells.len();
         let (events, bytes) = self.cells.entry((interval, series)).or_default();
         *events += times;
-        *bytes += event.line.len() as u64;
+        *bytes += line_bytes as u64;
+        if let Some(value) = value {
+            let values = self.values.entry((interval, series)).or_default();
+            match (function, values.first_mut()) {
+                (Function::Values(reducer), Some(total)) => *total = reducer.fold(*total, value.to_f64()),
+                (_, first) => {
+                    self.budget.spend(VALUE_BYTES + first.map_or(CELL_BYTES, |_| 0))?;
+                    values.push(value.to_f64());
+                }
+            }
+        }
         self.budget.spend((self.cells.len() - known) * CELL_BYTES)
     }
 
@@ -235,5 +292,36 @@ impl Counter {
             self.last_interval = self.edges.partition_point(|edge| *edge <= time_ns).checked_sub(1)?;
         }
         self.is_wanted(self.last_interval).then_some(self.last_interval)
+    }
+}
+
+impl MetricQuery {
+    /// The labels that events are counted by, and the operations that are left after that.
+    fn innermost_grouping(&self) -> (Grouping, &[Operation]) {
+        let all = self.operations.as_slice();
+        let commutes = |function, reducer| match function {
+            Function::Count | Function::Bytes => reducer == Reducer::Sum,
+            _ => function == Function::Values(reducer) && reducer != Reducer::Avg,
+        };
+        match (self.range(), all) {
+            (Some(LogRange { function: Function::Absent, .. }), _) => (Grouping::By(Vec::new()), all),
+            (Some(LogRange { grouping: Some(grouping), .. }), _) => (grouping.clone(), all),
+            (Some(range), [Operation::Aggregate(reducer, grouping), outer @ ..])
+                if commutes(range.function, *reducer) =>
+            {
+                (grouping.clone(), outer)
+            }
+            _ => (Grouping::Without(Vec::new()), all),
+        }
+    }
+
+    /// The labels that the first `by` names.
+    pub(super) fn named_labels(&self) -> Vec<String> {
+        match (self.range().and_then(|range| range.grouping.as_ref()), self.operations.first()) {
+            (Some(Grouping::By(names)), _) | (_, Some(Operation::Aggregate(_, Grouping::By(names)))) => {
+                names.clone()
+            }
+            _ => Vec::new(),
+        }
     }
 }

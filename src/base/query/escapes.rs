@@ -1,6 +1,9 @@
 //! JSON escapes in a line, which need not be JSON. Filters, fields and the piece filters all decode them here.
 
-use memchr::{memchr, memchr_iter};
+use memchr::memchr;
+
+/// How far the search for escapes skips escaped quotes at once.
+const QUOTED_BYTES: usize = 257;
 
 /// Replaces `out` with the line, its JSON escapes decoded. Half a surrogate pair becomes U+FFFD, and a backslash that
 /// begins no escape stays.
@@ -21,6 +24,43 @@ pub(super) fn push_unescaped(mut text: &[u8], out: &mut Vec<u8>) {
         text = &text[at + len..];
     }
     out.extend_from_slice(text);
+}
+
+/// As [`push_unescaped`], and faster where most escapes are quotes and few bytes apart, as for JSON in a string.
+pub(super) fn push_densely_unescaped(mut text: &[u8], out: &mut Vec<u8>) {
+    while let Some(at) = find_pair(text, |first, second| (first == b'\\') & (second != b'"')) {
+        push_without_backslashes(&text[..at], out);
+        let (character, len) = escape(&text[at..]).unwrap_or(('\\', 1));
+        out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        text = &text[at + len..];
+    }
+    push_without_backslashes(text, out);
+    out.extend(text.last().filter(|last| **last == b'\\'));
+}
+
+fn push_without_backslashes(text: &[u8], out: &mut Vec<u8>) {
+    let mut kept = [0; 256];
+    for chunk in text.chunks(usize::from(u8::MAX)) {
+        let mut len = 0_u8;
+        for &byte in chunk {
+            kept[usize::from(len)] = byte;
+            len += u8::from(byte != b'\\');
+        }
+        out.extend_from_slice(&kept[..len.into()]);
+    }
+}
+
+/// Where two neighbouring bytes first match. If `is_match` has no branch, the compiler vectorizes the search.
+#[inline]
+pub(crate) fn find_pair(text: &[u8], is_match: impl Fn(u8, u8) -> bool) -> Option<usize> {
+    const STEP: usize = 32;
+    let mut at = 0;
+    while let Some(chunk) = text[at..].first_chunk::<{ STEP + 1 }>()
+        && !(0..STEP).fold(false, |found, n| found | is_match(chunk[n], chunk[n + 1]))
+    {
+        at += STEP;
+    }
+    text[at..].windows(2).position(|pair| is_match(pair[0], pair[1])).map(|found| at + found)
 }
 
 /// The character and length of the escape that begins with the backslash at the start of `text`.
@@ -76,10 +116,24 @@ impl Alphabet {
     /// The first escape of one of the characters that begins before `end`. Every backslash is tried, also the second
     /// of a pair, so `text` may begin anywhere and span events.
     pub fn find_escape(&self, text: &[u8], end: usize) -> Option<usize> {
-        memchr_iter(b'\\', &text[..end]).find(|&at| match escape(&text[at..]) {
-            Some((character, _)) if character.is_ascii() => self.ascii >> u32::from(character) & 1 == 1,
-            Some(_) => self.has_other,
-            None => false,
-        })
+        let mut at = 0;
+        while at < end {
+            at += memchr(b'\\', &text[at..end])?;
+            match escape(&text[at..]) {
+                Some((character, _)) if self.has(character) => return Some(at),
+                // Escaped quotes seldom come alone.
+                Some(('"', _)) if text[at + 1] == b'"' => {
+                    let near = &text[at..text.len().min(at + QUOTED_BYTES)];
+                    at += find_pair(near, |first, second| (first == b'\\') & (second != b'"'))
+                        .unwrap_or(near.len() - 1);
+                }
+                _ => at += 1,
+            }
+        }
+        None
+    }
+
+    fn has(&self, character: char) -> bool {
+        if character.is_ascii() { self.ascii >> u32::from(character) & 1 == 1 } else { self.has_other }
     }
 }

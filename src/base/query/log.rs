@@ -1,11 +1,19 @@
 //! A log query as the parser leaves it: a selector, filters on the line, and stages that work on labels.
 
-use std::{cmp::Ordering, sync::Arc};
+use std::sync::Arc;
 
 use memchr::memmem::Finder;
 
 use super::{
-    Parsed, escapes::Alphabet, fields::Path, parser::Parser, pattern::Pattern, refusal, work::Excess,
+    Parsed, Selector, View,
+    address::Addresses,
+    escapes::Alphabet,
+    fields::{Path, Shape},
+    number::{Comparison, Number, Unit},
+    parser::Parser,
+    pattern::Pattern,
+    template::Template,
+    work::Excess,
 };
 use crate::error::Result;
 
@@ -23,71 +31,12 @@ pub(super) fn has(names: &[String], name: &[u8]) -> bool {
     names.iter().any(|known| known.as_bytes() == name)
 }
 
-/// Chooses streams: `{stream=~"audit-.*"}`.
-#[derive(Clone, Debug)]
-pub struct Selector(pub(super) Vec<(String, TextTest)>);
-
-impl Selector {
-    /// Parses a selector and nothing else.
-    ///
-    /// # Errors
-    /// As [`Query::parse`](super::Query::parse).
-    pub fn parse(text: &str) -> Result<Self> {
-        Parser::parse(text, Parser::selector)
-    }
-
-    /// `{}`: every stream.
-    #[must_use]
-    pub const fn all() -> Self {
-        Self(Vec::new())
-    }
-
-    /// Whether the stream is chosen. Labels other than `stream` are empty.
-    ///
-    /// # Errors
-    /// [`Code::Malformed`](crate::error::Code::Malformed) if the streams since the last [`end_step`](Self::end_step) have
-    /// taken too much work.
-    pub fn matches(&self, stream: &str) -> Result<bool> {
-        let costly = |_| refusal("the selector takes too much work: simplify its regular expressions");
-        for (name, test) in &self.0 {
-            let value = if name == STREAM { stream.as_bytes() } else { b"" };
-            if !test.passes(value, |pattern| pattern.matches_name(value)).map_err(costly)? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
-    }
-
-    /// Frees the memory that matching has taken beyond [`Parsed::memory_bytes`].
-    pub fn end_step(&self) {
-        self.patterns().for_each(Pattern::end_step);
-    }
-
-    fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        self.0.iter().filter_map(|(_, test)| test.pattern())
-    }
-
-    /// The name in `stream="name"`. No other stream matches; [`matches`](Self::matches) says whether this one does.
-    #[must_use]
-    pub fn only_stream(&self) -> Option<&str> {
-        self.0.iter().find_map(|(name, test)| match &test.expected {
-            Expected::Text(stream) if name == STREAM && !test.is_negated => Some(stream.as_str()),
-            _ => None,
-        })
-    }
-}
-
-impl Parsed for Selector {
-    fn pattern_bytes(&self) -> usize {
-        self.patterns().map(Pattern::memory_bytes).sum()
-    }
-}
-
 /// A query for events.
 #[derive(Clone, Debug)]
 pub struct LogQuery {
     pub(super) selector: Selector,
-    /// No stage changes the line, so these run first, wherever they were written.
+    pub(super) view: View,
+    /// The filters before any stage that changes the line. They run first.
     pub(super) line_filters: Vec<LineFilter>,
     pub(super) stages: Vec<Stage>,
 }
@@ -104,7 +53,20 @@ impl LogQuery {
     /// All events of some streams.
     #[must_use]
     pub const fn new(selector: Selector) -> Self {
-        Self { selector, line_filters: Vec::new(), stages: Vec::new() }
+        Self { selector, view: View::Stored, line_filters: Vec::new(), stages: Vec::new() }
+    }
+
+    /// The query in another view than [`View::Stored`].
+    #[must_use]
+    pub const fn with_view(mut self, view: View) -> Self {
+        self.view = view;
+        self
+    }
+
+    /// What the query sees of a pushed entry.
+    #[must_use]
+    pub const fn view(&self) -> View {
+        self.view
     }
 
     /// Adds `|= text`.
@@ -131,19 +93,15 @@ impl LogQuery {
     /// Whether a filter reads [`Event::sender`](super::Event::sender).
     #[must_use]
     pub fn uses_sender(&self) -> bool {
-        self.stages
-            .iter()
-            .any(|stage| matches!(stage, Stage::Filter(filter) if filter.names().contains(&SENDER)))
+        self.selector.uses_sender() || self.stages.iter().any(|stage| stage.reads().contains(&SENDER))
     }
 
     pub(super) fn patterns(&self) -> impl Iterator<Item = &Pattern> {
-        let needles = self.line_filters.iter().flat_map(|filter| &filter.any_of);
-        let of_lines = needles.filter_map(|needle| match needle {
-            Needle::Pattern(pattern) => Some(pattern),
-            Needle::Text(..) => None,
-        });
+        let of_lines = self.line_filters.iter().flat_map(LineFilter::patterns);
         let of_labels = self.stages.iter().flat_map(|stage| match stage {
             Stage::Filter(filter) => filter.patterns(),
+            Stage::Line(filter) => filter.patterns().collect(),
+            Stage::Extract(Format::Groups(pattern)) => vec![pattern],
             _ => Vec::new(),
         });
         self.selector.patterns().chain(of_lines).chain(of_labels)
@@ -166,6 +124,15 @@ pub(super) struct LineFilter {
 pub(super) enum Needle {
     Text(Arc<Finder<'static>>, Alphabet),
     Pattern(Pattern),
+    Address(Addresses),
+}
+
+impl LineFilter {
+    fn patterns(&self) -> impl Iterator<Item = &Pattern> {
+        self.any_of
+            .iter()
+            .filter_map(|needle| if let Needle::Pattern(pattern) = needle { Some(pattern) } else { None })
+    }
 }
 
 impl Needle {
@@ -182,37 +149,74 @@ pub(super) enum Stage {
     Filter(LabelFilter),
     Drop(Vec<String>),
     Keep(Vec<String>),
+    /// A filter on a line that a stage has changed.
+    Line(LineFilter),
+    LineFormat(Template),
+    Decolorize,
+    Unpack,
+    /// `label_format name="template"`.
+    Set(String, Template),
+    /// `label_format new=old`.
+    Rename {
+        new: String,
+        old: String,
+    },
+}
+
+impl Stage {
+    pub const fn changes_line(&self) -> bool {
+        matches!(self, Self::LineFormat(_) | Self::Decolorize | Self::Unpack)
+    }
+
+    /// The labels whose values it needs.
+    pub fn reads(&self) -> Vec<&str> {
+        match self {
+            Self::Filter(filter) => filter.names(),
+            Self::LineFormat(template) | Self::Set(_, template) => template.names().collect(),
+            Self::Rename { old, .. } => vec![old],
+            _ => Vec::new(),
+        }
+    }
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Format {
     Json,
-    JsonPaths { names: Vec<String>, paths: Vec<Path> },
+    JsonPaths {
+        names: Vec<String>,
+        paths: Vec<Path>,
+    },
     Logfmt,
+    /// `| pattern`.
+    Shape(Shape),
+    /// `| regexp`.
+    Groups(Pattern),
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum LabelFilter {
     Text(String, TextTest),
-    Number(String, Comparison, Number),
+    Number(String, Comparison, Number, Unit),
     And(Vec<LabelFilter>),
     Or(Vec<LabelFilter>),
 }
 
 impl LabelFilter {
     pub fn names(&self) -> Vec<&str> {
+        self.conditions().into_iter().map(|(name, _)| name).collect()
+    }
+
+    /// The name in each condition, and its test unless it compares numbers.
+    pub fn conditions(&self) -> Vec<(&str, Option<&TextTest>)> {
         match self {
-            Self::Text(name, _) | Self::Number(name, ..) => vec![name],
-            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::names).collect(),
+            Self::Text(name, test) => vec![(name, Some(test))],
+            Self::Number(name, ..) => vec![(name, None)],
+            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::conditions).collect(),
         }
     }
 
     fn patterns(&self) -> Vec<&Pattern> {
-        match self {
-            Self::Text(_, test) => test.pattern().into_iter().collect(),
-            Self::Number(..) => Vec::new(),
-            Self::And(parts) | Self::Or(parts) => parts.iter().flat_map(Self::patterns).collect(),
-        }
+        self.conditions().into_iter().filter_map(|(_, test)| test?.pattern()).collect()
     }
 }
 
@@ -227,6 +231,7 @@ pub(super) struct TextTest {
 pub(super) enum Expected {
     Text(String),
     Pattern(Pattern),
+    Address(Addresses),
 }
 
 impl TextTest {
@@ -239,64 +244,14 @@ impl TextTest {
         let is_match = match &self.expected {
             Expected::Text(text) => text.as_bytes() == value,
             Expected::Pattern(pattern) => is_match(pattern)?,
+            // As in Loki, a missing field passes neither `=` nor `!=`.
+            Expected::Address(_) if value.is_empty() => return Ok(false),
+            Expected::Address(addresses) => addresses.is_in(value),
         };
         Ok(is_match != self.is_negated)
     }
 
-    const fn pattern(&self) -> Option<&Pattern> {
+    pub const fn pattern(&self) -> Option<&Pattern> {
         if let Expected::Pattern(pattern) = &self.expected { Some(pattern) } else { None }
-    }
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Comparison {
-    Equal,
-    NotEqual,
-    Less,
-    LessOrEqual,
-    Greater,
-    GreaterOrEqual,
-}
-
-impl Comparison {
-    pub const fn holds(self, order: Ordering) -> bool {
-        match self {
-            Self::Equal => order.is_eq(),
-            Self::NotEqual => order.is_ne(),
-            Self::Less => order.is_lt(),
-            Self::LessOrEqual => order.is_le(),
-            Self::Greater => order.is_gt(),
-            Self::GreaterOrEqual => order.is_ge(),
-        }
-    }
-}
-
-/// Integers compare exactly: as floats, two ids of 64 bits could be equal.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Number {
-    Integer(i128),
-    /// Finite.
-    Float(f64),
-}
-
-impl Number {
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        let text = str::from_utf8(text).ok()?;
-        let float = || text.parse().ok().filter(|float: &f64| float.is_finite()).map(Self::Float);
-        text.parse().ok().map(Self::Integer).or_else(float)
-    }
-
-    pub const fn to_f64(self) -> f64 {
-        match self {
-            Self::Integer(integer) => integer as f64,
-            Self::Float(float) => float,
-        }
-    }
-
-    pub fn compare(self, other: Self) -> Ordering {
-        match (self, other) {
-            (Self::Integer(left), Self::Integer(right)) => left.cmp(&right),
-            _ => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
-        }
     }
 }

@@ -10,34 +10,56 @@
 //! Only the matcher decides. [`Needs`] and [`Prefilter`] may pass too much, never too little. `read::search` finds the
 //! events and checks the grants. `pattern` and `work` have the limits on what a query may cost.
 
+mod address;
 mod advice;
+mod clock;
 mod counter;
 mod escapes;
 mod fields;
+mod join;
+mod label_set;
 mod log;
 mod matcher;
 mod metric;
 mod needs;
+mod number;
 mod parser;
 mod pattern;
+mod plan;
 mod prefilter;
+mod pushed;
+mod run;
+mod sample;
 mod samples;
+mod selector;
+mod settings;
+mod template;
 #[cfg(test)]
 mod tests;
 mod time_field;
+mod windows;
 mod work;
 
+pub(crate) use self::escapes::find_pair;
 pub use self::{
+    advice::Advisor,
+    clock::{Clock, Unreadable},
     counter::{Counter, STEPS_MAX, Steps},
     escapes::unescape_line,
-    log::{LogQuery, Selector},
+    fields::Origin,
+    label_set::LabelSet,
+    log::LogQuery,
     matcher::{Event, Matcher},
     metric::MetricQuery,
     needs::Needs,
-    parser::{QUERY_BYTES_MAX, parse_duration, quote},
+    parser::{QUERY_BYTES_MAX, ignoring_case, parse_duration, quote},
     prefilter::Prefilter,
+    pushed::{Pushed, View},
+    sample::{Field, FieldSample},
     samples::{SERIES_MAX, Series},
-    time_field::TimeField,
+    selector::Selector,
+    settings::{SETTINGS_KEY, SettingsTable, StreamSettings},
+    time_field::{OwnTime, TimeField},
 };
 use crate::error::{Code, Error, Result};
 
@@ -57,7 +79,7 @@ pub trait Parsed {
 
 impl Parsed for Query {
     fn pattern_bytes(&self) -> usize {
-        self.log().map_or(0, LogQuery::pattern_bytes)
+        self.logs().into_iter().map(LogQuery::pattern_bytes).sum()
     }
 }
 
@@ -79,7 +101,28 @@ impl Query {
         parser::Parser::parse(text, parser::Parser::query)
     }
 
-    const fn log(&self) -> Option<&LogQuery> {
+    /// See [`LogQuery::with_view`].
+    #[must_use]
+    pub fn with_view(mut self, view: View) -> Self {
+        match &mut self {
+            Self::Log(log) => log.view = view,
+            Self::Metric(metric) => metric.set_view(view),
+        }
+        self
+    }
+
+    /// The log query, or those within a metric query.
+    #[must_use]
+    pub fn logs(&self) -> Vec<&LogQuery> {
+        match self {
+            Self::Log(log) => vec![log],
+            Self::Metric(metric) => metric.logs().collect(),
+        }
+    }
+
+    /// The events that are asked for; of a metric query, those of its first range.
+    #[must_use]
+    pub fn log(&self) -> Option<&LogQuery> {
         match self {
             Self::Log(log) => Some(log),
             Self::Metric(metric) => metric.log(),

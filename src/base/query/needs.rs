@@ -2,11 +2,13 @@
 //!
 //! A field's value always stands in the stored or the decoded line, with no word character on either side: JSON and
 //! logfmt put quotes, `=`, white space or punctuation there. The exception is U+FFFD, which may stand for other bytes.
+//! A capture of `pattern` or `regexp` may be any part of the line, and what a template makes may be in no line.
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 
 use super::{
-    log::{Expected, LabelFilter, LogQuery, Needle, Stage, TextTest, is_reserved},
+    View,
+    log::{Expected, Format, LabelFilter, LogQuery, Needle, Stage, TextTest, is_reserved},
     pattern::Extent,
 };
 
@@ -28,6 +30,15 @@ pub enum Needs {
     All(Vec<Needs>),
     /// One of two or more.
     Any(Vec<Needs>),
+    /// These needs, which a pushed entry may meet only once its escapes are decoded twice.
+    InPushedLine(Box<Needs>),
+}
+
+impl Needs {
+    /// What every pushed entry has.
+    pub(crate) fn pushed() -> Self {
+        Self::All(["time", "labels", "line"].map(|name| Self::Value(name.into())).into())
+    }
 }
 
 /// [`Needs`], with what the prefilter has to know about case.
@@ -50,7 +61,20 @@ impl LogQuery {
     /// What every matching line has.
     #[must_use]
     pub fn needs(&self) -> Needs {
-        self.required().into_needs()
+        let of_stages = match self.required().into_needs() {
+            needs if self.view == View::Line && needs != Needs::Nothing => {
+                Needs::InPushedLine(Box::new(needs))
+            }
+            needs => needs,
+        };
+        match (self.required_by_selector().into_needs(), of_stages) {
+            (Needs::Nothing, needs) | (needs, Needs::Nothing) => needs,
+            (of_selector, of_stages) => Needs::All(vec![of_selector, of_stages]),
+        }
+    }
+
+    pub(super) fn required_by_selector(&self) -> Required {
+        Required::all(self.selector.0.iter().map(|(name, test)| Required::of_test(name, test)))
     }
 
     pub(super) fn required(&self) -> Required {
@@ -58,11 +82,19 @@ impl LogQuery {
             Required::any(filter.any_of.iter().map(|needle| match needle {
                 Needle::Text(finder, _) => Required::literal(finder.needle(), false, Extent::Part),
                 Needle::Pattern(pattern) => pattern.required(),
+                Needle::Address(_) => Required::Nothing,
             }))
         });
-        let labels = self.stages.iter().map(|stage| match stage {
-            Stage::Filter(filter) => Required::of_filter(filter),
-            _ => Required::Nothing,
+        let mut has_captures = false;
+        let is_of_line =
+            |stage: &&Stage| !stage.changes_line() && !matches!(stage, Stage::Set(..) | Stage::Rename { .. });
+        let labels = self.stages.iter().take_while(is_of_line).map(|stage| {
+            has_captures |= matches!(stage, Stage::Extract(Format::Shape(_) | Format::Groups(_)));
+            match stage {
+                Stage::Filter(filter) if has_captures => Required::of_filter(filter).anywhere(),
+                Stage::Filter(filter) => Required::of_filter(filter),
+                _ => Required::Nothing,
+            }
         });
         Required::all(lines.chain(labels))
     }
@@ -96,19 +128,31 @@ impl Required {
         if parts.len() > 1 { Self::Any(parts) } else { parts.pop().unwrap_or(Self::Nothing) }
     }
 
+    /// The same literals, also within words.
+    fn anywhere(self) -> Self {
+        match self {
+            Self::Nothing => self,
+            Self::Literal(literal) => Self::Literal(Literal { is_value: false, ..literal }),
+            Self::All(parts) => Self::all(parts.into_iter().map(Self::anywhere)),
+            Self::Any(parts) => Self::any(parts.into_iter().map(Self::anywhere)),
+        }
+    }
+
+    fn of_test(name: &str, test: &TextTest) -> Self {
+        match &test.expected {
+            _ if test.is_negated || is_reserved(name.as_bytes()) => Self::Nothing,
+            Expected::Text(text) => Self::lossy(text, false, Extent::Whole),
+            Expected::Pattern(pattern) => pattern.required(),
+            Expected::Address(_) => Self::Nothing,
+        }
+    }
+
     fn of_filter(filter: &LabelFilter) -> Self {
         match filter {
-            LabelFilter::Text(name, TextTest { expected, is_negated: false })
-                if !is_reserved(name.as_bytes()) =>
-            {
-                match expected {
-                    Expected::Text(text) => Self::lossy(text, false, Extent::Whole),
-                    Expected::Pattern(pattern) => pattern.required(),
-                }
-            }
+            LabelFilter::Text(name, test) => Self::of_test(name, test),
             LabelFilter::And(parts) => Self::all(parts.iter().map(Self::of_filter)),
             LabelFilter::Or(parts) => Self::any(parts.iter().map(Self::of_filter)),
-            LabelFilter::Text(..) | LabelFilter::Number(..) => Self::Nothing,
+            LabelFilter::Number(..) => Self::Nothing,
         }
     }
 

@@ -35,8 +35,9 @@ impl LogQuery {
     /// None if the query requires no literal.
     #[must_use]
     pub fn prefilter(&self) -> Option<Prefilter> {
-        let required = self.required();
-        let literals = most_selective(&required)?;
+        // Labels repeat, so they are the second choice.
+        let required = [self.required(), self.required_by_selector()];
+        let literals = required.iter().find_map(most_selective)?;
         let mut alphabet = Alphabet::default();
         for literal in &literals {
             alphabet.add(head(literal));

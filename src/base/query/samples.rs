@@ -1,10 +1,9 @@
-//! Turns a counter's cells into the result: slides the window over them, and applies the operations at each step.
+//! Applies the operations of a metric query at each step, and collects the result.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{cmp::Ordering, collections::BTreeMap};
 
 use super::{
-    log::{Comparison, has},
-    metric::{Function, Operation, Source},
+    metric::{Arithmetic, Grouping, Operation},
     refusal,
 };
 use crate::error::{Error, Result};
@@ -28,6 +27,15 @@ pub struct Series {
     pub labels: Vec<(String, String)>,
     /// Times in nanoseconds, ascending, with their values. An empty window has no sample.
     pub samples: Vec<(i64, f64)>,
+}
+
+impl Series {
+    /// About how much memory it takes.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        self.samples.len() * SAMPLE_BYTES
+            + self.labels.iter().map(|(name, value)| LABEL_BYTES + name.len() + value.len()).sum::<usize>()
+    }
 }
 
 /// The memory that a query may take.
@@ -81,82 +89,97 @@ fn labels(key: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     std::iter::from_fn(move || parts.next().zip(parts.next()))
 }
 
-#[derive(Debug)]
-pub(super) struct Window {
-    pub time_ns: i64,
-    pub intervals: Range<usize>,
-}
-
-pub(super) struct Cell {
-    pub interval: usize,
-    pub series: usize,
-    pub events: u64,
-    pub bytes: u64,
-}
-
-pub(super) struct Table {
-    /// By series.
-    pub keys: Vec<Vec<u8>>,
-    pub cells: Vec<Cell>,
+/// The key with only the labels that a grouping keeps.
+pub(super) fn group_key(key: &[u8], grouping: &Grouping) -> Vec<u8> {
+    let mut group = Vec::new();
+    labels(key)
+        .filter(|(name, _)| grouping.keeps(name))
+        .for_each(|(name, value)| push_label(&mut group, name, value));
+    group
 }
 
 /// The series that have a value at one step, by number.
-type Vector = Vec<(usize, f64)>;
+pub(super) type Vector = Vec<(usize, f64)>;
 
 /// An operation, with its groups worked out once for all steps.
-enum Prepared {
-    Group { group_of: Vec<usize>, counts: bool, totals: Vec<Option<f64>> },
-    Top(usize),
-    Compare(Comparison, f64),
+struct Prepared<'a> {
+    operation: &'a Operation,
+    group_of: Vec<usize>,
+    /// The folded values of each group, and their number.
+    totals: Vec<(f64, u64)>,
 }
 
-impl Prepared {
+impl<'a> Prepared<'a> {
     /// Replaces the keys of the input series with those of the output.
-    fn new(operation: &Operation, keys: &mut Vec<Vec<u8>>, budget: &mut Budget) -> Result<Self> {
-        let by = match operation {
-            Operation::Sum { by } | Operation::Count { by } => by,
-            Operation::Top(count) => return Ok(Self::Top(*count)),
-            Operation::Compare(comparison, bound) => return Ok(Self::Compare(*comparison, *bound)),
-        };
-        budget.spend(keys.len() * size_of::<(usize, Option<f64>)>())?;
-        for key in keys.iter_mut() {
-            let whole = std::mem::take(key);
-            labels(&whole)
-                .filter(|(name, _)| has(by, name))
-                .for_each(|(name, value)| push_label(key, name, value));
+    fn new(operation: &'a Operation, keys: &mut Vec<Vec<u8>>, budget: &mut Budget) -> Result<Self> {
+        let mut prepared = Self { operation, group_of: Vec::new(), totals: Vec::new() };
+        match operation {
+            Operation::Aggregate(_, grouping) => {
+                budget.spend(keys.len() * size_of::<(usize, f64, u64)>())?;
+                keys.iter_mut().for_each(|key| *key = group_key(key, grouping));
+                prepared.group_of = sort_and_merge(keys);
+                prepared.totals = vec![(0.0, 0); keys.len()];
+            }
+            Operation::First { grouping, .. } if !matches!(grouping, Grouping::By(names) if names.is_empty()) =>
+            {
+                budget.spend(keys.iter().map(|key| key.len() + LABEL_BYTES).sum())?;
+                prepared.group_of =
+                    sort_and_merge(&mut keys.iter().map(|key| group_key(key, grouping)).collect());
+            }
+            _ => {}
         }
-        let group_of = sort_and_merge(keys);
-        let counts = matches!(operation, Operation::Count { .. });
-        Ok(Self::Group { group_of, counts, totals: vec![None; keys.len()] })
+        Ok(prepared)
     }
 
     fn apply(&mut self, vector: &mut Vector) {
-        match self {
-            Self::Group { group_of, counts, totals } => {
+        let Self { group_of, totals, .. } = self;
+        match *self.operation {
+            Operation::Aggregate(reducer, _) => {
                 let mut groups = Vec::new();
                 for (series, value) in vector.drain(..) {
-                    let total = totals[group_of[series]].get_or_insert_with(|| {
-                        groups.push(group_of[series]);
-                        0.0
-                    });
-                    *total += if *counts { 1.0 } else { value };
+                    let (total, count) = &mut totals[group_of[series]];
+                    groups.extend((*count == 0).then_some(group_of[series]));
+                    (*total, *count) =
+                        (if *count == 0 { value } else { reducer.fold(*total, value) }, *count + 1);
                 }
-                vector.extend(groups.into_iter().filter_map(|group| Some((group, totals[group].take()?))));
+                vector.extend(groups.into_iter().map(|group| {
+                    let (total, count) = std::mem::take(&mut totals[group]);
+                    (group, reducer.finish(total, count))
+                }));
             }
-            Self::Top(count) if *count < vector.len() => {
-                vector.select_nth_unstable_by(*count, |a, b| b.1.total_cmp(&a.1).then(a.0.cmp(&b.0)));
-                vector.truncate(*count);
+            Operation::First { count, is_descending, .. } => {
+                vector.sort_unstable_by_key(|(series, _)| group_of.get(*series));
+                for group in
+                    std::mem::take(vector).chunk_by_mut(|a, b| group_of.get(a.0) == group_of.get(b.0))
+                {
+                    if count < group.len() {
+                        group.select_nth_unstable_by(count, |a, b| {
+                            order(a.1, b.1, is_descending).then(a.0.cmp(&b.0))
+                        });
+                    }
+                    vector.extend(group.iter().take(count));
+                }
             }
-            Self::Top(_) => {}
-            Self::Compare(comparison, bound) => vector
-                .retain(|(_, value)| value.partial_cmp(bound).is_some_and(|order| comparison.holds(order))),
+            Operation::Sort { .. } => {}
+            Operation::NumberBefore(number, filter @ Arithmetic::Filter(_)) => {
+                vector.retain(|(_, value)| filter.apply(number, *value).is_some())
+            }
+            Operation::NumberBefore(number, arithmetic) => vector
+                .retain_mut(|(_, value)| arithmetic.apply(number, *value).map(|new| *value = new).is_some()),
+            Operation::NumberAfter(arithmetic, number) => vector
+                .retain_mut(|(_, value)| arithmetic.apply(*value, number).map(|new| *value = new).is_some()),
         }
     }
+}
+
+/// NaN comes last in both directions.
+fn order(a: f64, b: f64, is_descending: bool) -> Ordering {
+    a.is_nan().cmp(&b.is_nan()).then(if is_descending { b.total_cmp(&a) } else { a.total_cmp(&b) })
 }
 
 /// Numbers series in the order of their labels, so that ties in `topk` do not depend on the order of events. Returns the
 /// new number of each.
-fn sort_and_merge(keys: &mut Vec<Vec<u8>>) -> Vec<usize> {
+pub(super) fn sort_and_merge(keys: &mut Vec<Vec<u8>>) -> Vec<usize> {
     let mut numbered: Vec<_> = std::mem::take(keys).into_iter().enumerate().collect();
     // With `END` as the lowest byte, keys sort as their labels do.
     let rank = |byte: &u8| byte.wrapping_add(1);
@@ -171,72 +194,24 @@ fn sort_and_merge(keys: &mut Vec<Vec<u8>>) -> Vec<usize> {
     numbers
 }
 
-/// The events and bytes of each series in the current window.
-struct Slider {
-    /// Sorted by interval.
-    cells: Vec<Cell>,
-    /// The cells in the window.
-    inside: Range<usize>,
-    totals: BTreeMap<usize, (u64, u64)>,
-}
-
-impl Slider {
-    /// Moves on to a later window, and says whether any cell entered or left.
-    fn advance(&mut self, intervals: &Range<usize>) -> bool {
-        let [start, end] = [intervals.start, intervals.end]
-            .map(|bound| self.cells.partition_point(|cell| cell.interval < bound));
-        for cell in &self.cells[self.inside.end..end] {
-            let (events, bytes) = self.totals.entry(cell.series).or_default();
-            (*events, *bytes) = (*events + cell.events, *bytes + cell.bytes);
-        }
-        for cell in &self.cells[self.inside.start..start] {
-            let (events, bytes) = self.totals.entry(cell.series).or_default();
-            (*events, *bytes) = (*events - cell.events, *bytes - cell.bytes);
-            if *events == 0 {
-                self.totals.remove(&cell.series);
-            }
-        }
-        std::mem::replace(&mut self.inside, start..end) != (start..end)
-    }
-
-    fn read(&self, source: &Source, vector: &mut Vector) {
-        vector.clear();
-        match source {
-            Source::Constant(value) => vector.push((0, *value)),
-            Source::Events { function, range_ns, .. } => {
-                vector.extend(self.totals.iter().map(|(series, (events, bytes))| match function {
-                    Function::Count => (*series, *events as f64),
-                    Function::Rate => (*series, *events as f64 / (*range_ns as f64 / 1e9)),
-                    Function::Bytes => (*series, *bytes as f64),
-                }));
-            }
-        }
-    }
-}
-
+/// The result for series with these sorted `keys`. `read` puts the values of a step into the vector and returns its work in
+/// samples, or none if they are those of the step before.
 pub(super) fn evaluate(
-    source: &Source,
     operations: &[Operation],
-    windows: &[Window],
-    Table { mut keys, mut cells }: Table,
+    times: &[i64],
+    mut keys: Vec<Vec<u8>>,
     mut budget: Budget,
+    mut read: impl FnMut(usize, &mut Vector) -> Result<Option<usize>>,
 ) -> Result<Vec<Series>> {
-    if matches!(source, Source::Constant(_)) {
-        keys.push(Vec::new());
-    }
-    let numbers = sort_and_merge(&mut keys);
-    cells.iter_mut().for_each(|cell| cell.series = numbers[cell.series]);
-    cells.sort_unstable_by_key(|cell| cell.interval);
     let prepared = operations.iter().map(|operation| Prepared::new(operation, &mut keys, &mut budget));
-    let mut operations = prepared.collect::<Result<Vec<_>>>()?;
+    let mut prepared = prepared.collect::<Result<Vec<_>>>()?;
 
-    let mut slider = Slider { cells, inside: 0..0, totals: BTreeMap::new() };
     let mut result = BTreeMap::<usize, Vec<(i64, f64)>>::new();
     let (mut vector, mut input_samples) = (Vector::new(), 0);
-    for (step, window) in windows.iter().enumerate() {
-        if slider.advance(&window.intervals) || step == 0 {
-            slider.read(source, &mut vector);
-            for operation in &mut operations {
+    for (step, time_ns) in times.iter().enumerate() {
+        if let Some(work) = read(step, &mut vector)? {
+            input_samples += work;
+            for operation in &mut prepared {
                 input_samples += vector.len();
                 operation.apply(&mut vector);
             }
@@ -246,7 +221,7 @@ pub(super) fn evaluate(
         }
         budget.spend(vector.len() * SAMPLE_BYTES)?;
         for (series, value) in &vector {
-            result.entry(*series).or_default().push((window.time_ns, *value));
+            result.entry(*series).or_default().push((*time_ns, *value));
         }
         if result.len() > SERIES_MAX {
             return Err(too_many_series());
@@ -259,5 +234,10 @@ pub(super) fn evaluate(
         budget.spend(labels(&key).count() * LABEL_BYTES)?;
         Ok(Series { labels: labels(&key).map(|(name, value)| (text(name), text(value))).collect(), samples })
     });
-    series.collect()
+    let mut series: Vec<_> = series.collect::<Result<_>>()?;
+    let last_sort = operations.iter().rfind(|operation| matches!(operation, Operation::Sort { .. }));
+    if let (Some(Operation::Sort { is_descending }), [_]) = (last_sort, times) {
+        series.sort_by(|a, b| order(a.samples[0].1, b.samples[0].1, *is_descending));
+    }
+    Ok(series)
 }

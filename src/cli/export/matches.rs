@@ -9,7 +9,11 @@ use super::{
     source::{Batch, Sender, read_cursor},
 };
 use crate::{
-    cli::{Failure, patience::until_answered, selection::warn_without_time},
+    cli::{
+        Failure,
+        patience::until_answered,
+        selection::{warn_once, warn_without_time},
+    },
     client::Client,
     types::{Seq, TimestampMs},
 };
@@ -21,6 +25,8 @@ struct Cursor {
     since_ms: Option<TimestampMs>,
     until_ms: Option<TimestampMs>,
     without_time: u64,
+    /// Of a search by time.
+    after: Option<String>,
 }
 
 pub(super) async fn fetch_matches(
@@ -31,17 +37,25 @@ pub(super) async fn fetch_matches(
 ) -> Result<(), Failure> {
     let (mut query, mut without_time_before) = (args.selection()?.search(&args.question()?.logql), 0);
     if let Some(cursor) = cursor {
-        let Cursor { remaining, since_ms, until_ms, without_time } = read_cursor(args, &cursor)?;
+        let Cursor { remaining, since_ms, until_ms, without_time, after } = read_cursor(args, &cursor)?;
+        query.cursor = after;
         (query.from, query.to) = (Some(Seq(remaining.start)), Some(Seq(remaining.end)));
         (query.since_ms, query.until_ms, without_time_before) = (since_ms, until_ms, without_time);
     }
     let (since_ms, until_ms) = (query.since_ms, query.until_ms);
-    let mut search = client.search(query);
+    let (mut search, mut has_warned) = (client.search(query), false);
     while let Some(events) = until_answered(async || search.next(usize::MAX).await).await? {
+        warn_once(search.warnings(), &mut has_warned);
         let without_time = without_time_before + search.without_time();
         let cursor = search.remaining().and_then(|Range { start, end }| {
-            serde_json::to_string(&Cursor { remaining: start.0..end.0, since_ms, until_ms, without_time })
-                .ok()
+            serde_json::to_string(&Cursor {
+                remaining: start.0..end.0,
+                since_ms,
+                until_ms,
+                without_time,
+                after: search.cursor().map(Into::into),
+            })
+            .ok()
         });
         if sender.send((Batch::Records(events, search.senders().clone()), cursor)).is_err() {
             return Ok(());

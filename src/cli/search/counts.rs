@@ -11,10 +11,10 @@ use crate::{
         moment::{Iso, Moment, started_ms},
         patience::within_rate_limit,
         print::{Format, Paint, Printer, printable},
-        selection::Selection,
+        selection::{Selection, warn_once},
         streams,
     },
-    client::{Client, Series},
+    client::{Client, CountQuery, Counts, Series},
     query::MetricQuery,
     types::TimestampMs,
 };
@@ -29,19 +29,21 @@ pub(super) async fn run<W: Write>(
     (logql, metric): (&str, &MetricQuery),
     selection: &Selection,
 ) -> Result<(), Failure> {
-    refuse_options_of_events(args)?;
+    let mut query = CountQuery::new(logql);
+    (query.view, query.by_time) = (selection.view, selection.by_time);
+    (query.time_field, query.time_zone) = (args.time_field.clone(), args.time_zone.clone());
     let (since, until) = (time_of(args.since)?, time_of(args.until)?);
     check_range(client, selection).await?;
     let window = Duration::from_nanos(metric.range_ns());
-    let (series, counted_since) = match since {
+    let (Counts { series, warnings, .. }, counted_since) = match since {
         None => {
             let start = until.unwrap_or_else(started_ms).saturating_sub(window.as_millis() as u64);
-            (within_rate_limit(|| client.count(logql, until)).await?, start)
+            (within_rate_limit(|| client.count_with(&query, until)).await?, start)
         }
         Some(since) => {
             let step = args.step.unwrap_or(window.max(Duration::from_secs(1)));
             let (first, last) = sample_times(since, until.unwrap_or_else(started_ms), step);
-            let series = within_rate_limit(|| client.count_range(logql, first..=last, step)).await?;
+            let series = within_rate_limit(|| client.count_range_with(&query, first..=last, step)).await?;
             if until.is_some_and(|until| last > until) {
                 bar::say(&format!("warning: the last step ends after --until, at {}", Iso(last)));
             }
@@ -57,31 +59,29 @@ pub(super) async fn run<W: Write>(
             (series, since)
         }
     };
+    warn_once(&warnings, &mut false);
     if series.is_empty() {
-        let counted = Selection {
-            selector: selection.selector.clone(),
-            since: Some(Moment::Time(counted_since)),
-            until: selection.until,
-            time_field: None,
-        };
+        let counted = Selection { since: Some(Moment::Time(counted_since)), ..selection.clone() };
         let cause = streams::cause_of_empty(client, &counted).await;
         let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
         let since = Iso(counted_since);
-        return Err(Failure::Failed(format!("no result for the events that arrived since {since}{cause}")));
+        let verb = if selection.by_time { "happened" } else { "arrived" };
+        return Err(Failure::Failed(format!("no result for the events that {verb} since {since}{cause}")));
     }
     Ok(match printer.format() {
         Format::Json => printer.document(&document(&series)),
-        Format::Table => table(printer, &series, since.is_some()),
+        Format::Table => table(printer, &series, since.is_some(), metric.is_sorted()),
     }?)
 }
 
-fn refuse_options_of_events(args: &SearchArgs) -> Result<(), Failure> {
+/// Refuses the options that only a log query takes.
+pub(super) fn check(args: &SearchArgs) -> Result<(), Failure> {
+    time_of(args.since).and(time_of(args.until))?;
     let options = [
         (args.follow, "--follow"),
         (args.values, "--values"),
         (args.newest_first, "--newest-first"),
         (args.limit.is_some(), "--limit; use topk(10, …)"),
-        (args.time_field.is_some(), "--time-field; it counts by time of arrival"),
     ];
     match options.iter().find(|(is_given, _)| *is_given) {
         Some((_, option)) => Err(Failure::Usage(format!("a metric query takes no {option}"))),
@@ -117,7 +117,12 @@ fn document(series: &[Series]) -> Json {
 }
 
 /// A row for each sample, in order of time and then the largest first, and a column for each label.
-fn table<W: Write>(printer: &mut Printer<W>, series: &[Series], has_times: bool) -> io::Result<()> {
+fn table<W: Write>(
+    printer: &mut Printer<W>,
+    series: &[Series],
+    has_times: bool,
+    is_sorted: bool,
+) -> io::Result<()> {
     let cell =
         |text: &str| if text.is_empty() { "-".to_owned() } else { printable(text.as_bytes(), usize::MAX) };
     let names: BTreeSet<&String> = series.iter().flat_map(|series| series.labels.keys()).collect();
@@ -133,7 +138,9 @@ fn table<W: Write>(printer: &mut Printer<W>, series: &[Series], has_times: bool)
         }
         rows.extend(series.samples.iter().map(|&(time, value)| (time, value, series)));
     }
-    rows.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)));
+    if has_times || !is_sorted {
+        rows.sort_by(|a, b| a.0.cmp(&b.0).then(b.1.total_cmp(&a.1)));
+    }
     let line = |time: &str, value: &str, cells: &[String]| {
         let mut line = if has_times { format!("{time:<24}  {value:>12}") } else { format!("{value:>12}") };
         for (at, (cell, width)) in cells.iter().zip(&widths).enumerate() {

@@ -9,14 +9,15 @@ use crate::{
     cli::{
         Failure, bar,
         patience::until_answered,
-        print::Printer,
-        selection::{Question, Selection, warn_without_time},
+        print::{Printer, stream_of},
+        selection::{Question, Selection, warn_once, warn_without_time},
         streams,
     },
     client::{Client, ClientError, Search, SearchQuery},
-    query::Selector,
+    query::{Event, Matcher, Selector},
+    sender::Sender,
     stream_name::StreamName,
-    types::{Record, Seq},
+    types::{Record, Seq, TimestampMs},
 };
 
 /// Pages begin this small, so that the first matches show soon and `| head` costs little.
@@ -36,6 +37,9 @@ struct Run<'a, W: Write> {
     left: usize,
     /// Whether a server has answered. Until then a failure ends the command at once.
     has_begun: bool,
+    has_warned: bool,
+    /// Makes the line that is printed.
+    matcher: Option<Matcher>,
 }
 
 pub(super) async fn run<W: Write>(
@@ -48,7 +52,8 @@ pub(super) async fn run<W: Write>(
     let mut query = selection.search(&question.logql);
     query.newest_first = args.newest_first;
     let limit = args.limit.unwrap_or(usize::MAX);
-    let mut run = Run { client, printer, args, left: limit, has_begun: false };
+    let matcher = question.query.log().map(|log| log.clone().with_view(selection.view).matcher());
+    let mut run = Run { client, matcher, has_warned: false, printer, args, left: limit, has_begun: false };
     check_range(client, selection).await?;
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
@@ -60,6 +65,7 @@ pub(super) async fn run<W: Write>(
     }
     if let Some(rest) = search.remaining().filter(|rest| !rest.is_empty()) {
         bar::say(&match args.newest_first {
+            _ if selection.by_time => format!("stopped at --limit {limit}; there may be more matches"),
             true => format!(
                 "stopped at --limit {limit}; there may be older matches, before position {}",
                 rest.end
@@ -80,10 +86,13 @@ impl<W: Write> Run<'_, W> {
         while self.left > 0
             && let Some(events) = self.page(&mut search, page_events.min(self.left)).await?
         {
-            for event in &events {
+            warn_once(search.warnings(), &mut self.has_warned);
+            for (at, event) in events.iter().enumerate() {
                 match self.args.values {
                     true => self.printer.data(&event.value).and_then(|()| self.printer.raw(b"\n"))?,
-                    false => self.printer.event(event, search.senders().of(event.seq))?,
+                    false => {
+                        self.print(event, search.senders().of(event.seq), search.times().get(at).copied())?
+                    }
                 }
             }
             self.printer.flush()?;
@@ -92,6 +101,21 @@ impl<W: Write> Run<'_, W> {
         }
         warn_without_time(search.without_time(), self.args.time_field.as_deref());
         Ok(search)
+    }
+
+    fn print(
+        &mut self,
+        record: &Record,
+        sender: Sender<'_>,
+        own_time: Option<TimestampMs>,
+    ) -> std::io::Result<()> {
+        let (stream, name) = (stream_of(record).unwrap_or_default(), sender.text().unwrap_or_default());
+        let event = Event { stream, seq: record.seq.0, sender: name.as_bytes(), line: &record.value };
+        let line = self
+            .matcher
+            .as_mut()
+            .and_then(|matcher| matcher.matches(&event).ok()?.then(|| matcher.line(&event)));
+        self.printer.event(record, sender, own_time, line.unwrap_or(event.line))
     }
 
     async fn page(&mut self, search: &mut Search, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {

@@ -1,7 +1,7 @@
 //! Copies search filters to the archive, and brings back those of cold segments that this member lacks: first the heads,
 //! then whole files while they fit.
 //!
-//! A filter follows from its segment's digest, which is in the object's name. So any member of any epoch may write the object,
+//! A filter holds for every segment with the digest in the object's name. So any member of any epoch may write the object,
 //! also over a damaged one. No manifest names it and nothing depends on it: a failure here only makes searches scan.
 
 use std::{
@@ -24,7 +24,7 @@ use crate::{
         store::{Body, Put, is_same},
     },
     error::{Code, Error, Result},
-    piece_filter::{HEAD_PREFIX_BYTES, Head},
+    piece_filter::{HEAD_PREFIX_BYTES, Head, VERSION, VERSIONS},
     raft::Consensus,
     sealed::{
         ListedSegment, Sealed,
@@ -103,6 +103,9 @@ impl FilterCopies {
         }
         let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(()) };
         let listing = self.refresh(listing, &wanted).await?;
+        if !to_archive.is_empty() {
+            listing.there = &listing.there - &sealed.search_filters().take_replaced();
+        }
         let uploaded = self.upload_all(&manifest, to_archive, listing).await;
         self.download_all(wanted, listing).await.and(uploaded)
     }
@@ -227,7 +230,8 @@ async fn upload(
 ) -> Result<bool> {
     let (store, summary) = (&**manifest.store(), segment.summary());
     let Some(file) = sealed.search_filters().read_whole(summary) else { return Ok(false) };
-    let (name, body) = (layout::search_filter(summary.id(), &summary.digest), Body::from(file));
+    let version = Head::decode(&file, &summary.digest).map_or(VERSION, |head| head.version());
+    let (name, body) = (layout::search_filter(summary.id(), &summary.digest, version), Body::from(file));
     // A directory where nothing is mounted must not be written to.
     let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
     marks::store_id(store, manifest.ledger()).await?.ok_or_else(unmounted)?;
@@ -256,19 +260,20 @@ async fn download(
     if room.is_short() {
         return Err(Error::new(Code::DiskFull, "the disk has no room for search filters"));
     }
-    let name = layout::search_filter(summary.id(), &summary.digest);
-    let damaged = || Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place()));
-    let end = match filters.whole_bytes(summary) {
-        // A head from the archive does not decide by itself what is allocated: no filter is much larger than its events.
-        Some(bytes) if bytes <= summary.raw_bytes.saturating_add(1 << 20) => bytes,
-        Some(_) => return Err(damaged()),
-        None => {
-            let prefix = read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await?;
-            Head::bytes_of(&prefix).ok_or_else(damaged)? as u64
+    let [name, older] = VERSIONS.map(|version| layout::search_filter(summary.id(), &summary.digest, version));
+    let (prefix, name) = match read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await {
+        Err(error) if error.code() == Code::NotFound => {
+            (read(&*store, &older, 0..HEAD_PREFIX_BYTES as u64).await?, older)
         }
+        prefix => (prefix?, name),
     };
-    let bytes = read(&*store, &name, 0..end).await?;
-    filters.store(summary, &bytes, room.short_below_bytes())
+    // A head from the archive does not decide by itself what is allocated: no filter is much larger than its events.
+    let end =
+        if filters.head(summary).is_some() { Head::file_bytes_of(&prefix) } else { Head::bytes_of(&prefix) };
+    let end = end.map(|end| end as u64).filter(|end| *end <= summary.raw_bytes.saturating_add(1 << 20));
+    let end =
+        end.ok_or_else(|| Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place())))?;
+    filters.store(summary, &read(&*store, &name, 0..end).await?, room.short_below_bytes())
 }
 
 /// Builds the filter of a segment whose file is about to leave, if the stage that builds them has not come to it. A failure

@@ -11,7 +11,7 @@ use super::{Ledger, wait::wait};
 use crate::{
     access::Scope,
     error::{Code, Error, Result},
-    query::{LogQuery, Query, Steps},
+    query::{LogQuery, Query, Steps, View},
     read::{
         Record,
         search::{Filter, Hit, Hits, Order, Searcher},
@@ -46,7 +46,20 @@ impl Ledger {
     /// # Errors
     /// [`Code::Malformed`] names what the query cannot have; else, and of each item, as [`Ledger::get`].
     pub fn search(&self, query: &str, times: impl RangeBounds<TimestampMs>) -> Result<Matches<'_>> {
-        let (filter, searcher) = (Filter::query(LogQuery::parse(query)?), self.searcher()?);
+        self.search_in(View::Stored, query, times)
+    }
+
+    /// As [`Ledger::search`], with a choice of what the query sees of entries that came by Loki's push.
+    ///
+    /// # Errors
+    /// As [`Ledger::search`].
+    pub fn search_in(
+        &self,
+        view: View,
+        query: &str,
+        times: impl RangeBounds<TimestampMs>,
+    ) -> Result<Matches<'_>> {
+        let (filter, searcher) = (Filter::query(LogQuery::parse(query)?.with_view(view)), self.searcher()?);
         let start = match times.start_bound() {
             Bound::Included(time) => *time,
             Bound::Excluded(time) => time.saturating_add(1),
@@ -86,14 +99,22 @@ impl Ledger {
     /// # Errors
     /// As [`Ledger::search`].
     pub fn count_events(&self, query: &str, time: TimestampMs) -> Result<Vec<Sample>> {
-        let Query::Metric(query) = Query::parse(query)? else {
+        self.count_events_in(View::Stored, query, time)
+    }
+
+    /// As [`Ledger::count_events`], in the view of [`Ledger::search_in`].
+    ///
+    /// # Errors
+    /// As [`Ledger::search`].
+    pub fn count_events_in(&self, view: View, query: &str, time: TimestampMs) -> Result<Vec<Sample>> {
+        let Query::Metric(query) = Query::parse(query)?.with_view(view) else {
             let why = "this is a log query: wrap it in count_over_time(… [1h]), or call Ledger::search";
             return Err(Error::new(Code::Malformed, why));
         };
         let time_ns = ns(time.saturating_add(1)) - 1;
         let steps = Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 };
-        let (series, _) = self.wait_for_search(self.searcher()?.count(&query, steps))?;
-        let samples = series.into_iter().filter_map(|series| {
+        let counted = self.wait_for_search(self.searcher()?.count(&query, steps, None))?;
+        let samples = counted.series.into_iter().filter_map(|series| {
             Some(Sample { value: series.samples.first()?.1, labels: series.labels.into_iter().collect() })
         });
         Ok(samples.collect())

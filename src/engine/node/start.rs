@@ -560,7 +560,7 @@ impl Start<'_> {
         joined.serving.get_or_init(|| info.clone());
         let free_bytes_min = Room::new(env.io.clone(), config).short_below_bytes();
         let search_filters =
-            BuildFilters::spawn(state.sealed().clone(), free_bytes_min, self.options.wal.driver, &env.tasks);
+            BuildFilters::spawn(state.clone(), free_bytes_min, self.options.wal.driver, &env.tasks);
         let mut node = Node {
             info,
             pipeline,

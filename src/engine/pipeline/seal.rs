@@ -25,6 +25,7 @@ use super::{
 use crate::{
     config::Compression,
     error::{Code, Result},
+    piece_filter::{Outlined, Outliner},
     raft::Boundary,
     sealed::UNINDEXED_MAX,
     segment::{FinishInfo, Packing, RecordRef, SegmentHead, SegmentWriter, file_name},
@@ -103,9 +104,11 @@ impl Seal {
         writer.reserve(leaves.len());
         let mut leaves = leaves.iter();
         let mut next = first;
+        let mut outliner = Outliner::new(sealed.search_filters().settings().0);
         while next < end {
             let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
             let span = closed.span(next, count_max);
+            let mut events = Vec::with_capacity(span.len());
             for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
                 if let Some(entry) = span.entry_beginning_at(n) {
                     writer.share(entry);
@@ -121,9 +124,12 @@ impl Seal {
                 };
                 let leaf = leaves.next().expect("a segment has a leaf for every record");
                 writer.push_sent(&record, &leaf.0, span.sender(n))?;
+                events.extend(Outlined::of(op.op, seq, timestamp_ms, op.key, op.value));
             }
+            outliner.add(&events);
             next = next.plus(span.len() as u64);
         }
+        writer.set_outline(outliner.finish());
         writer.annotate(&closed.notes(), &closed.leases)?;
         let bytes = |hashes: &[crate::proof::Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
         let (_, filter) = writer.finish_with_filter(FinishInfo {

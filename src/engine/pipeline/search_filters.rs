@@ -10,7 +10,8 @@ use super::worker::{self, Next, Notifier, Running, Worker};
 use crate::{
     error::{Code, Error, Result},
     runtime::Tasks,
-    sealed::{Sealed, search::Build},
+    sealed::search::Build,
+    state::State,
     threads::Priority,
     types::SegmentId,
     wal::Driver,
@@ -21,7 +22,7 @@ const REVIEW_EVERY: Duration = Duration::from_secs(30);
 
 /// The stage.
 pub struct BuildFilters {
-    sealed: Arc<Sealed>,
+    state: Arc<State>,
     free_bytes_min: u64,
     building: Option<(SegmentId, Build)>,
     review_at: Instant,
@@ -32,13 +33,13 @@ pub struct BuildFilters {
 impl BuildFilters {
     /// Starts the stage. Its files leave `free_bytes_min` of the disk free.
     #[must_use]
-    pub fn spawn(sealed: Arc<Sealed>, free_bytes_min: u64, driver: Driver, tasks: &Tasks) -> Running {
+    pub fn spawn(state: Arc<State>, free_bytes_min: u64, driver: Driver, tasks: &Tasks) -> Running {
         let notifier = Notifier::default();
         let on_due = notifier.clone();
-        sealed.search_filters().on_due(move || on_due.notify());
+        state.sealed().search_filters().on_due(move || on_due.notify());
         notifier.notify();
         let stage = Self {
-            sealed,
+            state,
             free_bytes_min,
             building: None,
             review_at: Instant::now(),
@@ -50,7 +51,7 @@ impl BuildFilters {
     fn note_failure(&mut self, id: SegmentId, error: &Error) {
         if self.logged.insert((error.code() != Code::DiskFull).then_some(id)) {
             crate::warn!(segment = %id, %error, "a search filter cannot be built now; searches scan the segment");
-            let _ = self.sealed.start_repair(error);
+            let _ = self.state.sealed().start_repair(error);
         }
     }
 }
@@ -62,15 +63,19 @@ impl Worker for BuildFilters {
     const PRIORITY: Option<Priority> = Some(Priority::Lowest);
 
     fn work(&mut self) -> Result<Next> {
-        let (filters, now) = (self.sealed.search_filters(), Instant::now());
+        let (filters, now) = (self.state.sealed().search_filters(), Instant::now());
         let (id, next) = if let Some((id, build)) = self.building.take() {
             (id, build.step(filters))
         } else if let Some((id, check)) = filters.next_due() {
-            let Some(segment) = self.sealed.segment(id) else { return Ok(Next::Now) };
+            let Some(segment) = self.state.sealed().segment(id) else { return Ok(Next::Now) };
+            // Settings may have come with a start or with fetched segments. Without them, a filter skips less.
+            if segment.stub().is_none() {
+                let _ = self.state.stream_settings();
+            }
             (id, Build::start(filters, segment, check, self.free_bytes_min))
         } else if now >= self.review_at {
             self.review_at = now + REVIEW_EVERY;
-            filters.review(&self.sealed);
+            filters.review(self.state.sealed());
             return Ok(Next::Now);
         } else {
             return Ok(Next::In(self.review_at - now));

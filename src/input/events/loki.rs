@@ -76,12 +76,19 @@ impl Encoding {
     /// [`Code::Malformed`] for a body that cannot be decoded, possibly after some events; [`Code::TooLarge`] for an event
     /// beyond the size of a value, or with too many labels; any error of `emit`.
     pub fn split(self, body: &[u8], emit: &mut Emit<'_>) -> Result<()> {
+        self.split_for(None, body, emit)
+    }
+
+    /// As [`Encoding::split`], with the request's `X-Scope-OrgID` as the label `__tenant_id__`.
+    pub fn split_for(self, tenant: Option<&[u8]>, body: &[u8], emit: &mut Emit<'_>) -> Result<()> {
         let mut event = Event(EVENT_START.to_vec());
         let mut shared_len = 0;
         self.walk(body, &mut |part| match part {
             Part::Labels(bytes) => {
                 event.0.truncate(EVENT_START.len());
-                event.pairs(if self == Self::Json { json::pairs(bytes)? } else { labels::parse(bytes)? })?;
+                let mut labels = if self == Self::Json { json::pairs(bytes)? } else { labels::parse(bytes)? };
+                labels.0.extend(tenant.map(|tenant| (b"__tenant_id__".into(), tenant.into())));
+                event.pairs(labels)?;
                 shared_len = event.0.len();
                 Ok(())
             }

@@ -72,19 +72,22 @@ pub fn segments(epoch: Epoch) -> String {
     epoch.dir("segments")
 }
 
-/// Where search filters are. They belong to no epoch, because a segment's digest decides all of its filter's bytes.
+/// Where search filters are. They belong to no epoch, because a filter holds for every segment with its digest.
 pub const SEARCH_FILTERS: &str = "search";
 
 /// The search filter of the segment with this digest.
-pub fn search_filter(id: SegmentId, digest: &[u8; 32]) -> Name {
-    Name::within(SEARCH_FILTERS, &format!("{:020}-{}.v{}", id.0, hex::encode(digest), piece_filter::VERSION))
+pub fn search_filter(id: SegmentId, digest: &[u8; 32], version: u32) -> Name {
+    Name::within(SEARCH_FILTERS, &format!("{:020}-{}.v{version}", id.0, hex::encode(digest)))
 }
 
 /// The segment and digest of the search filter with this name; `None` for any other name or version.
 pub fn parse_search_filter(name: &Name) -> Option<(SegmentId, [u8; 32])> {
     let (id, digest) = name.last().split_once('.')?.0.split_once('-')?;
     let (id, digest) = (SegmentId(id.parse().ok()?), *blake3::Hash::from_hex(digest).ok()?.as_bytes());
-    (search_filter(id, &digest) == *name).then_some((id, digest))
+    piece_filter::VERSIONS
+        .iter()
+        .any(|version| search_filter(id, &digest, *version) == *name)
+        .then_some((id, digest))
 }
 
 /// A signed checkpoint of this size.

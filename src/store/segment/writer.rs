@@ -32,7 +32,7 @@ use super::{
 use crate::{
     env::{Appender, Io, OpenMode},
     error::{Code, Error, Result},
-    piece_filter::Builder,
+    piece_filter::{Builder, Outline},
     stream_name::{StreamName, is_event},
     types::{KEY_BYTES_MAX, LogId, Op, TimestampMs, VALUE_BYTES_MAX},
 };
@@ -144,6 +144,13 @@ impl SegmentWriter {
             self.sink.packing = packing;
         }
         self
+    }
+
+    /// Puts the outline of the events into the search filter.
+    pub fn set_outline(&mut self, outline: Outline) {
+        if let Some(filter) = &mut self.sink.search_filter {
+            filter.outline = outline;
+        }
     }
 
     /// Builds the search filter of a segment of version 2 on the way, for [`SegmentWriter::finish_with_filter`].

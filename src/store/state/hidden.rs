@@ -1,11 +1,16 @@
 //! What apply derives from the node's own records: API keys, audit events and heads of the key map. It decides no outcome.
 
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::SeqCst},
+};
 
 use super::State;
 use crate::{
     access::{LedgerKeys, key::KeyId},
+    error::Result,
     proof::key_map::HEAD_KEY,
+    query::{SETTINGS_KEY, SettingsTable},
     types::{AUDIT_KEY_PREFIX, Seq},
 };
 
@@ -28,6 +33,18 @@ impl Hidden {
 }
 
 impl State {
+    /// The settings of all streams, and the position of their record. Blocks.
+    ///
+    /// # Errors
+    /// As [`State::newest`].
+    pub fn stream_settings(&self) -> Result<(Arc<SettingsTable>, Option<Seq>)> {
+        let filters = self.sealed().search_filters();
+        if let Some(record) = self.newest(SETTINGS_KEY)? {
+            filters.note_settings(record.seq, &record.value);
+        }
+        Ok(filters.settings())
+    }
+
     /// The API keys of all records applied since the start; `node::KeyStore` adds the sealed ones.
     #[must_use]
     pub fn ledger_keys(&self) -> &LedgerKeys {

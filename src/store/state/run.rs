@@ -14,6 +14,7 @@ use super::{
 use crate::{
     error::Result,
     proof::key_map::HEAD_KEY,
+    query::SETTINGS_KEY,
     sealed::Sealed,
     types::{Op, Seq, is_hidden_key},
 };
@@ -68,6 +69,9 @@ impl Run<'_> {
                 }
                 if is_hidden_key(op.key) || op.key == HEAD_KEY {
                     self.hidden.apply(Seq(self.into.next_seq()), op.key, op.value);
+                    if op.key == SETTINGS_KEY {
+                        self.sealed.search_filters().note_settings(Seq(self.into.next_seq()), op.value);
+                    }
                 }
             }
             self.into.push(&mut self.source, number, op.key);

@@ -10,6 +10,9 @@ use crate::{
     state::entry::{self, KIND_SETTINGS},
 };
 
+/// From this level on streams may have settings, which every member's searches follow.
+pub const LEVEL_STREAM_SETTINGS: u32 = 8;
+
 /// From this level on a ledger takes events.
 pub const LEVEL_EVENTS: u32 = 6;
 

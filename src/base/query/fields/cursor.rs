@@ -1,7 +1,7 @@
-//! Walks over JSON and checks it on the way, without building anything. `None` means that the text is not JSON.
+//! Walks over JSON and checks it on the way, without building anything. `None` means that the walk cannot go on.
 //!
 //! A string may hold bytes that are not UTF-8 and halves of surrogate pairs: one bad character must not hide an
-//! event's fields.
+//! event's fields. For the same reason the walk passes `NaN`, `Infinity`, control characters and unknown escapes.
 
 use smallvec::SmallVec;
 
@@ -10,11 +10,13 @@ use crate::{query::escapes::escape, wire::json::plain_bytes};
 
 pub(super) struct Cursor<'a> {
     rest: &'a [u8],
+    /// Whether a string had a control character or an unknown escape.
+    has_flaw: bool,
 }
 
 impl<'a> Cursor<'a> {
     pub const fn new(text: &'a [u8]) -> Self {
-        Self { rest: text }
+        Self { rest: text, has_flaw: false }
     }
 
     /// Skips white space and looks at the next byte.
@@ -29,9 +31,9 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Succeeds if only white space is left.
+    /// Succeeds if only white space is left, and there was no flaw.
     pub fn end(mut self) -> Option<()> {
-        self.peek().is_none().then_some(())
+        (self.peek().is_none() && !self.has_flaw).then_some(())
     }
 
     /// Calls `each` with the keys of an object; `each` takes the value. Any other value is skipped.
@@ -82,7 +84,8 @@ impl<'a> Cursor<'a> {
         if self.eat(b'"') {
             return self.string().map(drop);
         }
-        self.rest = after_value(self.rest)?;
+        let after = after_value(self.rest)?;
+        (self.rest, self.has_flaw) = (after.rest, self.has_flaw | after.has_flaw);
         Some(())
     }
 
@@ -111,7 +114,8 @@ impl<'a> Cursor<'a> {
             self.rest = rest;
             return Some(Raw::Plain(text));
         }
-        let rest = after_escaped_string(rest)?;
+        let (rest, has_flaw) = after_escaped_string(rest)?;
+        self.has_flaw |= has_flaw;
         let text = &self.rest[..self.rest.len() - rest.len() - 1];
         self.rest = rest;
         Some(Raw::Escaped(text))
@@ -123,14 +127,17 @@ impl<'a> Cursor<'a> {
             [b't', b'r', b'u', b'e', rest @ ..]
             | [b'f', b'a', b'l', b's', b'e', rest @ ..]
             | [b'n', b'u', b'l', b'l', rest @ ..] => rest,
-            [b'-', digits @ ..] | digits => after_number(digits)?,
+            [b'-', digits @ ..] | digits => after_number(digits)
+                .or_else(|| digits.strip_prefix(b"NaN"))
+                .or_else(|| digits.strip_prefix(b"Infinity"))?,
         };
-        Some(())
+        // The start of a value that was cut off is no value.
+        matches!(self.rest.first()?, b',' | b'}' | b']' | ..=b' ').then_some(())
     }
 }
 
 /// A loop with a stack of its own, since the sender chooses the depth.
-fn after_value(text: &[u8]) -> Option<&[u8]> {
+fn after_value(text: &[u8]) -> Option<Cursor<'_>> {
     let mut cursor = Cursor::new(text);
     let mut outer = SmallVec::<[u8; 32]>::new();
     // Ends the innermost open container; 0 outside of all.
@@ -156,7 +163,7 @@ fn after_value(text: &[u8]) -> Option<&[u8]> {
         }
         loop {
             if closer == 0 {
-                return Some(cursor.rest);
+                return Some(cursor);
             }
             if cursor.eat(b',') {
                 break;
@@ -167,12 +174,14 @@ fn after_value(text: &[u8]) -> Option<&[u8]> {
     }
 }
 
-fn after_escaped_string(mut rest: &[u8]) -> Option<&[u8]> {
+/// Also says whether the string has a flaw.
+fn after_escaped_string(mut rest: &[u8]) -> Option<(&[u8], bool)> {
+    let mut has_flaw = false;
     loop {
         match rest.first()? {
-            b'"' => return Some(&rest[1..]),
-            b'\\' => rest = &rest[escape(rest)?.1..],
-            _ => return None,
+            b'"' => return Some((&rest[1..], has_flaw)),
+            b'\\' if let Some((_, len)) = escape(rest) => rest = &rest[len..],
+            _ => (rest, has_flaw) = (&rest[1..], true),
         }
         rest = &rest[plain_bytes(rest)..];
     }

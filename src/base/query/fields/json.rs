@@ -33,3 +33,30 @@ fn object(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Opti
         Some(())
     })
 }
+
+/// `| unpack`: if the line is an object with `_entry`, puts that into `out` and makes the other strings fields.
+pub(in crate::query) fn unpack(line: &[u8], fields: &mut Fields, out: &mut Vec<u8>) -> bool {
+    let mut entry = None;
+    let outcome = strings(line, |key, value| entry = (key.bytes() == b"_entry").then_some(value).or(entry));
+    fields.note_json(outcome.is_some() || line.is_empty());
+    let Some(entry) = outcome.and(entry) else { return false };
+    strings(line, |key, value| {
+        if key.bytes() != b"_entry" {
+            fields.set_key(key, value, &Wanted::All);
+        }
+    });
+    out.clear();
+    entry.push_to(out);
+    true
+}
+
+fn strings<'a>(line: &'a [u8], mut visit: impl FnMut(Raw<'a>, Raw<'a>)) -> Option<()> {
+    let mut cursor = Cursor::new(line);
+    (cursor.peek()? == b'{').then_some(())?;
+    cursor.members(|cursor, key| {
+        if let Some(value @ Raw::Escaped(_)) = Raw::of_json(cursor.text_of(Cursor::skip)?) {
+            visit(key, value);
+        }
+        Some(())
+    })
+}

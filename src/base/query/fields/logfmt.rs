@@ -22,9 +22,7 @@ pub(super) fn extract(mut rest: &[u8], wanted: &Wanted, fields: &mut Fields) {
             }
         };
         if !key.contains(&b'"') && wanted.may_continue(0, key) {
-            fields.extend_name(Raw::Plain(key));
-            fields.set_named(value, wanted);
-            fields.name.clear();
+            fields.set_key(Raw::Plain(key), value, wanted);
         }
         rest = after;
     }

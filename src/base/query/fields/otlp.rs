@@ -66,21 +66,45 @@ fn record(cursor: &mut Cursor<'_>, wanted: &Wanted, fields: &mut Fields) -> Opti
     })
 }
 
+/// The name and the value of an attribute, which may come in either order.
+fn pair<'a>(cursor: &mut Cursor<'a>) -> Option<(Option<Raw<'a>>, Option<&'a [u8]>)> {
+    let (mut name, mut value) = (None, None);
+    cursor.members(|cursor, key| {
+        let text = cursor.text_of(Cursor::skip)?;
+        match key.bytes() {
+            b"key" => name = Raw::of_json(text),
+            b"value" => value = text.starts_with(b"{").then_some(text),
+            _ => {}
+        }
+        Some(())
+    })?;
+    Some((name, value))
+}
+
+/// The resource's `service.name`, if this is an OpenTelemetry event.
+#[inline]
+pub(in crate::query) fn service_name(event: &[u8]) -> Option<Vec<u8>> {
+    let (mut cursor, mut found) = (Cursor::new(event.strip_prefix(br#"{"resourceLogs":["#)?), None);
+    let mut attribute = |cursor: &mut Cursor<'_>| match pair(cursor)? {
+        (Some(name), Some(value)) if name.bytes() == b"service.name" => {
+            member(&mut Cursor::new(value), "string_value", |cursor| {
+                Raw::of_json(cursor.text_of(Cursor::skip)?)?.push_to(found.insert(Vec::new()));
+                // Ends the walk.
+                None
+            })
+        }
+        _ => Some(()),
+    };
+    member(&mut cursor, "resource", |cursor| {
+        member(cursor, "attributes", |cursor| cursor.elements(&mut attribute))
+    });
+    found
+}
+
 fn pairs(cursor: &mut Cursor<'_>, depth: usize, wanted: &Wanted, fields: &mut Fields) -> Option<()> {
     let prefix_len = fields.name.len();
     cursor.elements(|cursor| {
-        // The value may come before its key.
-        let (mut name, mut value) = (None, None);
-        cursor.members(|cursor, key| {
-            let text = cursor.text_of(Cursor::skip)?;
-            match key.bytes() {
-                b"key" => name = Raw::of_json(text),
-                b"value" => value = Some(text),
-                _ => {}
-            }
-            Some(())
-        })?;
-        if let (Some(name), Some(value)) = (name, value)
+        if let (Some(name), Some(value)) = pair(cursor)?
             && wanted.may_continue(prefix_len, name.bytes())
         {
             fields.extend_name(name);

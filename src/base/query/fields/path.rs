@@ -1,8 +1,8 @@
-//! Paths into JSON: `resources[0].ARN`, `annotations["authorization.k8s.io/decision"]`.
+//! Paths into JSON: `resources[0].ARN`, `targets[*].id`, `annotations["authorization.k8s.io/decision"]`.
 
 use smallvec::{SmallVec, smallvec};
 
-use super::{Fields, Raw, cursor::Cursor};
+use super::{Fields, Raw, Wanted, cursor::Cursor};
 
 /// The most paths of one stage: a set of them is a `u64`.
 pub(in crate::query) const PATHS_MAX: usize = 64;
@@ -15,6 +15,7 @@ pub(in crate::query) struct Path(Vec<Step>);
 enum Step {
     Key(Vec<u8>),
     Index(usize),
+    Each,
 }
 
 impl Path {
@@ -29,7 +30,7 @@ impl Path {
                 (Step::Key(key.into()), after)
             } else if let Some(bracketed) = rest.strip_prefix('[') {
                 let (index, after) = bracketed.split_once(']')?;
-                (Step::Index(index.parse().ok()?), after)
+                (if index == "*" { Step::Each } else { Step::Index(index.parse().ok()?) }, after)
             } else {
                 let name = if steps.is_empty() { rest } else { rest.strip_prefix('.')? };
                 let is_end = |c: char| !c.is_alphanumeric() && !"_-@".contains(c);
@@ -42,38 +43,85 @@ impl Path {
         (1..=STEPS_MAX).contains(&steps.len()).then_some(Self(steps))
     }
 
-    /// Replaces `out` with the value at the path. None if there is none, or the line is not JSON.
+    /// The work for two bytes of a line, which can be a whole element.
+    pub fn half_byte_work(&self) -> usize {
+        if self.0.contains(&Step::Each) { 10 + self.0.len() } else { 1 }
+    }
+
+    /// Whether the path is this one key.
+    pub fn is_key(&self, key: &[u8]) -> bool {
+        matches!(&self.0[..], [Step::Key(own)] if own == key)
+    }
+
+    /// Replaces `out` with the first value at the path, if there is one.
     pub fn read(&self, line: &[u8], out: &mut Vec<u8>) -> Option<()> {
-        let value = find(line, std::slice::from_ref(self), out)?[0]?;
+        let value = *find(line, std::slice::from_ref(self), 1, out).found[0].first()?;
         out.clear();
         value.push_to(out);
         Some(())
     }
 }
 
-pub(super) fn extract(line: &[u8], names: &[String], paths: &[Path], fields: &mut Fields) -> Option<()> {
-    for (name, value) in names.iter().zip(find(line, paths, &mut fields.name)?) {
-        if let Some(value) = value {
-            fields.set_raw(name, value);
+/// Sets the fields of a line, and says whether it is JSON. What the line lacks is looked for in its `envelope`.
+pub(super) fn extract(
+    line: &[u8],
+    envelope: Option<&[u8]>,
+    (names, paths): (&[String], &[Path]),
+    fields: &mut Fields,
+) -> Option<()> {
+    let (all, values_max) = (u64::MAX >> (PATHS_MAX - paths.len()), fields.values_left() + 1);
+    let Walk { mut found, is_json, .. } = find(line, paths, values_max, &mut fields.name);
+    if let Some(envelope) = envelope {
+        let outer = taking(
+            paths,
+            all,
+            0,
+            |step| matches!(step, Step::Key(key) if matches!(&key[..], b"time" | b"labels" | b"line" | b"metadata")),
+        );
+        if indices(outer).any(|path| found[path].is_empty()) {
+            let outer = find(envelope, paths, values_max, &mut fields.name).found;
+            found
+                .iter_mut()
+                .zip(outer)
+                .filter(|(own, _)| own.is_empty())
+                .for_each(|(own, outer)| *own = outer);
         }
     }
-    Some(())
+    fields.name.clear();
+    for (name, values) in names.iter().zip(found) {
+        if let Some((first, more)) = values.split_first() {
+            fields.set_key(Raw::Plain(name.as_bytes()), *first, &Wanted::All);
+            more.iter().for_each(|value| fields.add_element(*value));
+        }
+    }
+    is_json.then_some(())
 }
 
-type Found<'a> = SmallVec<[Option<Raw<'a>>; 8]>;
+/// For each path, its values. Only `[*]` gives several.
+type Found<'a> = SmallVec<[SmallVec<[Raw<'a>; 1]>; 4]>;
 
-/// The values of all paths, in one pass.
-fn find<'a>(line: &'a [u8], paths: &[Path], key: &mut Vec<u8>) -> Option<Found<'a>> {
+/// The values of all paths in one pass, up to the first flaw.
+fn find<'a, 'b>(
+    line: &'a [u8],
+    paths: &'b [Path],
+    elements_left: usize,
+    key: &'b mut Vec<u8>,
+) -> Walk<'a, 'b> {
     let mut cursor = Cursor::new(line);
-    matches!(cursor.peek()?, b'{' | b'[').then_some(())?;
-    let mut walk = Walk { paths, found: smallvec![None; paths.len()], key };
-    walk.value(&mut cursor, 0, u64::MAX >> (PATHS_MAX - paths.len()))?;
-    cursor.end().map(|()| walk.found)
+    let mut walk =
+        Walk { paths, found: smallvec![SmallVec::new(); paths.len()], elements_left, is_json: false, key };
+    walk.is_json = matches!(cursor.peek(), Some(b'{' | b'['))
+        && walk.value(&mut cursor, 0, u64::MAX >> (PATHS_MAX - paths.len())).is_some()
+        && cursor.end().is_some();
+    walk
 }
 
 struct Walk<'a, 'b> {
     paths: &'b [Path],
     found: Found<'a>,
+    /// How many more values are kept, beyond the first of each path.
+    elements_left: usize,
+    is_json: bool,
     /// Holds a key that had escapes.
     key: &'b mut Vec<u8>,
 }
@@ -82,10 +130,18 @@ impl<'a> Walk<'a, '_> {
     /// Takes a value that the paths in `set` reach after `depth` steps.
     fn value(&mut self, cursor: &mut Cursor<'a>, depth: usize, set: u64) -> Option<()> {
         // Of duplicate keys the last one counts, with all that it holds.
-        indices(set).for_each(|path| self.found[path] = None);
+        indices(set)
+            .filter(|path| !self.paths[*path].0[..depth].contains(&Step::Each))
+            .for_each(|path| self.found[path].clear());
         let text = cursor.text_of(|cursor| self.children(cursor, depth, set))?;
         for path in indices(set).filter(|path| self.paths[*path].0.len() == depth) {
-            self.found[path] = Raw::of_json(text);
+            let found = &mut self.found[path];
+            if let Some(value) = Raw::of_json(text)
+                && let Some(left) = self.elements_left.checked_sub(usize::from(!found.is_empty()))
+            {
+                found.push(value);
+                self.elements_left = left;
+            }
         }
         Some(())
     }
@@ -95,7 +151,8 @@ impl<'a> Walk<'a, '_> {
         if cursor.peek()? == b'[' {
             let mut index = 0;
             return cursor.elements(|cursor| {
-                let inner = taking(paths, set, depth, |step| *step == Step::Index(index));
+                let inner =
+                    taking(paths, set, depth, |step| *step == Step::Index(index) || *step == Step::Each);
                 index += 1;
                 if inner == 0 { cursor.skip() } else { self.value(cursor, depth + 1, inner) }
             });

@@ -2,26 +2,29 @@
 //!
 //! ```text
 //! log    = selector stage* | "(" log ")"
-//! stage  = ("|=" | "!=" | "|~" | "!~") STRING ("or" STRING)*
-//!        | "|" ("json" [NAME ["=" STRING], ...] | "logfmt" | "drop" NAME, ... | "keep" NAME, ... | filter)
-//! metric = term (("==" | "!=" | "<" | "<=" | ">" | ">=") NUMBER)* | "vector(" NUMBER ")" "+" ...
-//! term   = ("count_over_time" | "rate" | "bytes_over_time") "(" log "[" DURATION "]" stage* ")"
-//!        | ("sum" | "count") [by] "(" metric ")" [by] | "topk(" NUMBER "," metric ")" | "(" metric ")"
+//! stage  = ("|=" | "!=" | "|~" | "!~") needle ("or" needle)* | "|" (NAME parameters | filter)
+//! metric = term (OPERATOR ["bool"] [("on" | "ignoring") names] term)*
+//! term   = FUNCTION "(" [NUMBER ","] log [unwrap] "[" DURATION "]" ["offset" DURATION] ")" [by]
+//!        | AGGREGATION [by] "(" [NUMBER ","] metric ")" [by] | "vector(" NUMBER ")" | NUMBER | "(" metric ")"
+//! by     = ("by" | "without") names
 //! ```
 
 mod lexer;
 mod literals;
 mod log;
 mod metric;
+mod range;
+mod stage;
 
-use std::fmt::Display;
+use std::{fmt::Display, ops::Range};
 
 use self::lexer::{Kind, Token};
 pub use self::literals::quote;
 use super::{
     Query,
     fields::NAME_BYTES_MAX,
-    log::{Comparison, LogQuery, Number},
+    log::LogQuery,
+    number::{Comparison, Number, Unit},
     pattern::Allowance,
     refusal,
 };
@@ -41,6 +44,8 @@ pub(super) struct Parser<'a> {
     depth: usize,
     patterns: usize,
     allowance: Allowance,
+    /// The tokens of each comparison with text in a filter, from its operator on.
+    comparisons: Vec<Range<usize>>,
 }
 
 fn error_at(query: &str, offset: usize, message: impl Display) -> Error {
@@ -50,6 +55,41 @@ fn error_at(query: &str, offset: usize, message: impl Display) -> Error {
         0 => refusal(format!("invalid query at column {column}: {message}")),
         breaks => refusal(format!("invalid query at line {}, column {column}: {message}", breaks + 1)),
     }
+}
+
+/// The query with its line filters and field filters made to ignore case.
+///
+/// # Errors
+/// As [`Query::parse`].
+pub fn ignoring_case(query: &str) -> Result<String> {
+    Parser::parse(query, |parser| {
+        parser.query()?;
+        let (mut out, mut copied) = (String::new(), 0);
+        for tokens in parser.comparisons.iter().map(|range| &parser.tokens[range.clone()]) {
+            if tokens.iter().any(|token| token.text == "(") {
+                continue;
+            }
+            for token in tokens {
+                out += &query[copied..token.offset];
+                copied = token.offset + token.text.len();
+                match (&token.kind, token.text) {
+                    (Kind::Text(text), _) => {
+                        let text = String::from_utf8_lossy(text);
+                        let pattern = if tokens[0].text.ends_with('~') {
+                            text
+                        } else {
+                            regex_syntax::escape(&text).into()
+                        };
+                        out += &quote(&format!("(?i){pattern}"));
+                    }
+                    (_, "=") => out += "=~",
+                    (_, other) if other.ends_with('=') => out += &other.replace('=', "~"),
+                    (_, other) => out += other,
+                }
+            }
+        }
+        Ok(out + &query[copied..])
+    })
 }
 
 impl<'a> Parser<'a> {
@@ -62,7 +102,8 @@ impl<'a> Parser<'a> {
             )));
         }
         let (tokens, allowance) = (lexer::tokens(query)?, Allowance::default());
-        let mut parser = Self { query, tokens, next: 0, depth: 0, patterns: 0, allowance };
+        let mut parser =
+            Self { query, tokens, next: 0, depth: 0, patterns: 0, allowance, comparisons: Vec::new() };
         let parsed = rule(&mut parser)?;
         if parser.peek().kind == Kind::End {
             Ok(parsed)
@@ -91,6 +132,7 @@ impl<'a> Parser<'a> {
         match self.ahead(first).kind {
             Kind::Name => ["(", "by", "without"].iter().any(|word| second.text.eq_ignore_ascii_case(word)),
             Kind::Number => true,
+            Kind::Symbol => self.ahead(first).text == "-",
             _ => false,
         }
     }
@@ -137,8 +179,10 @@ impl<'a> Parser<'a> {
 
     fn expected(&self, what: &str) -> Error {
         let found = self.shown();
-        if self.is_any(&["offset", "without", "bool"]) || self.is("ip") && self.ahead(1).text == "(" {
+        if self.is_any(&["group_left", "group_right"]) {
             self.error(format_args!("{found} is not supported"))
+        } else if self.is_unwrap() {
+            self.error("`unwrap` is the last stage within a function such as sum_over_time")
         } else if self.is("'") {
             self.error("put strings in double quotes or backticks")
         } else {
@@ -204,13 +248,18 @@ impl<'a> Parser<'a> {
     }
 
     fn number(&mut self) -> Result<Number> {
+        self.quantity(&[Unit::None]).map(|(number, _)| number)
+    }
+
+    /// A number in the first of these units that fits.
+    fn quantity(&mut self, units: &[Unit]) -> Result<(Number, Unit)> {
         let sign = if self.eat("-") { "-" } else { "" };
         if self.peek().kind != Kind::Number {
             return Err(self.expected("a number"));
         }
-        let Some(number) = Number::parse(format!("{sign}{}", self.peek().text).as_bytes()) else {
-            let advice = "durations and byte sizes are not supported in comparisons, and text needs quotes";
-            return Err(self.error(format_args!("{} is not a number: {advice}", self.shown())));
+        let text = format!("{sign}{}", self.peek().text);
+        let Some(number) = units.iter().find_map(|unit| Some((unit.parse(text.as_bytes())?, *unit))) else {
+            return Err(self.error(format_args!("{} is not a number: text needs quotes", self.shown())));
         };
         self.next += 1;
         Ok(number)

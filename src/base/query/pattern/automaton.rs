@@ -17,8 +17,7 @@ use regex_syntax::hir::Hir;
 use crate::query::work::{Excess, Work};
 
 const COMPILED_BYTES_MAX: usize = 1 << 20;
-/// The memory for new states while a search runs, and what a search keeps of them while it waits.
-const STATES_BYTES_MAX: usize = 512 << 10;
+/// What a search keeps of the states while it waits.
 const KEPT_STATES_BYTES_MAX: usize = 16 << 10;
 
 /// The work of a known transition, of a new one, and of each byte of the set of NFA states that a new one is made from.
@@ -43,7 +42,7 @@ pub(super) struct States {
 
 impl Automaton {
     /// None if the pattern is too large.
-    pub fn new(tree: &Hir) -> Option<Self> {
+    pub fn new(tree: &Hir, states_bytes: usize) -> Option<Self> {
         let config = thompson::Config::new()
             .nfa_size_limit(Some(COMPILED_BYTES_MAX))
             .which_captures(WhichCaptures::None);
@@ -51,7 +50,7 @@ impl Automaton {
         let is_anchored = nfa.is_always_start_anchored();
         let config = DFA::config()
             .match_kind(MatchKind::All)
-            .cache_capacity(STATES_BYTES_MAX + nfa.memory_usage())
+            .cache_capacity(states_bytes + nfa.memory_usage())
             .skip_cache_capacity_check(true);
         let start = (!is_anchored).then(|| Prefilter::from_hir_prefix(MatchKind::LeftmostFirst, tree));
         let dfa = DFA::builder().configure(config).build_from_nfa(nfa).ok()?;

@@ -2,6 +2,7 @@
 
 mod automaton;
 mod classes;
+mod groups;
 mod translate;
 
 use std::sync::Arc;
@@ -12,7 +13,10 @@ use regex_syntax::{
     hir::{Hir, Look, translate::TranslatorBuilder},
 };
 
-use self::automaton::{Automaton, States};
+use self::{
+    automaton::{Automaton, States},
+    groups::Groups,
+};
 use super::{
     TEXT_BYTE_MEMORY,
     needs::Required,
@@ -20,6 +24,11 @@ use super::{
 };
 
 const NESTING_MAX: u32 = 64;
+
+/// The memory of one pattern for new states while a search runs.
+const STATES_BYTES_MIN: usize = 32 << 10;
+const STATES_BYTES_MAX: usize = 512 << 10;
+
 const TOO_LARGE: &str = "it is too large; use smaller repetition counts";
 
 /// The work that a selector's pattern may take in one step of a search, and what each name of a stream adds to that.
@@ -32,19 +41,28 @@ pub(super) enum Extent {
     Part,
     /// A whole value, in which `.` also matches a line break.
     Whole,
+    /// Any part of a line, whose named groups are wanted.
+    Groups,
 }
 
 /// What the further patterns of one query may take.
 pub(super) struct Allowance {
     class_steps: u64,
     compiled_bytes: usize,
+    /// For the states that they build while a search runs.
+    states_bytes: usize,
     /// Of the literals that they require. A pattern beyond this helps to skip nothing.
     literal_bytes: usize,
 }
 
 impl Default for Allowance {
     fn default() -> Self {
-        Self { class_steps: 8_000_000, compiled_bytes: 2 << 20, literal_bytes: 32 << 10 }
+        Self {
+            class_steps: 8_000_000,
+            compiled_bytes: 2 << 20,
+            states_bytes: 16 << 20,
+            literal_bytes: 32 << 10,
+        }
     }
 }
 
@@ -55,6 +73,7 @@ pub(super) struct Pattern(Arc<Compiled>);
 #[derive(Debug)]
 struct Compiled {
     automaton: Automaton,
+    groups: Option<Groups>,
     required: Required,
     states: Mutex<Option<States>>,
     names_work: Mutex<Work>,
@@ -81,16 +100,20 @@ impl Pattern {
             None => required = Required::Nothing,
         }
         let tree = match extent {
-            Extent::Part => tree,
+            Extent::Part | Extent::Groups => tree,
             Extent::Whole => Hir::concat(vec![Hir::look(Look::Start), tree, Hir::look(Look::End)]),
         };
         allowance.class_steps =
             allowance.class_steps.checked_sub(classes::compile_steps(&tree)).ok_or(TOO_LARGE)?;
-        let automaton = Automaton::new(&tree).ok_or(TOO_LARGE)?;
-        allowance.compiled_bytes = (allowance.compiled_bytes.checked_sub(automaton.compiled_bytes()))
+        let states_bytes = allowance.states_bytes.clamp(STATES_BYTES_MIN, STATES_BYTES_MAX);
+        allowance.states_bytes = allowance.states_bytes.saturating_sub(states_bytes);
+        let automaton = Automaton::new(&tree, states_bytes).ok_or(TOO_LARGE)?;
+        let groups = (extent == Extent::Groups).then(|| Groups::new(&tree).ok_or(TOO_LARGE)).transpose()?;
+        let compiled_bytes = automaton.compiled_bytes() + groups.as_ref().map_or(0, Groups::compiled_bytes);
+        allowance.compiled_bytes = (allowance.compiled_bytes.checked_sub(compiled_bytes))
             .ok_or("the query's patterns are too large together; use fewer, or smaller repetition counts")?;
         let names_work = Mutex::new(Work::new(NAMES_WORK));
-        Ok(Self(Arc::new(Compiled { automaton, required, states: Mutex::default(), names_work })))
+        Ok(Self(Arc::new(Compiled { automaton, groups, required, states: Mutex::default(), names_work })))
     }
 
     pub fn required(&self) -> Required {
@@ -99,8 +122,11 @@ impl Pattern {
 
     /// The memory that the pattern keeps between the steps of a search.
     pub fn memory_bytes(&self) -> usize {
-        let Compiled { automaton, required, .. } = &*self.0;
-        automaton.compiled_bytes() + automaton.kept_bytes_max() + TEXT_BYTE_MEMORY * required.literal_bytes()
+        let Compiled { automaton, groups, required, .. } = &*self.0;
+        groups.as_ref().map_or(0, Groups::compiled_bytes)
+            + automaton.compiled_bytes()
+            + automaton.kept_bytes_max()
+            + TEXT_BYTE_MEMORY * required.literal_bytes()
     }
 
     /// Bytes that are not UTF-8 count as U+FFFD, so `.*` passes over them.
@@ -117,6 +143,25 @@ impl Pattern {
         }
     }
 
+    pub fn group_names(&self) -> impl Iterator<Item = &str> {
+        self.0.groups.iter().flat_map(Groups::names).map(|(_, name)| name)
+    }
+
+    /// Gives the name and text of each group to `visit`, if the line matches.
+    pub fn visit_groups(
+        &self,
+        line: &[u8],
+        work: &mut Work,
+        visit: impl FnMut(&str, &[u8]),
+    ) -> Result<(), Excess> {
+        match &self.0.groups {
+            Some(groups) if self.is_match(line, work)? => {
+                groups.visit(&String::from_utf8_lossy(line), work, visit)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// As [`Pattern::is_match`], for the name of a stream. One step of a search can ask about all of them.
     pub fn matches_name(&self, name: &[u8]) -> Result<bool, Excess> {
         let mut work = self.0.names_work.lock();
@@ -126,6 +171,7 @@ impl Pattern {
 
     /// Ends a step of a search: frees what [`Pattern::memory_bytes`] does not count.
     pub fn end_step(&self) {
+        self.0.groups.iter().for_each(Groups::end_step);
         self.0.states.lock().take_if(|states| states.memory_bytes() > self.0.automaton.kept_bytes_max());
         *self.0.names_work.lock() = Work::new(NAMES_WORK);
     }

@@ -103,3 +103,25 @@ fn fields_that_would_take_many_times_the_event_are_refused() {
     }
     assert_eq!(labels("| json | keep stream, a", &wide(100_000)), Ok(1));
 }
+
+#[test]
+fn stages_that_multiply_an_event_are_refused() {
+    let long = format!(r#"{{"a":[{}1]}}"#, "1,".repeat(1 << 20));
+    for (stages, line, words) in [
+        ("| line_format `{{__line__}}{{__line__}}`".repeat(40), "a", "too much memory"),
+        (format!("| logfmt {}", "| label_format a=`{{.a}}{{.a}}`".repeat(40)), "a=1", "too much memory"),
+        ("| json a=`a[*]`".to_owned(), &long, "too much memory"),
+        ("| regexp `(?P<a>[1,]{300})`".to_owned(), &long, "too much work"),
+        ("| decolorize".repeat(1_000), &long, "too much work"),
+    ] {
+        let error = log(&stages).matcher().labels(&event(line.as_bytes())).unwrap_err();
+        assert!(error.message().contains(words), "{stages}: {}", error.message());
+    }
+    let sigma = ids(128).iter().map(|id| format!("a=~`(?i).*{id}.*`")).collect::<Vec<_>>().join(" or ");
+    assert_eq!(
+        log(&format!("| logfmt | {sigma}"))
+            .matcher()
+            .matches(&event(format!("a={}", ids(128)[127]).as_bytes())),
+        Ok(true)
+    );
+}

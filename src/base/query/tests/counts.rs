@@ -122,7 +122,12 @@ proptest! {
 fn a_rate_is_per_second_and_a_constant_has_every_step() {
     let rate = count_numbers("rate({}[2s])", [9, 9, 0], 5, 1 << 20).unwrap();
     assert_eq!((shown(&rate[0].labels).as_str(), &rate[0].samples), ("stream=audit", &vec![(9, 2.5)]));
-    let health = count_numbers("vector(1)+vector(1)", [0, 5, 4], 1, 1 << 20).unwrap();
+    let health = match Query::parse("vector(1)+vector(1)").unwrap() {
+        Query::Metric(sum) => {
+            super::metrics::evaluate(&sum, Steps { start_ns: 0, end_ns: 5, step_ns: 4 }, &["n=0"]).unwrap()
+        }
+        Query::Log(_) => panic!("a sum is a metric query"),
+    };
     assert_eq!(health, [Series { labels: Vec::new(), samples: vec![(0, 2.0), (4, 2.0)] }]);
 }
 

@@ -94,7 +94,7 @@ fn parsers_give_these_labels() {
     for (stages, line, expected) in [
         ("| json", &br#"{"a":1,"a":2,"b":{"c":3},"b":{"d":null},"b_c":4}"#[..], "a=2 b_c=4"),
         ("| json", b"{\"k\xff\":\"a\xff\\ud800\"}", "k_=a\u{fffd}\u{fffd}"),
-        ("| json", br#"{"a":1,"b":"#, "__error__=JSONParserErr"),
+        ("| json", br#"{"a":1,"b":"#, "__error__=JSONParserErr a=1"),
         ("| json | keep a", b"[1]", "__error__=JSONParserErr"),
         ("| json x=`a.b`, y=`a`", br#"{"a":{"b":1},"a":{"c":"\n"}}"#, r#"y={"c":"\n"}"#),
         ("| json x=`[1].a`", br#"[0,{"a":true}]"#, "x=true"),
@@ -120,7 +120,7 @@ fn an_otlp_event_gives_its_record_and_attributes() {
     let all = r#"body=a "b" n=2.5 seq_extracted=true service_name=shop severity_text=WARN span_id=cd trace_id=ab01 user_id=7"#;
     assert_eq!(labels("| json", line), all);
     assert!(matches(r#"| json | service_name="shop" user_id=7 body=~"a.*""#, line));
-    assert_eq!(labels("| json", &line[..line.len() - 1]), "__error__=JSONParserErr");
+    assert_eq!(labels("| json", &line[..line.len() - 1]), format!("__error__=JSONParserErr {all}"));
     let mut time = TimeField::parse("resourceLogs[0].scopeLogs[0].logRecords[0].timeUnixNano").unwrap();
     assert_eq!(time.time_ns(line.as_bytes()), Some(1_700_000_000_000_000_001));
 }
@@ -135,13 +135,13 @@ fn deep_and_long_names_end_without_hiding_other_fields() {
 }
 
 #[test]
-fn a_selector_knows_only_the_stream() {
+fn a_selector_chooses_streams_and_labels_apart() {
     let selector = Selector::parse(r#"{stream=~"a.*", stream!="ab", job=""}"#).unwrap();
     assert_eq!(["a", "ab", "ba"].map(|stream| selector.matches(stream).unwrap()), [true, false, false]);
     assert_eq!(selector.only_stream(), None);
     assert!(
         Selector::parse("{}").unwrap().matches("a").unwrap()
-            && !Selector::parse(r#"{job="a"}"#).unwrap().matches("a").unwrap()
+            && !Selector::parse(r#"{job="a"}"#).unwrap().matches_labels(&Default::default()).unwrap()
     );
 }
 

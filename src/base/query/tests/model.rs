@@ -238,12 +238,16 @@ impl Model {
                     });
                     (is_found == operator.starts_with('|')).then_some(())?;
                 }
-                Stage::Json => match serde_json::from_str(line) {
-                    Ok(Value::Object(members)) => {
-                        members.iter().for_each(|(key, value)| set(key, value, &mut labels))
+                Stage::Json => {
+                    if let Some(Ok(Value::Object(members))) =
+                        serde_json::Deserializer::from_str(line).into_iter().next()
+                    {
+                        members.iter().for_each(|(key, value)| set(key, value, &mut labels));
                     }
-                    _ => drop(labels.insert("__error__".into(), "JSONParserErr".into())),
-                },
+                    if !matches!(serde_json::from_str(line), Ok(Value::Object(_))) {
+                        labels.insert("__error__".into(), "JSONParserErr".into());
+                    }
+                }
                 Stage::Logfmt => {
                     for pair in
                         self.regex(r#"(?:^| )([^ ="\n\t]*)=("(?:[^"\\]|\\.)*"|[^ ]*)"#).captures_iter(line)

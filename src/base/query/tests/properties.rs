@@ -12,7 +12,7 @@ use super::{
     model::{self, Model},
 };
 use crate::query::{
-    Counter, LogQuery, Needs, Query, Steps, TimeField,
+    LogQuery, Needs, Query, Steps, TimeField,
     pattern::{Allowance, Extent, Pattern},
     quote, unescape_line,
     work::Work,
@@ -33,6 +33,14 @@ fn is_satisfied(needs: &Needs, line: &[u8]) -> bool {
     };
     match needs {
         Needs::Nothing => true,
+        Needs::InPushedLine(needs) => {
+            let mut texts = line.to_vec();
+            texts.push(0);
+            let mut decoded = Vec::new();
+            crate::query::Pushed::of(line).inspect(|pushed| pushed.decode_line(&mut decoded));
+            texts.extend(decoded);
+            is_satisfied(needs, &texts)
+        }
         Needs::Text(bytes) => has(bytes, false),
         Needs::Value(bytes) => has(bytes, true),
         Needs::All(parts) => parts.iter().all(|part| is_satisfied(part, line)),
@@ -41,7 +49,7 @@ fn is_satisfied(needs: &Needs, line: &[u8]) -> bool {
 }
 
 /// Checks that neither needs nor prefilter skip a matching line, and returns those lines' numbers.
-fn check_skipping(query: &LogQuery, lines: &[impl AsRef<[u8]>]) -> Vec<usize> {
+pub fn check_skipping(query: &LogQuery, lines: &[impl AsRef<[u8]>]) -> Vec<usize> {
     let lines: Vec<&[u8]> = lines.iter().map(AsRef::as_ref).collect();
     let (mut matcher, needs, prefilter, block) =
         (query.matcher(), query.needs(), query.prefilter(), lines.concat());
@@ -68,7 +76,7 @@ const DAMAGE: &[&[u8]] = &[
     b"=", b" ", b"\x01", b"0", b"-", b".", b"e", b"null", b"a=",
 ];
 
-fn damaged_line() -> impl Strategy<Value = Vec<u8>> {
+pub fn damaged_line() -> impl Strategy<Value = Vec<u8>> {
     (model::line(), vec((any::<Index>(), 0..2_usize, select(DAMAGE)), 0..3)).prop_map(|(line, edits)| {
         let mut line = line.into_bytes();
         for (at, removed, added) in edits {
@@ -118,6 +126,8 @@ const QUERIES: &[&str] = &[
     r#"{ stream =~ "a.*" } |= "a" or "\x41" |~ `[a-c]\d{2}` | json a = "b[0]" , c | ( a > 1 or b != "" ) | keep a"#,
     r#"topk ( 2 , sum by ( a ) ( rate ( { } | logfmt | drop b [ 5m ] ) ) > 1 )"#,
     "vector ( 1 ) + vector ( 1 )",
+    "{ } | unpack | pattern `<a>:<b>` | regexp `(?P<c>.)` | label_format d = a , e = `{{.b}}` | line_format `{{.e}}` != ip ( `::1` )",
+    "sort ( 2 * quantile_over_time ( 0.5 , { } | logfmt | unwrap bytes ( a ) [ 5m ] offset 1ns ) by ( a ) ) or on ( ) absent_over_time ( { } [ 1m ] )",
 ];
 
 proptest! {
@@ -138,7 +148,7 @@ proptest! {
     }
 
     #[test]
-    fn any_label_of_a_damaged_line_finds_it(line in damaged_line(), parser in select(&["json", "logfmt", "json x=`a`, y=`b[0]`"][..])) {
+    fn any_label_of_a_damaged_line_finds_it(line in damaged_line(), parser in select(&["json", "logfmt", "json x=`a`, y=`b[0]`", "pattern `<x>n<y>:<_>`", "regexp `a(?P<x>.{1,3})`", "json | label_format x=`{{.a}}-{{.b}}`", "json | line_format `x={{.a}}{{.b}}` | logfmt"][..])) {
         for (name, value) in log(&format!("| {parser}")).matcher().labels(&event(&line)).unwrap() {
             let query = log(&format!("| {parser} | {name}={}", quote(&value)));
             prop_assert_eq!(check_skipping(&query, &[b"\\ud83d\\".as_slice(), &line, b"\\ude00"]).contains(&1), true, "{}", name);
@@ -235,9 +245,8 @@ proptest! {
             match Query::parse(&tokens.join(" ")) {
                 Ok(Query::Log(query)) => drop(check_skipping(&query, &[r#"{"b":[2],"c":"a12"}"#])),
                 Ok(Query::Metric(query)) => {
-                    let mut counter = Counter::new(&query, Steps { start_ns: 0, end_ns: 9, step_ns: 3 }, 1 << 20).unwrap();
-                    counter.add(1, &event(b"a=1")).unwrap();
-                    counter.finish().unwrap();
+                    let steps = Steps { start_ns: 0, end_ns: 9, step_ns: 3 };
+                    super::metrics::evaluate(&query, steps, &["", "a=1"]).unwrap();
                 }
                 Err(error) => prop_assert!(error.message().contains("column"), "{}", error.message()),
             }

@@ -30,22 +30,18 @@ fn what_grafana_and_logcli_send_is_accepted() {
 #[test]
 fn a_refusal_names_the_construct_and_its_column() {
     for (marked, words) in [
-        (r#"{a="é"} | §line_format "{{.a}}""#, "`line_format` is not supported"),
-        ("sum(rate({} | §unwrap a [1m]))", "`unwrap` is not supported"),
-        ("{} | §pattern `<a>`", "`pattern` is not supported"),
+        (r#"{a="é"} | line_format §"{{.a | upper}}""#, r#"".a | upper" is not supported"#),
+        ("{} §| unwrap a", "within a function"),
+        ("sum_over_time({}[1m])§", "needs | unwrap"),
+        ("{} | pattern §`<a><b>`", "between two captures"),
+        ("{} | regexp `(a)`§", "a named group"),
         ("{} §|> `<_>`", "pattern filter `|>` is not supported"),
-        ("rate({}[1m] §offset 1h)", "`offset` is not supported"),
-        ("§avg by (a) (rate({}[1m]))", "`avg` is not supported"),
-        ("sum(§bytes_rate({}[1m]))", "`bytes_rate` is not supported"),
-        ("sum §without (a) (rate({}[1m]))", "`without` is not supported"),
-        ("topk §by (a) (1, rate({}[1m]))", "`by` is not supported"),
-        ("rate({}[1m]) §/ 2", "binary operator `/` is not supported"),
-        ("rate({}[1m]) §or vector(0)", "binary operator `or` is not supported"),
-        ("rate({}[1m]) > §rate({}[1m])", "two metrics is not supported"),
-        ("rate({}[1m]) > §bool 1", "`bool` is not supported"),
-        ("{} |= §ip(`::1`)", "`ip` is not supported"),
-        ("{} | a = §ip(`::1`)", "`ip` is not supported"),
-        ("{} | took > §10s", "durations and byte sizes are not supported"),
+        ("§stddev by (a) (rate({}[1m]))", "`stddev` is not supported"),
+        ("sum(§label_replace(rate({}[1m])))", "`label_replace` is not supported"),
+        ("rate({}[1m]) / on (a) §group_left rate({}[1m])", "`group_left` is not supported"),
+        ("rate({}[1m]) or 0§", "vector(0)"),
+        ("{} |= ip(§`10.0.0.0/33`)", "a network such as"),
+        ("{} | took > §10x", "is not a number"),
         ("{} | logfmt §--strict", "parameters of logfmt are not supported"),
         ("{} | drop a§=`b`", "conditions in drop and keep"),
         ("{} | user§.name=`a`", "write `_`"),
@@ -70,7 +66,7 @@ fn a_refusal_names_the_construct_and_its_column() {
             "{marked}: {message}"
         );
     }
-    assert!(refusal("{}\n | unpack").contains("line 2, column 4"));
+    assert!(refusal("{}\n | distinct a").contains("line 2, column 4"));
     assert!(LogQuery::parse("rate({}[1m])").unwrap_err().message().contains("metric query"));
 }
 
@@ -88,8 +84,10 @@ fn size_and_nesting_have_limits() {
         (format!("vector(1){}", ">0".repeat(33)), "32 levels"),
         (long(QUERY_BYTES_MAX + 1), "the limit is 16384"),
         (format!("{{}} |~ `{}a{}`", "(".repeat(4_000), ")".repeat(4_000)), "nested"),
-        (format!("{{}}{}", " |~ `a`".repeat(33)), "32 regular expressions"),
-        (format!("{{}}{}", " | json".repeat(9)), "8 json and logfmt stages"),
+        (format!("{{}}{}", " |~ `a`".repeat(129)), "128 regular expressions"),
+        (format!("{{}}{}", " | json".repeat(9)), "8 parsers"),
+        (format!("1{}", "^1".repeat(5_000)), "32 levels"),
+        (format!("1{}", "+rate({}[1m])".repeat(9)), "8 ranges"),
         (format!("{{}} | json a{}", ", a".repeat(64)), "64 paths"),
         (format!("{{}} | {}=1", "a".repeat(257)), "256 bytes"),
     ] {

@@ -5,22 +5,24 @@ use std::{collections::BTreeSet, ops::Range, sync::Arc};
 use parking_lot::Mutex;
 
 use super::{
-    Order, Searcher, Source, Stats,
+    Searcher, Source, Stats,
     count_plan::Stretch,
     driver::{Fetched, Shared},
-    hits::Skips,
-    plan::Wants,
+    filter::Skips,
+    plan::{Planner, Wants},
     scan::{Candidate, Scan, Sink},
+    zones::joined,
 };
 use crate::{
     error::{Code, Error, Result},
     memory::{Portion, Share},
-    query::{Counter, Matcher, MetricQuery, Selector, Series, Steps},
+    piece_filter::Plan,
+    query::{Clock, Counter, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
     types::Seq,
 };
 
 /// What a count reserves for its plan and the block that it reads, and for the result to begin with.
-const SCAN_BYTES: usize = 1 << 20;
+pub(super) const SCAN_BYTES: usize = 1 << 20;
 
 /// The reservation for a result of this size. Only the first one waits for room, so a usual result must not outgrow it.
 fn reserved_bytes(result_bytes: usize) -> usize {
@@ -41,21 +43,43 @@ pub struct Estimate {
     pub bytes: u64,
 }
 
+/// The result of a metric query.
+#[derive(Debug, Default)]
+pub struct Counted {
+    /// The series that have samples.
+    pub series: Vec<Series>,
+    /// How much was read.
+    pub stats: Stats,
+    /// See [`Clock::warning`].
+    pub warning: Option<String>,
+}
+
 /// A sink whose memory grows with its result.
-trait Tally: Sink {
+pub(super) trait Tally: Sink {
     fn memory_bytes(&self) -> usize;
 }
 
 struct Samples {
     /// None once the result is taken.
     counter: Option<Counter>,
-    /// The time that events which are not read are counted at.
-    time_ns: i64,
+    /// The time of all events of the stretch, if they need not be read.
+    time_ns: Option<i64>,
+    clock: Option<Clock>,
 }
 
 impl Sink for Samples {
     fn take(&mut self, candidate: &Candidate<'_>) -> Result<()> {
-        self.counter.as_mut().map_or(Ok(()), |counter| counter.add(candidate.time_ns, &candidate.event))
+        let (Some(counter), event) = (&mut self.counter, &candidate.event) else { return Ok(()) };
+        let arrival_ns = self.time_ns.unwrap_or(candidate.time_ns);
+        let Some(clock) = &mut self.clock else { return counter.add(arrival_ns, event) };
+        let time = clock.time_ns(event, arrival_ns);
+        if time.is_err()
+            && let Some(matcher) = counter.matcher()
+            && matcher.matches(event) == Ok(true)
+        {
+            clock.note_unreadable(event.seq);
+        }
+        time.map_or_else(|instead| instead, Some).map_or(Ok(()), |time_ns| counter.add(time_ns, event))
     }
 
     fn matcher(&mut self) -> Option<&mut Matcher> {
@@ -63,7 +87,9 @@ impl Sink for Samples {
     }
 
     fn count(&mut self, stream: &str, events: u64, _bytes: u64) -> Result<()> {
-        self.counter.as_mut().map_or(Ok(()), |counter| counter.add_count(self.time_ns, stream, events))
+        self.counter
+            .as_mut()
+            .map_or(Ok(()), |counter| counter.add_count(self.time_ns.unwrap_or_default(), stream, events))
     }
 }
 
@@ -123,35 +149,76 @@ fn wanted_times(counter: &Counter) -> Vec<Range<i64>> {
 }
 
 impl Searcher {
-    /// The result of a metric query.
+    /// The result of a metric query, by a clock or else by arrival.
     ///
     /// # Errors
     /// [`Code::Malformed`] past a limit of steps, series, work or memory; else as [`Hits::next`](super::Hits::next).
-    pub async fn count(&self, query: &MetricQuery, steps: Steps) -> Result<(Vec<Series>, Stats)> {
-        let counter = Counter::new(query, steps, self.caller.budget.size(Share::Searches) / 2)?;
-        let Some(log) = query.log() else { return Ok((counter.finish()?, Stats::default())) };
+    pub async fn count(&self, query: &MetricQuery, steps: Steps, clock: Option<&Clock>) -> Result<Counted> {
+        let (mut counted, mut parts) = (Counted::default(), Vec::new());
+        let (mut held, memory_max) =
+            (self.caller.portion(Share::Searches), self.caller.budget.size(Share::Searches) / 2);
+        for part in query.parts() {
+            let held_bytes: usize = parts.iter().flatten().map(Series::memory_bytes).sum();
+            held.cover(held_bytes).await?;
+            let counter = Counter::new(part, steps, memory_max.saturating_sub(held_bytes))?;
+            let Counted { series, stats, warning } = self.count_part(part, counter, clock).await?;
+            counted.stats.bytes += stats.bytes;
+            counted.stats.lines += stats.lines;
+            counted.warning = counted.warning.or(warning);
+            parts.push(series);
+        }
+        counted.series = if let [only] = &mut parts[..] {
+            std::mem::take(only)
+        } else {
+            let query = query.clone();
+            held.cover(2 * parts.iter().flatten().map(Series::memory_bytes).sum::<usize>()).await?;
+            self.caller.run(move || query.combine(&mut parts.into_iter(), steps, memory_max)).await??
+        };
+        Ok(counted)
+    }
+
+    async fn count_part(
+        &self,
+        query: &MetricQuery,
+        counter: Counter,
+        clock: Option<&Clock>,
+    ) -> Result<Counted> {
+        let Some(log) = query.log() else {
+            return Ok(Counted { series: counter.finish()?, ..Counted::default() });
+        };
         let (source, Skips { pieces, prefilter }) = (Source::of(log.selector(), &self.scope), Skips::of(log));
-        let stretches = self.stretches(&source, &wanted_times(&counter), counter.needs_lines()).await?;
-        let senders = counter.uses_sender();
-        let wants =
-            Wants { source, order: Order::Ascending, pieces, counts_only: false, senders, exact_times: true };
-        let sink = Samples { counter: Some(counter), time_ns: 0 };
+        let stretches = match (clock, counter.edges()) {
+            (Some(clock), [first, .., last]) => {
+                let zones = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
+                joined(&zones).into_iter().map(|positions| Stretch { positions, time_ns: None }).collect()
+            }
+            _ => self.stretches(&source, &wanted_times(&counter), counter.needs_lines()).await?,
+        };
+        let (senders, reads_labelled) = (counter.uses_sender(), counter.needs_labels());
+        let of_labelled = Plan::new(&LabelSet::needs()).filter(|_| reads_labelled).map(Arc::new);
+        let labels = log.selector().has_labels().then(|| log.selector().clone());
+        let wants = Wants { senders, reads_labelled, labels, ..Wants::of(source) };
+        let sink = Samples { counter: Some(counter), time_ns: None, clock: clock.cloned() };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, sink)));
         let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         for Stretch { positions, time_ns } in stretches {
             {
                 let scan = &mut *scan.lock();
                 (scan.wants.counts_only, scan.wants.exact_times) = (time_ns.is_some(), time_ns.is_none());
-                scan.sink.time_ns = time_ns.unwrap_or_default();
+                scan.sink.time_ns = time_ns;
+                let pieces = if time_ns.is_some() { &of_labelled } else { &pieces };
+                if scan.wants.pieces != *pieces {
+                    (scan.wants.pieces, scan.planner) = (pieces.clone(), Planner::default());
+                }
             }
             self.tally(&scan, positions, &mut memory).await?;
         }
-        let (counter, stats) = {
+        let (counter, stats, warning) = {
             let mut scan = scan.lock();
-            (scan.sink.counter.take(), scan.stats)
+            (scan.sink.counter.take(), scan.stats, scan.sink.clock.as_ref().and_then(Clock::warning))
         };
         let counter = counter.ok_or_else(|| Error::new(Code::Internal, "a count has lost its result"))?;
-        Ok((self.caller.run(|| counter.finish()).await??, stats))
+        Ok(Counted { series: self.caller.run(|| counter.finish()).await??, stats, warning })
     }
 
     /// Counts the events of some streams without reading those that are sealed.
@@ -159,14 +226,7 @@ impl Searcher {
     /// # Errors
     /// As [`Hits::next`](super::Hits::next).
     pub async fn estimate(&self, selector: &Selector, positions: Range<Seq>) -> Result<Estimate> {
-        let wants = Wants {
-            source: Source::of(selector, &self.scope),
-            order: Order::Ascending,
-            pieces: None,
-            counts_only: true,
-            senders: false,
-            exact_times: false,
-        };
+        let wants = Wants { counts_only: true, ..Wants::of(Source::of(selector, &self.scope)) };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, None, Sizes::default())));
         let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         self.tally(&scan, positions.start..positions.end.min(self.end), &mut memory).await?;
@@ -174,7 +234,7 @@ impl Searcher {
         Ok(Estimate { streams: sizes.streams.len() as u64, ..sizes.estimate })
     }
 
-    async fn tally<S: Tally>(
+    pub(super) async fn tally<S: Tally>(
         &self,
         scan: &Shared<S>,
         positions: Range<Seq>,

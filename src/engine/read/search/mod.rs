@@ -9,25 +9,33 @@
 //! A search is a series of short steps, so callers take turns, and a search whose caller has left stops. This module does
 //! not own the language (`query`), the filters' files (`sealed`), or what an answer looks like.
 
+mod by_time;
 mod caller;
 mod count;
 mod count_plan;
 mod driver;
+mod filter;
 mod hits;
+mod labels;
 mod plan;
 mod pool;
+mod sample;
 mod scan;
 mod segment_plan;
 mod times;
+mod zones;
 
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 
 pub use self::{
+    by_time::TimeCursor,
     caller::Caller,
-    count::Estimate,
-    hits::{Filter, Hit, Hits},
+    count::{Counted, Estimate},
+    filter::{Filter, Hit},
+    hits::Hits,
+    labels::LabelSets,
 };
 use super::Reader;
 use crate::{
@@ -35,6 +43,7 @@ use crate::{
     error::Result,
     memory::Budget,
     query::{Parsed, Selector},
+    sealed::ListedSegment,
     segment::{Segment, StreamPart},
     stream_name::StreamName,
     transfer::repair::Repairs,
@@ -155,6 +164,14 @@ impl Source {
             }
         }
         Ok(parts)
+    }
+
+    /// The names of the wanted streams that a version 2 segment may have.
+    fn names_in(&self, listed: &Arc<ListedSegment>) -> Result<Vec<String>> {
+        if let Self::Stream(stream) = self {
+            return Ok(vec![stream.to_string()]);
+        }
+        Ok(self.parts(&*listed.open()?)?.iter().map(|part| stream_name(&part.prefix).to_owned()).collect())
     }
 
     /// See [`Selector::end_step`].

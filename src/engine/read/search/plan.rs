@@ -7,10 +7,11 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{Order, Source, overlap, segment_plan::SegmentPlan};
+use super::{Order, Source, labels, overlap, segment_plan::SegmentPlan};
 use crate::{
     error::Result,
     piece_filter::{Candidates, Lookup, Plan},
+    query::Selector,
     sealed::{ListedSegment, Sealed, may_have_keyed_events},
     segment::BlockRuns,
     stream_name::StreamName,
@@ -64,8 +65,28 @@ pub(super) struct Wants {
     pub pieces: Option<Arc<Plan>>,
     /// Whether the number of events in each stream suffices.
     pub counts_only: bool,
+    /// Whether that is so only for plain events. `pieces` then asks for the others.
+    pub reads_labelled: bool,
+    /// The selector, if it asks about labels.
+    pub labels: Option<Selector>,
     pub senders: bool,
     pub exact_times: bool,
+}
+
+impl Wants {
+    /// All records of a source in order, without details.
+    pub(super) const fn of(source: Source) -> Self {
+        Self {
+            source,
+            order: Order::Ascending,
+            pieces: None,
+            counts_only: false,
+            reads_labelled: false,
+            labels: None,
+            senders: false,
+            exact_times: false,
+        }
+    }
 }
 
 /// What planning has come to.
@@ -162,7 +183,18 @@ impl Planner {
         {
             return Ok(self.skip(wants, &without));
         }
-        let candidates = match wants.pieces.as_ref().filter(|_| events_only && !flags.is_salvaged) {
+        if let Some(selector) = &wants.labels
+            && labels::rules_out(sealed, listed, &wants.source, selector)?
+        {
+            return Ok(self.skip(wants, &positions));
+        }
+        let may_read = wants.counts_only && wants.reads_labelled;
+        let has_labels = if may_read { labels::has_labelled(sealed, listed, &wants.source)? } else { None };
+        let mut candidates = match wants
+            .pieces
+            .as_ref()
+            .filter(|_| events_only && !flags.is_salvaged && has_labels.is_none())
+        {
             None => None,
             Some(pieces) => match self.fetched.get(&listed.summary().id()) {
                 Some(fetched) => fetched.clone(),
@@ -175,10 +207,21 @@ impl Planner {
                 },
             },
         };
-        if candidates.as_ref().is_some_and(|found| found.keyless.is_empty() && found.keyed.is_empty()) {
+        let is_ruled_out =
+            candidates.as_ref().is_some_and(|found| found.keyless.is_empty() && found.keyed.is_empty());
+        if may_read {
+            candidates = None;
+        } else if is_ruled_out {
             return Ok(self.skip(wants, &positions));
         }
-        self.segment = Some(SegmentPlan::new(&*listed.open()?, wants, positions, events_only, candidates)?);
+        let plan = self.segment.insert(SegmentPlan::new(
+            &*listed.open()?,
+            wants,
+            positions,
+            events_only,
+            candidates,
+        )?);
+        plan.counts_only &= !(may_read && has_labels.unwrap_or(!is_ruled_out));
         Ok(Planned::Skipped)
     }
 

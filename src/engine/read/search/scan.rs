@@ -23,7 +23,7 @@ use super::{
 use crate::{
     error::{Code, Error, Result},
     memory::{Meter, Portion, Share},
-    query::{Event, Matcher, Prefilter},
+    query::{Event, LabelSet, Matcher, Prefilter},
     read::{Reader, Wanted, detached},
     sealed::ListedSegment,
     segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
@@ -383,7 +383,7 @@ impl<S: Sink> Scan<S> {
         for (record, (rank, sender)) in records.iter().zip(details) {
             let Record { seq, op, timestamp_ms, ref key, ref value } = *record;
             let stream = event_prefix(op, key, seq).map_or("", stream_name);
-            if self.wants.counts_only {
+            if self.wants.counts_only && !(self.wants.reads_labelled && LabelSet::of(value).is_some()) {
                 self.sink.count(stream, 1, value.len() as u64)?;
             } else {
                 let bytes = self.sink.matcher().map_or(0, |matcher| matcher.scratch_bytes(value.len()));

@@ -23,6 +23,8 @@ use crate::{
 pub(super) struct SegmentPlan {
     /// The segment's positions that are searched.
     pub positions: Range<Seq>,
+    /// Whether its events are counted without being read.
+    pub counts_only: bool,
     /// None where the segment is read by position.
     streams: Option<Streams>,
     candidates: Option<Candidates>,
@@ -70,7 +72,13 @@ impl SegmentPlan {
         // A lost block fails when it is read, but the key table of a salvaged segment does not name its lost records.
         let has_keyed = |streams: &Streams| streams.parts.iter().any(|part| part.events > part.keyless);
         let loss = segment.loss()?.filter(|_| streams.as_ref().is_none_or(has_keyed));
-        Ok(Self { positions, streams, candidates, lost: loss.map(|loss| loss.keyed).unwrap_or_default() })
+        Ok(Self {
+            positions,
+            counts_only: wants.counts_only,
+            streams,
+            candidates,
+            lost: loss.map(|loss| loss.keyed).unwrap_or_default(),
+        })
     }
 
     /// The window that `left` begins with. `left` is not empty, and all of this segment.
@@ -94,7 +102,7 @@ impl SegmentPlan {
             let bytes = (summary.raw_bytes / summary.records()).saturating_sub(key_bytes) * events;
             Unit::Count { prefix: prefix.clone(), events, bytes }
         };
-        if wants.counts_only && left == (summary.head.first_seq..summary.end_seq) {
+        if self.counts_only && left == (summary.head.first_seq..summary.end_seq) {
             let units = streams.parts.iter().map(|part| count(&part.prefix, part.events.into()));
             return Ok(Window::new(left, units.collect()));
         }
@@ -104,7 +112,7 @@ impl SegmentPlan {
         let blocks = segment.blocks_of(&streams.numbers, positions.clone(), keyless)?;
         let large = &streams.large[streams.large.partition_point(|(seq, _)| *seq < positions.start)..];
         let large = large.iter().take_while(|(seq, _)| *seq < positions.end);
-        if wants.counts_only {
+        if self.counts_only {
             let runs = blocks.iter().flat_map(|block| &block.runs);
             let units = runs.map(|run| count(&streams.prefixes[&run.stream], run.slots.len() as u64));
             let units = units.chain(large.map(|(_, prefix)| count(prefix, 1))).collect();

@@ -233,7 +233,7 @@ impl Format {
                 })?;
             }
             Self::Whole(body) if let Protocol::Loki(encoding) = protocol => {
-                loki::push(encoding, body, append).await?
+                loki::push(encoding, headers, body, append).await?
             }
             Self::Whole(body) => {
                 // Measuring builds one event at a time, so the largest one is covered first.

@@ -1,4 +1,4 @@
-//! Senders that cannot choose a path: Splunk's and Loki's own paths, and OTLP over gRPC.
+//! Senders that cannot choose a path: the own paths of Splunk, Loki and OTLP.
 //!
 //! No first segment is reserved for these paths. Keys take neither POST nor OPTIONS, so every key stays where it is.
 
@@ -35,10 +35,25 @@ pub fn is_fixed(method: &Method, path: &str) -> bool {
     let is_splunk =
         || matches!(path.strip_prefix("/services/collector").map(str::as_bytes), Some([] | [b'/', ..]));
     match *method {
-        Method::POST => is_splunk() || path == "/loki/api/v1/push",
+        Method::POST => is_splunk() || matches!(path, "/loki/api/v1/push" | "/v1/logs"),
         Method::OPTIONS => is_splunk(),
         _ => false,
     }
+}
+
+/// The refusal of a request that a sender has made to a path which takes no events.
+pub fn misdirected(method: &Method, path: &str) -> Option<Problem> {
+    let suffix = match path {
+        _ if method != Method::POST || path.starts_with("/api/v1/") => return None,
+        "/api/prom/push" | "/api/loki/api/v1/push" => "loki/api/v1/push",
+        "/otlp/v1/logs" => "v1/logs",
+        _ if path.ends_with("/_bulk") => "_bulk",
+        _ => return None,
+    };
+    Some(Problem::new(
+        Code::NoSuchRoute,
+        format!("no events were stored: send them to /api/v1/events/{{stream}}/{suffix}"),
+    ))
 }
 
 /// The stream of a request whose path names none.

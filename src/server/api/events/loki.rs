@@ -19,7 +19,12 @@ pub fn names_snappy(protocol: Protocol, headers: &HeaderMap) -> bool {
 }
 
 /// Gives all entries of a body to `append`.
-pub async fn push(encoding: Encoding, mut body: Vec<u8>, append: &mut Append<'_>) -> Result<()> {
+pub async fn push(
+    encoding: Encoding,
+    headers: &HeaderMap,
+    mut body: Vec<u8>,
+    append: &mut Append<'_>,
+) -> Result<()> {
     if body.is_empty() {
         return Ok(());
     }
@@ -35,5 +40,7 @@ pub async fn push(encoding: Encoding, mut body: Vec<u8>, append: &mut Append<'_>
     // Measuring builds one event at a time, so the largest one is covered first.
     let held = body.len() + without_blocking_others(body.len(), || encoding.event_bytes_max(&body))?;
     append.cover(held).await?;
-    append.push_measured(held, |emit| encoding.split(&body, emit)).await
+    let tenant =
+        headers.get("x-scope-orgid").map(|tenant| tenant.as_bytes()).filter(|tenant| !tenant.is_empty());
+    append.push_measured(held, |emit| encoding.split_for(tenant, &body, emit)).await
 }

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 
 use super::{
     answer::PROTOBUF,
-    fixed::{OTLP_EXPORT, SCRIBE_STREAM, is_fixed},
+    fixed::{OTLP_EXPORT, SCRIBE_STREAM, is_fixed, misdirected},
     protocol::{PATH_PREFIX, Protocol, Target},
 };
 use crate::{
@@ -63,18 +63,20 @@ impl Sender {
     pub fn of<Bd>(request: &Request<Bd>) -> Option<Box<Self>> {
         let (uri, headers) = (request.uri(), request.headers());
         let is_grpc = uri.path() == OTLP_EXPORT && Dialect::of(request).is_some();
-        (uri.path().starts_with(PATH_PREFIX) || is_grpc || is_fixed(request.method(), uri.path())).then(
-            || {
-                Box::new(Self {
-                    uri: uri.clone(),
-                    stream_header: headers.get(SCRIBE_STREAM).cloned(),
-                    is_grpc,
-                    protocol: Target::of(uri.path()).protocol(headers).unwrap_or(Protocol::Plain),
-                    is_write: matches!(*request.method(), Method::POST | Method::PUT),
-                    has_idempotency_key: headers.contains_key(IDEMPOTENCY_KEY),
-                })
-            },
-        )
+        (uri.path().starts_with(PATH_PREFIX)
+            || is_grpc
+            || is_fixed(request.method(), uri.path())
+            || misdirected(request.method(), uri.path()).is_some())
+        .then(|| {
+            Box::new(Self {
+                uri: uri.clone(),
+                stream_header: headers.get(SCRIBE_STREAM).cloned(),
+                is_grpc,
+                protocol: Target::of(uri.path()).protocol(headers).unwrap_or(Protocol::Plain),
+                is_write: matches!(*request.method(), Method::POST | Method::PUT),
+                has_idempotency_key: headers.contains_key(IDEMPOTENCY_KEY),
+            })
+        })
     }
 
     /// Translates an answer, whichever layer has made it.

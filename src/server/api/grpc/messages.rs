@@ -100,9 +100,9 @@ pub struct Messages {
 
 impl Messages {
     pub fn new(body: Body, headers: &HeaderMap, read_timeout: Duration, bytes_max: usize) -> Self {
-        let coding = headers
-            .get("grpc-encoding")
-            .map_or(Some(Coding::Identity), |name| Coding::from_header(name.as_bytes()));
+        let coding = headers.get("grpc-encoding").map_or(Some(Coding::Identity), |name| {
+            if name == "deflate" { Some(Coding::Deflate) } else { Coding::from_header(name.as_bytes()) }
+        });
         Self { body, rest: Bytes::new(), coding, read_timeout, bytes_max }
     }
 
@@ -158,12 +158,11 @@ impl Messages {
 
         match (prefix[0], self.coding) {
             (0, _) => Ok(self.pieces(len)),
-            (1, None) => {
-                Err(Problem::unimplemented("grpc-encoding is gzip, zstd or identity").with_header((
+            (1, None) => Err(Problem::unimplemented("grpc-encoding is gzip, deflate, zstd or identity")
+                .with_header((
                     HeaderName::from_static("grpc-accept-encoding"),
-                    HeaderValue::from_static("gzip,zstd,identity"),
-                )))
-            }
+                    HeaderValue::from_static("gzip,deflate,zstd,identity"),
+                ))),
             (1, Some(coding)) if coding != Coding::Identity => {
                 let compressed = self.pieces(len).whole(room).await?;
                 let arrived = self.decompress(coding, compressed, room).await?;

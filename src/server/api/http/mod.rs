@@ -22,6 +22,7 @@ pub mod segments;
 mod server_metrics;
 pub mod status;
 pub mod stream_proofs;
+pub(crate) mod stream_settings;
 pub mod tiles;
 pub mod ui;
 pub mod verify;

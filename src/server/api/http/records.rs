@@ -33,6 +33,7 @@ use crate::{
     read::Record,
     runtime::without_blocking_others,
     sender::SenderRuns,
+    time::Iso,
     types::{Op, Seq},
     wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
 };
@@ -86,10 +87,15 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             document::reply(Page { records, senders, next, end, ..page }, 1 << 10)
         }
         (Some(limit), Source::Search(mut search)) => {
-            let (records, senders) = search::split(search.page(limit, PAGE_BYTES_MAX).await?);
+            let hits = search.page(limit, PAGE_BYTES_MAX).await?;
+            let (times, last_members) = (search.times(&hits), search.page_end(hits.is_empty()).await);
+            let (records, senders) = search::split(hits);
             let (next, end) = search.next_and_end();
             let without_time = search.has_time_field.then(|| search.hits.without_time());
-            document::reply(Page { records, senders, next, end: Some(end), without_time, ..page }, 1 << 10)
+            document::reply(
+                Page { records, senders, next, end: Some(end), without_time, times, last_members, ..page },
+                1 << 10,
+            )
         }
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
@@ -112,6 +118,9 @@ struct Page {
     end: Option<Seq>,
     /// How many events were left out for lack of the time field, if one was named.
     without_time: Option<u64>,
+    /// For each record of a search by time, its own time in nanoseconds.
+    times: Vec<i64>,
+    last_members: String,
     keys_only: bool,
     /// How many records are written.
     written: usize,
@@ -127,6 +136,10 @@ impl Document for Page {
             out.extend_from_slice(
                 format!(",\"op\":\"{op}\",\"seq\":{seq},\"timestamp_ms\":{timestamp_ms}").as_bytes(),
             );
+            if let Some(time_ns) = self.times.get(self.written - 1) {
+                let (time, arrived) = (Iso(time_ns.unsigned_abs() / 1_000_000), Iso(*timestamp_ms));
+                out.extend_from_slice(format!(r#","time":"{time}","arrived":"{arrived}""#).as_bytes());
+            }
             self.senders.of(*seq).write_field(out);
             out.push(b'}');
         } else if self.written == 0 {
@@ -136,7 +149,9 @@ impl Document for Page {
             let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
             let without =
                 self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
-            out.extend_from_slice(format!("],\"next\":{}{end}{without}}}", self.next).as_bytes());
+            out.extend_from_slice(
+                format!("],\"next\":{}{end}{without}{}}}", self.next, self.last_members).as_bytes(),
+            );
             return Next::End;
         };
         out.extend_from_slice(if self.written > 0 { b",{" } else { b"{" });

@@ -7,8 +7,9 @@ use crate::{
     api::response::json::write_number,
     error::Result,
     memory::Share,
-    query::{LogQuery, Matcher},
+    query::{LogQuery, Matcher, Origin},
     read::search::{Caller, Filter, Hit},
+    time::Iso,
     wire::json::write_string,
 };
 
@@ -30,11 +31,13 @@ pub struct Encoder {
     is_categorized: bool,
     /// Whether labels cost no more than their lines do.
     is_cheap: bool,
+    /// Whether entries have own times, and so tell their arrival.
+    pub tells_arrival: bool,
 }
 
 impl Encoder {
     pub fn new(query: &LogQuery, is_categorized: bool) -> Self {
-        Self { matcher: query.matcher(), is_categorized, is_cheap: !query.has_stages() }
+        Self { matcher: query.matcher(), is_categorized, is_cheap: !query.has_stages(), tells_arrival: false }
     }
 
     /// Runs `work` on some of `hits` where it holds up no other request, with the memory for the fields of the largest.
@@ -59,25 +62,37 @@ impl Encoder {
     /// Replaces `labels` by those of the event's stream, and `entry` by its entry.
     fn encode(&mut self, hit: &Hit, labels: &mut Vec<u8>, entry: &mut Vec<u8>) -> Result<()> {
         let event = hit.event();
-        let all = self.matcher.labels(&event)?;
-        let is_of_stream = |(name, _): &&(String, String)| !self.is_categorized || name == "stream";
+        let all = self.matcher.labels_by_origin(&event)?;
+        let of = |wanted| all.iter().filter(move |(origin, _)| *origin == wanted).map(|(_, label)| label);
         labels.clear();
-        write_labels(labels, all.iter().filter(is_of_stream));
+        if self.is_categorized {
+            write_labels(labels, of(Origin::Selector));
+        } else {
+            write_labels(labels, all.iter().map(|(_, label)| label));
+        }
         entry.clear();
         entry.extend_from_slice(b"[\"");
         write_number(entry, hit.time_ns.unsigned_abs());
         entry.extend_from_slice(b"\",");
-        write_string(entry, &String::from_utf8_lossy(event.line));
+        write_string(entry, &String::from_utf8_lossy(self.matcher.line(&event)));
         if self.is_categorized {
-            entry.extend_from_slice(br#",{"structuredMetadata":{"seq":""#);
-            write_number(entry, event.seq);
-            entry.push(b'"');
-            if !event.sender.is_empty() {
-                entry.extend_from_slice(br#","sender":"#);
-                write_string(entry, &String::from_utf8_lossy(event.sender));
-            }
-            entry.push(b'}');
-            let mut parsed = all.iter().filter(|label| !is_of_stream(label)).peekable();
+            let mut own = vec![("seq".to_owned(), event.seq.to_string())];
+            own.extend(
+                (!event.sender.is_empty())
+                    .then(|| ("sender".to_owned(), String::from_utf8_lossy(event.sender).into_owned())),
+            );
+            own.extend(
+                self.tells_arrival.then(|| ("arrived".to_owned(), Iso(hit.record.timestamp_ms).to_string())),
+            );
+            // A sender cannot give its own time of arrival.
+            own.extend(
+                of(Origin::Metadata)
+                    .cloned()
+                    .map(|(name, value)| (if name == "arrived" { name + "_extracted" } else { name }, value)),
+            );
+            entry.extend_from_slice(br#",{"structuredMetadata":"#);
+            write_labels(entry, &own);
+            let mut parsed = of(Origin::Parsed).peekable();
             if parsed.peek().is_some() {
                 entry.extend_from_slice(br#","parsed":"#);
                 write_labels(entry, parsed);

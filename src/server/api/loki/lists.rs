@@ -1,11 +1,11 @@
-//! `labels`, `label/{name}/values` and `series`: the streams that the caller may read, of any age.
+//! `labels`, `label/{name}/values` and `series`: the streams that the caller may read, of any age, and their shippers' labels.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::extract::{Path, State, rejection::PathRejection};
 
 use super::{
-    answer::{Room, write_comma},
+    answer::{Room, write_comma, write_labels},
     params::{Params, malformed},
     query::selector_of,
 };
@@ -14,12 +14,18 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::{search::parse, streams::list},
+        ops::{
+            search::{parse, while_admitted},
+            streams::list,
+        },
     },
     error::Result,
     memory::{Portion, Share},
     query::Selector,
-    read::{Consistency, search::Caller},
+    read::{
+        Consistency,
+        search::{Caller, LabelSets},
+    },
     wire::json::write_string,
 };
 
@@ -27,8 +33,10 @@ const ADVICE: &str = "narrow the selector, or page through /api/v1/events";
 const SELECTORS_MAX: usize = 32;
 
 /// `GET` and `POST /api/loki/api/v1/labels`
-pub async fn labels(State(app): State<Arc<App>>, _: Params) -> Reply {
-    Ok(Room::new(&app, ADVICE).reply(r#"["stream""#, Vec::new(), "]"))
+pub async fn labels(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
+    let selectors =
+        Selectors::parse(&app, &scope, params.all("query").take(1).collect(), selector_of).await?;
+    reply(&app, scope, selectors, &params, Listed::Names).await
 }
 
 /// `GET` and `POST /api/loki/api/v1/label/{name}/values`
@@ -43,10 +51,7 @@ pub async fn values(
 ) -> Reply {
     let selectors =
         Selectors::parse(&app, &scope, params.all("query").take(1).collect(), selector_of).await?;
-    if !name.is_ok_and(|name| *name == "stream") {
-        return Ok(Room::new(&app, ADVICE).reply("[", Vec::new(), "]"));
-    }
-    streams(&app, scope, selectors, ["", ""]).await
+    reply(&app, scope, selectors, &params, Listed::Values(name.map(|name| name.0).unwrap_or_default())).await
 }
 
 /// `GET` and `POST /api/loki/api/v1/series`
@@ -61,7 +66,7 @@ pub async fn series(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: 
         );
     }
     let selectors = Selectors::parse(&app, &scope, texts, Selector::parse).await?;
-    streams(&app, scope, selectors, [r#"{"stream":"#, "}"]).await
+    reply(&app, scope, selectors, &params, Listed::Series).await
 }
 
 /// Parsed selectors with their memory.
@@ -80,54 +85,111 @@ impl Selectors {
         }
         Ok(Self(selectors))
     }
+}
 
-    /// The names that any selector matches, or all without one.
-    async fn choose(&self, caller: &Caller, mut names: Vec<String>) -> Result<Vec<String>> {
-        if self.0.is_empty() {
-            return Ok(names);
+#[derive(PartialEq, Eq)]
+enum Listed {
+    Names,
+    Values(String),
+    Series,
+}
+
+/// An answer while it grows.
+struct List {
+    listed: Listed,
+    sets: LabelSets,
+    room: Room,
+    /// The labels of each series. A name or a value is one label without a name.
+    items: BTreeSet<Vec<(String, String)>>,
+}
+
+impl List {
+    fn add_streams(&mut self, selector: &Selector, streams: &[String]) -> Result<()> {
+        for stream in streams {
+            if !selector.matches(stream)? {
+                continue;
+            }
+            for set in self.sets.of(stream) {
+                if !selector.matches_labels(&set)? {
+                    continue;
+                }
+                let mut labels = set.decode();
+                labels.insert(0, ("stream".to_owned(), stream.clone()));
+                let items: Vec<_> = match &self.listed {
+                    Listed::Series => vec![labels],
+                    Listed::Names => {
+                        labels.into_iter().map(|(name, _)| vec![(String::new(), name)]).collect()
+                    }
+                    Listed::Values(wanted) => labels
+                        .into_iter()
+                        .filter(|(name, _)| name == wanted)
+                        .map(|(_, value)| vec![(String::new(), value)])
+                        .collect(),
+                };
+                for item in items {
+                    let bytes =
+                        item.iter().map(|label| size_of_val(label) + label.0.len() + label.1.len()).sum();
+                    if self.items.insert(item) {
+                        self.room.take(bytes)?;
+                    }
+                }
+            }
         }
-        let mut chosen = Vec::new();
-        for selector in self.0.iter().map(|(selector, _)| selector.clone()).collect::<Vec<_>>() {
-            let split = caller.run(move || {
-                let matches: Result<Vec<bool>> = names.iter().map(|name| selector.matches(name)).collect();
-                selector.end_step();
-                matches.map(|matches| {
-                    names.into_iter().zip(matches).partition::<Vec<_>, _>(|(_, is_match)| *is_match)
-                })
-            });
-            let (matching, others) = split.await??;
-            chosen.extend(matching.into_iter().map(|(name, _)| name));
-            names = others.into_iter().map(|(name, _)| name).collect();
-        }
-        Ok(chosen)
+        Ok(())
     }
 }
 
-/// The sorted names that any of the selectors matches, or all without one, each between `before` and `after`.
-async fn streams(app: &Arc<App>, scope: Scope, selectors: Selectors, [before, after]: [&str; 2]) -> Reply {
-    let (mut room, mut names) = (Room::new(app, ADVICE), Vec::new());
-    let caller = Caller::new(&scope, Arc::clone(app.memory()));
-    let (mut last, mut consistency) = (None, Consistency::Linearizable);
+/// Lists what any of the selectors matches, or all without one.
+async fn reply(
+    app: &Arc<App>,
+    scope: Scope,
+    Selectors(parsed): Selectors,
+    params: &Params,
+    listed: Listed,
+) -> Reply {
+    let (all, mut selectors) =
+        (Selector::all(), Vec::from_iter(parsed.iter().map(|(selector, _)| selector.clone())));
+    selectors.extend(parsed.is_empty().then(Selector::all));
+    app.backend.barrier(Consistency::Linearizable).await?;
+    let (sets, _memory) =
+        if listed != Listed::Values("stream".to_owned()) || selectors.iter().any(Selector::has_labels) {
+            let searcher = app.backend.live()?.searcher(scope.clone(), app.memory());
+            let sets = searcher.label_sets(
+                if let [only] = &selectors[..] { only } else { &all },
+                params.time("start")?.unwrap_or(0),
+            );
+            Some(while_admitted(app, scope.clone(), sets).await?).unzip()
+        } else {
+            (None, None)
+        };
+    let items =
+        (listed == Listed::Names).then(|| vec![(String::new(), "stream".to_owned())]).into_iter().collect();
+    let mut found = List { listed, sets: sets.unwrap_or_default(), room: Room::new(app, ADVICE), items };
+    let (caller, mut last) = (Caller::new(&scope, Arc::clone(app.memory())), None);
     loop {
-        let (page, next) = list(app, scope.clone(), last, usize::MAX, consistency).await?;
-        let page = page.iter().map(|summary| summary.stream.as_str().to_owned()).collect();
-        for name in selectors.choose(&caller, page).await? {
-            room.take(before.len() + name.len() + after.len())?;
-            names.push(name);
+        let (page, next) = list(app, scope.clone(), last, usize::MAX, Consistency::Stale).await?;
+        let page: Arc<[String]> = page.iter().map(|summary| summary.stream.to_string()).collect();
+        for selector in selectors.clone() {
+            let page = Arc::clone(&page);
+            let add = move || {
+                let added = found.add_streams(&selector, &page);
+                selector.end_step();
+                added.map(|()| found)
+            };
+            found = caller.run(add).await??;
         }
         let Some(next) = next else { break };
-        // The first page's barrier holds for the others.
-        (last, consistency) = (Some(next.parse()?), Consistency::Stale);
+        last = Some(next.parse()?);
     }
-    // Pages are in the order of keys, where "a.b/" is before "a/".
-    names.sort();
-    let parts = names.into_iter().enumerate().map(|(index, name)| {
+    let parts = found.items.into_iter().enumerate().map(|(index, item)| {
         let mut out = Vec::new();
         write_comma(&mut out, index);
-        out.extend_from_slice(before.as_bytes());
-        write_string(&mut out, &name);
-        out.extend_from_slice(after.as_bytes());
+        if found.listed == Listed::Series {
+            write_labels(&mut out, &item)
+        } else {
+            write_string(&mut out, &item[0].1)
+        }
         out.into()
     });
-    Ok(room.reply("[", parts.collect(), "]"))
+    Ok(found.room.reply("[", parts.collect(), "]"))
 }

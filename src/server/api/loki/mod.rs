@@ -8,6 +8,7 @@
 
 mod answer;
 mod entries;
+pub(crate) mod fields;
 mod handshake;
 pub(crate) mod lists;
 mod params;
@@ -51,7 +52,16 @@ pub(crate) async fn translate(response: Response) -> Response {
 pub(crate) fn no_such_route(path: &str) -> Problem {
     let detail = format!(
         "{path} is not supported; /api/loki/api/v1/ has query_range, query, labels, label/{{name}}/values, series, \
-         index/stats and tail. Push to /api/v1/events/{{stream}}/loki/api/v1/push"
+         index/stats, detected_fields and tail. Push to /api/v1/events/{{stream}}/loki/api/v1/push"
     );
     Problem::new(Code::NoSuchRoute, detail)
+}
+
+/// Explains why a path of Loki's without `/api` was refused as a key.
+pub(crate) fn lacking_api(problem: Problem) -> Problem {
+    if problem.slug() != Code::Malformed.slug() {
+        return problem;
+    }
+    let advice = "Loki's routes are under /api: end the URL of logcli or Grafana with /api";
+    Problem::new(Code::Malformed, format!("{advice}. This path is a key: {}", problem.detail()))
 }

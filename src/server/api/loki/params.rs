@@ -16,7 +16,8 @@ use crate::{
         response::problem::Problem,
     },
     error::{Code, Error, Result},
-    read::search::Order,
+    query::{Clock, Query, View},
+    read::search::{Order, Searcher},
 };
 
 const FORM: &str = "application/x-www-form-urlencoded";
@@ -81,7 +82,7 @@ impl Params {
         self.all("query").next().ok_or_else(missing)
     }
 
-    fn parsed<T>(
+    pub fn parsed<T>(
         &self,
         name: &'static str,
         expected: &str,
@@ -130,6 +131,22 @@ impl Params {
             parse_digits(text.as_bytes()).filter(|limit| (least..=LIMIT_MAX).contains(limit))
         })?;
         Ok(limit.map_or(LIMIT_DEFAULT, |limit| limit as usize))
+    }
+
+    pub fn view(&self) -> Result<View> {
+        self.all("view").next().map_or(Ok(View::Line), str::parse)
+    }
+
+    /// The clock of `by`, `time_field` and `time_zone`; none for arrival.
+    pub async fn clock(&self, searcher: &Searcher, query: &Query) -> Result<Option<Clock>> {
+        match ["by", "time_field", "time_zone"].map(|name| self.all(name).next()) {
+            [None | Some("time"), Some(path), zone] => Clock::of_field(path, zone).map(Some),
+            [None | Some("time"), None, None] => searcher.clock_for(query).await,
+            [Some("arrival"), None, None] => Ok(None),
+            _ => Err(malformed(
+                "by is time or arrival; time_field needs by=time, and time_zone needs time_field",
+            )),
+        }
     }
 
     pub fn order(&self) -> Result<Order> {

@@ -1,6 +1,6 @@
 //! `query_range`, `query` and `index/stats`.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use axum::{extract::State, response::Response};
 use serde_json::json;
@@ -24,8 +24,12 @@ use crate::{
     error::Result,
     memory::Share,
     metrics::Operation,
-    query::{LogQuery, MetricQuery, Query, Selector, Steps},
-    read::{Consistency, search::Stats},
+    query::{Clock, LogQuery, MetricQuery, Query, Selector, Steps},
+    read::{
+        Consistency,
+        search::{Counted, Filter, Hits, Order, Searcher, Stats},
+    },
+    types::Seq,
 };
 
 /// `GET` and `POST /api/loki/api/v1/query_range`
@@ -35,7 +39,7 @@ use crate::{
 pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
         let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
-        match query {
+        match query.with_view(params.view()?) {
             Query::Log(query) => find(&app, scope, query, &params).await,
             Query::Metric(query) => {
                 let range = params.range(now_ns(&app)?)?;
@@ -43,7 +47,7 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
                     .span("step")?
                     .unwrap_or_else(|| default_step(range.end.saturating_sub(range.start)));
                 let steps = Steps { start_ns: range.start, end_ns: range.end, step_ns };
-                count(&app, scope, &query, steps, Shape::Matrix).await
+                count(&app, scope, &query, &params, steps, Shape::Matrix).await
             }
         }
     })
@@ -57,14 +61,21 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
 pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
         let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
-        let Query::Metric(query) = query else {
+        let Query::Metric(query) = query.with_view(params.view()?) else {
             return Err(
                 malformed("an instant query is a metric query; send log queries to query_range").into()
             );
         };
         let time_ns = params.time("time")?.map_or_else(|| now_ns(&app), Ok)?;
-        count(&app, scope, &query, Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 }, Shape::Vector)
-            .await
+        count(
+            &app,
+            scope,
+            &query,
+            &params,
+            Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 },
+            Shape::Vector,
+        )
+        .await
     })
     .await
 }
@@ -98,14 +109,37 @@ pub(super) fn selector_of(text: &str) -> Result<Selector> {
     })
 }
 
+/// Begins a search by a clock, or else by arrival.
+pub(super) async fn hits(
+    searcher: &Searcher,
+    filter: Filter,
+    clock: Option<Clock>,
+    range: Range<i64>,
+    order: Order,
+) -> Result<Hits> {
+    Ok(match clock {
+        Some(clock) => {
+            searcher.hits_by_time(filter, Seq(0)..searcher.end(), order, (clock.numbered(), range), None)
+        }
+        None => searcher.hits(
+            filter.with_arrival(range.clone()),
+            searcher.positions_towards(range, order).await?,
+            order,
+        ),
+    })
+}
+
 async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) -> Reply {
     let began = Instant::now();
     let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
     let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
-    let mut streams = Streams::new(Encoder::new(&query, params.is_categorized), room);
+    let mut encoder = Encoder::new(&query, params.is_categorized);
     let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
-    let filter = entry_filter(query, params.is_categorized).with_arrival(range.clone());
-    let mut hits = searcher.hits(filter, searcher.positions_towards(range, order).await?, order);
+    let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
+    let clock = params.clock(&searcher, &query).await?;
+    encoder.tells_arrival = clock.is_some();
+    let mut streams = Streams::new(encoder, room);
+    let mut hits = hits(&searcher, filter, clock, range, order).await?;
     let search = async {
         while left > 0 && !hits.is_done() {
             let found = hits.next(left).await?;
@@ -116,15 +150,39 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
     };
     let streams = while_admitted(app, scope, search).await?;
     let flags = if params.is_categorized { CATEGORIZED } else { "" };
-    Ok(reply("streams", flags, streams.finish(), hits.stats(), began))
+    let result = streams.finish();
+    let mut warnings = searcher.advice(&query, result.0.is_empty()).await;
+    warnings.extend(hits.warning());
+    Ok(reply("streams", flags, result, hits.stats(), began, &warnings))
 }
 
-async fn count(app: &Arc<App>, scope: Scope, query: &MetricQuery, steps: Steps, shape: Shape) -> Reply {
+async fn count(
+    app: &Arc<App>,
+    scope: Scope,
+    query: &MetricQuery,
+    params: &Params,
+    steps: Steps,
+    shape: Shape,
+) -> Reply {
     let began = Instant::now();
     let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
-    let (series, stats) = while_admitted(app, scope, searcher.count(query, steps)).await?;
+    let asked = Query::Metric(query.clone());
+    let clock = params.clock(&searcher, &asked).await?;
+    let Counted { series, stats, warning } =
+        while_admitted(app, scope, searcher.count(query, steps, clock.as_ref())).await?;
+    // `or vector(0)` hides an empty result.
+    let is_empty = series.iter().flat_map(|series| &series.samples).all(|(_, value)| *value == 0.0);
+    let mut warnings = searcher.advice(&asked, is_empty).await;
+    warnings.extend(warning);
     let room = Room::new(app, "use a longer step, a shorter range, or fewer labels in sum by (…)");
-    Ok(reply(shape.name(), "", encode_series(searcher.caller(), series, shape, room).await?, stats, began))
+    Ok(reply(
+        shape.name(),
+        "",
+        encode_series(searcher.caller(), series, shape, room).await?,
+        stats,
+        began,
+        &warnings,
+    ))
 }
 
 fn reply(
@@ -133,6 +191,7 @@ fn reply(
     (result, room): (Vec<Part>, Room),
     stats: Stats,
     began: Instant,
+    warnings: &[String],
 ) -> Response {
     let summary = json!({
         "totalBytesProcessed": stats.bytes,
@@ -140,5 +199,7 @@ fn reply(
         "execTime": began.elapsed().as_secs_f64(),
     });
     let head = format!(r#"{{"resultType":"{result_type}",{flags}"result":["#);
-    room.reply(&head, result, &format!(r#"],"stats":{{"summary":{summary}}}}}"#))
+    let warnings =
+        if warnings.is_empty() { String::new() } else { format!(r#","warnings":{}"#, json!(warnings)) };
+    room.reply(&head, result, &format!(r#"],"stats":{{"summary":{summary}}}}}{warnings}"#))
 }

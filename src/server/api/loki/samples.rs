@@ -63,6 +63,11 @@ fn write_series(out: &mut Vec<u8>, series: &Series, shape: Shape) {
     out.extend_from_slice(open.as_bytes());
     for (index, (time_ns, value)) in series.samples.iter().enumerate() {
         write_comma(out, index);
+        let value: &dyn std::fmt::Display = match *value {
+            f64::INFINITY => &"+Inf",
+            f64::NEG_INFINITY => &"-Inf",
+            _ => value,
+        };
         // Writing into memory cannot fail.
         let _ = write!(out, r#"[{},"{value}"]"#, format_seconds(*time_ns));
     }

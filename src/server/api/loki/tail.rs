@@ -57,7 +57,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let mut response = handshake::accept(&parts)?;
     let params = Params::parse(parts.uri.query().unwrap_or_default(), &parts.headers)?;
     let (query, _memory) = parse(&app, &scope, Share::Tails, params.query()?, Query::parse).await?;
-    let Query::Log(query) = query else {
+    let Query::Log(query) = query.with_view(params.view()?) else {
         return Err(malformed("a tail follows a log query; send metric queries to query_range").into());
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);

@@ -19,6 +19,7 @@ pub mod search;
 pub mod segments;
 pub mod status;
 pub mod stream_proofs;
+pub mod stream_settings;
 pub mod streams;
 pub mod watch;
 pub mod write;

@@ -33,7 +33,9 @@ pub async fn parse<T: Parsed + Send + 'static>(
     parser: fn(&str) -> Result<T>,
 ) -> Result<(T, Portion)> {
     let caller = Caller::new(scope, Arc::clone(app.memory()));
-    let is_cheap = text.len() <= INLINE_BYTES_MAX && !text.contains('~');
+    let is_cheap = text.len() <= INLINE_BYTES_MAX
+        && !text.contains('~')
+        && !text.to_ascii_lowercase().contains("regexp");
     let (text, mut memory) = (text.to_owned(), caller.portion(share));
     let work = move || {
         let parsed = parser(&text)?;

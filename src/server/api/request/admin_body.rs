@@ -122,6 +122,17 @@ impl Object {
         value.as_str().ok_or_else(|| wrong(name, value, "it is a string"))
     }
 
+    /// A string, if it is there.
+    pub fn optional_text(&self, name: &str) -> Result<Option<&str>, Problem> {
+        self.field(name).map(|_| self.text(name)).transpose()
+    }
+
+    /// A list of strings; empty if it is missing.
+    pub fn texts(&self, name: &str) -> Result<Vec<String>, Problem> {
+        let Some(value) = self.field(name) else { return Ok(Vec::new()) };
+        serde_json::from_value(value.clone()).map_err(|_| wrong(name, value, "it is an array of strings"))
+    }
+
     /// Where a node is reached, `HOST:PORT`.
     ///
     /// # Errors

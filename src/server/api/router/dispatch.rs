@@ -181,7 +181,11 @@ impl Server {
             let response = self.router.call(request.map(route::boxed)).await;
             return response.map_or_else(|never| match never {}, route::finish);
         }
-        keys::call(&self.app, &caller.scope, request).await.unwrap_or_else(IntoResponse::into_response)
+        let lacks_api = request.uri().path().starts_with("/loki/api/v1/") && request.uri().query().is_some();
+        let answer = keys::call(&self.app, &caller.scope, request).await;
+        answer.unwrap_or_else(|problem| {
+            if lacks_api { loki::lacking_api(problem) } else { problem }.into_response()
+        })
     }
 }
 

@@ -21,6 +21,8 @@ fn reads_by_name(route: &str, is_get: bool) -> bool {
         | "/get/{*key}"
         | "/verify/{*key}" => is_get,
         "/read"
+        | "/api/loki/api/v1/labels"
+        | "/api/loki/api/v1/series"
         | "/api/loki/api/v1/label/{name}/values"
         | "/scribe.v1.Kv/Get"
         | "/scribe.v1.Kv/Scan"

@@ -34,8 +34,8 @@ use crate::{
         guard::refusal,
         http::{
             access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
-            records, reload, scan, seal, segment_file, segments, status, stream_proofs, tiles, ui, verify,
-            watch,
+            records, reload, scan, seal, segment_file, segments, status, stream_proofs, stream_settings,
+            tiles, ui, verify, watch,
         },
         loki,
         response::problem::Problem,
@@ -83,6 +83,12 @@ pub(crate) fn table() -> Vec<Row> {
         splunk_row("/services/collector"),
         splunk_row("/services/collector/{*suffix}"),
         row("/loki/api/v1/push").post(Write, events::post),
+        row("/v1/logs").post(Write, events::post),
+        row("/api/v1/streams").get(Read, stream_settings::list),
+        row("/api/v1/streams/{pattern}")
+            .get(Read, stream_settings::get)
+            .put(Administer, stream_settings::put)
+            .delete(Administer, stream_settings::delete),
         row("/api/v1/records").get(Read, records::get),
         row("/api/v1/records/{seq}").get(Read, kv::record),
         row("/api/v1/watch").get(Read, watch::get),
@@ -92,6 +98,7 @@ pub(crate) fn table() -> Vec<Row> {
         loki_row("/api/loki/api/v1/labels", loki::lists::labels),
         loki_row("/api/loki/api/v1/label/{name}/values", loki::lists::values),
         loki_row("/api/loki/api/v1/series", loki::lists::series),
+        loki_row("/api/loki/api/v1/detected_fields", loki::fields::detected),
         row("/api/loki/api/v1/tail").get(Read, loki::tail::get),
         row("/api/v1/seal").post(Everything, seal::post),
         row("/api/v1/backups").post(Everything, backups::post),
@@ -257,7 +264,9 @@ async fn unknown(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Ax
 
 fn no_such_path(method: &Method, path: &str) -> Problem {
     let writes_a_key = matches!(*method, Method::PUT | Method::DELETE) && !path.starts_with("/api/v1/");
-    if !writes_a_key
+    if let Some(problem) = events::fixed::misdirected(method, path) {
+        problem
+    } else if !writes_a_key
         && NOT_BUILT.iter().any(|known| path == *known || (known.ends_with('/') && path.starts_with(known)))
     {
         Problem::new(Code::NoSuchRoute, format!("{path} is not built in this version"))

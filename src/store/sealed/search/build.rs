@@ -1,15 +1,22 @@
 //! Builds the filter of one segment, in steps of about one block, unless the seal has built it.
 
-use std::sync::{Arc, atomic::Ordering::Relaxed};
+use std::{
+    ops::{ControlFlow, Range},
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{Check, SearchFilters, Stored};
 use crate::{
     error::Result,
-    piece_filter::Builder,
+    piece_filter::{Builder, Outlined, Outliner},
     sealed::ListedSegment,
-    segment::{EventLines, format::LEVEL_STREAMS},
+    segment::{Caching, EventLines, RecordWalk, format::LEVEL_STREAMS},
     threads::budget,
+    types::Seq,
 };
+
+/// The positions of a version 1 segment that are outlined in one step.
+const STEP_POSITIONS: u64 = 4_096;
 
 /// A filter that is being built.
 #[derive(Debug)]
@@ -17,6 +24,9 @@ pub struct Build {
     segment: Arc<ListedSegment>,
     lines: EventLines,
     builder: Builder,
+    outliner: Outliner,
+    /// The positions that the outliner has not had.
+    unoutlined: Range<Seq>,
     free_bytes_min: u64,
 }
 
@@ -38,6 +48,7 @@ impl Build {
             return Ok(None);
         }
         match filters.examine(summary, check) {
+            Stored::Whole(_) if !is_cold && filters.is_outdated(&segment)? => {}
             Stored::Whole(_) | Stored::NoEvents => return Ok(None),
             Stored::Head(_) if is_cold => return Ok(None),
             Stored::Missing if is_cold && segment.flags().has_streams => return Ok(None),
@@ -46,7 +57,9 @@ impl Build {
         if let Some(file) = offered {
             filters.store(summary, &file, free_bytes_min)?;
             filters.built.fetch_add(1, Relaxed);
-            return Ok(None);
+            if is_cold || !filters.is_outdated(&segment)? {
+                return Ok(None);
+            }
         }
         let lines = EventLines::new(segment.open()?)?;
         let builder = Builder::new(summary.head.first_seq);
@@ -62,7 +75,9 @@ impl Build {
             return Ok(None);
         }
         filters.check_room(free_bytes_min)?;
-        Ok(Some(Self { segment, lines, builder, free_bytes_min }))
+        let (outliner, unoutlined) =
+            (Outliner::new(filters.settings().0), summary.head.first_seq..summary.end_seq);
+        Ok(Some(Self { segment, lines, builder, outliner, unoutlined, free_bytes_min }))
     }
 
     /// Adds the next events, or stores the file and returns `None`.
@@ -71,9 +86,15 @@ impl Build {
     /// Those of reading the segment, and of [`SearchFilters::store`].
     pub fn step(mut self, filters: &SearchFilters) -> Result<Option<Self>> {
         budget::pause();
+        if !self.unoutlined.is_empty() {
+            return self.outline_next().map(|()| Some(self));
+        }
         if self.lines.is_done() {
             let summary = self.segment.summary();
+            self.builder.outline = self.outliner.finish();
+            let replaces = matches!(filters.stored(summary.id()), Some(Stored::Whole(_)));
             filters.store(summary, &self.builder.finish(&summary.digest), self.free_bytes_min)?;
+            filters.known.lock().replaced.extend(replaces.then_some(summary.id()));
             filters.built.fetch_add(1, Relaxed);
             return Ok(None);
         }
@@ -81,5 +102,41 @@ impl Build {
             self.lines.next_keyed(|seq, line| self.builder.add_keyed(seq, line))?;
         }
         Ok(Some(self))
+    }
+
+    fn outline_next(&mut self) -> Result<()> {
+        let (segment, first) = (self.segment.open()?, self.unoutlined.start);
+        let end = if segment.has_streams() {
+            segment.stripe_around(first)?.end
+        } else {
+            first.plus(STEP_POSITIONS)
+        };
+        self.unoutlined.start = end;
+        RecordWalk::new(&segment, Caching::Bypass).visit(first..end, |record| {
+            self.outliner.add(
+                Outlined::of(record.op, record.seq, record.timestamp_ms, record.key, record.value).as_slice(),
+            );
+            ControlFlow::Continue(())
+        })
+    }
+}
+
+impl SearchFilters {
+    /// Whether a segment's file is of version 1, or lacks the times of a stream.
+    fn is_outdated(&self, segment: &Arc<ListedSegment>) -> Result<bool> {
+        let Some(outline) = self.head(segment.summary()).and_then(|head| head.outline()) else {
+            return Ok(true);
+        };
+        let (settings, _) = self.settings();
+        if settings.has_times() {
+            for part in segment.open()?.stream_parts() {
+                if !outline
+                    .has_times_of(String::from_utf8_lossy(&part?.prefix).trim_end_matches('/'), &settings)
+                {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
     }
 }

@@ -124,10 +124,16 @@ impl SearchFilters {
         file.inspect_err(|_| self.make_due(segment.id(), Check::Pages)).ok()
     }
 
+    /// The head of a segment's file, if it is here and undamaged.
+    #[must_use]
+    pub fn head(&self, segment: &SegmentSummary) -> Option<Head> {
+        self.open(segment).ok().map(|opened| opened.head)
+    }
+
     /// The size of a segment's whole file, by the head that is here.
     #[must_use]
     pub fn whole_bytes(&self, segment: &SegmentSummary) -> Option<u64> {
-        self.open(segment).ok().map(|opened| opened.head.file_bytes())
+        self.head(segment).map(|head| head.file_bytes())
     }
 
     /// Fails unless the disk has `free_bytes_min` free. A disk that does not say has.

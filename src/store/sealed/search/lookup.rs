@@ -11,8 +11,8 @@ use futures_util::future::join_all;
 
 use super::{Check, SearchFilters, Stored, files::Opened};
 use crate::{
-    archive::{layout, name::Name, store::RANGE_BYTES_MAX},
-    piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan},
+    archive::{layout, store::RANGE_BYTES_MAX},
+    piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan, VERSIONS},
     sealed::{ListedSegment, Sealed, cold::fetch::RemoteBlocks},
     segment::SegmentSummary,
 };
@@ -72,23 +72,28 @@ impl SearchFilters {
         segment: &SegmentSummary,
         plan: &Plan,
     ) -> Option<Candidates> {
-        let candidates = self.fetch_in_rounds(remote, segment, plan).await;
+        // The lookup that said `Remote` has just read the head, so this read does not wait for the disk.
+        let mut candidates = match self.head(segment) {
+            Some(head) => Self::fetch_in_rounds(remote, segment, head, plan).await,
+            None => None,
+        };
+        // A member that had other settings may have replaced the object.
+        if candidates.is_none()
+            && let Some(head) = fetch_head(remote, segment).await
+        {
+            candidates = Self::fetch_in_rounds(remote, segment, head, plan).await;
+        }
         (if candidates.is_some() { &self.archive_lookups } else { &self.scans }).fetch_add(1, Relaxed);
         candidates
     }
 
     async fn fetch_in_rounds(
-        &self,
         remote: &RemoteBlocks,
         segment: &SegmentSummary,
+        head: Head,
         plan: &Plan,
     ) -> Option<Candidates> {
-        let name = layout::search_filter(segment.id(), &segment.digest);
-        // The lookup that said `Remote` has just read the head, so this read does not wait for the disk.
-        let head = match self.open(segment) {
-            Ok(file) => file.head,
-            Err(_) => fetch_head(remote, &name, segment).await?,
-        };
+        let name = layout::search_filter(segment.id(), &segment.digest, head.version());
         let mut pages = BTreeMap::new();
         let first = plan.required_pages(&head, FIRST_PAGES);
         let fetches = first.iter().map(|number| remote.fetch_range(&name, head.page_range(*number)));
@@ -123,7 +128,14 @@ impl SearchFilters {
     }
 }
 
-async fn fetch_head(remote: &RemoteBlocks, name: &Name, segment: &SegmentSummary) -> Option<Head> {
-    let prefix = remote.fetch_range(name, 0..HEAD_PREFIX_BYTES as u64).await?;
-    Head::decode(&remote.fetch_range(name, 0..Head::bytes_of(&prefix)? as u64).await?, &segment.digest)
+async fn fetch_head(remote: &RemoteBlocks, segment: &SegmentSummary) -> Option<Head> {
+    for name in VERSIONS.map(|version| layout::search_filter(segment.id(), &segment.digest, version)) {
+        if let Some(prefix) = remote.fetch_range(&name, 0..HEAD_PREFIX_BYTES as u64).await {
+            return Head::decode(
+                &remote.fetch_range(&name, 0..Head::bytes_of(&prefix)? as u64).await?,
+                &segment.digest,
+            );
+        }
+    }
+    None
 }

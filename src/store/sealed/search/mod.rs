@@ -12,7 +12,7 @@ mod files;
 mod lookup;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
     sync::{
         Arc, OnceLock,
@@ -24,7 +24,12 @@ use parking_lot::Mutex;
 
 pub use self::{build::Build, files::Check};
 use super::{ListedSegment, Sealed, may_have_keyed_events};
-use crate::{data_dir::files::SEARCH_DIR, env::Io, types::SegmentId};
+use crate::{
+    data_dir::files::SEARCH_DIR,
+    env::Io,
+    query::SettingsTable,
+    types::{SegmentId, Seq},
+};
 
 /// With this much waiting to be stored, a further file is dropped and built again later.
 const OFFERED_BYTES_MAX: usize = 8 << 20;
@@ -56,6 +61,8 @@ pub struct SearchFilters {
     io: Arc<dyn Io>,
     dir: PathBuf,
     known: Mutex<Known>,
+    /// The newest settings of streams that are known, and the position of their record.
+    settings: Mutex<(Arc<SettingsTable>, Option<Seq>)>,
     /// Held while a file is examined or changed.
     changing: Mutex<()>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
@@ -73,6 +80,8 @@ struct Known {
     due: BTreeMap<SegmentId, Check>,
     /// Files from the seal that the stage has not stored yet.
     offered: BTreeMap<SegmentId, Vec<u8>>,
+    /// Files that were built anew, and that the archive may have in their earlier form.
+    replaced: BTreeSet<SegmentId>,
     bytes: u64,
     changes: u64,
 }
@@ -99,7 +108,18 @@ impl SearchFilters {
     pub(super) fn new(io: Arc<dyn Io>, data_dir: &Path, segments: &[Arc<ListedSegment>]) -> Self {
         let (known, changing, wake, built, local_lookups, archive_lookups, scans) = Default::default();
         let dir = data_dir.join(SEARCH_DIR);
-        let filters = Self { io, dir, known, changing, wake, built, local_lookups, archive_lookups, scans };
+        let filters = Self {
+            io,
+            dir,
+            known,
+            settings: Mutex::default(),
+            changing,
+            wake,
+            built,
+            local_lookups,
+            archive_lookups,
+            scans,
+        };
         (0..segments.len()).for_each(|at| filters.note_segment(segments, at));
         filters
     }
@@ -120,6 +140,30 @@ impl SearchFilters {
         if offered.values().map(Vec::len).sum::<usize>() < OFFERED_BYTES_MAX {
             offered.insert(id, file);
         }
+    }
+
+    /// Takes a record of the streams' settings. If it is new, the filters are checked against its time fields.
+    pub fn note_settings(&self, seq: Seq, value: &[u8]) {
+        let mut settings = self.settings.lock();
+        if settings.1 >= Some(seq) {
+            return;
+        }
+        *settings = (Arc::new(serde_json::from_slice(value).unwrap_or_default()), Some(seq));
+        drop(settings);
+        let known =
+            self.all().into_iter().filter(|(_, stored)| matches!(stored, Stored::Whole(_) | Stored::Missing));
+        known.for_each(|(id, _)| self.make_due(id, Check::Head));
+    }
+
+    /// The last settings that were noted, and the position of their record.
+    #[must_use]
+    pub fn settings(&self) -> (Arc<SettingsTable>, Option<Seq>) {
+        self.settings.lock().clone()
+    }
+
+    /// The segments whose files were built anew since the last call.
+    pub fn take_replaced(&self) -> BTreeSet<SegmentId> {
+        std::mem::take(&mut self.known.lock().replaced)
     }
 
     fn make_due(&self, id: SegmentId, check: Check) {

@@ -39,7 +39,7 @@ use crate::{
     memory::{Budget, Reservation, Share},
     read::{LentRecord, Record, detached},
     sender::{Sender, SenderRuns},
-    time::LastIso,
+    time::{Iso, LastIso},
     types::{Op, Seq, TimestampMs},
     wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
 };
@@ -141,6 +141,7 @@ impl Transfer {
         if !self.has_to_read() {
             return Ok(());
         }
+        let mut times = Vec::new();
         let (records, senders) = match &mut self.source {
             Source::Cursor(cursor) => {
                 let turn = cursor.fold(Turn { limit: self.limit, ..Turn::default() }, Turn::take).await?;
@@ -150,11 +151,18 @@ impl Transfer {
             Source::Search(search) => {
                 let hits = search.read(usize::try_from(self.limit).unwrap_or(usize::MAX)).await?;
                 self.limit -= hits.len() as u64;
+                times = search.times(&hits);
                 split(hits)
             }
         };
-        self.lines = (!records.is_empty())
-            .then(|| Pieces::new(Lines { records: records.into_iter(), senders, ..Lines::default() }));
+        self.lines = (!records.is_empty()).then(|| {
+            Pieces::new(Lines {
+                records: records.into_iter(),
+                times: times.into_iter(),
+                senders,
+                ..Lines::default()
+            })
+        });
         Ok(())
     }
 
@@ -235,7 +243,7 @@ impl Turn {
             if self.text.is_empty() {
                 self.text.reserve_exact(TURN_BYTES + INLINE_BYTES_MAX);
             }
-            write_head(&mut self.text, seq, op, timestamp_ms, key, &mut self.time);
+            write_head(&mut self.text, seq, op, (None, timestamp_ms), key, &mut self.time);
             write_rest(&mut self.text, op, value);
             end_line(&mut self.text, sender);
         }
@@ -253,6 +261,8 @@ impl Turn {
 #[derive(Default)]
 struct Lines {
     records: std::vec::IntoIter<Record>,
+    /// Their own times, in a search by time.
+    times: std::vec::IntoIter<i64>,
     senders: SenderRuns,
     /// The record whose value was begun, and the fields that follow that value.
     open: Option<(Seq, &'static [u8])>,
@@ -268,7 +278,7 @@ impl Document for Lines {
         let Some(Record { seq, op, timestamp_ms, key, value }) = self.records.next() else {
             return Next::End;
         };
-        write_head(out, seq, op, timestamp_ms, &key, &mut self.time);
+        write_head(out, seq, op, (self.times.next(), timestamp_ms), &key, &mut self.time);
         if value.len() <= INLINE_BYTES_MAX {
             write_rest(out, op, &value);
             end_line(out, self.senders.of(seq));
@@ -292,13 +302,18 @@ fn write_head(
     out: &mut Vec<u8>,
     seq: Seq,
     op: Op,
-    timestamp_ms: TimestampMs,
+    (own_ns, timestamp_ms): (Option<i64>, TimestampMs),
     key: &[u8],
     time: &mut LastIso,
 ) {
     out.extend_from_slice(br#"{"seq":"#);
     json::write_number(out, seq.0);
     out.extend_from_slice(br#","time":""#);
+    if let Some(own_ns) = own_ns {
+        out.extend_from_slice(
+            format!(r#"{}","arrived":""#, Iso(own_ns.unsigned_abs() / 1_000_000)).as_bytes(),
+        );
+    }
     out.extend_from_slice(time.text(timestamp_ms).as_bytes());
     out.extend_from_slice(br#"","op":""#);
     out.extend_from_slice(op.name().as_bytes());

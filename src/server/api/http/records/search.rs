@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
@@ -18,17 +19,18 @@ use crate::{
     },
     error::{Code, Error, Result},
     memory::{Portion, Share},
-    query::{LogQuery, Selector, TimeField, quote},
+    query::{self, Clock, LogQuery, Selector, TimeField, View, quote},
     read::{
         Record,
-        search::{Filter, Hit, Hits, Order, Searcher},
+        search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
     },
     sender::{Sender, SenderRuns},
     types::Seq,
 };
 
 /// With any of these, a request is a search.
-pub const PARAMETERS: [&str; 5] = ["query", "order", "time_field", "contains", "contains_b64"];
+pub const PARAMETERS: [&str; 9] =
+    ["query", "view", "by", "cursor", "time_zone", "order", "time_field", "contains", "contains_b64"];
 
 /// How long a page is filled before the caller is told how far the search has come.
 pub const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
@@ -42,6 +44,10 @@ pub struct Search {
     pub hits: Hits,
     pub order: Order,
     pub has_time_field: bool,
+    pub is_by_time: bool,
+    /// The query, unless an earlier page has had its advice.
+    advised: Option<query::Query>,
+    searcher: Searcher,
     app: Arc<App>,
     scope: Scope,
     _memory: Option<Portion>,
@@ -57,7 +63,7 @@ fn text<'a>(query: &'a Query<'_>, name: &str) -> Result<Option<&'a str>> {
 }
 
 /// Which records the parameters select, but for their positions and times. `log` is the parameter `query`.
-fn filter(query: &Query<'_>, log: Option<LogQuery>, scope: &Scope) -> Result<Filter> {
+fn filter(query: &Query<'_>, log: Option<LogQuery>, view: View, scope: &Scope) -> Result<Filter> {
     let prefix = query.text_or_b64("prefix")?.filter(|prefix| !prefix.is_empty());
     let (mut log, prefix) = match (log, query.stream("stream")?, prefix) {
         (Some(log), None, None) => (log, None),
@@ -78,7 +84,7 @@ fn filter(query: &Query<'_>, log: Option<LogQuery>, scope: &Scope) -> Result<Fil
     if let Some(text) = contains.as_ref().filter(|_| is_text) {
         log = log.containing(text);
     }
-    let mut filter = Filter::query(log).with_senders();
+    let mut filter = Filter::query(log.with_view(view)).with_senders();
     if let Some(bytes) = contains.filter(|_| !is_text) {
         filter = filter.with_bytes(&bytes);
     }
@@ -86,6 +92,27 @@ fn filter(query: &Query<'_>, log: Option<LogQuery>, scope: &Scope) -> Result<Fil
         Some(prefix) => filter.with_prefix(prefix.into()),
         None => filter,
     })
+}
+
+/// Reads `by`, and checks the parameters that depend on others.
+fn is_by_time(query: &Query<'_>) -> Result<bool> {
+    let has = |name| query.bytes(name).is_some();
+    match query.bytes("by") {
+        _ if has("time_zone") && !has("time_field") => Err(malformed("time_zone needs time_field")),
+        Some(b"time") if has("query") || has("stream") => Ok(true),
+        Some(b"time") => Err(malformed("by=time needs a query or a stream")),
+        None | Some(b"arrival") if has("cursor") => Err(malformed("cursor needs by=time")),
+        None | Some(b"arrival") => Ok(false),
+        Some(_) => Err(malformed("by is arrival or time")),
+    }
+}
+
+/// The last hit of the page before, and the position at which the search ends.
+fn parse_cursor(text: &str) -> Result<(TimeCursor, Seq)> {
+    match text.split('-').map(str::parse).collect::<Result<Vec<i64>, _>>().as_deref() {
+        Ok(&[time_ns, seq, end]) => Ok(((time_ns, Seq(seq as u64)), Seq(end as u64))),
+        _ => Err(malformed("cursor is not one that a page has given")),
+    }
 }
 
 /// The records of hits, and their senders.
@@ -116,15 +143,25 @@ impl Search {
             Some(text) => Some(parse(app, &scope, Share::Queries, text, LogQuery::parse).await?).unzip(),
             None => (None, None),
         };
-        let mut filter = filter(query, log, &scope)?;
+        let view = text(query, "view")?.map_or(Ok(View::Stored), str::parse)?;
+        let is_first_page = match query.number("from")? {
+            None => query.bytes("cursor").is_none(),
+            Some(from) => from == 0 && query.bytes("to").is_none(),
+        };
+        let advised = log.clone().filter(|_| is_first_page).map(|log| query::Query::Log(log.with_view(view)));
+        let is_by_time = is_by_time(query)?;
+        let mut filter = filter(query, log, view, &scope)?;
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
-        let time_field = text(query, "time_field")?.map(TimeField::parse).transpose()?;
+        let (after, end) = text(query, "cursor")?.map(parse_cursor).transpose()?.unzip();
+        let (path, zone, to) = (text(query, "time_field")?, text(query, "time_zone")?, end.or(to));
+        let time_field =
+            path.filter(|_| !is_by_time).map(|path| TimeField::parse(path)?.in_zone(zone)).transpose()?;
         let has_time_field = time_field.is_some();
         let mut arrival = (None, None);
         if let Some(field) = time_field {
             let (since, until) = (query.time_ns("since")?, query.time_ns("until")?);
             filter = filter.with_time_field(field, since.unwrap_or(i128::MIN)..until.unwrap_or(i128::MAX));
-        } else {
+        } else if !is_by_time {
             arrival = (query.time("since")?, query.time("until")?);
         }
 
@@ -142,8 +179,49 @@ impl Search {
             positions.start = start.clamp(positions.start, positions.end);
             positions.end = end.clamp(positions.start, positions.end);
         }
-        let hits = searcher.hits(filter, positions, order);
-        Ok(Self { hits, order, has_time_field, app: Arc::clone(app), scope, _memory })
+        let hits = if is_by_time {
+            let clock = match path {
+                Some(path) => Clock::of_field(path, zone)?,
+                None => Clock::new(searcher.settings().await?.0),
+            };
+            let ns = |ns: i128| ns.clamp(0, i64::MAX.into()) as i64;
+            let times = query.time_ns("since")?.map_or(0, ns)..query.time_ns("until")?.map_or(i64::MAX, ns);
+            searcher.hits_by_time(filter.with_exact_times(), positions, order, (clock, times), after)
+        } else {
+            searcher.hits(filter, positions, order)
+        };
+        Ok(Self {
+            hits,
+            order,
+            has_time_field,
+            is_by_time,
+            advised,
+            searcher,
+            app: Arc::clone(app),
+            scope,
+            _memory,
+        })
+    }
+
+    /// The last members of a page that `is_empty` or not: `cursor` and `warnings`, each with a comma before it.
+    pub async fn page_end(&self, is_empty: bool) -> String {
+        let mut warnings = match &self.advised {
+            Some(query) => self.searcher.advice(query, is_empty).await,
+            None => Vec::new(),
+        };
+        warnings.extend(self.hits.warning());
+        let cursor =
+            self.hits.cursor().map(|(time_ns, seq)| format!("{time_ns}-{seq}-{}", self.hits.left().end));
+        let cursor = self.is_by_time.then(|| format!(r#","cursor":{}"#, json!(cursor)));
+        cursor
+            .into_iter()
+            .chain((!warnings.is_empty()).then(|| format!(r#","warnings":{}"#, json!(warnings))))
+            .collect()
+    }
+
+    /// The times that a search by time has gone by.
+    pub fn times(&self, hits: &[Hit]) -> Vec<i64> {
+        hits.iter().take_while(|_| self.is_by_time).map(|hit| hit.time_ns).collect()
     }
 
     /// The next records, at most `limit`; none while others are passed. A long search ends when its caller loses the grant.

@@ -1,0 +1,90 @@
+//! Which labels each stage has to produce, found by walking back from those that are read at the end.
+
+use std::collections::BTreeSet;
+
+use super::{
+    fields::{EXTRACTED, Wanted, is_of_envelope},
+    log::{ERROR, Format, SENDER, SEQ, STREAM, Stage, is_reserved},
+};
+
+/// The labels that are read after the last stage.
+#[derive(Debug)]
+pub(super) enum Output {
+    Only(Vec<String>),
+    /// All labels, but `seq` and `sender` only if they are named here.
+    AllAnd(Vec<String>),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    /// For each stage; none unless it writes what may be read.
+    pub wanted: Vec<Option<Wanted>>,
+    /// The first `| json`, and what is read of a push's envelope after it.
+    pub envelope: Option<(usize, Wanted)>,
+    /// Whether a shipper's label may be read.
+    pub reads_labels: bool,
+    pub reads_stream: bool,
+    pub reads_seq: bool,
+    pub reads_sender: bool,
+}
+
+impl Plan {
+    pub fn new(stages: &[Stage], output: &Output) -> Self {
+        let (Output::Only(names) | Output::AllAnd(names)) = output;
+        let mut reads_all = matches!(output, Output::AllAnd(_));
+        let mut read: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+        let mut wanted = vec![None; stages.len()];
+        let (mut first_json, mut of_envelope, mut reads_labels) = (None, BTreeSet::new(), false);
+        for (at, (stage, wanted)) in stages.iter().zip(&mut wanted).enumerate().rev() {
+            if matches!(stage, Stage::Extract(Format::Json)) {
+                first_json = Some(at);
+                of_envelope.extend(read.iter().copied().filter(|name| is_of_envelope(name)));
+            }
+            // A shipper's label renames a field even after it was dropped.
+            reads_labels |= reads_all || read.iter().any(|name| !is_reserved(name.as_bytes()));
+            read.extend(stage.reads());
+            match stage {
+                Stage::Extract(_) if reads_all => *wanted = Some(Wanted::All),
+                Stage::Extract(format) => {
+                    let is = |own: &str, name: &str| matches!(name.strip_prefix(own), Some("" | EXTRACTED));
+                    let can_give = |name: &&str| match format {
+                        Format::JsonPaths { names, .. } => {
+                            *name == ERROR || names.iter().any(|own| is(own, name))
+                        }
+                        Format::Shape(shape) => shape.names().any(|own| is(own, name)),
+                        Format::Groups(pattern) => pattern.group_names().any(|own| is(own, name)),
+                        Format::Json => ![STREAM, SEQ, SENDER].contains(name),
+                        Format::Logfmt => ![STREAM, SEQ, SENDER, ERROR].contains(name),
+                    };
+                    *wanted = Wanted::only(read.iter().copied().filter(can_give));
+                }
+                Stage::Unpack
+                | Stage::Decolorize
+                | Stage::LineFormat(_)
+                | Stage::Set(..)
+                | Stage::Rename { .. } => *wanted = Some(Wanted::All),
+                Stage::Filter(_) | Stage::Line(_) => {}
+                Stage::Drop(names) => read.retain(|name| !names.iter().any(|dropped| dropped == name)),
+                Stage::Keep(names) => {
+                    let kept = names.iter().map(String::as_str).chain([ERROR]);
+                    let is_read =
+                        |name: &&str| read.contains(name) || reads_all && ![SEQ, SENDER].contains(name);
+                    read = kept.filter(is_read).collect();
+                    reads_all = false;
+                }
+            }
+        }
+        Self {
+            wanted,
+            envelope: first_json.zip(Wanted::only(of_envelope.into_iter())),
+            reads_labels: reads_labels || reads_all || read.iter().any(|name| !is_reserved(name.as_bytes())),
+            reads_stream: reads_all || read.contains(STREAM),
+            reads_seq: read.contains(SEQ),
+            reads_sender: read.contains(SENDER),
+        }
+    }
+
+    pub fn extracts(&self) -> bool {
+        self.wanted.iter().any(Option::is_some)
+    }
+}

@@ -1,0 +1,259 @@
+//! Takes one event through the selector's labels, the line filters and the stages, and charges the work of each.
+
+use memchr::memchr;
+
+use super::{
+    Event, LabelSet, Pushed, View, address,
+    escapes::unescape_line,
+    fields::{self, Fields, Wanted},
+    log::{ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has},
+    number::Comparison,
+    plan::Plan,
+    pushed::Pairs,
+    template::decolorize,
+    work::{Excess, Work, fields_bytes_max},
+};
+
+/// The work of any filter, and of setting one label of a shipper.
+const FILTER_WORK: usize = 10;
+const PAIR_WORK: usize = 100;
+
+/// The state of an event on its way through a query.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Run {
+    pub fields: Fields,
+    line: Line,
+    is_pushed: bool,
+    /// What a stage is writing.
+    next: Vec<u8>,
+    /// The line with its escapes decoded; empty until a filter has needed that.
+    decoded: Vec<u8>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Line {
+    is_changed: bool,
+    changed: Vec<u8>,
+}
+
+impl Line {
+    fn of<'a>(&'a self, event: &Event<'a>) -> &'a [u8] {
+        if self.is_changed { &self.changed } else { event.line }
+    }
+}
+
+impl Run {
+    /// The line after the last stage that has run.
+    pub fn line<'a>(&'a self, event: &Event<'a>) -> &'a [u8] {
+        self.line.of(event)
+    }
+
+    pub const fn capacity_bytes(&self) -> usize {
+        self.fields.capacity_bytes()
+            + self.line.changed.capacity()
+            + self.next.capacity()
+            + self.decoded.capacity()
+    }
+
+    /// Whether an event of a chosen stream matches. Filters are skipped for an event that `is_match` already.
+    pub fn passes(
+        &mut self,
+        query: &LogQuery,
+        plan: &Plan,
+        event: &Event<'_>,
+        is_match: bool,
+        work: &mut Work,
+    ) -> Result<bool, Excess> {
+        work.begin(event.line);
+        if !self.begin(query, plan, event, is_match, work)? {
+            return Ok(false);
+        }
+        let line = self.line.of(event);
+        if !is_match
+            && any_is(false, &query.line_filters, |filter| {
+                passes_line(filter, line, &mut self.decoded, work)
+            })?
+        {
+            return Ok(false);
+        }
+        if plan.reads_stream {
+            self.fields.set(STREAM, event.stream.as_bytes());
+        }
+        if plan.reads_seq {
+            self.fields.set(SEQ, itoa::Buffer::new().format(event.seq).as_bytes());
+        }
+        if plan.reads_sender {
+            self.fields.set(SENDER, event.sender);
+        }
+        for (at, (stage, wanted)) in query.stages.iter().zip(&plan.wanted).enumerate() {
+            if let Some((_, names)) =
+                plan.envelope.as_ref().filter(|(first, _)| self.is_pushed && *first == at)
+            {
+                work.spend(2 * event.line.len())?;
+                self.fields.set_envelope(event.line, names);
+            }
+            let is_skipped = is_match && matches!(stage, Stage::Filter(_) | Stage::Line(_));
+            if !is_skipped && !self.passes_stage(stage, wanted.as_ref(), event, work)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Sets the shipper's labels and line, and says whether the selector chooses the event.
+    fn begin(
+        &mut self,
+        query: &LogQuery,
+        plan: &Plan,
+        event: &Event<'_>,
+        is_match: bool,
+        work: &mut Work,
+    ) -> Result<bool, Excess> {
+        let (fields, bytes_max) = (&mut self.fields, fields_bytes_max(event.line.len()));
+        fields.begin(bytes_max);
+        self.decoded.clear();
+        let (is_line, selects) = (query.view == View::Line, query.selector.has_labels());
+        let pushed = if is_line || selects { Pushed::of(event.line) } else { None };
+        if selects || is_line && plan.reads_labels {
+            match pushed {
+                Some(pushed) => fields.set_labels(pushed.labels),
+                None => fields.set_labels(Pairs(&LabelSet::of_otlp(event.line).unwrap_or_default().0)),
+            }
+            fields.check()?;
+        }
+        if !is_match && !query.selector.passes(fields, event.sender, work)? {
+            return Ok(false);
+        }
+        self.is_pushed = is_line && pushed.is_some();
+        self.line.is_changed = self.is_pushed;
+        if !is_line {
+            fields.begin(bytes_max);
+        } else if let Some(pushed) = pushed {
+            if plan.reads_labels {
+                fields.set_metadata(pushed.metadata);
+            }
+            pushed.decode_line(&mut self.line.changed);
+            work.spend(event.line.len() + fields.count() * PAIR_WORK)?;
+        }
+        fields.check().map(|()| true)
+    }
+
+    fn passes_stage(
+        &mut self,
+        stage: &Stage,
+        wanted: Option<&Wanted>,
+        event: &Event<'_>,
+        work: &mut Work,
+    ) -> Result<bool, Excess> {
+        let Self { fields, next, decoded, .. } = self;
+        let (line, mut changes_line) = (self.line.of(event), stage.changes_line());
+        work.spend(FILTER_WORK + if changes_line { 2 * line.len() } else { 0 })?;
+        let text_bytes = fields.text_bytes();
+        match stage {
+            Stage::Filter(filter) => return passes(filter, fields, work),
+            Stage::Line(filter) => return passes_line(filter, line, decoded, work),
+            Stage::Extract(format) => {
+                let Some(wanted) = wanted else { return Ok(true) };
+                fields::extract(format, (line, self.is_pushed.then_some(event.line)), wanted, fields, work)?;
+            }
+            Stage::Drop(names) | Stage::Keep(names) => {
+                work.spend(fields.count() * (FILTER_WORK + 2 * names.len()))?;
+                let keeps = matches!(stage, Stage::Keep(_));
+                fields.retain(|name| has(names, name) == keeps || keeps && name == ERROR.as_bytes());
+            }
+            Stage::LineFormat(template) => template.render(line, fields, work, next)?,
+            Stage::Decolorize => decolorize(line, next),
+            Stage::Unpack => changes_line = fields::unpack(line, fields, next),
+            Stage::Set(name, template) => {
+                template.render(line, fields, work, next)?;
+                fields.set(name, next);
+            }
+            Stage::Rename { new, old } => {
+                fields.get(old).clone_into(next);
+                if !next.is_empty() {
+                    fields.retain(|name| name != old.as_bytes());
+                    fields.set(new, next);
+                }
+            }
+        }
+        if changes_line {
+            std::mem::swap(&mut self.line.changed, next);
+            self.line.is_changed = true;
+            decoded.clear();
+        }
+        work.spend((fields.text_bytes() - text_bytes) / 4 + fields.count() * FILTER_WORK)?;
+        fields.check().map(|()| true)
+    }
+}
+
+fn passes_line(
+    filter: &LineFilter,
+    line: &[u8],
+    decoded: &mut Vec<u8>,
+    work: &mut Work,
+) -> Result<bool, Excess> {
+    Ok(any_is(true, &filter.any_of, |needle| is_in(needle, line, decoded, work))? != filter.is_negated)
+}
+
+/// Whether `test` gives `wanted` for any of the items.
+fn any_is<T>(
+    wanted: bool,
+    items: impl IntoIterator<Item = T>,
+    mut test: impl FnMut(T) -> Result<bool, Excess>,
+) -> Result<bool, Excess> {
+    for item in items {
+        if test(item)? == wanted {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+fn passes(filter: &LabelFilter, fields: &Fields, work: &mut Work) -> Result<bool, Excess> {
+    work.spend(FILTER_WORK + 2 * fields.count())?;
+    Ok(match filter {
+        // Of an array, any element has to pass a test, and all have to pass a negated one.
+        LabelFilter::Text(name, test) => {
+            let byte_work =
+                if matches!(test.expected, Expected::Address(_)) { address::BYTE_WORK } else { 0 };
+            any_is(!test.is_negated, fields.elements(name), |value| {
+                work.spend(3 * FILTER_WORK + byte_work * value.len())?;
+                test.passes(value, |pattern| pattern.is_match(value, work))
+            })? != test.is_negated
+        }
+        LabelFilter::Number(name, comparison, bound, unit) => {
+            let is_negated = matches!(comparison, Comparison::NotEqual);
+            any_is(!is_negated, fields.elements(name), |value| {
+                work.spend(3 * FILTER_WORK + unit.byte_work() * value.len())?;
+                Ok(unit.parse(value).is_some_and(|number| comparison.holds(number.compare(*bound))))
+            })? != is_negated
+        }
+        LabelFilter::And(parts) => !any_is(false, parts, |part| passes(part, fields, work))?,
+        LabelFilter::Or(parts) => any_is(true, parts, |part| passes(part, fields, work))?,
+    })
+}
+
+/// `decoded` is empty until a needle has had to decode the line.
+fn is_in(needle: &Needle, line: &[u8], decoded: &mut Vec<u8>, work: &mut Work) -> Result<bool, Excess> {
+    let is_found = |text: &[u8], work: &mut Work| match needle {
+        Needle::Text(finder, _) => {
+            work.spend(FILTER_WORK + text.len() / 4).map(|()| finder.find(text).is_some())
+        }
+        Needle::Pattern(pattern) => pattern.is_match(text, work),
+        Needle::Address(addresses) => {
+            work.spend(address::BYTE_WORK * text.len()).map(|()| addresses.is_in(text))
+        }
+    };
+    if is_found(line, work)? {
+        return Ok(true);
+    }
+    let Some(first_escape) = memchr(b'\\', line) else { return Ok(false) };
+    work.spend(line.len() - first_escape)?;
+    if matches!(needle, Needle::Text(_, alphabet) if alphabet.find_escape(line, line.len()).is_none()) {
+        return Ok(false);
+    }
+    if decoded.is_empty() {
+        unescape_line(line, decoded);
+    }
+    is_found(decoded, work)
+}

@@ -1,0 +1,191 @@
+//! The fields that some events really have: for Loki's `detected_fields`, and for advice.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::{
+    Event, LogQuery, Matcher, Origin, Pushed, Selector, View,
+    fields::{NAME_BYTES_MAX, is_name},
+    log::{Format, Stage, is_reserved},
+    number::{Number, Unit},
+};
+
+/// A larger event is left out.
+const EVENT_BYTES_MAX: usize = 64 << 10;
+
+const FIELDS_MAX: usize = 1_000;
+
+/// How much of a value is kept, and what all kept values may take.
+const VALUE_BYTES_MAX: usize = 128;
+const VALUES_BYTES_MAX: usize = 512 << 10;
+
+/// Arrays and strings are looked into for this many bytes of events.
+const NESTED_BYTES_MAX: usize = 128 << 10;
+
+/// After this much work, about 50 ms, further events are left out.
+const WORK_MAX: u64 = 50_000_000;
+
+/// What the sampled events have under one name.
+#[derive(Debug, Default)]
+pub struct Field {
+    /// `json` or `logfmt`.
+    pub parsers: BTreeSet<&'static str>,
+    /// The starts of its different values, as far as they had room.
+    pub values: BTreeSet<String>,
+    /// Whether a selector can ask for it.
+    pub is_label: bool,
+    pub(super) is_metadata: bool,
+    /// Whether the query's own stages give it.
+    pub(super) is_in_result: bool,
+}
+
+impl Field {
+    /// Loki's name for the type of all its values.
+    #[must_use]
+    pub fn type_name(&self) -> &'static str {
+        let all = |test: &dyn Fn(&[u8]) -> bool| self.values.iter().all(|value| test(value.as_bytes()));
+        if all(&|value| matches!(Number::parse(value), Some(Number::Integer(_)))) {
+            return "int";
+        }
+        if all(&|value| matches!(value, b"true" | b"false")) {
+            return "boolean";
+        }
+        let units = [(Unit::None, "float"), (Unit::Duration, "duration"), (Unit::Bytes, "bytes")];
+        units
+            .into_iter()
+            .find(|(unit, _)| all(&|value| unit.parse(value).is_some()))
+            .map_or("string", |(_, name)| name)
+    }
+}
+
+/// A sample while its events are added.
+#[derive(Debug)]
+pub struct FieldSample {
+    /// By name.
+    pub fields: BTreeMap<String, Field>,
+    pub(super) events: usize,
+    pub(super) has_pushed: bool,
+    /// Names that `| json` lacks: with their path if they are in an array, or with the field whose string has them.
+    pub(super) in_arrays: BTreeMap<String, String>,
+    pub(super) in_strings: BTreeMap<String, String>,
+    /// The query, `| json` and `| logfmt`.
+    matchers: [Matcher; 3],
+    values_bytes: usize,
+    events_bytes: usize,
+}
+
+impl FieldSample {
+    /// About the most memory that a sample takes.
+    pub const BYTES_MAX: usize = 2 << 20;
+
+    /// An empty sample of what a query gives, and what a parser would.
+    #[must_use]
+    pub fn new(query: &LogQuery) -> Self {
+        let parser = |format| {
+            LogQuery { stages: vec![Stage::Extract(format)], ..LogQuery::new(Selector::all()) }
+                .with_view(View::Line)
+                .matcher()
+        };
+        let (fields, in_arrays, in_strings) = Default::default();
+        Self {
+            fields,
+            events: 0,
+            has_pushed: false,
+            in_arrays,
+            in_strings,
+            matchers: [query.matcher(), parser(Format::Json), parser(Format::Logfmt)],
+            values_bytes: 0,
+            events_bytes: 0,
+        }
+    }
+
+    /// Adds events, and says whether more are of use.
+    pub fn add<'a>(&mut self, events: impl Iterator<Item = Event<'a>>) -> bool {
+        let wants_more = events.filter(|event| event.line.len() <= EVENT_BYTES_MAX).all(|event| {
+            self.add_event(&event);
+            self.matchers.iter().map(Matcher::work).sum::<u64>() < WORK_MAX
+        });
+        self.matchers.iter_mut().for_each(Matcher::end_step);
+        wants_more
+    }
+
+    /// Whether it has events, and all of their names.
+    #[must_use]
+    pub fn is_telling(&self) -> bool {
+        self.events > 0 && self.fields.len() < FIELDS_MAX
+    }
+
+    fn add_event(&mut self, event: &Event<'_>) {
+        let [query, json, logfmt] = &mut self.matchers;
+        let (Ok(result), Ok(of_json)) = (query.labels(event), json.labels_by_origin(event)) else { return };
+        self.events += 1;
+        self.events_bytes += event.line.len();
+        self.has_pushed |= Pushed::of(event.line).is_some();
+        let line = json.line(event);
+        let tree =
+            (self.events_bytes <= NESTED_BYTES_MAX).then(|| serde_json::from_slice(line).ok()).flatten();
+        let (parser, labels) = match line.trim_ascii_start() {
+            [b'{', ..] => ("json", of_json),
+            _ => ("logfmt", logfmt.labels_by_origin(event).unwrap_or_default()),
+        };
+        for (origin, (name, value)) in labels {
+            if self.events_bytes <= NESTED_BYTES_MAX && value.starts_with('{') {
+                self.add_string(&name, &Event { line: value.as_bytes(), ..*event });
+            }
+            if let Some(field) = self.note(name, &value) {
+                field.is_label |= origin == Origin::Selector;
+                field.is_metadata |= origin == Origin::Metadata;
+                field.parsers.extend((origin == Origin::Parsed).then_some(parser));
+            }
+        }
+        for (name, value) in result {
+            if let Some(field) = self.note(name, &value) {
+                field.is_in_result = true;
+            }
+        }
+        self.add_arrays(&tree.unwrap_or_default(), "", "");
+    }
+
+    fn note(&mut self, name: String, value: &str) -> Option<&mut Field> {
+        if is_reserved(name.as_bytes()) || self.fields.len() == FIELDS_MAX && !self.fields.contains_key(&name)
+        {
+            return None;
+        }
+        let (field, value) =
+            (self.fields.entry(name).or_default(), &value[..value.floor_char_boundary(VALUE_BYTES_MAX)]);
+        if (self.values_bytes < VALUES_BYTES_MAX || field.values.is_empty()) && !field.values.contains(value)
+        {
+            self.values_bytes += value.len() + 2 * size_of::<String>();
+            field.values.insert(value.to_owned());
+        }
+        Some(field)
+    }
+
+    fn add_string(&mut self, outer: &str, inner: &Event<'_>) {
+        let names = self.matchers[1].labels(inner).unwrap_or_default().into_iter().map(|(name, _)| name);
+        let names =
+            names.flat_map(|name| [format!("{outer}_{name}"), name]).take(FIELDS_MAX - self.in_strings.len());
+        self.in_strings.extend(names.map(|name| (name, outer.to_owned())));
+    }
+
+    fn add_arrays(&mut self, value: &Value, name: &str, path: &str) {
+        if path.len() > NAME_BYTES_MAX || self.in_arrays.len() == FIELDS_MAX {
+            return;
+        }
+        match value {
+            Value::Object(members) => {
+                for (key, inner) in members.iter().filter(|(key, _)| is_name(key)) {
+                    self.add_arrays(inner, &format!("{name}_{key}"), &format!("{path}.{key}"));
+                }
+            }
+            Value::Array(items) => {
+                items.iter().take(4).for_each(|item| self.add_arrays(item, name, &format!("{path}[*]")))
+            }
+            _ if path.starts_with('.') && path.contains('[') => {
+                drop(self.in_arrays.insert(name[1..].to_owned(), path[1..].to_owned()))
+            }
+            _ => {}
+        }
+    }
+}

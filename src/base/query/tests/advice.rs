@@ -1,0 +1,50 @@
+//! What a query is told about its fields.
+
+use super::{event, pushed};
+use crate::query::{Query, View};
+
+fn advice(query: &str, view: View, is_empty: bool) -> String {
+    let Some(advisor) = Query::parse(query).unwrap().with_view(view).advisor(is_empty) else {
+        return String::new();
+    };
+    let (mut sample, line) = (
+        advisor.sample(),
+        pushed(r#"{"who":{"userName":"Ann"},"verb":"get","targets":[{"id":1}],"log":"{\"code\":1}"}"#),
+    );
+    sample.add([event(&line)].into_iter());
+    advisor.warnings(&sample).concat()
+}
+
+#[test]
+fn advice_comes_from_the_real_fields() {
+    for (query, is_empty, words) in [
+        ("{} | json | userName!=`ann`", false, "did you mean who_userName?"),
+        ("{} | json | who_userName=`ann`", true, "has the value \"Ann\""),
+        ("{} | json | targets_id=1", true, "targets_id=\"targets[*].id\""),
+        ("{} | json | code=1", true, "line_format \"{{.log}}\""),
+        ("{verb!=`get`}", false, "filter by | json | verb="),
+        ("{App=`a`}", true, "has the label App; did you mean app?"),
+        ("{} | verb!=`get` | json", false, "no | json comes before the field verb"),
+        ("topk(1, sum by (verb) (rate({} [1d])))", false, "no | json comes before the field verb"),
+    ] {
+        let said = advice(query, View::Line, is_empty);
+        assert!(said.contains(words), "{query}: {said}");
+    }
+    assert!(advice("{} | json | verb=`get`", View::Stored, true).contains("view=line"));
+    for query in
+        ["{app=`a`} | trace_id=`8` | json | verb=`put` line!=``", "sum by (stream, level) (rate({} [1d]))"]
+    {
+        assert_eq!(advice(query, View::Line, true), "", "{query}");
+    }
+}
+
+#[test]
+fn a_sender_that_is_excluded_without_its_id_is_named() {
+    let warning = |filter: &str| Query::parse(&format!(r#"{{stream="a"}} | {filter}"#)).unwrap().warning();
+    for filter in [r#"sender!="bob""#, r#"seq>1 and sender!="bob""#] {
+        assert!(warning(filter).unwrap().starts_with(r#"sender!="bob" does not exclude"#), "{filter}");
+    }
+    for filter in [r#"sender!="bob#1""#, r#"sender!="""#, r#"sender!~"bob(#.*)?""#, r#"json | user!="bob""#] {
+        assert_eq!(warning(filter), None, "{filter}");
+    }
+}

@@ -1,0 +1,88 @@
+//! What a query sees of a pushed entry.
+
+use proptest::{collection::vec, prelude::*};
+
+use super::{
+    event, log, model,
+    properties::{check_skipping, damaged_line},
+    pushed, shown,
+};
+use crate::query::{LogQuery, Pushed, View};
+
+#[test]
+fn labels_select_in_both_views_and_stages_see_their_own() {
+    let json = r#"{"user":"Jos\u00e9","app":"shop","time":"own"}"#;
+    for (query, line, in_line, in_stored) in [
+        ("{app=`error-pages`, stream_extracted=`stdout`, sender=`ann`}", "", true, true),
+        ("{stream=`audit`, app!=`error-pages`}", "", false, false),
+        ("{trace_id=`7`}", "", false, false),
+        ("{} | trace_id=`7`", "", true, false),
+        ("{} |= `error`", "GET /", false, true),
+        ("{} |~ `^GET`", "GET /", true, false),
+        ("{} | logfmt | msg=`disk full`", r#"level=error msg="disk full""#, true, false),
+        ("{} | json | user=`José` app_extracted=`shop` time=`own`", json, true, false),
+        ("{} | json | labels_app=`error-pages` metadata_trace_id=`7` line=`GET /`", "GET /", true, true),
+        ("{} | json a=`labels.app` | a=`error-pages`", json, true, true),
+        ("{} | json | line_format `{{.line}}` | json | user=`José`", json, true, true),
+    ] {
+        let matches = |view| {
+            !check_skipping(&LogQuery::parse(query).unwrap().with_view(view), &[pushed(line)]).is_empty()
+        };
+        assert_eq!((matches(View::Line), matches(View::Stored)), (in_line, in_stored), "{query}");
+    }
+    let labels =
+        log("| json | line!=``").with_view(View::Line).matcher().labels(&event(&pushed(r#"{"a":1}"#)));
+    assert_eq!(
+        shown(&labels.unwrap()),
+        "a=1 app=error-pages stream=audit stream_extracted=stdout trace_id=7"
+    );
+}
+
+#[test]
+fn only_the_exact_form_is_a_push() {
+    let exact = String::from_utf8(pushed("x")).unwrap();
+    for (old, new) in [
+        ("000000006Z", "006Z"),
+        (r#""x""#, r#""\u005c""#),
+        (r#""7""#, "7"),
+        ("}}", r#"},"a":1}"#),
+        ("}}", ",}}"),
+    ] {
+        assert!(Pushed::of(exact.replace(old, new).as_bytes()).is_none(), "{new}");
+    }
+}
+
+#[test]
+fn an_otlp_event_has_its_service_as_a_label() {
+    let of = |name| {
+        format!(
+            r#"{{"resourceLogs":[{{"resource":{{"attributes":[{{"key":"service.name","value":{{"stringValue":"{name}"}}}}]}}}}]}}"#
+        )
+    };
+    assert_eq!(
+        check_skipping(&LogQuery::parse("{service_name=`a/b`}").unwrap(), &[of("a"), of(r"a\/b")]),
+        [1]
+    );
+}
+
+proptest! {
+    #[test]
+    fn any_line_is_decoded_as_it_was_pushed(parts in vec(damaged_line(), 0..8)) {
+        let mut decoded = Vec::new();
+        Pushed::of(&pushed(parts.concat())).unwrap().decode_line(&mut decoded);
+        prop_assert_eq!(decoded, parts.concat());
+    }
+
+    #[test]
+    fn a_pushed_line_matches_as_a_plain_one_does(stages in model::stages(), lines in vec(damaged_line(), 12)) {
+        // The push has a label of this name.
+        let query = log(&model::text_of(&stages).replace("stream_extracted", "a")).with_view(View::Line);
+        let entries: Vec<_> = lines.iter().map(pushed).collect();
+        prop_assert_eq!(check_skipping(&query, &entries), check_skipping(&query, &lines));
+    }
+}
+
+#[test]
+fn the_prefilter_passes_a_quote_in_any_spelling() {
+    assert_eq!(check_skipping(&log("|= `ann`"), &[r#"\u0022 \" \u0022"#, r#"\"\u0061nn"#]), [1]);
+}

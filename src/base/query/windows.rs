@@ -1,0 +1,93 @@
+//! Slides the window of a range function over a counter's cells.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use super::{
+    metric::{Function, LogRange},
+    samples::Vector,
+};
+
+/// What it costs to look at a cell once more, in samples.
+const CELL_WORK: usize = 4;
+
+/// The events of one series and interval.
+#[derive(Debug, Default)]
+pub(super) struct Cell {
+    pub interval: usize,
+    pub series: usize,
+    pub events: u64,
+    pub bytes: u64,
+    /// The unwrapped values for a quantile; otherwise folded into one.
+    pub values: Vec<f64>,
+}
+
+/// The events and bytes of each series in the current window.
+pub(super) struct Slider {
+    /// Sorted by interval.
+    cells: Vec<Cell>,
+    /// The cells in the window.
+    inside: Range<usize>,
+    totals: BTreeMap<usize, (u64, u64)>,
+}
+
+impl Slider {
+    pub fn new(mut cells: Vec<Cell>) -> Self {
+        cells.sort_unstable_by_key(|cell| cell.interval);
+        Self { cells, inside: 0..0, totals: BTreeMap::new() }
+    }
+
+    /// Moves on to a later window, and says whether any cell entered or left.
+    pub fn advance(&mut self, intervals: &Range<usize>) -> bool {
+        let [start, end] = [intervals.start, intervals.end]
+            .map(|bound| self.cells.partition_point(|cell| cell.interval < bound));
+        for cell in &self.cells[self.inside.end..end] {
+            let (events, bytes) = self.totals.entry(cell.series).or_default();
+            (*events, *bytes) = (*events + cell.events, *bytes + cell.bytes);
+        }
+        for cell in &self.cells[self.inside.start..start] {
+            let (events, bytes) = self.totals.entry(cell.series).or_default();
+            (*events, *bytes) = (*events - cell.events, *bytes - cell.bytes);
+            if *events == 0 {
+                self.totals.remove(&cell.series);
+            }
+        }
+        std::mem::replace(&mut self.inside, start..end) != (start..end)
+    }
+
+    /// Replaces `vector` with the values of the current window. Returns the work, in samples.
+    pub fn read(&self, range: &LogRange, vector: &mut Vector) -> usize {
+        vector.clear();
+        if range.function == Function::Absent {
+            vector.extend(self.totals.is_empty().then_some((0, 1.0)));
+            return 0;
+        }
+        let (mut values, mut work) = (BTreeMap::<usize, Vec<f64>>::new(), 0);
+        if range.unwrap.is_some() {
+            for cell in &self.cells[self.inside.clone()] {
+                values.entry(cell.series).or_default().extend(&cell.values);
+                work += CELL_WORK + cell.values.len();
+            }
+        }
+        let seconds = if range.is_per_second { range.range_ns as f64 / 1e9 } else { 1.0 };
+        for (&series, &(events, bytes)) in &self.totals {
+            let mut values = values.remove(&series).unwrap_or_default();
+            let value = match range.function {
+                Function::Count | Function::Absent => events as f64,
+                Function::Bytes => bytes as f64,
+                Function::Values(reducer) => reducer
+                    .finish(values.into_iter().reduce(|a, b| reducer.fold(a, b)).unwrap_or_default(), events),
+                Function::Quantile(share) => quantile(&mut values, share),
+            };
+            vector.push((series, value / seconds));
+        }
+        work
+    }
+}
+
+/// Interpolates between the two nearest of at least one value, as Prometheus does.
+fn quantile(values: &mut [f64], share: f64) -> f64 {
+    let rank = share * (values.len() - 1) as f64;
+    let (_, &mut low, above) = values.select_nth_unstable_by(rank as usize, f64::total_cmp);
+    let high = above.iter().copied().reduce(f64::min).unwrap_or(low);
+    low * (1.0 - rank.fract()) + high * rank.fract()
+}

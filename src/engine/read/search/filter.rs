@@ -1,0 +1,193 @@
+//! What a record has to be like, and the hit that is made of it.
+
+use std::{
+    ops::Range,
+    sync::{Arc, OnceLock},
+};
+
+use bytes::Bytes;
+use memchr::memmem::Finder;
+
+use super::{Order, Source, plan::Wants, scan::Candidate, stream_name};
+use crate::{
+    access::Scope,
+    error::Result,
+    piece_filter::Plan,
+    query::{Event, LogQuery, Matcher, Prefilter, TimeField, Unreadable},
+    stream_name::{SEQ_DIGITS, seq_digits},
+    types::{Op, Record, Seq},
+};
+
+/// What a record has to be like.
+#[derive(Clone, Debug)]
+pub struct Filter {
+    query: LogQuery,
+    /// Made once for all clones: a tail begins many searches.
+    skips: Arc<OnceLock<Skips>>,
+    arrival_ns: Option<Range<i64>>,
+    prefix: Option<Bytes>,
+    exact: Option<Finder<'static>>,
+    time_field: Option<(TimeField, Range<i128>)>,
+    exact_times: bool,
+    senders: bool,
+}
+
+impl Filter {
+    /// The events that a query matches.
+    #[must_use]
+    pub fn query(query: LogQuery) -> Self {
+        let (skips, arrival_ns, prefix, exact, time_field) = Default::default();
+        Self { query, skips, arrival_ns, prefix, exact, time_field, exact_times: false, senders: false }
+    }
+
+    /// Only records whose [`Hit::time_ns`] lies in a range: for positions from `Searcher::positions_towards`.
+    #[must_use]
+    pub fn with_arrival(self, times: Range<i64>) -> Self {
+        Self { arrival_ns: Some(times), ..self }
+    }
+
+    /// Looks at all records whose keys have this prefix, in place of the query's streams. The caller checks the grant.
+    #[must_use]
+    pub fn with_prefix(self, prefix: Bytes) -> Self {
+        Self { prefix: Some(prefix), ..self }
+    }
+
+    /// Only values that have these bytes as they are stored.
+    #[must_use]
+    pub fn with_bytes(self, bytes: &[u8]) -> Self {
+        let exact = Some(Finder::new(bytes).into_owned());
+        Self { query: self.query.containing(bytes), skips: Arc::default(), exact, ..self }
+    }
+
+    /// Only events whose own time lies in a range of nanoseconds since 1970.
+    #[must_use]
+    pub fn with_time_field(self, field: TimeField, times: Range<i128>) -> Self {
+        Self { time_field: Some((field, times)), ..self }
+    }
+
+    /// Gives each hit its own nanosecond. Without this, [`Hit::time_ns`] is only exact to the millisecond.
+    #[must_use]
+    pub fn with_exact_times(self) -> Self {
+        Self { exact_times: true, ..self }
+    }
+
+    /// Gives each hit its sender.
+    #[must_use]
+    pub fn with_senders(self) -> Self {
+        Self { senders: true, ..self }
+    }
+
+    pub(super) fn wants(&self, scope: &Scope, order: Order) -> (Wants, Option<Arc<Prefilter>>) {
+        let (query, selector) = (&self.query, self.query.selector());
+        let Skips { pieces, prefilter } = self.skips.get_or_init(|| Skips::of(query)).clone();
+        let source = self.prefix.clone().map_or_else(|| Source::of(selector, scope), Source::Prefix);
+        let (labels, senders) =
+            (selector.has_labels().then(|| selector.clone()), self.senders || query.uses_sender());
+        (
+            Wants { order, pieces, labels, senders, exact_times: self.exact_times, ..Wants::of(source) },
+            prefilter,
+        )
+    }
+}
+
+/// What lets a search of a query skip spans of segments, and events of blocks.
+#[derive(Clone, Debug)]
+pub(super) struct Skips {
+    pub pieces: Option<Arc<Plan>>,
+    pub prefilter: Option<Arc<Prefilter>>,
+}
+
+impl Skips {
+    pub(super) fn of(query: &LogQuery) -> Self {
+        Self { pieces: Plan::new(&query.needs()).map(Arc::new), prefilter: query.prefilter().map(Arc::new) }
+    }
+}
+
+/// A record that matches.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Hit {
+    /// The record.
+    pub record: Record,
+    /// The time that a search by time goes by; otherwise its time of arrival: see [`Filter::with_exact_times`].
+    pub time_ns: i64,
+    /// Who sent the event, if the query asks about that or [`Filter::with_senders`].
+    pub sender: Bytes,
+}
+
+impl Hit {
+    /// The event, as a query sees it.
+    #[must_use]
+    pub fn event(&self) -> Event<'_> {
+        let Record { seq, key, value, .. } = &self.record;
+        let stream = stream_name(&key[..key.len().saturating_sub(SEQ_DIGITS)]);
+        Event { stream, seq: seq.0, sender: &self.sender, line: value }
+    }
+
+    pub(super) fn memory_bytes(&self) -> usize {
+        size_of::<Self>() + self.record.key.len() + self.record.value.len() + self.sender.len()
+    }
+}
+
+/// Makes hits of the candidates that pass a filter.
+pub(super) struct HitMaker {
+    filter: Filter,
+    pub matcher: Matcher,
+    /// Shared by the hits that follow each other.
+    last_sender: Bytes,
+    /// The events that match, but lack the time field.
+    pub without_time: Vec<Seq>,
+    pub unreadable: Unreadable,
+}
+
+impl HitMaker {
+    pub fn new(filter: Filter) -> Self {
+        Self {
+            matcher: filter.query.matcher(),
+            filter,
+            last_sender: Bytes::new(),
+            without_time: Vec::new(),
+            unreadable: Unreadable::default(),
+        }
+    }
+
+    pub fn hit(&mut self, candidate: &Candidate<'_>) -> Result<Option<Hit>> {
+        let Candidate { ref event, timestamp_ms, time_ns, record } = *candidate;
+        let Filter { arrival_ns, prefix, exact, time_field, .. } = &mut self.filter;
+        if arrival_ns.as_ref().is_some_and(|times| !times.contains(&time_ns))
+            || exact.as_ref().is_some_and(|exact| exact.find(event.line).is_none())
+            || !self.matcher.matches(event)?
+        {
+            return Ok(None);
+        }
+        let seq = Seq(event.seq);
+        let key = match record {
+            Some(record) => record.key.clone(),
+            None => [event.stream.as_bytes(), b"/", &seq_digits(seq)].concat().into(),
+        };
+        if prefix.as_ref().is_some_and(|prefix| !key.starts_with(prefix)) {
+            return Ok(None);
+        }
+        if let Some((field, times)) = time_field {
+            let time = field.time_ns(event.line);
+            if time.is_none() {
+                self.without_time.push(seq);
+                self.unreadable.note_example(seq.0, field);
+            }
+            if !time.is_some_and(|time| times.contains(&time)) {
+                return Ok(None);
+            }
+        }
+        let (op, value) = match record {
+            Some(record) => (record.op, record.value.clone()),
+            None => (Op::Put, Bytes::copy_from_slice(event.line)),
+        };
+        let record = Record { seq, op, timestamp_ms, key, value };
+        // A record that is no event comes with the sender of its neighbours.
+        let sender = if event.stream.is_empty() { &[] } else { event.sender };
+        if self.last_sender != sender {
+            self.last_sender = Bytes::copy_from_slice(sender);
+        }
+        Ok(Some(Hit { record, time_ns, sender: self.last_sender.clone() }))
+    }
+}

@@ -1,0 +1,141 @@
+//! Finds the positions at which events may have their own times within a range.
+
+use std::{ops::Range, sync::Arc};
+
+use super::{Searcher, Source, overlap};
+use crate::{
+    error::Result,
+    piece_filter::Zone,
+    query::{Clock, Query, SettingsTable},
+    sealed::{ListedSegment, Sealed},
+    types::Seq,
+};
+
+/// Segments whose outlines are read in one step.
+pub(super) const STEP_SEGMENTS: usize = 32;
+
+/// Beyond this many zones, a segment is one zone. That bounds the memory of a search over years.
+const ZONES_MAX: usize = 16 << 10;
+
+impl Searcher {
+    /// The settings of all streams, and the position of their record.
+    ///
+    /// # Errors
+    /// As [`Hits::next`](super::Hits::next).
+    pub async fn settings(&self) -> Result<(Arc<SettingsTable>, Option<Seq>)> {
+        let state = Arc::clone(&self.reader.state);
+        self.read(move |_| state.stream_settings()).await
+    }
+
+    /// The clock of the streams' settings; none if all streams of the query go by arrival.
+    ///
+    /// # Errors
+    /// As [`Searcher::settings`].
+    pub async fn clock_for(&self, query: &Query) -> Result<Option<Clock>> {
+        let selectors: Vec<_> = query.logs().into_iter().map(|log| log.selector().clone()).collect();
+        let state = Arc::clone(&self.reader.state);
+        self.read(move |_| {
+            let (settings, _) = state.stream_settings()?;
+            let has_times = selectors.iter().any(|selector| settings.has_times_for(selector));
+            selectors.iter().for_each(|selector| selector.end_step());
+            Ok(has_times.then(|| Clock::new(settings)))
+        })
+        .await
+    }
+
+    /// Zones that have all wanted events whose time is within `times`, newest position first.
+    pub(super) async fn zones(
+        &self,
+        source: &Source,
+        clock: &Clock,
+        positions: Range<Seq>,
+        times: Range<i64>,
+    ) -> Result<Vec<Zone>> {
+        let (segments, unsealed) = self.segments_within(&positions);
+        let mut zones = vec![Zone { positions: unsealed, times: times.clone() }];
+        for some in segments.rchunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
+            let (sealed, settings) = (Arc::clone(self.reader.state.sealed()), Arc::clone(clock.settings()));
+            let (source, wanted) = (source.clone(), times.clone());
+            let read = self.read(move |_| {
+                let zones: Result<Vec<_>> = some
+                    .iter()
+                    .rev()
+                    .map(|listed| zones_of(&sealed, listed, &source, &settings, &wanted))
+                    .collect();
+                source.end_step();
+                zones
+            });
+            for of_segment in read.await? {
+                match &of_segment[..] {
+                    [first, .., last] if zones.len() > ZONES_MAX => zones.extend(Zone::within(
+                        first.positions.start..last.positions.end,
+                        of_segment.iter().map(|zone| zone.times.clone()),
+                        &times,
+                    )),
+                    _ => zones.extend(of_segment.into_iter().rev()),
+                }
+            }
+        }
+        zones.iter_mut().for_each(|zone| zone.positions = overlap(&zone.positions, &positions));
+        zones.retain(|zone| !zone.positions.is_empty() && !zone.times.is_empty());
+        Ok(zones)
+    }
+
+    /// The segments that have some of these positions, and the positions that are in none.
+    pub(super) fn segments_within(&self, positions: &Range<Seq>) -> (Vec<Arc<ListedSegment>>, Range<Seq>) {
+        let all = self.reader.state.sealed().segments();
+        let unsealed = all.last().map_or(Seq(0), |last| last.summary().end_seq)..self.end;
+        let later = all[all.partition_point(|listed| listed.summary().end_seq <= positions.start)..].iter();
+        (
+            later.take_while(|listed| listed.summary().head.first_seq < positions.end).cloned().collect(),
+            overlap(&unsealed, positions),
+        )
+    }
+}
+
+fn zones_of(
+    sealed: &Sealed,
+    listed: &Arc<ListedSegment>,
+    source: &Source,
+    settings: &SettingsTable,
+    wanted: &Range<i64>,
+) -> Result<Vec<Zone>> {
+    let summary = listed.summary();
+    let whole =
+        |times| Ok(Vec::from_iter(Zone::within(summary.head.first_seq..summary.end_seq, [times], wanted)));
+    if !listed.flags().has_streams {
+        return whole(wanted.clone());
+    }
+    if let Source::Stream(stream) = source
+        && sealed.skip_to_stream(stream, summary.head.first_seq)? >= summary.end_seq
+    {
+        return Ok(Vec::new());
+    }
+    let names = source.names_in(listed)?;
+    let outline = sealed.search_filters().head(summary).and_then(|head| head.outline());
+    match outline.and_then(|outline| outline.zones(names.iter().map(String::as_str), settings, wanted)) {
+        Some(zones) => Ok(zones),
+        None if names
+            .iter()
+            .filter_map(|name| settings.of(name))
+            .any(|(_, own)| own.time_field.is_some()) =>
+        {
+            whole(wanted.clone())
+        }
+        None => whole(Zone::arrival_ns(summary.first_timestamp_ms, summary.last_timestamp_ms)),
+    }
+}
+
+/// The positions of some zones in ascending order, with neighbours joined so that their blocks are fetched ahead.
+pub(super) fn joined(zones: &[Zone]) -> Vec<Range<Seq>> {
+    let mut ranges: Vec<_> = zones.iter().map(|zone| zone.positions.clone()).collect();
+    ranges.sort_unstable_by_key(|range| range.start);
+    ranges.dedup_by(|next, last| {
+        let joins = last.end == next.start;
+        if joins {
+            last.end = next.end;
+        }
+        joins
+    });
+    ranges
+}

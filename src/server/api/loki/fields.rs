@@ -1,0 +1,52 @@
+//! `detected_fields`: the fields of the newest events that a query matches.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use serde_json::json;
+
+use super::{
+    params::{Params, now_ns},
+    query::hits,
+};
+use crate::{
+    api::{
+        app::{App, Reply},
+        extensions::Scoped,
+        ops::search::{open, parse, while_admitted},
+        response::json,
+    },
+    memory::Share,
+    query::{FieldSample, LogQuery, Query},
+    read::{
+        Consistency,
+        search::{Filter, Order},
+    },
+};
+
+/// The most events of a sample, and the most fields of an answer.
+const COUNT_MAX: usize = 1_000;
+
+/// `GET` and `POST /api/loki/api/v1/detected_fields`
+///
+/// # Errors
+/// As `query_range`.
+pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
+    let (log, _memory) = parse(&app, &scope, Share::Queries, params.query()?, LogQuery::parse).await?;
+    let (log, range) = (log.with_view(params.view()?), params.event_range(now_ns(&app)?)?);
+    let count = |name| {
+        params
+            .parsed(name, "a whole number", |text| text.parse().ok())
+            .map(|count| count.unwrap_or(COUNT_MAX).min(COUNT_MAX))
+    };
+    let (events, limit) = (count("line_limit")?, count("limit")?.min(count("field_limit")?));
+    let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
+    let (sample, filter) = (FieldSample::new(&log), Filter::query(log.clone()).with_exact_times());
+    let clock = params.clock(&searcher, &Query::Log(log)).await?;
+    let hits = hits(&searcher, filter, clock, range, Order::Descending).await?;
+    let sample = while_admitted(&app, scope, searcher.sample(hits, events, sample)).await?;
+    let fields = sample.fields.iter().filter(|(_, field)| !field.is_label).take(limit).map(|(name, field)| {
+let parsers = Some(&field.parsers).filter(|parsers| !parsers.is_empty());
+json!({ "label": name, "type": field.type_name(), "cardinality": field.values.len(), "parsers": parsers }) });
+    json::ok(&json!({ "fields": fields.collect::<Vec<_>>(), "limit": limit }))
+}

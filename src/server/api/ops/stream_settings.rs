@@ -1,0 +1,105 @@
+//! Reads and changes the settings of streams.
+
+use std::{sync::Arc, time::Duration};
+
+use tokio::time::timeout;
+
+use crate::{
+    access::{Act, Scope},
+    api::app::App,
+    audit::{AuditEvent, Event},
+    error::{Code, Error, Result},
+    query::{SETTINGS_KEY, SettingsTable, StreamSettings},
+    read::Consistency,
+    state::{
+        batch::{Condition, Draft},
+        settings::LEVEL_STREAM_SETTINGS,
+    },
+    types::Seq,
+};
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The settings that can count for a stream which the caller may read.
+pub async fn readable(app: &App, scope: &Scope, consistency: Consistency) -> Result<SettingsTable> {
+    let mut table = Arc::unwrap_or_clone(all(app, scope, consistency).await?.0);
+    table.0.retain(|pattern, _| may_read(scope, pattern));
+    Ok(table)
+}
+
+pub fn may_read(scope: &Scope, pattern: &str) -> bool {
+    match (pattern.strip_suffix('*'), scope) {
+        (Some(prefix), Scope::Of(identity)) => identity.grants.allow_some_below(Act::Read, prefix.as_bytes()),
+        _ => scope.allows(Act::Read, format!("{pattern}/").as_bytes()),
+    }
+}
+
+async fn all(
+    app: &App,
+    scope: &Scope,
+    consistency: Consistency,
+) -> Result<(Arc<SettingsTable>, Option<Seq>)> {
+    app.backend.barrier(consistency).await?;
+    app.backend.live()?.searcher(scope.clone(), app.memory()).settings().await
+}
+
+pub fn not_found(pattern: &str) -> Error {
+    Error::new(Code::NotFound, format!("{pattern} has no settings; scribe streams settings lists them"))
+}
+
+/// Replaces or removes the settings of a pattern, and returns the position of that record.
+pub async fn change(
+    app: &App,
+    scope: &Scope,
+    pattern: &str,
+    settings: Option<StreamSettings>,
+) -> Result<Seq> {
+    let event = match &settings {
+        Some(settings) => {
+            Event::new(AuditEvent::ConfigChange, "set stream").saying(serde_json::json!(settings).to_string())
+        }
+        None => Event::new(AuditEvent::ConfigChange, "unset stream"),
+    };
+    let attempts = async {
+        loop {
+            match try_change(app, scope, pattern, settings.clone()).await {
+                // Another change came first.
+                Err(error) if error.code() == Code::PreconditionFailed => {}
+                result => return result,
+            }
+        }
+    };
+    let late = |_| {
+        Error::new(Code::OutcomeUnknown, "the change was not committed in time and may still be: repeat it")
+    };
+    app.guard
+        .audited(event.by(scope.name()).on(pattern), async {
+            timeout(WRITE_TIMEOUT, attempts).await.map_err(late)?
+        })
+        .await
+}
+
+async fn try_change(
+    app: &App,
+    scope: &Scope,
+    pattern: &str,
+    settings: Option<StreamSettings>,
+) -> Result<Seq> {
+    let (table, before) = all(app, scope, Consistency::Linearizable).await?;
+    let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
+    if !live.has_level(LEVEL_STREAM_SETTINGS) {
+        let why = format!(
+            "settings of streams need feature level {LEVEL_STREAM_SETTINGS}: finish the rolling upgrade of all members"
+        );
+        return Err(Error::new(Code::Unavailable, why));
+    }
+    match settings {
+        Some(settings) => table = table.with(pattern, settings)?,
+        None => drop(table.0.remove(pattern).ok_or_else(|| not_found(pattern))?),
+    }
+    let mut draft = Draft::new();
+    draft.put_reserved(SETTINGS_KEY, &table.encode())?;
+    draft.set_condition(before.map_or(Condition::Absent, |seq| Condition::At(seq.0)));
+    live.ingest.check_first_record().await?;
+    Ok(live.ingest.permit(draft.bytes())?.submit(draft).await?.first_seq)
+}
