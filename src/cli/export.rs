@@ -43,6 +43,7 @@ use super::{
     runtime,
     selection::{Question, Selection},
     streams,
+    table::Table,
 };
 use crate::{
     client::{Client, RecordFilter},
@@ -108,6 +109,9 @@ pub(super) struct ExportArgs {
     /// Write only the values, one on each line.
     #[arg(long)]
     values: bool,
+    /// Write only these fields of the events, such as arrived,user.name,action. In CSV, formulas are marked as text.
+    #[arg(long, value_name = "PATHS", value_delimiter = ',', group = "by_position", conflicts_with_all = ["values", "senders", "prefix", "evidence"])]
+    columns: Vec<String>,
     /// In CSV, TSV or Parquet, add a last column with the sender of each event. NDJSON always has senders.
     #[arg(long, group = "by_position", conflicts_with_all = ["values", "evidence"])]
     senders: bool,
@@ -148,7 +152,7 @@ impl ExportArgs {
     }
 
     fn is_search(&self) -> bool {
-        self.query.is_some() || self.time_field.is_some() || self.is_by_time()
+        self.query.is_some() || self.time_field.is_some() || self.is_by_time() || !self.columns.is_empty()
     }
 
     fn filter(&self) -> RecordFilter {
@@ -186,6 +190,10 @@ impl ExportArgs {
         }
     }
 
+    fn table(&self) -> Result<Option<Table>, Failure> {
+        if self.columns.is_empty() { Ok(None) } else { Table::new(&self.columns, &self.question()?) }
+    }
+
     fn selection(&self) -> Result<Selection, Failure> {
         let selector = match &self.stream {
             _ if self.is_search() => self.question()?.selector(),
@@ -216,6 +224,7 @@ pub(super) fn run<W: Write>(
     }
     let selection = args.selection()?;
     selection.check()?;
+    args.table()?;
     if args.query.is_some() {
         args.question()?.warn();
     }
@@ -263,7 +272,7 @@ fn export<W: Write>(
         // Only the same command to the same servers resumes a file.
         None => Target::File(open_part(&args.file, &format!("{} {args:?}", asking.server))?),
     };
-    let mut output = Output::new(target, format);
+    let mut output = Output::new(target, format, args.table()?);
     let done = AtomicU64::new(output.records());
     let exported = bar::watched(None, "records", &done, || {
         each_batch(args, &client, format.layout, output.cursor(), |batch, cursor| {
@@ -288,7 +297,7 @@ fn to_pipe(
     if args.split.is_some() {
         return Err(Failure::Usage("--split needs a file name, such as parts/events.parquet".to_owned()));
     }
-    let mut output = Output::new(Target::Pipe(write), format);
+    let mut output = Output::new(Target::Pipe(write), format, args.table()?);
     each_batch(args, client, format.layout, None, |batch, cursor| output.add(batch, cursor))?;
     output.finish().map(|()| output.records())
 }

@@ -35,6 +35,7 @@ mod search;
 mod selection;
 mod stream_settings;
 mod streams;
+mod table;
 mod verify;
 mod visitor;
 mod watch;

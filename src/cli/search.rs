@@ -75,6 +75,9 @@ pub(super) struct SearchArgs {
     /// Print only the events, each with a line break after it; a pipe gets their exact bytes.
     #[arg(long, visible_alias = "raw")]
     values: bool,
+    /// Print only these fields, such as user.name,action.
+    #[arg(long, value_name = "PATHS", value_delimiter = ',', conflicts_with = "values")]
+    columns: Vec<String>,
     /// Time between the samples of a metric query, such as 1h; by default the range in its brackets.
     #[arg(long, value_name = "SPAN", requires = "since", value_parser = step)]
     step: Option<Duration>,

@@ -4,6 +4,7 @@
 mod args;
 mod moment;
 mod receipt;
+pub mod sheet;
 
 use std::{
     fs::{self, File},

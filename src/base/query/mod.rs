@@ -13,6 +13,7 @@
 mod address;
 mod advice;
 mod clock;
+mod columns;
 mod counter;
 mod escapes;
 mod fields;
@@ -44,6 +45,7 @@ pub(crate) use self::escapes::find_pair;
 pub use self::{
     advice::Advisor,
     clock::{Clock, Unreadable},
+    columns::Columns,
     counter::{Counter, STEPS_MAX, Steps},
     escapes::unescape_line,
     fields::Origin,

@@ -59,6 +59,7 @@ impl FileFormat {
                 return refuse("Parquet is compressed already; end the name in .parquet");
             }
             "parquet" if args.csv => return refuse("--csv contradicts the name"),
+            "parquet" if !args.columns.is_empty() => return refuse("--columns writes CSV, TSV or NDJSON"),
             "parquet" => Layout::Parquet,
             "tsv" => Layout::Delimited(b'\t'),
             ending if ending == "csv" || args.csv => Layout::Delimited(b','),

@@ -3,11 +3,12 @@
 use std::io::{self, Write};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use scribe_verify::sheet;
 use serde::de::IgnoredAny;
 
 use super::format::{FileFormat, Layout};
 use crate::{
-    cli::{Failure, print::printable},
+    cli::{Failure, print::printable, table::Table},
     evidence::{text_fields, write_line},
     sender::Sender,
     time::LastIso,
@@ -22,16 +23,24 @@ pub(super) struct Lines {
     formula_cells: u64,
     multiline_values: u64,
     time: LastIso,
+    table: Option<Table>,
 }
 
 impl Lines {
-    pub(super) fn new(format: FileFormat) -> Self {
-        Self { format, formula_cells: 0, multiline_values: 0, time: LastIso::default() }
+    pub(super) fn new(format: FileFormat, table: Option<Table>) -> Self {
+        Self { format, table, formula_cells: 0, multiline_values: 0, time: LastIso::default() }
     }
 
     /// What a file begins with.
     pub(super) fn header(&self) -> Vec<u8> {
         let Layout::Delimited(delimiter) = self.format.layout else { return Vec::new() };
+        if let Some(table) = &self.table {
+            return [
+                if self.format.is_spreadsheet { MARK } else { b"" },
+                sheet::row(table.names(), delimiter.into()).as_bytes(),
+            ]
+            .concat();
+        }
         let names = match self.format {
             FileFormat { has_senders: true, .. } => "seq,time,op,key,key_b64,value,value_b64,sender\n",
             FileFormat { is_records: true, .. } => "seq,time,op,key,key_b64,value,value_b64\n",
@@ -52,6 +61,14 @@ impl Lines {
         sender: Sender<'_>,
         out: &mut Vec<u8>,
     ) -> Result<(), Failure> {
+        if let Some(table) = &mut self.table {
+            let cells = table.cells(record, sender)?;
+            match self.format.layout {
+                Layout::Delimited(delimiter) => out.extend(sheet::row(cells, delimiter.into()).bytes()),
+                _ => writeln!(out, "{}", table.object(cells))?,
+            }
+            return Ok(());
+        }
         match self.format.layout {
             Layout::Delimited(delimiter) if self.format.is_records => {
                 self.add_record_row(record, sender, delimiter, out)
@@ -71,7 +88,7 @@ impl Lines {
 
     pub(super) fn warning(&self) -> Option<String> {
         match (self.formula_cells, self.multiline_values) {
-            (0, 0) => None,
+            (0, 0) => self.table.as_ref()?.warning(),
             (0, values) => Some(format!(
                 "warning: values that span several lines: {values}; without --values each record is one line"
             )),

@@ -19,7 +19,7 @@ use super::{
     source::Batch,
 };
 use crate::{
-    cli::{Failure, bar},
+    cli::{Failure, bar, table::Table},
     sender::Sender,
     types::{Op, Record},
 };
@@ -131,12 +131,12 @@ pub(super) struct Output<'a> {
 }
 
 impl<'a> Output<'a> {
-    pub(super) fn new(target: Target<'a>, format: FileFormat) -> Self {
+    pub(super) fn new(target: Target<'a>, format: FileFormat, table: Option<Table>) -> Self {
         let records = if let Target::File(part) = &target { part.saved().records } else { 0 };
         let mut output = Self {
             target,
             format,
-            lines: Lines::new(format),
+            lines: Lines::new(format, table),
             columns: None,
             buffer: Vec::new(),
             compressing: VecDeque::new(),

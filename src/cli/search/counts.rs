@@ -80,6 +80,7 @@ pub(super) fn check(args: &SearchArgs) -> Result<(), Failure> {
     let options = [
         (args.follow, "--follow"),
         (args.values, "--values"),
+        (!args.columns.is_empty(), "--columns; use sum by (…)"),
         (args.newest_first, "--newest-first"),
         (args.limit.is_some(), "--limit; use topk(10, …)"),
     ];

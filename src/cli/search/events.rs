@@ -9,14 +9,16 @@ use crate::{
     cli::{
         Failure, bar,
         patience::until_answered,
-        print::{Printer, stream_of},
+        print::{Format, Printer, printable, stream_of},
         selection::{Question, Selection, warn_once, warn_without_time},
         streams,
+        table::Table,
     },
     client::{Client, ClientError, Search, SearchQuery},
     query::{Event, Matcher, Selector},
     sender::Sender,
     stream_name::StreamName,
+    time::Iso,
     types::{Record, Seq, TimestampMs},
 };
 
@@ -40,6 +42,7 @@ struct Run<'a, W: Write> {
     has_warned: bool,
     /// Makes the line that is printed.
     matcher: Option<Matcher>,
+    table: Option<Table>,
 }
 
 pub(super) async fn run<W: Write>(
@@ -53,12 +56,15 @@ pub(super) async fn run<W: Write>(
     query.newest_first = args.newest_first;
     let limit = args.limit.unwrap_or(usize::MAX);
     let matcher = question.query.log().map(|log| log.clone().with_view(selection.view).matcher());
-    let mut run = Run { client, matcher, has_warned: false, printer, args, left: limit, has_begun: false };
+    let table = Table::new(&args.columns, question)?;
+    let mut run =
+        Run { client, table, matcher, has_warned: false, printer, args, left: limit, has_begun: false };
     check_range(client, selection).await?;
     if args.follow {
         return run.follow(query, selection.selector.as_ref().and_then(Selector::only_stream)).await;
     }
     let search = run.print_all(query).await?;
+    run.table.iter().filter_map(Table::warning).for_each(|warning| bar::say(&warning));
     if run.left == limit {
         let advice = question.advice_if_empty(args.query.as_deref().unwrap_or_default());
         return Err(Failure::Failed(streams::explain_empty(client, selection, advice).await?));
@@ -108,14 +114,26 @@ impl<W: Write> Run<'_, W> {
         record: &Record,
         sender: Sender<'_>,
         own_time: Option<TimestampMs>,
-    ) -> std::io::Result<()> {
+    ) -> Result<(), Failure> {
+        if let Some(table) = &mut self.table {
+            let cells = table.cells(record, sender)?;
+            if self.printer.format() == Format::Json {
+                return Ok(self.printer.document(&table.object(cells))?);
+            }
+            let cell = |cell: &String| {
+                if cell.is_empty() { "-".to_owned() } else { printable(cell.as_bytes(), usize::MAX) }
+            };
+            let (time, cells) =
+                (Iso(own_time.unwrap_or(record.timestamp_ms)), Vec::from_iter(cells.iter().map(cell)));
+            return Ok(self.printer.text(&format!("{time}  {:>9}\t{}\n", record.seq.0, cells.join("\t")))?);
+        }
         let (stream, name) = (stream_of(record).unwrap_or_default(), sender.text().unwrap_or_default());
         let event = Event { stream, seq: record.seq.0, sender: name.as_bytes(), line: &record.value };
         let line = self
             .matcher
             .as_mut()
             .and_then(|matcher| matcher.matches(&event).ok()?.then(|| matcher.line(&event)));
-        self.printer.event(record, sender, own_time, line.unwrap_or(event.line))
+        Ok(self.printer.event(record, sender, own_time, line.unwrap_or(event.line))?)
     }
 
     async fn page(&mut self, search: &mut Search, limit: usize) -> Result<Option<Vec<Record>>, ClientError> {
