@@ -11,5 +11,5 @@
 /// | 5 | transactions in batches, notes and leases in segments: `LEVEL_TXN` |
 /// | 6 | events in batches, whose keys apply completes: `LEVEL_EVENTS`; `LEVEL_SHARES`; `LEVEL_CONTENTION` |
 /// | 7 | segments of version 2: `LEVEL_STREAMS` |
-/// | 8 | settings of streams: `LEVEL_STREAM_SETTINGS` |
+/// | 8 | settings of streams: `LEVEL_STREAM_SETTINGS`; `LEVEL_EVIDENCE_GRANT` |
 pub const FEATURE_LEVEL: u32 = 8;

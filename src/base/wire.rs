@@ -30,6 +30,9 @@ pub const SCRIBE_CLUSTER_ID: HeaderName = HeaderName::from_static("scribe-cluste
 pub const SCRIBE_START: HeaderName = HeaderName::from_static("scribe-start");
 /// One past the last position of that range.
 pub const SCRIBE_END: HeaderName = HeaderName::from_static("scribe-end");
+
+/// On a request for a consistency proof: signed checkpoints in base64, with commas between.
+pub const SCRIBE_CHECKPOINTS: HeaderName = HeaderName::from_static("scribe-checkpoints");
 /// Ledger time: the time that a record would get now, in milliseconds since 1970.
 pub const SCRIBE_TIME_MS: HeaderName = HeaderName::from_static("scribe-time-ms");
 /// How far ledger time is ahead of the node's clock, where they differ by more than clocks may.

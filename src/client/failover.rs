@@ -39,6 +39,18 @@ impl Client {
         let failover = Failover { servers: servers.collect(), first: Arc::default() };
         Self { failover: Some(failover), ..self }
     }
+
+    /// A client that sends this header with every request, unless no header can have the value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_header(&self, name: &hyper::header::HeaderName, value: &str) -> Self {
+        let mut client = self.clone();
+        client.headers.extend(value.parse().ok().map(|value| (name.clone(), value)));
+        if let Some(Failover { servers, .. }) = &mut client.failover {
+            *servers = servers.iter().map(|server| server.with_header(name, value)).collect();
+        }
+        client
+    }
 }
 
 impl Failover {

@@ -150,6 +150,8 @@ pub struct Client {
     failover: Option<Failover>,
     /// Whether the calls that `scribe.v1` has are made by gRPC.
     is_grpc: bool,
+    /// What every request carries.
+    headers: Vec<(header::HeaderName, HeaderValue)>,
     /// The last `Scribe-Lost-Records` that an answer had.
     lost_records: Arc<AtomicU64>,
 }
@@ -204,6 +206,7 @@ impl Client {
             consistency: None,
             failover: None,
             is_grpc: false,
+            headers: Vec::new(),
             lost_records: Arc::default(),
         })
     }

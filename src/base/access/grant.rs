@@ -20,11 +20,12 @@ enum Right {
     Delete,
     Monitor,
     Proofs,
+    Evidence,
 }
 
-use Right::{Admin, Append, Delete, Monitor, Proofs, ReadOnly, ReadWrite};
+use Right::{Admin, Append, Delete, Evidence, Monitor, Proofs, ReadOnly, ReadWrite};
 
-const RIGHTS: [(&str, Right); 7] = [
+const RIGHTS: [(&str, Right); 8] = [
     ("read-only", ReadOnly),
     ("read-write", ReadWrite),
     ("admin", Admin),
@@ -32,6 +33,7 @@ const RIGHTS: [(&str, Right); 7] = [
     ("delete", Delete),
     ("monitor", Monitor),
     ("proofs", Proofs),
+    ("evidence", Evidence),
 ];
 
 /// What is done to one key.
@@ -56,6 +58,8 @@ pub enum Need {
     Identity,
     /// To see hashes, proofs and checkpoints.
     Proofs,
+    /// To see what evidence by digests is made of; for which streams is judged by each.
+    Evidence,
     /// To read some keys; which ones is judged by each.
     Read,
     /// To read the whole ledger.
@@ -76,10 +80,11 @@ pub enum Need {
 
 impl Need {
     /// All needs.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Nothing,
         Self::Identity,
         Self::Proofs,
+        Self::Evidence,
         Self::Read,
         Self::Everything,
         Self::Write,
@@ -97,6 +102,7 @@ impl Need {
             Self::Nothing => "nothing",
             Self::Identity => "identity",
             Self::Proofs => "proofs",
+            Self::Evidence => "evidence",
             Self::Read => "read",
             Self::Everything => "everything",
             Self::Write => "write",
@@ -114,6 +120,9 @@ impl Need {
         match self {
             Self::Nothing | Self::Identity => "any grant",
             Self::Proofs => "proofs, read-only, read-write or admin, without a prefix",
+            Self::Evidence => {
+                "evidence for this stream; or proofs, read-only, read-write or admin, without a prefix"
+            }
             Self::Read => "read-only, read-write or admin",
             Self::Everything => "read-only, read-write or admin, without a prefix",
             Self::Write => "read-write, append or admin",
@@ -128,7 +137,7 @@ impl Need {
 impl Right {
     const fn allows(self, act: Act) -> bool {
         match act {
-            Act::Read => matches!(self, ReadOnly | ReadWrite | Admin),
+            Act::Read => matches!(self, ReadOnly | ReadWrite | Admin | Evidence),
             Act::Create => matches!(self, ReadWrite | Append | Admin),
             Act::Write => matches!(self, ReadWrite | Admin),
             Act::Delete => matches!(self, Delete | Admin),
@@ -159,6 +168,11 @@ impl Grant {
                 "there is a grant that is none: accepted are {known}, several with + between them"
             ));
         };
+        if right == Evidence && prefix.is_none() {
+            return Err(
+                "evidence needs a prefix, as in evidence@acme/; read-only covers all streams".to_owned()
+            );
+        }
         let prefix = prefix.map(|prefix| match right {
             Monitor | Proofs => Err(format!("{name} is not about keys: accepted is {name} without a prefix")),
             _ => decode(prefix).ok_or_else(|| {
@@ -180,6 +194,7 @@ impl Grant {
         match need {
             Need::Nothing | Need::Identity => true,
             Need::Proofs => is_whole && (self.right == Proofs || self.right.allows(Act::Read)),
+            Need::Evidence => self.right == Evidence || self.fulfils(Need::Proofs),
             Need::Read => self.right.allows(Act::Read),
             Need::Everything => is_whole && self.right.allows(Act::Read),
             Need::Write => self.right.allows(Act::Create),
@@ -244,6 +259,17 @@ impl Grants {
     pub fn allow_some_below(&self, act: Act, prefix: &[u8]) -> bool {
         let mut granted = self.0.iter().filter_map(|grant| grant.prefix.as_deref());
         self.allow(act, prefix) || granted.any(|own| own.starts_with(prefix) && self.allow(act, own))
+    }
+
+    /// Whether the stream with this name and slash may be proven by its digests.
+    pub(super) fn allow_evidence(&self, prefix: &[u8]) -> bool {
+        self.0.iter().any(|grant| grant.fulfils(Need::Evidence) && grant.is_for(prefix))
+    }
+
+    /// Whether one of them is `evidence`, which members before 0.1.2 do not know.
+    #[must_use]
+    pub fn has_evidence(&self) -> bool {
+        self.0.iter().any(|grant| grant.right == Evidence)
     }
 
     /// The prefix of the `append` grant, if there is exactly one such grant and it has a prefix.

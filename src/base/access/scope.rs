@@ -58,7 +58,7 @@ impl Scope {
             Self::Of(identity) => Err(forbidden(identity, "do this", need)),
             Self::Stranger { wrong: Some(why), .. } => Err(Error::new(Code::Unauthorized, *why)),
             Self::Stranger { public, wrong: None } => match need {
-                Need::Proofs if public.proofs => Ok(()),
+                Need::Proofs | Need::Evidence if public.proofs => Ok(()),
                 Need::Metrics if public.metrics => Ok(()),
                 _ => Err(Error::new(Code::Unauthorized, NO_CREDENTIALS)),
             },
@@ -108,6 +108,19 @@ impl Scope {
                 Err(Error::new(Code::Forbidden, detail))
             }
             _ => self.allow(Act::Read, prefix),
+        }
+    }
+
+    /// Lets the stream with this name and slash be proven by its digests.
+    ///
+    /// # Errors
+    /// As [`Scope::admit`].
+    pub fn allow_evidence(&self, prefix: &[u8]) -> Result<()> {
+        match self {
+            Self::Of(identity) if !identity.grants.allow_evidence(prefix) => {
+                Err(forbidden(identity, "do this", Need::Evidence))
+            }
+            _ => self.allow_below(prefix),
         }
     }
 
@@ -219,7 +232,11 @@ mod tests {
         let (none, wrong) =
             (Scope::Stranger { public, wrong: None }, Scope::Stranger { public, wrong: Some("no") });
         for need in Need::ALL {
-            assert_eq!(none.admit(need).is_ok(), matches!(need, Need::Nothing | Need::Proofs), "{need:?}");
+            assert_eq!(
+                none.admit(need).is_ok(),
+                matches!(need, Need::Nothing | Need::Proofs | Need::Evidence),
+                "{need:?}"
+            );
             assert_eq!(wrong.admit(need).is_ok(), need == Need::Nothing, "{need:?}");
             assert!(Scope::Open.admit(need).is_ok() && of("admin").admit(need).is_ok());
         }

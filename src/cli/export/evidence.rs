@@ -165,8 +165,8 @@ impl Export<'_> {
         witnesses.warn_of_missing(note);
         bundle.add_json(MANIFEST_FILE, &manifest)?;
         bundle.add(CHECKPOINT_FILE, note.to_string().as_bytes())?;
-        let contents = checkpoints.iter().map(|(_, checkpoint)| checkpoint);
-        let contradiction = continuity::add_proofs(self, contents, bundle).await?;
+
+        let contradiction = continuity::add_proofs(self, &checkpoints, bundle).await?;
         bundle.finish(clock_warning)?;
         Ok((cosigners(note).into_iter().collect(), contradiction))
     }

@@ -13,6 +13,9 @@ use crate::{
 /// From this level on streams may have settings, which every member's searches follow.
 pub const LEVEL_STREAM_SETTINGS: u32 = 8;
 
+/// From this level on an API key of the ledger may have the grant `evidence`.
+pub const LEVEL_EVIDENCE_GRANT: u32 = 8;
+
 /// From this level on a ledger takes events.
 pub const LEVEL_EVENTS: u32 = 6;
 

@@ -7,6 +7,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base64::{Engine, prelude::BASE64_STANDARD};
+
 use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
 use crate::{
     cli::{Failure, patience::until_answered},
@@ -17,12 +19,14 @@ use crate::{
         note::{NOTE_BYTES_MAX, Note},
     },
     verify::ConsistencyAnswer,
+    wire::SCRIBE_CHECKPOINTS,
 };
 
 /// A checkpoint that the auditor has kept.
 pub(super) struct Earlier {
     pub(super) path: PathBuf,
     pub(super) checkpoint: Checkpoint,
+    note: Note,
     /// The same, as a verifier reads it.
     pub(super) kept: KeptCheckpoint,
 }
@@ -39,11 +43,11 @@ impl Earlier {
         let read =
             File::open(path).and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
         read.map_err(|error| refuse(error.to_string()))?;
-        let (_, checkpoint) =
+        let (note, checkpoint) =
             Note::parse(&bytes).and_then(open_checkpoint).map_err(|error| refuse(error.to_string()))?;
         let kept = KeptCheckpoint::parse(path.display().to_string(), &bytes)
             .map_err(|error| refuse(error.to_string()))?;
-        Ok(Self { path: path.to_owned(), checkpoint, kept })
+        Ok(Self { path: path.to_owned(), checkpoint, note, kept })
     }
 }
 
@@ -51,17 +55,17 @@ impl Earlier {
 /// bundle is written all the same, because it shows that.
 pub(super) async fn add_proofs(
     export: &Export<'_>,
-    checkpoints: impl Iterator<Item = &Checkpoint>,
+    checkpoints: &[(Note, Checkpoint)],
     bundle: &mut Bundle<'_>,
 ) -> Result<Option<String>, Failure> {
     if export.earlier.is_empty() {
         return Ok(None);
     }
     let Export { client, args, .. } = export;
-    let checkpoints: BTreeMap<_, _> = checkpoints.map(|checkpoint| (checkpoint.size(), checkpoint)).collect();
+    let checkpoints: BTreeMap<_, _> = checkpoints.iter().map(|signed| (signed.1.size(), signed)).collect();
     let end = until_answered(async || client.ledger_end(&args.filter()).await).await?.0;
     let (mut proofs, mut contradiction) = (BTreeMap::new(), None);
-    for Earlier { path, checkpoint: earlier, .. } in
+    for Earlier { path, checkpoint: earlier, note, .. } in
         export.earlier.iter().filter(|earlier| earlier.checkpoint.size() > 0)
     {
         let (name, size) = (path.display(), earlier.size());
@@ -69,11 +73,16 @@ pub(super) async fn add_proofs(
             contradiction = Some(format!("{name} is of {size} records, but the ledger has only {end}"));
             continue;
         }
-        for own in checkpoints.values().copied().filter(|own| own.size() > 0) {
+        for (own_note, own) in checkpoints.values().copied().filter(|(_, own)| own.size() > 0) {
             let (older, newer) = if own.size() < size { (own, earlier) } else { (earlier, own) };
             let (from, to, mut hashes) = (older.size(), newer.size(), Vec::new());
             if from < to {
-                let answer = get(client, &format!("/api/v1/proofs/consistency?from={from}&to={to}")).await?;
+                let notes = [note, own_note].map(|note| BASE64_STANDARD.encode(note.to_string())).join(",");
+                let answer = get(
+                    &client.with_header(&SCRIBE_CHECKPOINTS, &notes),
+                    &format!("/api/v1/proofs/consistency?from={from}&to={to}"),
+                )
+                .await?;
                 hashes = ConsistencyAnswer::read(answer).map_err(invalid)?.hashes;
                 proofs.insert((from, to), ConsistencyProof { from, to, hashes: hashes.clone() });
             }

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base64::{Engine, prelude::BASE64_STANDARD};
 use hyper::{
     Response,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
@@ -14,17 +15,20 @@ use hyper::{
 use serde_json::json as json_value;
 
 use crate::{
+    access::Need,
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::proofs::{newest_checkpoint, prove_consistency, prove_inclusion},
         request::query::{Query, no_query, parse_digits},
         response::{json, problem::Problem},
     },
     error::Code,
     metrics::Operation,
-    proof::Hash,
+    proof::{Hash, checkpoint::Checkpoint, note::Note},
     read::{ConsistencyProof, Inclusion},
     types::Seq,
+    wire::SCRIBE_CHECKPOINTS,
 };
 
 /// `GET /checkpoint`: the signed note, as C2SP tlog-checkpoint has it.
@@ -98,13 +102,16 @@ pub async fn inclusion(State(app): State<Arc<App>>, parts: Parts) -> Reply {
 ///
 /// # Errors
 /// 400 without `from`, when `from` is beyond `to`, or when `to` is beyond the newest checkpoint.
-pub async fn consistency(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn consistency(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let query = Query::parse(parts.uri.query(), &["from", "to"])?;
         let malformed = |detail: &str| Problem::new(Code::Malformed, detail);
         let from = query.number("from")?.map(Seq);
         let from = from.ok_or_else(|| malformed("query parameter \"from\" is missing: the earlier size"))?;
         let to = query.number("to")?.map(Seq);
+        if scope.admit(Need::Proofs).is_err() {
+            check_signed(&app, &parts, [Some(from), to].into_iter().flatten())?;
+        }
         let (to, ConsistencyProof { from_root, to_root, hashes }) = prove_consistency(&app, from, to).await?;
         json::ok(&json_value!({
             "from": from.0,
@@ -115,6 +122,26 @@ pub async fn consistency(State(app): State<Arc<App>>, parts: Parts) -> Reply {
         }))
     };
     app.timed(Operation::Proof, read).await
+}
+
+/// Refuses a size without a signed checkpoint: proofs between any two sizes would show every leaf hash. A node keeps only its
+/// newest checkpoints, so the caller shows older ones.
+fn check_signed(app: &App, parts: &Parts, mut sizes: impl Iterator<Item = Seq>) -> Result<(), Problem> {
+    let proofs = app.backend.proofs()?;
+    let (keys, shown) =
+        (proofs.keys(), parts.headers.get(SCRIBE_CHECKPOINTS).map_or(&[][..], HeaderValue::as_bytes));
+    let shown = shown.split(|byte| *byte == b',').take(2).filter_map(|text| {
+        let note = Note::parse(&BASE64_STANDARD.decode(text.trim_ascii()).ok()?).ok()?;
+        Some(Seq(Checkpoint::open(&note, &keys).ok()?.0.size()))
+    });
+    let kept = proofs.cosigned().all().into_iter().map(|cosigned| cosigned.signed.size);
+    let signed: Vec<_> = shown.chain(kept).chain(proofs.checkpoint().map(|newest| newest.size)).collect();
+    let Some(size) = sizes.find(|size| !signed.contains(size)) else { return Ok(()) };
+    let detail = format!(
+        "the grant evidence gets proofs only between sizes that this ledger has signed since its last restore, and \
+         Scribe-Checkpoints has no such checkpoint of {size} records"
+    );
+    Err(Problem::new(Code::Forbidden, detail))
 }
 
 /// The seq that is the rest of a path.

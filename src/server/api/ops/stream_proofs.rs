@@ -32,7 +32,7 @@ pub struct Asked {
 
 /// Writes a digest of the stream as of now; gives it with its position.
 pub async fn ask(app: &Arc<App>, scope: Scope, stream: &StreamName) -> Result<(Seq, Digest)> {
-    scope.allow_below(stream.prefix())?;
+    scope.allow_evidence(stream.prefix())?;
     let live = app.backend.live()?;
     live.asked_digests.admit(&scope)?;
     ask_for_digest(&live.ingest, search::open(app, scope, Consistency::Linearizable).await?, stream).await
@@ -46,7 +46,7 @@ pub async fn prove(
     asked: Asked,
     consistency: Consistency,
 ) -> Result<Bytes> {
-    scope.allow_below(stream.prefix())?;
+    scope.allow_evidence(stream.prefix())?;
     let searcher = search::open(app, scope, consistency).await?;
     let ns = |ms: TimestampMs| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let by_time = searcher.positions(asked.since.map_or(0, ns)..asked.until.map_or(i64::MAX, ns)).await?;

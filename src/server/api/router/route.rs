@@ -64,7 +64,8 @@ fn loki_row<H: Handler<T, Arc<App>>, T: 'static>(path: &'static str, handler: H)
 /// Every path of the server's own.
 pub(crate) fn table() -> Vec<Row> {
     use Need::{
-        Administer, Change, Delete, Everything, Identity, Members, Metrics, Nothing, Proofs, Read, Write,
+        Administer, Change, Delete, Everything, Evidence, Identity, Members, Metrics, Nothing, Proofs, Read,
+        Write,
     };
     vec![
         row("/api/v1/kv").get(Read, scan::get),
@@ -106,20 +107,20 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/segments/{id}/file").get(Everything, segment_file::get),
         row("/api/v1/segments/{id}/checkpoint").get(Proofs, segment_file::checkpoint),
         row("/api/v1/proofs/inclusion/{seq}").get(Proofs, proofs::inclusion),
-        row("/api/v1/proofs/consistency").get(Proofs, proofs::consistency),
+        row("/api/v1/proofs/consistency").get(Evidence, proofs::consistency),
         row("/api/v1/proofs/key/{hash}").get(Proofs, key_proofs::key),
         row("/api/v1/proofs/heads").get(Proofs, key_proofs::heads),
         row("/api/v1/proofs/streams/{stream}")
-            .get(Proofs, stream_proofs::get)
-            .post(Proofs, stream_proofs::post),
-        row("/api/v1/keys").get(Proofs, proofs::keys),
+            .get(Evidence, stream_proofs::get)
+            .post(Evidence, stream_proofs::post),
+        row("/api/v1/keys").get(Evidence, proofs::keys),
         row("/api/v1/access/me").get(Identity, access::me),
         row("/api/v1/access/keys").get(Administer, access::list).post(Administer, access::create),
         row("/api/v1/access/keys/{id}").delete(Administer, access::revoke),
         row("/api/v1/access/keys/{id}/rotate").post(Administer, access::rotate),
         row("/api/v1/audit").get(Administer, audit::get),
         row("/api/v1/config/reload").post(Administer, reload::post),
-        row("/api/v1/checkpoints/cosigned").get(Proofs, proofs::cosigned),
+        row("/api/v1/checkpoints/cosigned").get(Evidence, proofs::cosigned),
         row("/checkpoint").get(Proofs, proofs::checkpoint),
         row("/tile/{*path}").get(Proofs, tiles::get),
         row("/verify/{*key}").get(Read, verify::get),
