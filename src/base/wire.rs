@@ -31,6 +31,9 @@ pub const SCRIBE_START: HeaderName = HeaderName::from_static("scribe-start");
 /// One past the last position of that range.
 pub const SCRIBE_END: HeaderName = HeaderName::from_static("scribe-end");
 
+/// On a read of records: what the audit log calls it, `tail`, `export` or `evidence`.
+pub const SCRIBE_PURPOSE: HeaderName = HeaderName::from_static("scribe-purpose");
+
 /// On a request for a consistency proof: signed checkpoints in base64, with commas between.
 pub const SCRIBE_CHECKPOINTS: HeaderName = HeaderName::from_static("scribe-checkpoints");
 /// Ledger time: the time that a record would get now, in milliseconds since 1970.

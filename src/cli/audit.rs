@@ -114,5 +114,9 @@ fn line(event: &Value) -> String {
             line += &format!("{before}{}", text_of(value));
         }
     }
+    for (purpose, streams) in event["streams"].as_object().into_iter().flatten() {
+        let names: Vec<_> = streams.as_array().into_iter().flatten().map(text_of).collect();
+        line += format!("; {} {}", text_of(&purpose.as_str().into()), names.join(", ")).trim_end();
+    }
     line + "\n"
 }

@@ -46,11 +46,13 @@ use super::{
     table::Table,
 };
 use crate::{
+    access::Purpose,
     client::{Client, RecordFilter},
     config::value::parse_size,
     query::{Query, View},
     stream_name::StreamName,
     terminal,
+    wire::SCRIBE_PURPOSE,
 };
 
 #[derive(Debug, Args)]
@@ -249,7 +251,9 @@ fn export<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<u64, Failure> {
-    let (client, format) = (asking.client()?, FileFormat::of(args)?);
+    let purpose = if args.evidence.is_some() { Purpose::Evidence } else { Purpose::Export };
+    let (client, format) =
+        (asking.client()?.with_header(&SCRIBE_PURPOSE, purpose.name()), FileFormat::of(args)?);
     let clock_warning = runtime()?.block_on(selection.warn(&client, &args.filter()))?;
     if let Some(dir) = &args.evidence {
         return evidence::run(dir, args, &client, clock_warning.as_deref(), printer);

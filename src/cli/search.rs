@@ -16,10 +16,12 @@ use super::{
     selection::{Question, Selection},
 };
 use crate::{
+    access::Purpose,
     client::{Client, RecordFilter},
     duration::parse_span,
     query::{Query, SettingsTable, View},
     stream_name::StreamName,
+    wire::SCRIBE_PURPOSE,
 };
 
 const EXAMPLES: &str = r#"Examples:
@@ -134,6 +136,16 @@ pub(super) async fn run<W: Write>(
         }
     }
     match &question.query {
+        Query::Log(_) if args.follow => {
+            events::run(
+                &client.with_header(&SCRIBE_PURPOSE, Purpose::Tail.name()),
+                printer,
+                &args,
+                &question,
+                &selection,
+            )
+            .await
+        }
         Query::Log(_) => events::run(client, printer, &args, &question, &selection).await,
         Query::Metric(metric) => {
             counts::run(client, printer, &args, (&question.logql, metric), &selection).await

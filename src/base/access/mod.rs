@@ -17,6 +17,7 @@ mod jwk;
 pub mod key;
 mod ledger_keys;
 mod scope;
+mod streams_read;
 mod subjects;
 mod table;
 mod token;
@@ -28,6 +29,7 @@ pub use self::{
     identity::{Identity, Source},
     ledger_keys::{KeyRecord, LedgerKey, LedgerKeys, REVOKE_ALL_KEY},
     scope::{Public, Scope},
+    streams_read::{Purpose, StreamsRead},
     table::Table,
     token::{TokenRules, TokenVerifier},
     usage::{Counts, PendingWrite, ReadKind, Records, Usage},

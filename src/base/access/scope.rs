@@ -6,12 +6,13 @@
 use std::sync::Arc;
 
 use super::{
-    Counts, Identity, PendingWrite, ReadKind,
+    Counts, Identity, PendingWrite, Purpose, ReadKind,
     grant::{Act, Need},
 };
 use crate::{
     error::{Code, Error, Result},
-    types::{Op, is_hidden_key},
+    stream_name::{is_stream_prefix, own_prefix},
+    types::{Op, Record, Seq, is_hidden_key},
 };
 
 /// What is shown to everybody although keys are asked for.
@@ -177,6 +178,30 @@ impl Scope {
         if let Self::Of(identity) = self {
             identity.usage.count_read(kind);
         }
+    }
+
+    /// Notes for the audit log that events of a stream were read.
+    pub fn note_stream(&self, kind: ReadKind, purpose: Purpose, stream: &str) {
+        self.count(|counts| counts.streams.note(kind, purpose, stream));
+    }
+
+    /// As [`Scope::note_stream`], if this key is an event's and its stream is not the `last` one.
+    #[inline]
+    pub fn note_key(&self, kind: ReadKind, purpose: Purpose, (key, seq): (&[u8], Seq), last: &mut Vec<u8>) {
+        if matches!(self, Self::Of(_))
+            && let Some(prefix) =
+                own_prefix(key, seq).filter(|prefix| prefix != last && is_stream_prefix(prefix))
+        {
+            prefix.clone_into(last);
+            self.note_stream(kind, purpose, String::from_utf8_lossy(prefix).trim_end_matches('/'));
+        }
+    }
+
+    /// Counts a read for the audit log, with the streams of those of its records that are events.
+    pub fn count_records(&self, kind: ReadKind, purpose: Purpose, records: &[Record]) {
+        self.count_read(kind);
+        let mut last = Vec::new();
+        records.iter().for_each(|record| self.note_key(kind, purpose, (&record.key, record.seq), &mut last));
     }
 
     /// Counts anything else for the audit log.

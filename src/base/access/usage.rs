@@ -1,6 +1,6 @@
 //! What one identity has read and written, counted for the audit log.
 //!
-//! Each thread counts in a cache line of its own, so requests do not wait for each other and allocate nothing. The lock
+//! Each thread counts in a cache line of its own, so requests do not wait for each other. The lock
 //! around a line only keeps a count and its positions together when the collector takes them, once a second.
 
 use std::{
@@ -73,6 +73,8 @@ impl Records {
 pub struct Counts {
     /// Reads, by [`ReadKind`].
     pub reads: [u64; ReadKind::NAMES.len()],
+    /// The streams whose events were read.
+    pub streams: super::StreamsRead,
     /// Values written.
     pub puts: Records,
     /// Tombstones written.
@@ -91,6 +93,7 @@ impl Counts {
         self.puts.add(other.puts.count, &other.puts.within);
         self.deletes.add(other.deletes.count, &other.deletes.within);
         self.unconfirmed += other.unconfirmed;
+        self.streams.add(&other.streams);
         self.lease_grants += other.lease_grants;
         self.lease_revokes += other.lease_revokes;
     }

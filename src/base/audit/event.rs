@@ -1,6 +1,9 @@
 //! One audit event, as a log line and as JSON for the ledger. It never holds a key, a value or credentials.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+};
 
 use serde_json::{Value, json};
 
@@ -82,6 +85,8 @@ pub struct Event {
     pub first_seq: Option<u64>,
     /// No record that it counts is behind this position.
     pub last_seq: Option<u64>,
+    /// The streams that were read, by purpose.
+    pub streams: BTreeMap<&'static str, BTreeSet<String>>,
 }
 
 impl Event {
@@ -99,6 +104,7 @@ impl Event {
             count: None,
             first_seq: None,
             last_seq: None,
+            streams: BTreeMap::new(),
         }
     }
 
@@ -132,6 +138,15 @@ impl Event {
         Self { outcome: "unknown".into(), ..self }
     }
 
+    /// As in `export: a; search: a b`.
+    fn streams_in_words(&self) -> Option<String> {
+        let purposes = self
+            .streams
+            .iter()
+            .map(|(purpose, names)| names.iter().fold(format!("{purpose}:"), |text, name| text + " " + name));
+        purposes.reduce(|text, more| text + "; " + &more)
+    }
+
     pub(super) fn log(&self) {
         // Text logs escape all fields but this one.
         let message = self.message.as_ref().map(|message| message.replace(char::is_control, " "));
@@ -147,6 +162,7 @@ impl Event {
             count = self.count,
             first_seq = self.first_seq,
             last_seq = self.last_seq,
+            streams = self.streams_in_words(),
             message = message.as_deref(),
         );
     }
@@ -161,6 +177,7 @@ impl Event {
             "time_ms": time_ms, "node_id": node_id, "event": self.event.name(), "user": self.user, "address": network,
             "action": self.action, "resource": self.resource, "outcome": self.outcome, "message": self.message,
             "count": self.count, "first_seq": self.first_seq, "last_seq": self.last_seq,
+            "streams": Some(&self.streams).filter(|streams| !streams.is_empty()),
         });
         if let Value::Object(fields) = &mut event {
             fields.retain(|_, value| !value.is_null());

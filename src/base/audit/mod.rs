@@ -35,7 +35,7 @@ use crate::{
 
 /// Events that wait for the ledger; beyond this the oldest are dropped.
 const QUEUE_BYTES_MAX: usize = 4 << 20;
-/// A record ends behind the event that brings it to this size. It has to fit the smallest `pipeline.ingest_bytes_max`.
+/// A record ends before the event that would bring it to this size. It has to fit the smallest `pipeline.ingest_bytes_max`.
 const RECORD_BYTES: usize = 48 << 10;
 /// Different refusals that are told apart within a minute; a flood of more is counted as one of each kind.
 const REFUSALS_MAX: usize = 1_000;
@@ -218,7 +218,7 @@ impl Audit {
     pub fn next_record(&self) -> Option<String> {
         let mut queue = self.queue.lock();
         let mut record = format!("[{}", queue.pop()?);
-        while record.len() < RECORD_BYTES
+        while queue.events.front().is_some_and(|next| record.len() + next.len() < RECORD_BYTES)
             && let Some(event) = queue.pop()
         {
             record.push(',');
@@ -276,11 +276,15 @@ impl Audit {
 
     fn record_reads_and_repeats(&self, collector: &mut Collector) {
         for (name, counts) in take(&mut collector.by_name) {
-            for (action, count) in
-                ReadKind::NAMES.into_iter().zip(counts.reads).filter(|(_, count)| *count > 0)
-            {
+            for (kind, (action, count)) in ReadKind::NAMES.into_iter().zip(counts.reads).enumerate() {
+                // A tail goes on reading after the minute in which it was counted.
+                let streams = counts.streams.of(kind);
+                if count == 0 && streams.is_empty() {
+                    continue;
+                }
                 self.record(Event {
                     count: Some(count),
+                    streams,
                     ..Event::new(AuditEvent::DataRead, action).by(Some(&name))
                 });
             }

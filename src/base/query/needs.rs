@@ -188,6 +188,17 @@ impl Required {
         Self::all(required)
     }
 
+    /// The first few alternatives that are whole values.
+    pub fn whole_values(&self) -> Vec<String> {
+        match self {
+            Self::Literal(Literal { bytes, is_value: true, ignores_case: false }) => {
+                vec![String::from_utf8_lossy(bytes).into_owned()]
+            }
+            Self::Any(parts) => parts.iter().flat_map(Self::whole_values).take(STRINGS_MAX).collect(),
+            _ => Vec::new(),
+        }
+    }
+
     pub fn literal_bytes(&self) -> usize {
         match self {
             Self::Nothing => 0,

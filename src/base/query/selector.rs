@@ -96,6 +96,21 @@ impl Selector {
         self.equalities().find(|(name, _)| *name == STREAM).map(|(_, stream)| stream)
     }
 
+    /// The names in `stream="a"` or `stream=~"a|b"`.
+    #[must_use]
+    pub fn named_streams(&self) -> Vec<String> {
+        match self
+            .0
+            .iter()
+            .find(|(name, test)| name == STREAM && !test.is_negated)
+            .map(|(_, test)| &test.expected)
+        {
+            _ if let Some(name) = self.only_stream() => vec![name.to_owned()],
+            Some(Expected::Pattern(pattern)) => pattern.required().whole_values(),
+            _ => Vec::new(),
+        }
+    }
+
     /// The names and values of all `name="value"`.
     pub(super) fn equalities(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().filter_map(|(name, test)| match &test.expected {

@@ -39,7 +39,7 @@ pub use self::{
 };
 use super::Reader;
 use crate::{
-    access::{Act, Scope},
+    access::{Act, Purpose, Scope},
     error::Result,
     memory::Budget,
     query::{Parsed, Selector},
@@ -195,18 +195,34 @@ pub struct Searcher {
     repairs: Repairs,
     caller: Caller,
     end: Seq,
+    /// Under which the audit log names the streams that are read; none for a list of labels.
+    pub purpose: Option<Purpose>,
 }
 
 impl Searcher {
     /// Searches what is applied now. Streams that `scope` may not read are left out.
     #[must_use]
     pub fn new(reader: Reader, scope: Scope, repairs: Repairs, budget: Arc<Budget>) -> Self {
-        Self { end: reader.next_seq(), caller: Caller::new(&scope, budget), reader, scope, repairs }
+        Self {
+            end: reader.next_seq(),
+            caller: Caller::new(&scope, budget),
+            reader,
+            scope,
+            repairs,
+            purpose: None,
+        }
     }
 
     /// For the node's rounds of digests, which never wait for a search.
     pub(crate) fn for_digests(reader: Reader, repairs: Repairs) -> Self {
-        Self { end: reader.next_seq(), caller: Caller::digests(), reader, scope: Scope::Open, repairs }
+        Self {
+            end: reader.next_seq(),
+            caller: Caller::digests(),
+            reader,
+            scope: Scope::Open,
+            repairs,
+            purpose: None,
+        }
     }
 
     /// The threads and the memory of these searches.

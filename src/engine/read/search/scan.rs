@@ -21,6 +21,7 @@ use super::{
     times::{Milliseconds, time_ns},
 };
 use crate::{
+    access::{Purpose, ReadKind, Scope},
     error::{Code, Error, Result},
     memory::{Meter, Portion, Share},
     query::{Event, LabelSet, Matcher, Prefilter},
@@ -146,6 +147,23 @@ pub(super) struct Scan<S> {
     milliseconds: Milliseconds,
     kept: KeptBlocks,
     deadline: Deadline,
+    audited: Audited,
+}
+
+/// Names the streams that a scan reads in the audit log.
+struct Audited {
+    scope: Scope,
+    purpose: Option<Purpose>,
+    last: String,
+}
+
+impl Audited {
+    fn note(&mut self, stream: &str) {
+        if let Some(purpose) = self.purpose.filter(|_| self.last != stream) {
+            stream.clone_into(&mut self.last);
+            self.scope.note_stream(ReadKind::Scan, purpose, stream);
+        }
+    }
 }
 
 impl<S: Sink> Scan<S> {
@@ -168,6 +186,11 @@ impl<S: Sink> Scan<S> {
             milliseconds: Milliseconds::default(),
             kept: KeptBlocks::default(),
             deadline: Deadline::new(),
+            audited: Audited {
+                scope: searcher.scope.clone(),
+                purpose: searcher.purpose,
+                last: String::new(),
+            },
         }
     }
 
@@ -265,6 +288,7 @@ impl<S: Sink> Scan<S> {
             Some(Unit::Block(block, prefixes)) => self.scan_block(block, prefixes, &within, meter)?,
             Some(Unit::Walk(left)) => self.walk(left, &within, meter)?,
             Some(Unit::Count { prefix, events, bytes }) => {
+                self.audited.note(stream_name(prefix));
                 self.sink.count(stream_name(prefix), *events, *bytes)?;
                 self.deadline.count(prefix, &mut self.sink);
                 true
@@ -333,6 +357,7 @@ impl<S: Sink> Scan<S> {
                 let event =
                     Event { stream, seq: seq.0, sender, line: block.values(left.start..left.start + 1) };
                 let time_ns = time_ns(timestamp_ms, rank);
+                self.audited.note(stream);
                 self.sink.take(&Candidate { event, timestamp_ms, time_ns, record: None })?;
                 self.deadline.count(event.line, &mut self.sink);
                 left.start += 1;
@@ -383,6 +408,7 @@ impl<S: Sink> Scan<S> {
         for (record, (rank, sender)) in records.iter().zip(details) {
             let Record { seq, op, timestamp_ms, ref key, ref value } = *record;
             let stream = event_prefix(op, key, seq).map_or("", stream_name);
+            self.audited.note(stream);
             if self.wants.counts_only && !(self.wants.reads_labelled && LabelSet::of(value).is_some()) {
                 self.sink.count(stream, 1, value.len() as u64)?;
             } else {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{
-    access::{Act, ReadKind, Scope},
+    access::{Act, Purpose, ReadKind, Scope},
     api::guard::limit::digests::AskedDigests,
     cluster::leases::LeaseKeeper,
     error::{Code, Error, Result},
@@ -213,12 +213,16 @@ impl Backend for Live {
 
     fn newest(&self, scope: &Scope, key: &[u8], meter: Meter<'_>) -> Result<Option<Record>> {
         scope.allow(Act::Read, key)?;
-        self.reader.newest_with(key, meter).inspect(|_| scope.count_read(ReadKind::Get))
+        self.reader
+            .newest_with(key, meter)
+            .inspect(|record| scope.count_records(ReadKind::Get, Purpose::Get, record.as_slice()))
     }
 
     fn as_of(&self, scope: &Scope, key: &[u8], at: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         scope.allow(Act::Read, key)?;
-        self.reader.as_of_with(key, at, meter).inspect(|_| scope.count_read(ReadKind::Get))
+        self.reader
+            .as_of_with(key, at, meter)
+            .inspect(|record| scope.count_records(ReadKind::Get, Purpose::Get, record.as_slice()))
     }
 
     fn history(
@@ -233,19 +237,21 @@ impl Backend for Live {
         scope.allow(Act::Read, key)?;
         self.reader
             .history_with(key, before, limit, bytes_max, meter)
-            .inspect(|_| scope.count_read(ReadKind::History))
+            .inspect(|records| scope.count_records(ReadKind::History, Purpose::Get, records))
     }
 
     fn record(&self, scope: &Scope, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
         let record = self.reader.record_with(seq, meter)?;
         record.iter().try_for_each(|record| scope.allow(Act::Read, &record.key))?;
-        scope.count_read(ReadKind::Record);
+        scope.count_records(ReadKind::Record, Purpose::Get, record.as_slice());
         Ok(record)
     }
 
     fn scan(&self, scope: &Scope, scan: &Scan, meter: Meter<'_>) -> Result<Page> {
         scope.allow_below(&scan.prefix)?;
-        self.reader.scan_with(scan, meter).inspect(|_| scope.count_read(ReadKind::Scan))
+        self.reader
+            .scan_with(scan, meter)
+            .inspect(|page| scope.count_records(ReadKind::Scan, Purpose::Get, &page.records))
     }
 
     fn written_beyond(&self, position: Seq) -> BoxFuture<'_, ()> {
@@ -264,7 +270,7 @@ impl Backend for Live {
         scope.allow_below(prefix)?;
         let stretch = self.reader.stretch(from, prefix, meter)?;
         if !stretch.records.is_empty() {
-            scope.count_read(ReadKind::Watch);
+            scope.count_records(ReadKind::Watch, Purpose::Tail, &stretch.records);
         }
         Ok(stretch)
     }

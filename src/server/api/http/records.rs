@@ -13,7 +13,7 @@ use hyper::http::request::Parts;
 
 use self::{ndjson::Source, search::Search};
 use crate::{
-    access::Scope,
+    access::{Purpose, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -35,7 +35,7 @@ use crate::{
     sender::SenderRuns,
     time::Iso,
     types::{Op, Seq},
-    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
+    wire::{SCRIBE_END, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
 };
 
 const PAGE_PARAMETERS: [&str; 6] = ["from", "limit", "prefix", "prefix_b64", "keys_only", "consistency"];
@@ -61,8 +61,10 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         Some(b"ndjson") if !keys_only => None,
         Some(_) => return Err(Problem::new(Code::Malformed, "format is json, or ndjson without keys_only")),
     };
+    let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
     let source = if has_any(&search::PARAMETERS) {
-        Source::Search(Box::new(Search::open(app, scope, &query).await?))
+        let purpose = claimed.unwrap_or(if page_limit.is_some() { Purpose::Search } else { Purpose::Export });
+        Source::Search(Box::new(Search::open(app, scope, &query, purpose).await?))
     } else {
         let selection = Selection {
             from: query.number("from")?.map(Seq),
@@ -74,7 +76,9 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             newest: page_limit.filter(|_| !is_range),
             ..Selection::default()
         };
-        Source::Cursor(Cursor::open(app, scope, selection, query.consistency()?).await?)
+        let mut cursor = Cursor::open(app, scope, selection, query.consistency()?).await?;
+        cursor.purpose = claimed.unwrap_or(Purpose::Export);
+        Source::Cursor(cursor)
     };
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {

@@ -10,10 +10,11 @@ use super::{
     query::hits,
 };
 use crate::{
+    access::Purpose,
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::{open, parse, while_admitted},
+        ops::search::{audit_named, open, parse, while_admitted},
         response::json,
     },
     memory::Share,
@@ -40,7 +41,8 @@ pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params
             .map(|count| count.unwrap_or(COUNT_MAX).min(COUNT_MAX))
     };
     let (events, limit) = (count("line_limit")?, count("limit")?.min(count("field_limit")?));
-    let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
+    let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    audit_named(&app, &scope, Purpose::Search, [&log]);
     let (sample, filter) = (FieldSample::new(&log), Filter::query(log.clone()).with_exact_times());
     let clock = params.clock(&searcher, &Query::Log(log)).await?;
     let hits = hits(&searcher, filter, clock, range, Order::Descending).await?;

@@ -14,11 +14,11 @@ use super::{
     time::default_step,
 };
 use crate::{
-    access::Scope,
+    access::{Purpose, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::{open, parse, while_admitted},
+        ops::search::{audit_named, open, parse, while_admitted},
         response::json,
     },
     error::Result,
@@ -88,7 +88,7 @@ pub async fn stats(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
     app.timed(Operation::Scan, async {
         let (selector, _memory) = parse(&app, &scope, Share::Queries, params.query()?, selector_of).await?;
         let range = params.event_range(now_ns(&app)?)?;
-        let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
+        let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
         let estimate = async { searcher.estimate(&selector, searcher.positions(range).await?).await };
         let found = while_admitted(&app, scope, estimate).await?;
         json::ok(&json!({
@@ -134,7 +134,8 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
     let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
     let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let mut encoder = Encoder::new(&query, params.is_categorized);
-    let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
+    let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    audit_named(app, &scope, Purpose::Search, [&query]);
     let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
     let clock = params.clock(&searcher, &query).await?;
     encoder.tells_arrival = clock.is_some();
@@ -165,7 +166,8 @@ async fn count(
     shape: Shape,
 ) -> Reply {
     let began = Instant::now();
-    let searcher = open(app, scope.clone(), Consistency::Linearizable).await?;
+    let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    audit_named(app, &scope, Purpose::Search, query.logs());
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;
     let Counted { series, stats, warning } =

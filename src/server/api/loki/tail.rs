@@ -20,13 +20,13 @@ use super::{
     params::{Params, malformed, now_ns},
 };
 use crate::{
-    access::{Need, Scope},
+    access::{Need, Purpose, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
         ops::{
             cut_off::CutOff,
-            search::{open, parse, while_admitted},
+            search::{audit_named, open, parse, while_admitted},
         },
     },
     error::{Code, Error, Result},
@@ -61,7 +61,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         return Err(malformed("a tail follows a log query; send metric queries to query_range").into());
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
-    let searcher = open(&app, scope.clone(), Consistency::Linearizable).await?;
+    let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Tail).await?;
+    audit_named(&app, &scope, Purpose::Tail, [&query]);
     let next =
         while_admitted(&app, scope.clone(), first_position(&searcher, &query, start_ns, limit)).await?;
     let (is_categorized, hits, unsent) = (params.is_categorized, None, Vec::new());

@@ -15,7 +15,7 @@ use super::{
     watch,
 };
 use crate::{
-    access::{ReadKind, Scope},
+    access::{Purpose, ReadKind, Scope},
     api::{app::App, response::problem::Problem},
     error::Code,
     memory::{Meter, Share},
@@ -53,6 +53,8 @@ pub struct Cursor {
     kept: Arc<Mutex<KeptBlocks>>,
     /// The positions that are still to be looked at.
     pub left: Range<Seq>,
+    /// For the audit log.
+    pub purpose: Purpose,
 }
 
 /// Refuses a range that begins beyond the ledger's `end`.
@@ -83,8 +85,16 @@ impl Cursor {
         check_start(start, end)?;
         let contains = (!contains.is_empty()).then(|| Arc::new(Finder::new(&contains).into_owned()));
         let left = start..to.unwrap_or(end).clamp(start, end);
-        let mut cursor =
-            Self { app: Arc::clone(app), scope, stream, prefix, contains, kept: Arc::default(), left };
+        let mut cursor = Self {
+            app: Arc::clone(app),
+            scope,
+            stream,
+            prefix,
+            contains,
+            kept: Arc::default(),
+            left,
+            purpose: Purpose::Export,
+        };
         if let Some(time) = since {
             cursor.left.start = cursor.find_time(time).await?.start;
         }
@@ -111,6 +121,7 @@ impl Cursor {
                 .before(self.left.end),
             Some(stream) => {
                 self.scope.count_read(ReadKind::Scan);
+                self.scope.note_stream(ReadKind::Scan, self.purpose, stream.as_str());
                 let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
                 blocking(&self.app, move |meter| reader.events(&stream, left.clone(), meter)).await?
             }
@@ -133,13 +144,15 @@ impl Cursor {
         self.app.guard.renew(&mut self.scope);
         let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
         let (stream, prefix, contains) = (self.stream.clone(), self.prefix.clone(), self.contains.clone());
-        let kept = Arc::clone(&self.kept);
+        let (kept, scope, purpose) = (Arc::clone(&self.kept), self.scope.clone(), self.purpose);
+        let kind = if stream.is_some() { ReadKind::Scan } else { ReadKind::Watch };
         let read = move |meter: Meter<'_>| {
             let wanted = stream.as_ref().map_or(Wanted::Prefix(&prefix), Wanted::Stream);
-            let (mut folded, mut has_found) = (empty.clone(), false);
+            let (mut folded, mut has_found, mut noted) = (empty.clone(), false, Vec::new());
             let next =
                 reader.walk(wanted, left.clone(), Caching::Bypass, &mut kept.lock(), meter, |record| {
                     has_found = true;
+                    scope.note_key(kind, purpose, (record.key, record.seq), &mut noted);
                     match &contains {
                         Some(contains) if contains.find(record.value).is_none() => ControlFlow::Continue(()),
                         _ => take(&mut folded, record),
@@ -151,10 +164,8 @@ impl Cursor {
         let (folded, next, has_found) =
             reserved(app, |found: &mut (T, Seq, bool)| found.0.as_mut(), || blocking(app, read.clone()))
                 .await?;
-        match self.stream {
-            Some(_) => self.scope.count_read(ReadKind::Scan),
-            None if has_found => self.scope.count_read(ReadKind::Watch),
-            None => {}
+        if self.stream.is_some() || has_found {
+            self.scope.count_read(kind);
         }
         self.left.start = next;
         Ok(folded)

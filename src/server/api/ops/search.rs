@@ -5,15 +5,17 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::{
-    access::{Need, ReadKind, Scope},
+    access::{Act, Need, Purpose, ReadKind, Scope},
     api::app::App,
+    audit::{AuditEvent, Event},
     error::Result,
     memory::{Portion, Share},
-    query::Parsed,
+    query::{LogQuery, Parsed},
     read::{
         Consistency,
         search::{Caller, Searcher},
     },
+    stream_name::StreamName,
 };
 
 /// A query up to this size is parsed in place, unless it has a regular expression.
@@ -48,11 +50,38 @@ pub async fn parse<T: Parsed + Send + 'static>(
 ///
 /// # Errors
 /// 401, 403, and the barrier's refusals.
-pub async fn open(app: &Arc<App>, scope: Scope, consistency: Consistency) -> Result<Searcher> {
+pub async fn open(
+    app: &Arc<App>,
+    scope: Scope,
+    consistency: Consistency,
+    purpose: Purpose,
+) -> Result<Searcher> {
     scope.admit(Need::Read)?;
     app.backend.barrier(consistency).await?;
     scope.count_read(ReadKind::Scan);
-    Ok(app.backend.live()?.searcher(scope, app.memory()))
+    scope.note_stream(ReadKind::Scan, purpose, "");
+    let mut searcher = app.backend.live()?.searcher(scope, app.memory());
+    searcher.purpose = Some(purpose);
+    Ok(searcher)
+}
+
+/// Records the streams that a query names, even if it finds nothing. A forbidden one is empty to the query, and recorded as refused.
+pub fn audit_named<'a>(
+    app: &App,
+    scope: &Scope,
+    purpose: Purpose,
+    logs: impl IntoIterator<Item = &'a LogQuery>,
+) {
+    let names = logs.into_iter().flat_map(|log| log.selector().named_streams());
+    for stream in names.filter_map(|name| name.parse::<StreamName>().ok()) {
+        if scope.allows(Act::Read, stream.prefix()) {
+            scope.note_stream(ReadKind::Scan, purpose, stream.as_str());
+        } else {
+            app.guard.audit().refusal(
+                Event::new(AuditEvent::AuthzFailure, purpose.name()).by(scope.name()).on(stream).failed(),
+            );
+        }
+    }
 }
 
 /// Runs a search for as long as its caller may read.

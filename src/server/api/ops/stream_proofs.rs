@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::search;
 use crate::{
-    access::Scope,
+    access::{Purpose, ReadKind, Scope},
     api::app::App,
     error::{Code, Error, Result},
     memory::{Share, attach},
@@ -30,12 +30,22 @@ pub struct Asked {
     pub under: Option<Seq>,
 }
 
+async fn open(
+    app: &Arc<App>,
+    scope: Scope,
+    stream: &StreamName,
+    consistency: Consistency,
+) -> Result<crate::read::search::Searcher> {
+    scope.note_stream(ReadKind::Scan, Purpose::Evidence, stream.as_str());
+    search::open(app, scope, consistency, Purpose::Evidence).await
+}
+
 /// Writes a digest of the stream as of now; gives it with its position.
 pub async fn ask(app: &Arc<App>, scope: Scope, stream: &StreamName) -> Result<(Seq, Digest)> {
     scope.allow_evidence(stream.prefix())?;
     let live = app.backend.live()?;
     live.asked_digests.admit(&scope)?;
-    ask_for_digest(&live.ingest, search::open(app, scope, Consistency::Linearizable).await?, stream).await
+    ask_for_digest(&live.ingest, open(app, scope, stream, Consistency::Linearizable).await?, stream).await
 }
 
 /// The proof of a range, as JSON that keeps its memory reserved.
@@ -47,7 +57,7 @@ pub async fn prove(
     consistency: Consistency,
 ) -> Result<Bytes> {
     scope.allow_evidence(stream.prefix())?;
-    let searcher = search::open(app, scope, consistency).await?;
+    let searcher = open(app, scope, &stream, consistency).await?;
     let ns = |ms: TimestampMs| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let by_time = searcher.positions(asked.since.map_or(0, ns)..asked.until.map_or(i64::MAX, ns)).await?;
     let start = by_time.start.max(asked.from.unwrap_or_default());

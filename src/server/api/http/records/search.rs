@@ -6,7 +6,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::{
-    access::{Act, Need, Scope},
+    access::{Act, Need, Purpose, Scope},
     api::{
         app::App,
         ops::{
@@ -133,7 +133,12 @@ async fn place(searcher: &Searcher, times: Range<i64>, may_start_early: bool) ->
 
 impl Search {
     /// Checks the parameters and the caller's grants, passes the barrier, and turns times of arrival into positions.
-    pub async fn open(app: &Arc<App>, scope: Scope, query: &Query<'_>) -> Result<Self, Problem> {
+    pub async fn open(
+        app: &Arc<App>,
+        scope: Scope,
+        query: &Query<'_>,
+        purpose: Purpose,
+    ) -> Result<Self, Problem> {
         let order = match query.bytes("order") {
             None | Some(b"asc") => Order::Ascending,
             Some(b"desc") => Order::Descending,
@@ -150,6 +155,7 @@ impl Search {
         };
         let advised = log.clone().filter(|_| is_first_page).map(|log| query::Query::Log(log.with_view(view)));
         let is_by_time = is_by_time(query)?;
+        ops::search::audit_named(app, &scope, purpose, &log);
         let mut filter = filter(query, log, view, &scope)?;
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let (after, end) = text(query, "cursor")?.map(parse_cursor).transpose()?.unzip();
@@ -165,7 +171,7 @@ impl Search {
             arrival = (query.time("since")?, query.time("until")?);
         }
 
-        let searcher = ops::search::open(app, scope.clone(), query.consistency()?).await?;
+        let searcher = ops::search::open(app, scope.clone(), query.consistency()?, purpose).await?;
         let start = check_start(from.unwrap_or_default(), searcher.end())?;
         let mut positions = start..to.unwrap_or(searcher.end()).clamp(start, searcher.end());
         if arrival != (None, None) {
