@@ -1,6 +1,6 @@
 //! The flags that say what evidence has to cover.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
 
@@ -12,7 +12,7 @@ use scribe_ledger_proof::{
     stream_name::StreamName,
 };
 
-/// What the evidence has to cover.
+/// What the evidence has to cover, and which files to write of it.
 #[derive(Debug, Args)]
 pub struct ExpectedArgs {
     /// The stream that the evidence in DIR has to be of.
@@ -30,6 +30,12 @@ pub struct ExpectedArgs {
     /// Longest time that events may have gone without a cosigned digest; default 2d. Needs evidence by digests.
     #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"])]
     within: Option<Duration>,
+    /// Write the verdict, whichever it is, as one printable page.
+    #[arg(long, value_name = "FILE.html", requires = "dir")]
+    pub(crate) report: Option<PathBuf>,
+    /// Write the events as CSV for a spreadsheet, if they are verified.
+    #[arg(long, value_name = "FILE", requires = "dir")]
+    pub(crate) csv: Option<PathBuf>,
 }
 
 fn span(text: &str) -> Result<Duration, &'static str> {
@@ -39,7 +45,7 @@ fn span(text: &str) -> Result<Duration, &'static str> {
 
 impl ExpectedArgs {
     /// The ids of these flags.
-    pub const IDS: [&str; 5] = ["stream", "since", "until", "after", "within"];
+    pub const IDS: [&str; 7] = ["stream", "since", "until", "after", "within", "report", "csv"];
 
     /// Whether any of them was given.
     #[must_use]
@@ -49,6 +55,8 @@ impl ExpectedArgs {
             || self.until.is_some()
             || self.after.is_some()
             || self.within.is_some()
+            || self.report.is_some()
+            || self.csv.is_some()
     }
 
     pub(crate) fn expected(&self) -> Expected {

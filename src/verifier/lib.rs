@@ -2,7 +2,10 @@
 //! name, and what is printed. Whether evidence holds is decided by [`evidence::verify`].
 
 mod args;
+mod events;
 mod moment;
+mod output;
+mod page;
 mod receipt;
 pub mod sheet;
 
@@ -75,9 +78,17 @@ pub fn document_of(rejection: &Rejection) -> Option<Json> {
 /// # Errors
 /// As [`evidence::verify`], and [`Rejection::Usage`] for a file that is not what its flag takes.
 pub fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
+    output::check_paths(request)?;
     if !request.path.is_dir() {
         return receipt::verify(request);
     }
+    let outcome = verify_bundle(request);
+    let written = output::write(request, &outcome);
+    // A rejection keeps its exit code, whatever becomes of the files.
+    outcome.and_then(|report| written.map(|()| report))
+}
+
+fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
     // An export is private to its owner, and another account would see no file in it.
     fs::read_dir(request.path).map_err(|error| {
         Rejection::Undecided(format!("cannot tell: listing {}: {error}", request.path.display()))

@@ -73,14 +73,20 @@ fn a_bundle_replaces_one_of_the_other_version_and_continues_only_its_own_history
     export_and_verify(&site, "--evidence first");
     site.append("audit", b"cay");
     export_and_verify(&site, "--evidence e --checkpoint first/checkpoint");
-    assert_eq!(files(&site, "e"), "checkpoint consistency.json evidence.json leaves.bin records.ndjson");
+    assert_eq!(
+        files(&site, "e"),
+        "README.txt checkpoint consistency.json evidence.json leaves.bin records.ndjson"
+    );
     export_and_verify(
         &site,
         "--evidence e --digests --checkpoint first/checkpoint --checkpoint e/checkpoint",
     );
-    assert_eq!(files(&site, "e"), "checkpoint consistency.json evidence.json proof.json records.ndjson");
+    assert_eq!(
+        files(&site, "e"),
+        "README.txt checkpoint consistency.json evidence.json proof.json records.ndjson"
+    );
     export_and_verify(&site, "--evidence e");
-    assert_eq!(files(&site, "e"), "checkpoint evidence.json leaves.bin records.ndjson");
+    assert_eq!(files(&site, "e"), "README.txt checkpoint evidence.json leaves.bin records.ndjson");
 
     fs::copy(site.path("first/checkpoint"), other.path("kept")).unwrap();
     for says in ["the ledger has only 1", "another history", "another history"] {

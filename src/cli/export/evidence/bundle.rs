@@ -15,6 +15,8 @@ use crate::{
     evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE},
 };
 
+const README_FILE: &str = "README.txt";
+
 pub(super) struct Bundle<'a> {
     dir: &'a Path,
     complete: Vec<(&'static str, Part)>,
@@ -59,6 +61,10 @@ impl<'a> Bundle<'a> {
 
     /// Replaces an older bundle. The warning comes first and goes last, so that a bundle that needs it is never without it.
     pub(super) fn finish(&mut self, clock_warning: Option<&str>) -> Result<(), Failure> {
+        // A file of this name may be the user's own.
+        if !self.dir.join(README_FILE).exists() {
+            self.add(README_FILE, include_bytes!("README.txt"))?;
+        }
         if let Some(warning) = clock_warning {
             self.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
         }

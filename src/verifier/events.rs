@@ -1,0 +1,79 @@
+//! Verified records as CSV: what the ledger knows of each, the commonest fields of JSON events, and the whole value.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    fs::File,
+    io::{self, BufRead, BufReader, Write},
+    path::Path,
+};
+
+use serde_json::{Value as Json, value::RawValue};
+
+use crate::sheet;
+
+/// The columns before and after the fields: their names here, and in a line of the bundle.
+const FIRST: [(&str, &str); 5] =
+    [("seq", "seq"), ("arrived", "time"), ("sender", "sender"), ("op", "op"), ("key", "key")];
+const LAST: [&str; 3] = ["value", "value_b64", "key_b64"];
+
+/// The fields that become columns, and those that are counted to choose them.
+const COLUMNS_MAX: usize = 100;
+const COUNTED_MAX: usize = 10_000;
+
+/// A deeper object, or one with a longer path, stays one cell.
+const DEPTH_MAX: usize = 3;
+const PATH_BYTES_MAX: usize = 200;
+
+type Fields = BTreeMap<String, String>;
+
+pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
+    let mut counts = BTreeMap::<String, u64>::new();
+    each_record(records, |_, fields| {
+        for path in fields.into_keys().filter(|path| path.len() <= PATH_BYTES_MAX) {
+            if counts.len() < COUNTED_MAX || counts.contains_key(&path) {
+                *counts.entry(path).or_default() += 1;
+            }
+        }
+        Ok(())
+    })?;
+    let mut paths: Vec<_> = counts.keys().map(String::as_str).filter(|path| *path != "event").collect();
+    paths.sort_by_key(|path| Reverse(counts[*path]));
+    paths.truncate(COLUMNS_MAX);
+    let names = FIRST.into_iter().map(|(name, _)| name).chain(paths.iter().copied()).chain(LAST);
+    write!(out, "{}{}", sheet::BYTE_ORDER_MARK, sheet::row(names, ','))?;
+    each_record(records, |record, mut fields| {
+        let own = |name: &str| match &record[name] {
+            Json::Number(number) => number.to_string(),
+            other => other.as_str().unwrap_or_default().to_owned(),
+        };
+        let cells = FIRST
+            .into_iter()
+            .map(|(_, name)| own(name))
+            .chain(paths.iter().map(|path| fields.remove(*path).unwrap_or_default()))
+            .chain(LAST.map(own));
+        out.write_all(sheet::row(cells, ',').as_bytes())
+    })
+}
+
+fn each_record(path: &Path, mut visit: impl FnMut(&Json, Fields) -> io::Result<()>) -> io::Result<()> {
+    BufReader::new(File::open(path)?).lines().try_for_each(|line| {
+        let (record, mut fields): (Json, _) = (serde_json::from_str(&line?)?, Fields::new());
+        flatten(record["value"].as_str().unwrap_or_default(), "event".to_owned(), 0, &mut fields);
+        visit(&record, fields)
+    })
+}
+
+fn flatten(json: &str, path: String, depth: usize, fields: &mut Fields) {
+    if json.starts_with('{')
+        && depth < DEPTH_MAX
+        && path.len() < PATH_BYTES_MAX
+        && let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
+    {
+        for (name, value) in members {
+            flatten(value.get(), format!("{path}.{name}"), depth + 1, fields);
+        }
+    } else if json != "null" {
+        fields.insert(path, serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()));
+    }
+}
