@@ -66,6 +66,9 @@ pub(super) fn run<W: Write>(
     asking: &Asking,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
+    if args.has_pipe() && !(args.id_field.is_empty() && args.exclude.is_empty()) {
+        return Err(Failure::Usage("--id-field and --exclude need files or folders, not a pipe".to_owned()));
+    }
     if args.dry_run {
         return backfill::dry_run::run(args, printer);
     }

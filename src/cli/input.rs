@@ -1,6 +1,7 @@
 //! Unwraps the files that `scribe import` and `scribe-loadgen` read. Compression and archives are recognised by content, not by
 //! name.
 
+mod choice;
 mod readers;
 #[cfg(test)]
 mod tests;
@@ -11,6 +12,7 @@ use std::{
     path::Path,
 };
 
+pub(super) use self::choice::{Choice, age_order, glob};
 use self::readers::{Content, Explained, Gzip, Lz4};
 use crate::events::{
     container::{DEPTH_MAX, Kind, recognise, recognise_strictly, tar::Headers},
@@ -43,13 +45,22 @@ pub(super) fn decompress(source: impl Read + Send + 'static) -> io::Result<Box<d
     }
 }
 
-/// Calls `visit` once for a plain or compressed file, and once for each regular file of a tar archive, which is unwrapped
+/// Calls `visit` once for a plain or compressed file, and once for each visible file of a tar archive, which is unwrapped
 /// in turn. `visit` need not read to the end.
 ///
 /// # Errors
 /// Those of `visit`, unchanged; the source cannot be read, is damaged or cut short, or has binary data.
 pub fn for_each_member(source: impl Read + Send + 'static, visit: &mut Visit<'_>) -> io::Result<()> {
-    visit_file(buffered(source), None, 0, visit)
+    for_each_chosen(source, &mut Choice { excluded: &[], warn: &mut |_, _| {} }, visit)
+}
+
+/// As [`for_each_member`], with a say in which files of an archive are read.
+pub(super) fn for_each_chosen(
+    source: impl Read + Send + 'static,
+    choice: &mut Choice<'_>,
+    visit: &mut Visit<'_>,
+) -> io::Result<()> {
+    visit_file(buffered(source), None, 0, choice, visit)
 }
 
 /// What the name of a file of events says of its layout.
@@ -76,11 +87,12 @@ fn visit_file(
     source: Source<'_>,
     name: Option<&str>,
     mut depth: usize,
+    choice: &mut Choice<'_>,
     visit: &mut Visit<'_>,
 ) -> io::Result<()> {
     match peel(source, recognise_strictly, &mut depth).map_err(|error| in_member(name, error))? {
         (Kind::Text, mut text) => visit(name, &mut text),
-        (Kind::Tar, archive) => visit_archive(archive, name, depth, visit),
+        (Kind::Tar, archive) => visit_archive(archive, name, depth, choice, visit),
         (Kind::MacMetadata, _) if name.is_some() => Ok(()),
         (kind, _) => Err(in_member(name, not_text(kind))),
     }
@@ -90,14 +102,16 @@ fn visit_archive(
     mut archive: Source<'_>,
     name: Option<&str>,
     depth: usize,
+    choice: &mut Choice<'_>,
     visit: &mut Visit<'_>,
 ) -> io::Result<()> {
-    let mut headers = Headers::default();
+    let (mut headers, mut seen) = (Headers::default(), choice::Seen::default());
     let damaged = |error| in_member(name, readers::invalid(error));
     loop {
         let mut rest = archive.fill_buf()?;
         let available = rest.len();
         if available == 0 {
+            choice.note_links(&headers.links);
             return headers.finish().map_err(damaged);
         }
         let member = headers.next_member(&mut rest).map_err(damaged)?;
@@ -106,7 +120,9 @@ fn visit_archive(
         if let Some(member) = member {
             let path = name.map_or_else(|| member.name.clone(), |outer| format!("{outer}/{}", member.name));
             let mut content = Content::new(&mut archive, member.bytes);
-            visit_file(Box::new(&mut content), Some(&path), depth, visit)?;
+            if choice.takes(&path, &mut seen) {
+                visit_file(Box::new(&mut content), Some(&path), depth, choice, visit)?;
+            }
             io::copy(&mut content, &mut io::sink())?;
         }
     }

@@ -164,7 +164,7 @@ enum Command {
     Reindex(reindex::ReindexArgs),
     /// Restore a data directory for a new cluster from an archive or backup, verifying every record.
     Restore(restore::RestoreArgs),
-    /// Import records or events from a file exactly once; resumes after a crash.
+    /// Import records or events from files. A run that is repeated or resumed stores nothing twice.
     Import(import::ImportArgs),
     /// Migrate from a running etcd, including retained history, and verify the copy.
     ImportEtcd(import_etcd::ImportEtcdArgs),

@@ -48,7 +48,7 @@ pub use self::{
     columns::Columns,
     counter::{Counter, STEPS_MAX, Steps},
     escapes::unescape_line,
-    fields::Origin,
+    fields::{Origin, Path as FieldPath},
     label_set::LabelSet,
     log::LogQuery,
     matcher::{Event, Matcher},

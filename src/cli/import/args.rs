@@ -50,6 +50,12 @@ pub(in crate::cli) struct ImportArgs {
     /// Store all events of the files, also those that were imported before.
     #[arg(long, requires = "stream")]
     pub(super) again: bool,
+    /// Skip events whose id the stream has already, as in exports that overlap. Several fields make one id. Reads the whole stream.
+    #[arg(long, value_name = "PATHS", value_delimiter = ',', requires = "stream", conflicts_with = "again")]
+    pub(super) id_field: Vec<String>,
+    /// Leave out the files and folders with such a name, as in 'wtmp*'; repeatable.
+    #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = input::glob)]
+    pub(super) exclude: Vec<regex::Regex>,
     /// Where the import remembers what is stored; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,

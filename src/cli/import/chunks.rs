@@ -290,7 +290,9 @@ fn read_file(
     let file: Box<dyn Read + Send> =
         if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
     if is_events {
-        input::for_each_member(file, &mut read)
+        let mut warnings = super::backfill::Warnings::default();
+        let warn = &mut |member: &str, warning: &str| warnings.add(member, warning);
+        input::for_each_chosen(file, &mut input::Choice { excluded: &[], warn }, &mut read)
     } else {
         read(None, &mut input::decompress(file)?)
     }

@@ -1,4 +1,4 @@
-//! gzip (RFC 1952) as a machine that is fed: members one behind the other, nothing else.
+//! gzip (RFC 1952) as a machine that is fed: members one behind the other, and padding.
 //!
 //! It finds the ends of members and checks their CRC and length; deflate itself is flate2's. It is written
 //! by hand because the library's readers wait for a blocking `Read`, and a thread for each slow client is
@@ -75,6 +75,10 @@ impl Gzip {
         loop {
             match self.stage {
                 Stage::Head(field) => {
+                    if self.at_end() {
+                        // BSD tar pads what it writes to a pipe.
+                        *input = &input[input.iter().take_while(|byte| **byte == 0).count()..];
+                    }
                     if input.is_empty() {
                         return Ok(None);
                     }

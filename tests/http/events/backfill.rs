@@ -103,7 +103,7 @@ fn files_that_are_added_renamed_compressed_or_extended_add_only_what_is_new() {
     it.write("old/a.json", r#"[{"n":1},{"n":3}]"#);
     it.write("old/b/app.log.1.zst", "one\r\ntwo\r\nthree\r\n");
     it.write("old/b/app.log", "four\nfi");
-    it.adds("old", &[r#"{"n":3}"#, "four", "fi", "three"]);
+    it.adds("old", &[r#"{"n":3}"#, "three", "four", "fi"]);
     it.write("old/b/app.log", "four\nfive\nsix\n");
     it.write("old/c.csv.1.zst", "n\n23\n");
     assert!(it.adds("old", &["five", "six", r#"{"n":"23"}"#]).contains("incomplete"));
@@ -297,4 +297,47 @@ fn members_of_an_archive_have_their_own_forms_and_a_dry_run_shows_them() {
     assert!(said.starts_with("41 events in 41 files") && said.contains("red \\u{1b}[31m"), "{said}");
     assert!(said.matches("warning: ").count() == 4 && said.contains("37 more like this"), "{said}");
     assert!(!it.path("new").exists());
+}
+
+#[test]
+fn exports_that_overlap_get_a_warning_or_are_merged_by_id() {
+    let it = Importer::new();
+    let events: Vec<_> = (0..60).map(|id| format!(r#"{{"id":{id}}}"#)).collect();
+    let events: Vec<_> = events.iter().map(String::as_str).collect();
+    it.write("first", events[..40].join("\n"));
+    it.write("second", events[10..].join("\n"));
+    it.adds("first", &events[..40]);
+    assert!(it.run("second --dry-run", 0).contains("overlaps"));
+    assert!(it.run("second --id-field uid", 2).contains("event 1 has no uid"));
+    it.adds("second --id-field id", &events[40..]);
+    it.adds("first second --id-field id --state lost", &[]);
+    it.write("third", events[20..].join("\n"));
+    assert!(it.adds("third", &events[20..]).contains("overlaps"));
+}
+
+#[test]
+fn a_log_folder_and_its_archive_leave_out_the_same_files() {
+    let it = Importer::new();
+    for name in ["auth.log", "auth.log.1", "auth.log.2.zst", "auth.log.10", ".env"] {
+        it.write(&format!("logs/{name}"), format!("{name}\n"));
+    }
+    it.write("logs/iis", "#Fields: date\n");
+    std::os::unix::fs::symlink("nowhere", it.path("logs/link")).unwrap();
+    assert!(it.run("logs", 2).contains("--exclude"));
+    let said = it.adds(
+        "logs --exclude l?nk",
+        &["auth.log.10", "auth.log.2.zst", "auth.log.1", "auth.log", "#Fields: date"],
+    );
+    assert!(said.contains("header lines"), "{said}");
+
+    assert!(
+        Command::new("tar")
+            .args(["cf", "logs.tar", "logs"])
+            .current_dir(it.path(""))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let said = it.adds("logs.tar --again --exclude auth.log.* --exclude iis", &["auth.log"]);
+    assert!(said.contains("hidden") && said.contains("a link"), "{said}");
 }

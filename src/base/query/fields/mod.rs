@@ -8,14 +8,8 @@ mod path;
 mod shape;
 mod table;
 
-pub use self::table::Origin;
-pub(super) use self::{
-    json::unpack,
-    otlp::service_name,
-    path::{PATHS_MAX, Path},
-    shape::Shape,
-    table::Fields,
-};
+pub(super) use self::{json::unpack, otlp::service_name, path::PATHS_MAX, shape::Shape, table::Fields};
+pub use self::{path::Path, table::Origin};
 use super::{
     escapes::push_unescaped,
     log::Format,

@@ -8,8 +8,9 @@ use super::{Fields, Raw, Wanted, cursor::Cursor};
 pub(in crate::query) const PATHS_MAX: usize = 64;
 const STEPS_MAX: usize = 32;
 
+/// Where a value lies in a JSON document.
 #[derive(Clone, Debug)]
-pub(in crate::query) struct Path(Vec<Step>);
+pub struct Path(Vec<Step>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Step {
@@ -22,6 +23,7 @@ impl Path {
     /// What a user is told about a path that does not parse.
     pub const SYNTAX: &str = r#"write up to 32 steps, as in items[0].user["first name"]"#;
 
+    /// None for an invalid path.
     pub fn parse(text: &str) -> Option<Self> {
         let (mut rest, mut steps) = (text.trim(), Vec::new());
         while !rest.is_empty() {

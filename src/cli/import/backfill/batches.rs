@@ -10,6 +10,7 @@ use tokio::sync::mpsc::Sender;
 use super::{
     files,
     fingerprint::{Digest, Prefix},
+    ids::Ids,
     plan::Step,
     scan::{Input, decode},
     state::{Content, Mark},
@@ -50,6 +51,7 @@ struct Reader<'a> {
     /// The size of `next` at each of its marks.
     mark_ends: Vec<u64>,
     last_file_id: u64,
+    ids: Option<Ids>,
 }
 
 /// Sends the requests for `inputs`, each of which has its step. Ends early if the receiver is closed.
@@ -57,15 +59,18 @@ pub(super) fn read(
     args: &ImportArgs,
     inputs: &[(Input, Step)],
     requests: &Sender<Request>,
+    ids: Option<Ids>,
 ) -> Result<(), Failure> {
     let last_file_id = real_env().rng.next_u64();
-    let mut reader = Reader { args, requests, next: Request::new(), mark_ends: Vec::new(), last_file_id };
+    let mut reader =
+        Reader { args, requests, next: Request::new(), mark_ends: Vec::new(), last_file_id, ids };
     for members in inputs.chunk_by(|(a, _), (b, _)| a.file == b.file) {
         if members.iter().any(|(_, step)| matches!(step, Step::Send { .. })) {
             let path = members[0].0.path.display();
             reader.file(members).map_err(|error| Failure::Undecided(format!("{path}: {error}")))?;
         }
     }
+    reader.ids.iter().for_each(Ids::warn);
     reader.send().map_err(|error| Failure::Undecided(error.to_string()))
 }
 
@@ -82,7 +87,10 @@ impl Reader<'_> {
             return Err(changed());
         }
         let mut members = members.iter();
-        input::for_each_member(file.take(checked.source.file_bytes), &mut |_, text| match members.next() {
+        let choice = &mut input::Choice { excluded: &self.args.exclude, warn: &mut |_, _| {} };
+        input::for_each_chosen(file.take(checked.source.file_bytes), choice, &mut |_, text| match members
+            .next()
+        {
             Some((input, Step::Send { file, stored })) => {
                 self.last_file_id = self.last_file_id.wrapping_add(1);
                 self.input(input, file.unwrap_or(self.last_file_id), *stored, text)
@@ -109,6 +117,9 @@ impl Reader<'_> {
                 }
                 if before.events == stored.events && before != stored {
                     return Err(changed());
+                }
+                if self.ids.as_mut().is_some_and(|ids| !ids.is_new(event)) {
+                    continue;
                 }
                 if self.next.events.bytes() >= REQUEST_BYTES {
                     if before != stored {

@@ -1,4 +1,4 @@
-//! `--dry-run`: shows how the input is read, without a server or a state file.
+//! `--dry-run`: shows how the input is read, without a server.
 
 use std::{collections::BTreeMap, io::Write, sync::atomic::AtomicBool};
 
@@ -6,9 +6,13 @@ use serde_json::json;
 
 use super::{
     counted, files,
+    ids::Ids,
     known::Known,
+    overlap::KnownRuns,
     plan::{Step, plan},
     scan::Scan,
+    state::State,
+    state_path,
     warnings::Warnings,
 };
 use crate::{
@@ -31,17 +35,31 @@ pub(in crate::cli::import) fn run<W: Write>(
     let (mut warnings, known, mut first) = (Warnings::default(), Known::default(), Vec::new());
     let is_events = args.stream.is_some();
     let paths = match is_events {
-        true => files::list(&args.file, args.state.as_deref(), &mut warnings)?,
+        true => files::list(args, args.state.as_deref(), &mut warnings)?,
         false => args.file.clone(),
     };
+    let (mut ids, mut repeated) = (Ids::new(args)?, 0);
     let preview = &mut |key: &[u8], value: &[u8]| {
+        repeated += u64::from(ids.as_mut().is_some_and(|ids| !ids.is_new(value)));
         if first.len() < SHOWN_EVENTS {
             first.push(if is_events { shown(value) } else { format!("{} = {}", shown(key), shown(value)) });
         }
     };
     let stop = AtomicBool::new(false);
-    let inputs = Scan { args, known: &known, stop: &stop, warnings: &mut warnings, preview }.run(&paths)?;
-    let steps = plan(&inputs, &known, args.again || !args.is_backfill(), &mut warnings)?;
+    let runs = imported_runs(args).unwrap_or_default();
+    let inputs =
+        Scan { args, known: &known, runs, stop: &stop, warnings: &mut warnings, preview }.run(&paths)?;
+    let steps = plan(&inputs, &known, args.again || ids.is_some() || !args.is_backfill(), &mut warnings)?;
+    if let Some(ids) = ids {
+        warnings.add(
+            &args.name(),
+            &format!(
+                "the count includes {} with a repeated id, and those that the stream has",
+                counted(repeated, "event")
+            ),
+        );
+        ids.warn();
+    }
     drop(warnings);
 
     let mut forms = BTreeMap::new();
@@ -72,6 +90,12 @@ pub(in crate::cli::import) fn run<W: Write>(
     }
     text += &format!("The first {unit}s:\n  {}\n", first.join("\n  "));
     Ok(printer.text(&text)?)
+}
+
+/// Of the files that were imported into a stream of this name, at any server.
+fn imported_runs(args: &ImportArgs) -> Option<KnownRuns> {
+    let path = state_path(args, args.stream.as_ref().filter(|_| args.is_backfill())?).ok()?;
+    Some(KnownRuns::of(State::sources(&path).ok()?.iter()))
 }
 
 fn shown(bytes: &[u8]) -> String {

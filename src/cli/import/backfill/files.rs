@@ -1,4 +1,4 @@
-//! The files that the arguments name, with folders read recursively in order of names.
+//! The files that the arguments name, with folders read recursively in order of names, and rotated logs oldest first.
 
 use std::{
     collections::BTreeSet,
@@ -9,7 +9,10 @@ use std::{
 };
 
 use super::{fingerprint::Digest, warnings::Warnings};
-use crate::cli::{Failure, import::args::is_pipe};
+use crate::cli::{Failure, import::args::is_pipe, input::age_order};
+
+/// What follows the reason why a file is refused.
+pub(super) const EXCLUDE: &str = ". To leave a file out, use --exclude NAME";
 
 /// Tells a file from another that has taken its name. The birth time is there because inodes are reused.
 pub(super) fn identity(file: &Metadata) -> Digest {
@@ -18,17 +21,28 @@ pub(super) fn identity(file: &Metadata) -> Digest {
 
 /// Leaves out `state`, the import's own file.
 pub(super) fn list(
-    paths: &[PathBuf],
+    args: &super::ImportArgs,
     state: Option<&Path>,
     warnings: &mut Warnings,
 ) -> Result<Vec<PathBuf>, Failure> {
     let inode = |file: &Metadata| (file.dev(), file.ino());
     let state = state.and_then(|path| path.metadata().ok()).map(|file| inode(&file));
     let (mut files, mut folders) = (Vec::new(), BTreeSet::new());
-    let mut stack: Vec<_> = paths.iter().rev().map(|path| (path.clone(), true)).collect();
+    let mut paths = args.file.clone();
+    // As the shell expands `auth.log*`.
+    for rotations in paths.chunk_by_mut(|a, b| age_order(a).0 == age_order(b).0) {
+        rotations.sort_by_cached_key(|path| age_order(path));
+    }
+    let mut stack: Vec<_> = paths.into_iter().rev().map(|path| (path, true)).collect();
     while let Some((path, is_argument)) = stack.pop() {
         let name = path.display().to_string();
-        let unreadable = |error: io::Error| Failure::Usage(format!("{name}: {error}. Nothing was written"));
+        if args.exclude.iter().any(|pattern| pattern.find_iter(&name).any(|found| found.end() == name.len()))
+        {
+            continue;
+        }
+        let advice = if is_argument { "" } else { EXCLUDE };
+        let unreadable =
+            |error: io::Error| Failure::Usage(format!("{name}: {error}{advice}. Nothing was written"));
         if is_argument && is_pipe(&path) {
             files.push(path);
             continue;
@@ -46,6 +60,7 @@ pub(super) fn list(
             let entries = fs::read_dir(&path).map_err(unreadable)?.map(|entry| Ok(entry?.path()));
             let mut entries = entries.collect::<io::Result<Vec<_>>>().map_err(unreadable)?;
             entries.sort_unstable();
+            entries.sort_by_cached_key(|path| age_order(path));
             stack.extend(entries.into_iter().rev().map(|path| (path, false)));
         }
     }

@@ -11,9 +11,11 @@ mod copies;
 pub(super) mod dry_run;
 mod files;
 mod fingerprint;
+mod ids;
 mod known;
 mod ledger;
 mod old_journal;
+mod overlap;
 mod plan;
 mod scan;
 mod state;
@@ -41,8 +43,10 @@ use tokio::{
 pub(super) use self::warnings::Warnings;
 use self::{
     fingerprint::Digest,
+    ids::Ids,
     known::Known,
     ledger::Ledger,
+    overlap::KnownRuns,
     plan::{Step, plan},
     scan::{Input, Scan, interrupted},
     state::State,
@@ -89,14 +93,7 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let begun = Instant::now();
-    let state_path = match &args.state {
-        Some(path) => path.clone(),
-        // The digest keeps names apart on file systems that ignore case.
-        None => {
-            let digest = String::from(Digest::of(stream.as_str().as_bytes()));
-            home::directory("imports")?.join(format!("stream-{:.64}-{digest:.8}", stream.as_str()))
-        }
-    };
+    let state_path = state_path(args, stream)?;
     let (stop, added) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
     let backfill = Backfill {
         args: args.clone(),
@@ -145,6 +142,17 @@ pub(super) fn run<W: Write>(
     Ok(printer.text(&format!("{text}\n"))?)
 }
 
+fn state_path(args: &ImportArgs, stream: &StreamName) -> Result<PathBuf, Failure> {
+    Ok(match &args.state {
+        Some(path) => path.clone(),
+        // The digest keeps names apart on file systems that ignore case.
+        None => {
+            let digest = String::from(Digest::of(stream.as_str().as_bytes()));
+            home::directory("imports")?.join(format!("stream-{:.64}-{digest:.8}", stream.as_str()))
+        }
+    })
+}
+
 fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
@@ -156,7 +164,7 @@ impl Backfill {
         let runtime = runtime_beside()?;
         let state = runtime.block_on(self.lock(&self.state_path))?;
         let mut warnings = Warnings::default();
-        let paths = files::list(&self.args.file, Some(&self.state_path), &mut warnings)?;
+        let paths = files::list(&self.args, Some(&self.state_path), &mut warnings)?;
         let mut writer = runtime.block_on(async {
             let ledger =
                 Ledger::connect(self.client.clone(), self.stream.clone(), self.server.clone()).await?;
@@ -202,8 +210,13 @@ impl Backfill {
         let unverified = self.unverified(writer);
         let known = Known::new(&writer.state, unverified.or(writer.newest), writer.round);
         let (args, stop, preview) = (&self.args, &*self.stop, &mut |_: &[u8], _: &[u8]| {});
-        let inputs = Scan { args, known: &known, stop, warnings: &mut warnings, preview }.run(paths)?;
-        let steps = plan(&inputs, &known, args.again, &mut warnings)?;
+        let runs = KnownRuns::of(known.ends.values().flatten().map(|mark| &mark.source));
+        let inputs = Scan { args, known: &known, runs, stop, warnings: &mut warnings, preview }.run(paths)?;
+        let mut ids = Ids::new(args)?;
+        let steps = match &mut ids {
+            Some(ids) => runtime.block_on(ids.load(&writer.ledger)).map(|()| plan::by_ids(&inputs))?,
+            None => plan(&inputs, &known, args.again, &mut warnings)?,
+        };
         drop(warnings);
         let inputs: Vec<_> = inputs.into_iter().zip(steps).collect();
 
@@ -233,7 +246,9 @@ impl Backfill {
             )));
         }
         drop(known);
-        if !bar::watched(Some(new), "events", &self.added, || self.send(runtime, &inputs, writer))? {
+        if !bar::watched(ids.is_none().then_some(new), "events", &self.added, || {
+            self.send(runtime, &inputs, writer, ids)
+        })? {
             return Ok(None);
         }
         if new > 0 {
@@ -260,11 +275,12 @@ impl Backfill {
         runtime: &Runtime,
         inputs: &[(Input, Step)],
         writer: &mut Writer,
+        ids: Option<Ids>,
     ) -> Result<bool, Failure> {
         thread::scope(|scope| {
             let (sender, mut requests) = mpsc::channel(CHUNKS_AHEAD);
             let args = &self.args;
-            let reader = scope.spawn(move || batches::read(args, inputs, &sender));
+            let reader = scope.spawn(move || batches::read(args, inputs, &sender, ids));
             while let Some(request) = requests.blocking_recv() {
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());

@@ -46,8 +46,15 @@ pub(super) fn resume(backfill: &Backfill) -> Result<Option<Resumed>, Failure> {
 
     let (mut last_event, mut warnings) = (Digest::default(), Warnings::default());
     let preview = &mut |_: &[u8], event: &[u8]| last_event = Digest::of(event);
-    let inputs =
-        Scan { args, known: &Known::default(), stop, warnings: &mut warnings, preview }.run(&args.file)?;
+    let inputs = Scan {
+        args,
+        known: &Known::default(),
+        runs: Default::default(),
+        stop,
+        warnings: &mut warnings,
+        preview,
+    }
+    .run(&args.file)?;
     let total = inputs.iter().map(|input| input.source.all.events).sum();
     let done = AtomicU64::new(0);
     let imported = bar::watched(Some(total), "events", &done, || {

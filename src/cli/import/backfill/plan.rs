@@ -31,6 +31,20 @@ pub(super) enum Step {
     Send { file: Option<u64>, stored: Prefix },
 }
 
+/// With `--id-field` every input is read whole, and its ids decide.
+pub(super) fn by_ids(inputs: &[Input]) -> Vec<Step> {
+    inputs
+        .iter()
+        .map(|input| {
+            if input.source.all.events == 0 {
+                Step::Known
+            } else {
+                Step::Send { file: None, stored: Prefix::default() }
+            }
+        })
+        .collect()
+}
+
 /// A known file that an input may continue.
 struct Claim<'a> {
     input: usize,
@@ -127,6 +141,7 @@ pub(super) fn plan(
     }
     if !is_again {
         copies::check(inputs, &steps, known, warnings)?;
+        super::overlap::warn(inputs, &steps, warnings);
     }
     Ok(steps)
 }

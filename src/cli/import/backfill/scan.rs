@@ -12,7 +12,9 @@ use super::{
     copies::SAMPLE_EVENTS,
     files,
     fingerprint::{Digest, Prefix, TextHasher},
+    ids::Ids,
     known::Known,
+    overlap::{KnownRuns, Runs},
     state::Source,
     warnings::Warnings,
 };
@@ -46,6 +48,8 @@ pub(super) struct Input {
     pub(super) prefixes: Vec<Prefix>,
     /// Digests of starts of its text, among them all that are known.
     pub(super) texts: Vec<Digest>,
+    /// See [`Runs::shared`].
+    pub(super) shared_run: Option<(u64, String)>,
 }
 
 impl Input {
@@ -86,6 +90,7 @@ pub(super) fn decode(
 pub(super) struct Scan<'a> {
     pub(super) args: &'a ImportArgs,
     pub(super) known: &'a Known,
+    pub(super) runs: KnownRuns,
     pub(super) stop: &'a AtomicBool,
     pub(super) warnings: &'a mut Warnings,
     /// Sees the key and value of each record.
@@ -95,6 +100,7 @@ pub(super) struct Scan<'a> {
 impl Scan<'_> {
     /// Reads all files. Any file that is refused fails the scan.
     pub(super) fn run(mut self, paths: &[PathBuf]) -> Result<Vec<Input>, Failure> {
+        let ids = Ids::new(self.args)?;
         let (mut inputs, done) = (Vec::new(), AtomicU64::new(0));
         // One large file shows its events, and many show how many are left.
         let (total, unit) = match paths.len() {
@@ -105,12 +111,13 @@ impl Scan<'_> {
         let (files, events) = if total.is_some() { (&done, &unseen) } else { (&unseen, &done) };
         bar::watched(total, unit, &done, || {
             for (index, path) in paths.iter().enumerate() {
-                let scanned = self.file(index, path, events, &mut inputs);
+                let scanned = self.file(index, path, ids.as_ref(), events, &mut inputs);
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());
                 }
                 scanned.map_err(|error| {
-                    Failure::Usage(format!("{}: {error}. Nothing was written", path.display()))
+                    let advice = if self.args.is_backfill() { files::EXCLUDE } else { "" };
+                    Failure::Usage(format!("{}: {error}{advice}. Nothing was written", path.display()))
                 })?;
                 files.fetch_add(1, Ordering::Relaxed);
             }
@@ -126,6 +133,7 @@ impl Scan<'_> {
         &mut self,
         file: usize,
         path: &Path,
+        ids: Option<&Ids>,
         events: &AtomicU64,
         inputs: &mut Vec<Input>,
     ) -> io::Result<()> {
@@ -142,11 +150,13 @@ impl Scan<'_> {
             // Both passes end here, however the file grows.
             Box::new(opened.take(about.len()))
         };
-        let is_events = self.args.stream.is_some();
+        let (is_events, excluded, mut warnings) =
+            (self.args.stream.is_some(), &self.args.exclude[..], Warnings::default());
+        let warn = &mut |member: &str, warning: &str| warnings.add(&member_name(path, Some(member)), warning);
         let mut visit = |member: Option<&str>, text: &mut dyn BufRead| {
             let source = Source { member: member.map(str::to_owned), ..source.clone() };
             let mut input = Input { path: path.to_owned(), file, source, ..Input::default() };
-            self.input(&mut input, text, events).map_err(|error| match member {
+            self.input(&mut input, text, ids, events).map_err(|error| match member {
                 Some(member) => io::Error::other(format!("{member}: {error}")),
                 None => error,
             })?;
@@ -154,15 +164,21 @@ impl Scan<'_> {
             Ok(())
         };
         match is_events {
-            true => input::for_each_member(bytes, &mut visit),
+            true => input::for_each_chosen(bytes, &mut input::Choice { excluded, warn }, &mut visit),
             false => visit(None, &mut input::decompress(bytes)?),
         }
     }
 
-    fn input(&mut self, input: &mut Input, text: &mut dyn BufRead, count: &AtomicU64) -> io::Result<()> {
+    fn input(
+        &mut self,
+        input: &mut Input,
+        text: &mut dyn BufRead,
+        ids: Option<&Ids>,
+        count: &AtomicU64,
+    ) -> io::Result<()> {
         let form = self.args.form(&input.path, input.source.member.as_deref());
         input.source.flags = form.flags();
-        let mut hasher = TextHasher::default();
+        let (mut hasher, mut runs, mut has_directives) = (TextHasher::default(), Runs::default(), false);
         let (mut all, mut before_last, mut before_end) = <(Prefix, Prefix, Prefix)>::default();
         let (form, warnings) = decode(Decoder::new(form), text, |piece, events| {
             if self.stop.load(Ordering::Relaxed) {
@@ -171,7 +187,13 @@ impl Scan<'_> {
             hasher.push(piece, |start| self.known.lengths(start));
             before_end = all;
             for (_, key, event) in events.operations() {
-                (before_last, all) = (all, all.then(Digest::of(event)));
+                let digest = Digest::of(event);
+                (before_last, all) = (all, all.then(digest));
+                runs.push(digest, &self.runs);
+                has_directives |= event.starts_with(b"#Fields:");
+                if let Some(Err(error)) = ids.map(|ids| ids.id_of(event)) {
+                    return Err(io::Error::other(format!("event {} {error}", all.events)));
+                }
                 if self.known.prefixes.contains(&all) {
                     input.prefixes.push(all);
                 }
@@ -189,6 +211,11 @@ impl Scan<'_> {
         }
         (input.source.all, input.source.text) = (all, hasher.text());
         (input.form, input.texts) = (form, hasher.candidates);
+        (input.source.runs, input.shared_run) = (runs.remembered(), runs.shared);
+        self.runs.add(&input.source);
+        if has_directives {
+            self.warnings.add(&input.name(), "its header lines, such as #Fields, are stored as events; search with !~ `^#` to leave them out");
+        }
         for warning in warnings {
             self.warnings.add(&input.name(), &warning);
         }

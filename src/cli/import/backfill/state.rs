@@ -44,6 +44,9 @@ pub(super) struct Source {
     /// The prefixes of [`super::copies::SAMPLE_EVENTS`]. Ascending.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) samples: Vec<Prefix>,
+    /// See `overlap`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) runs: Vec<super::overlap::Run>,
 }
 
 /// How much of an input is in the ledger once a batch is.
@@ -159,6 +162,17 @@ impl State {
             state.apply(parsed.ok_or_else(|| io::Error::other(format!("damaged after byte {length}")))?);
             length += line.len() as u64;
         }
+    }
+
+    /// The inputs that the file names. Takes no lock and changes nothing.
+    pub(super) fn sources(path: &Path) -> io::Result<Vec<Source>> {
+        let mut sources = BTreeMap::new();
+        for line in BufReader::new(File::open(path)?).split(b'\n') {
+            if let Ok(Line::Send(batch)) = serde_json::from_slice(&line?) {
+                sources.extend(batch.marks.into_iter().map(|mark| (mark.file, mark.source)));
+            }
+        }
+        Ok(sources.into_values().collect())
     }
 
     fn can_follow(&self, line: &Line) -> bool {

@@ -35,6 +35,8 @@ pub struct Headers {
     name: Option<String>,
     size: Option<u64>,
     is_at_end: bool,
+    /// How many links were passed, and the name of the last.
+    pub links: (u64, String),
 }
 
 impl Headers {
@@ -90,7 +92,8 @@ impl Headers {
                 let bytes = self.size.take().unwrap_or(size);
                 match kind {
                     // Links, devices, directories and pipes have no content, whatever their size.
-                    b'1'..=b'6' => {}
+                    b'1' | b'2' => self.links = (self.links.0 + 1, name),
+                    b'3'..=b'6' => {}
                     // GNU's listing of a directory, and its volume label.
                     b'D' | b'V' => self.skipped_bytes = bytes.saturating_add(padding(bytes)),
                     _ if bytes == 0 && name.ends_with('/') => {}
