@@ -22,7 +22,7 @@ use support::{
 };
 
 /// Whoever asks, by grants; the first two show no key and a wrong one.
-const ASKING: [&str; 13] = [
+const ASKING: [&str; 14] = [
     "none",
     "wrong",
     "proofs",
@@ -36,6 +36,7 @@ const ASKING: [&str; 13] = [
     "read-write@in/",
     "admin@in/",
     "admin@out/",
+    "evidence@in/",
 ];
 
 fn key_of(grants: &str) -> String {

@@ -1,6 +1,7 @@
 //! Who may do what, how much, and what is recorded of it: credentials, grants, limits, audit and reload.
 
 mod audit;
+mod customers;
 mod grants;
 mod ledger_keys;
 mod limits;
