@@ -25,6 +25,10 @@ class LoopedSearch:
     def without_time(self) -> int:
         return self._search.without_time
 
+    @property
+    def warnings(self) -> List[str]:
+        return self._search.warnings
+
     def __iter__(self) -> Iterator[Any]:
         return self
 

@@ -1,9 +1,11 @@
 """Searches, counts and the times that they take, against a real node."""
 
 import json
+import math
 from datetime import date, datetime, timedelta, timezone
 from secrets import token_hex
 from typing import Any, Callable, Dict, List
+from urllib import request as http
 
 import pytest
 from conftest import Connect
@@ -35,6 +37,47 @@ def test_a_search_pages_in_both_directions(connect: Connect, node: Node, stream:
     assert list(ledger.search(query, until="1h")) == []
     assert list(ledger.search(query, since="2200-01-01", order="desc")) == []
     assert list(ledger.search(query, limit=0)) == []
+
+
+def _send(method: str, url: str, document: object) -> None:
+    request = http.Request(url, json.dumps(document).encode(), {"Content-Type": "application/json"}, method=method)
+    http.urlopen(request).close()
+
+
+def test_searches_and_counts_share_a_view_and_go_by_arrival(connect: Connect, node: Node, stream: str) -> None:
+    ledger = connect(node.url, verify=True)
+    entries = {"stream": {"app": "api"}, "values": [["1600000000000000000", '{"user":"ann"}']]}
+    _send("PUT", f"{node.url}/api/v1/streams/{stream}", {"time_field": "time"})
+    _send("POST", f"{node.url}/api/v1/events/{stream}/loki/api/v1/push", {"streams": [entries]})
+
+    def matches(stages: str, **options: Any) -> List[int]:
+        query = f'{{stream="{stream}", app="api"}} {stages}'
+        metric = f"sum(count_over_time({query} [1h]))"
+        events = list(ledger.search(query, since="1h", **options))
+        return [
+            len(events),
+            len(ledger.count(metric, **options)),
+            len(ledger.count_range(metric, step="7m", **options)),
+        ]
+
+    assert matches('|= "api"') == matches('| json | user="ann"', view="line") == [1, 1, 1]
+    assert matches('|= "api"', view="line") == matches('| json | user="ann"') == [0, 0, 0]
+
+
+def test_a_search_takes_a_time_zone_and_keeps_warnings(connect: Connect, node: Node, stream: str) -> None:
+    ledger, selector = connect(node.url), f'{{stream="{stream}"}}'
+    ledger.append(stream, ['{"at":"2024-07-29 14:30:00","user":{"name":"ann"}}'] * 2)
+    zoned = ledger.search(selector, until="2024-07-29T13:00Z", time_field="at", time_zone="Europe/Berlin", page=1)
+    assert (len(list(zoned)), zoned.warnings) == (2, [])
+    misspelled = ledger.search(selector + ' | json | name!="ann"', page=1)
+    assert len(list(misspelled)) == 2
+    assert ["user_name" in warning for warning in misspelled.warnings] == [True]
+
+
+def test_a_count_need_not_be_finite(connect: Connect, node: Node) -> None:
+    queries = ["vector(10) ^ 999", "0 - vector(10) ^ 999", "vector(0) / 0"]
+    high, low, undefined = (connect(node.url).count(query)[0].value for query in queries)
+    assert (high, low, math.isnan(undefined)) == (math.inf, -math.inf, True)
 
 
 def test_quoted_text_finds_itself_however_it_is_escaped(connect: Connect, node: Node, stream: str) -> None:
@@ -77,10 +120,10 @@ def test_counts_by_group_and_over_time(connect: Connect, node: Node, stream: str
 
 def test_a_bad_query_raises_the_message_of_the_server(connect: Connect, node: Node) -> None:
     ledger = connect(node.url)
-    query = '{stream="a"} | line_format "x"'
-    with pytest.raises(ServerError, match=r"line_format") as searched:
+    query = '{stream="a"} | line_format "{{ upper .a }}"'
+    with pytest.raises(ServerError, match=r"upper") as searched:
         next(ledger.search(query))
-    with pytest.raises(ServerError, match=r"line_format") as counted:
+    with pytest.raises(ServerError, match=r"upper") as counted:
         ledger.count(f"count_over_time({query} [1m])")
     assert (searched.value.status, counted.value.status) == (400, 400)
 
@@ -140,7 +183,10 @@ def test_times_may_be_short_or_relative() -> None:
             parse_time(wrong)
 
 
-@pytest.mark.parametrize("wrong", [{"order": "up"}, {"limit": -1}, {"page": 0}, {"start": "1h"}, {"since": 5}])
+@pytest.mark.parametrize(
+    "wrong",
+    [{"order": "up"}, {"limit": -1}, {"page": 0}, {"start": "1h"}, {"since": 5}, {"view": "raw"}, {"time_zone": "UTC"}],
+)
 def test_bad_arguments_are_refused_before_any_request(connect: Connect, nobody: str, wrong: Dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(wrong)).replace("since", "time")):
         connect(nobody).search('{stream="a"}', **wrong)

@@ -47,7 +47,7 @@ from .records import (
     vouch_for_sender,
     with_query,
 )
-from .search import AsyncSearch, Order, Question
+from .search import AsyncSearch, Order, Question, View
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
 from .streams import Selection, StreamInfo, check_name, event_frames, event_key, event_values
@@ -359,31 +359,43 @@ class AsyncClient:
         order: Order = "asc",
         limit: Optional[int] = None,
         time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+        view: View = "stored",
         page: int = 1_000,
     ) -> AsyncSearch:
         """The events that match a LogQL log query, such as ``{stream="audit"} | json | user="ann"``.
 
         Selects arrival times ``[since, until)`` and positions ``[start, end)``, oldest first or with ``order="desc"``
         newest first. With ``time_field``, the times apply to that JSON field, and the result's ``without_time`` counts
-        the events that lack it. Pages are fetched as the loop needs them, from any member.
+        the events that lack it. ``time_zone``, such as ``Europe/Berlin``, is the zone of its times that name none.
+        Pages are fetched as the loop needs them, from any member.
+
+        With ``view="line"``, the query sees the line of an entry of a Loki push. Values are always the stored bytes.
 
         With ``verify``, each event is proven to be in the ledger. That it matches, and that none is omitted, is not.
         """
-        question = Question(query, since, until, start, end, order, limit, time_field, page)
+        question = Question(query, since, until, start, end, order, limit, time_field, page, time_zone, view)
         return AsyncSearch(self._call, self._verifier, question)
 
-    async def count(self, query: str, *, time: Optional[Time] = None) -> List[Count]:
+    async def count(self, query: str, *, time: Optional[Time] = None, view: View = "stored") -> List[Count]:
         """The value of each group of a LogQL metric query, now or at ``time``. Counts are not verified.
 
-        For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``.
+        For example ``sum by (verb) (count_over_time({stream="audit"} | json [24h]))``. Events count at their
+        arrival, and ``view`` is that of :meth:`search`.
         """
-        return await read_counts(self._call, query, time)
+        return await read_counts(self._call, query, time, view)
 
     async def count_range(
-        self, query: str, *, since: Time = "1h", until: Optional[Time] = None, step: Optional[Duration] = None
+        self,
+        query: str,
+        *,
+        since: Time = "1h",
+        until: Optional[Time] = None,
+        step: Optional[Duration] = None,
+        view: View = "stored",
     ) -> List[Series]:
         """As :meth:`count`, at ``since`` and every ``step`` (1/250 of the range) until one covers ``until`` (now)."""
-        return await read_series(self._call, query, since, until, step)
+        return await read_series(self._call, query, since, until, step, view)
 
     async def _watch_records(
         self, prefix: bytes, start: Optional[int], accept: _Accept

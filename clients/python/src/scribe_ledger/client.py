@@ -11,7 +11,7 @@ from .blocking import BlockingTransport, run
 from .counts import Count, Series
 from .proof import Checkpoint
 from .records import Bytes, Record, Written
-from .search import Order, Search
+from .search import Order, Search, View
 from .streams import StreamInfo
 from .times import Duration, Time
 
@@ -137,6 +137,8 @@ class Client:
         order: Order = "asc",
         limit: Optional[int] = None,
         time_field: Optional[str] = None,
+        time_zone: Optional[str] = None,
+        view: View = "stored",
         page: int = 1_000,
     ) -> Search:
         """The events that match a LogQL query; see :meth:`AsyncClient.search`."""
@@ -150,19 +152,27 @@ class Client:
                 order=order,
                 limit=limit,
                 time_field=time_field,
+                time_zone=time_zone,
+                view=view,
                 page=page,
             )
         )
 
-    def count(self, query: str, *, time: Optional[Time] = None) -> List[Count]:
+    def count(self, query: str, *, time: Optional[Time] = None, view: View = "stored") -> List[Count]:
         """A LogQL metric query at one time; see :meth:`AsyncClient.count`."""
-        return run(self._ledger.count(query, time=time))
+        return run(self._ledger.count(query, time=time, view=view))
 
     def count_range(
-        self, query: str, *, since: Time = "1h", until: Optional[Time] = None, step: Optional[Duration] = None
+        self,
+        query: str,
+        *,
+        since: Time = "1h",
+        until: Optional[Time] = None,
+        step: Optional[Duration] = None,
+        view: View = "stored",
     ) -> List[Series]:
         """A LogQL metric query over time; see :meth:`AsyncClient.count_range`."""
-        return run(self._ledger.count_range(query, since=since, until=until, step=step))
+        return run(self._ledger.count_range(query, since=since, until=until, step=step, view=view))
 
     def checkpoint(self) -> Checkpoint:
         """The ledger's newest checkpoint; see :meth:`AsyncClient.checkpoint`."""

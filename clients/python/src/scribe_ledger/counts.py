@@ -8,6 +8,7 @@ from typing import Any, Dict, List, Optional, Tuple
 
 from .errors import ScribeError
 from .records import read_json, with_query
+from .search import View, check_view
 from .stream_reads import Call
 from .times import EPOCH, MILLISECOND, Duration, Time, duration_ms, format_time, parse_time
 from .transport import Request
@@ -29,9 +30,9 @@ class Series:
     samples: List[Tuple[datetime, float]]
 
 
-async def read_counts(call: Call, query: str, time: Optional[Time]) -> List[Count]:
+async def read_counts(call: Call, query: str, time: Optional[Time], view: View) -> List[Count]:
     """See :meth:`AsyncClient.count`."""
-    result = await _result(call, with_query("/api/loki/api/v1/query", query=query, time=format_time(time)))
+    result = await _result(call, "query", view, query=query, time=format_time(time))
     try:
         return [Count(dict(item["metric"]), _sample(*item["value"])[1]) for item in result]
     except (KeyError, TypeError, ValueError, OverflowError) as error:
@@ -39,7 +40,7 @@ async def read_counts(call: Call, query: str, time: Optional[Time]) -> List[Coun
 
 
 async def read_series(
-    call: Call, query: str, since: Time, until: Optional[Time], step: Optional[Duration]
+    call: Call, query: str, since: Time, until: Optional[Time], step: Optional[Duration], view: View
 ) -> List[Series]:
     """See :meth:`AsyncClient.count_range`."""
     every = None if step is None else f"{duration_ms(step)}ms"
@@ -48,16 +49,17 @@ async def read_series(
         # The last step may end later, or its events would be in no sample.
         last += (first - last) % length
     start, end = format_time(first), format_time(None if until is None and step is None else last)
-    result = await _result(
-        call, with_query("/api/loki/api/v1/query_range", query=query, start=start, end=end, step=every)
-    )
+    result = await _result(call, "query_range", view, query=query, start=start, end=end, step=every)
     try:
         return [Series(dict(item["metric"]), [_sample(*each) for each in item["values"]]) for item in result]
     except (KeyError, TypeError, ValueError, OverflowError) as error:
         raise ScribeError(f"the response has an invalid series: {error!r}") from error
 
 
-async def _result(call: Call, path: str) -> List[Any]:
+async def _result(call: Call, route: str, view: View, **parameters: Optional[str]) -> List[Any]:
+    check_view(view)
+    # Loki's routes have other defaults than a search, and a count has to agree with the search.
+    path = with_query(f"/api/loki/api/v1/{route}", view=view, by="arrival", **parameters)
     data = read_json((await call(Request("GET", path))).body).get("data")
     if not (isinstance(data, dict) and isinstance(data.get("result"), list)):
         raise ScribeError("the response has no result")

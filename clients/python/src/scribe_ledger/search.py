@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections import deque
 from dataclasses import dataclass
-from typing import Deque, Dict, Literal, Optional, Sequence, Union
+from typing import Deque, Dict, List, Literal, Optional, Sequence, Union
 
 from .blocking import run
 from .errors import ScribeError
@@ -20,6 +20,11 @@ from .verifying import Verifier
 
 #: Oldest first, or newest first.
 Order = Literal["asc", "desc"]
+#: What a query sees of an entry of a Loki push: the stored event, or the pushed line with its labels and metadata.
+View = Literal["stored", "line"]
+
+# Each page can have a warning with another example.
+_WARNINGS_MAX = 10
 
 
 def quote(text: str) -> str:
@@ -27,6 +32,12 @@ def quote(text: str) -> str:
     if not isinstance(text, str):
         raise ValueError(f"only text can be quoted, not {type(text).__name__}")
     return json.dumps(text, ensure_ascii=False)
+
+
+def check_view(view: View) -> None:
+    """Raises ``ValueError`` for an unknown view."""
+    if view not in ("stored", "line"):
+        raise ValueError(f'view is "stored" or "line", not {view!r}')
 
 
 @dataclass(frozen=True)
@@ -42,6 +53,8 @@ class Question:
     limit: Optional[int]
     time_field: Optional[str]
     page: int
+    time_zone: Optional[str] = None
+    view: View = "stored"
 
     def __post_init__(self) -> None:
         if not isinstance(self.query, str):
@@ -54,6 +67,9 @@ class Question:
             raise ValueError(f"limit is a number of events, or None for all, not {self.limit!r}")
         if not (_is_unsigned(self.page) and self.page > 0):
             raise ValueError(f"page is at least 1, not {self.page!r}")
+        if self.time_zone and not self.time_field:
+            raise ValueError("time_zone needs time_field")
+        check_view(self.view)
 
 
 class AsyncSearch:
@@ -62,6 +78,8 @@ class AsyncSearch:
     def __init__(self, call: Call, verifier: Optional[Verifier], question: Question) -> None:
         #: Matching events that were left out so far because they have no time in ``time_field``.
         self.without_time = 0
+        #: The server's advice so far, such as a field that the query may have misspelled.
+        self.warnings: List[str] = []
         self._call = call
         self._verifier = verifier
         self._question = question
@@ -92,6 +110,9 @@ class AsyncSearch:
         events = [read_record(item, value_is_text=True) for item in document["records"]]
         following, last = read_number(document, "next"), read_number(document, "end")
         without_time = read_number(document, "without_time") if self._question.time_field else 0
+        warnings = document.get("warnings", [])
+        if not (isinstance(warnings, list) and all(isinstance(warning, str) for warning in warnings)):
+            raise ScribeError("the response has invalid warnings")
         start, end = (following, last) if self._question.order == "asc" else (last, following)
         if start != end and not self._has_shrunk_to(start, end):
             raise ScribeError(f"a search of positions {self._start} to {self._end} cannot go on at {start} to {end}")
@@ -99,6 +120,7 @@ class AsyncSearch:
             await self._verifier.check_records(events, self._are_asked_for(events, following))
         self._events.extend(events if self._verifier else map(vouch_for_sender, events))
         self.without_time += without_time
+        self.warnings = list(dict.fromkeys(self.warnings + warnings))[:_WARNINGS_MAX]
         self._wanted = None if self._wanted is None else self._wanted - len(events)
         self._start, self._end = start, end
         self._is_first_page, self._is_done = False, start == end
@@ -106,6 +128,8 @@ class AsyncSearch:
     def _path(self, limit: int) -> str:
         question = self._question
         query: Dict[str, Union[str, int, None]] = {"query": question.query, "from": self._start, "to": self._end}
+        # A server of version 0.1.1 refuses these parameters, so their defaults are not sent.
+        query.update(view=None if question.view == "stored" else question.view, time_zone=question.time_zone or None)
         if question.time_field:
             query.update(time_field=question.time_field, since=format_time(self._since), until=format_time(self._until))
         elif self._is_first_page:
@@ -149,6 +173,11 @@ class Search:
     def without_time(self) -> int:
         """Matching events that were left out so far because they have no time in ``time_field``."""
         return self._search.without_time
+
+    @property
+    def warnings(self) -> List[str]:
+        """The server's advice so far, such as a field that the query may have misspelled."""
+        return self._search.warnings
 
     def __iter__(self) -> Search:
         return self
