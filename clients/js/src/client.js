@@ -25,6 +25,7 @@ export { quote } from './logql.js';
 export { Record } from './records.js';
 
 /** @import { Count, Series } from './counts.js' */
+/** @import { View } from './logql.js' */
 /** @import { Storage } from './memory.js' */
 /** @import { Checkpoint } from './proof/note.js' */
 /** @import { Bytes, Record, Written } from './records.js' */
@@ -371,9 +372,9 @@ export class Client {
    * @param {SearchOptions} [options]
    * @returns {Search}
    */
-  search(query, { since, until, start, end, order, limit, timeField, page, ...unknown } = {}) {
+  search(query, { since, until, start, end, order, limit, timeField, timeZone, view, page, ...unknown } = {}) {
     refuse(unknown);
-    const options = { since, until, start, end, order, limit, timeField, page };
+    const options = { since, until, start, end, order, limit, timeField, timeZone, view, page };
     return new Search((path) => this.#call({ method: 'GET', path }), this.#verifier, query, options);
   }
 
@@ -381,24 +382,24 @@ export class Client {
    * The value of each group of a LogQL metric query, now or at `time`. Counts are not verified.
    *
    * @param {string} query Such as `sum by (verb) (count_over_time({stream="audit"} | json [24h]))`.
-   * @param {{ time?: Time }} [options]
+   * @param {{ time?: Time, view?: View }} [options] Events count at their arrival, and `view` is that of a search.
    * @returns {Promise<Count[]>}
    */
-  async count(query, { time, ...unknown } = {}) {
+  async count(query, { time, view = 'stored', ...unknown } = {}) {
     refuse(unknown);
-    return readCounts((path) => this.#call({ method: 'GET', path }), query, time);
+    return readCounts((path) => this.#call({ method: 'GET', path }), query, { time, view });
   }
 
   /**
    * As {@link Client.count}, at `since` (an hour ago) and then every `step` (1/250 of the range) until one covers `until` (now).
    *
    * @param {string} query
-   * @param {{ since?: Time, until?: Time, step?: string }} [options] `step` is a duration such as `5m`.
+   * @param {{ since?: Time, until?: Time, step?: string, view?: View }} [options] `step` is a duration such as `5m`.
    * @returns {Promise<Series[]>}
    */
-  async countRange(query, { since = '1h', until, step, ...unknown } = {}) {
+  async countRange(query, { since = '1h', until, step, view = 'stored', ...unknown } = {}) {
     refuse(unknown);
-    return readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step });
+    return readSeries((path) => this.#call({ method: 'GET', path }), query, { since, until, step, view });
   }
 
   /**

@@ -1,13 +1,17 @@
 /**
  * Counts events by a LogQL metric query, through Loki's `query` and `query_range`. Counts are never verified.
  *
+ * These routes have other defaults than a search, so `view` and `by` are always sent.
+ *
  * @module
  */
 
 import { ScribeError } from './errors.js';
+import { checkView } from './logql.js';
 import { readJson, withQuery } from './records.js';
 import { durationMs, formatTime, toMs } from './times.js';
 
+/** @import { View } from './logql.js' */
 /** @import { Time } from './times.js' */
 
 /**
@@ -25,21 +29,21 @@ import { durationMs, formatTime, toMs } from './times.js';
 /**
  * @param {Get} get
  * @param {string} query
- * @param {Time | undefined} time
+ * @param {{ time?: Time, view: View, by?: 'arrival' | 'time' }} options
  * @returns {Promise<Count[]>}
  */
-export async function readCounts(get, query, time) {
-  const result = await readResult(get, 'query', query, { time: time === undefined ? undefined : formatTime(time) });
+export async function readCounts(get, query, { time, view, by = 'arrival' }) {
+  const result = await readResult(get, 'query', query, { time: time === undefined ? undefined : formatTime(time), view, by });
   return result.map(({ metric, value }) => ({ labels: metric, value: readSample(value)[1] }));
 }
 
 /**
  * @param {Get} get
  * @param {string} query
- * @param {{ since: Time, until?: Time, step?: string }} range
+ * @param {{ since: Time, until?: Time, step?: string, view: View }} range
  * @returns {Promise<Series[]>}
  */
-export async function readSeries(get, query, { since, until, step }) {
+export async function readSeries(get, query, { since, until, step, view }) {
   if (step !== undefined && !durationMs(step)) throw new TypeError(`step is a duration like 30s or 1h, not ${step}`);
   const [start, length] = [formatTime(since), durationMs(step ?? '')];
   let end = until === undefined ? undefined : formatTime(until);
@@ -48,7 +52,7 @@ export async function readSeries(get, query, { since, until, step }) {
     const [first, last] = [toMs(start), toMs(end ?? 'now')];
     if (first < last) end = formatTime(new Date(first + Math.ceil((last - first) / length) * length));
   }
-  const result = await readResult(get, 'query_range', query, { start, end, step });
+  const result = await readResult(get, 'query_range', query, { start, end, step, view, by: 'arrival' });
   return result.map(({ metric, values }) => {
     if (!Array.isArray(values)) throw new ScribeError('the response has a series without values');
     return { labels: metric, samples: values.map(readSample) };
@@ -64,6 +68,7 @@ export async function readSeries(get, query, { since, until, step }) {
  */
 async function readResult(get, route, query, parameters) {
   if (typeof query !== 'string') throw new TypeError('a query is LogQL text such as count_over_time({stream="audit"} [1h])');
+  checkView(parameters.view);
   const { resultType, result } = Object(readJson((await get(withQuery(`/api/loki/api/v1/${route}`, { query, ...parameters }))).body).data);
   if (resultType === 'streams') throw new TypeError('this query selects events: pass it to search(), or count with count_over_time(QUERY [1h])');
   if (!Array.isArray(result) || !result.every((item) => item?.metric instanceof Object)) throw new ScribeError('the response has no valid result');

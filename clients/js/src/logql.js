@@ -1,5 +1,5 @@
 /**
- * Writes values into LogQL queries.
+ * Writes values into LogQL queries, and names what a query sees.
  *
  * @module
  */
@@ -18,4 +18,18 @@ export function quote(text) {
     const digits = (character.codePointAt(0) ?? 0).toString(16);
     return digits.length > 4 ? `\\U${digits.padStart(8, '0')}` : `\\u${digits.padStart(4, '0')}`;
   });
+}
+
+/**
+ * @typedef {'stored' | 'line'} View What a query sees of an entry of a Loki push: the stored event, or the pushed line with its
+ *   labels and metadata.
+ */
+
+/**
+ * Throws a `TypeError` for an unknown view.
+ *
+ * @param {unknown} view
+ */
+export function checkView(view) {
+  if (view !== 'stored' && view !== 'line') throw new TypeError(`view is "stored" or "line", not ${view}`);
 }

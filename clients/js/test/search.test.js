@@ -9,6 +9,7 @@ import { Client, quote, ServerError, VerificationError } from '../src/node.js';
 import { formatTime, toMs } from '../src/times.js';
 import { all, startNode, temporary } from './nodes.js';
 import { startProxy } from './proxy.js';
+import { push, setTimeField } from './pushes.js';
 
 const node = await startNode({ after });
 
@@ -96,13 +97,43 @@ test('counts by group and over time', async (t) => {
   await assert.rejects(ledger.countRange(selector), /search\(\)/);
 });
 
+test('searches and counts share a view, and go by arrival', async () => {
+  const [ledger, stream] = [new Client(node.url), randomUUID()];
+  await setTimeField(node.url, stream, 'time');
+  await push(node.url, stream, { app: 'api' }, [[Date.UTC(2020, 0), '{"user":"ann"}']]);
+  for (const [stages, finding] of [['|= "api"', undefined], ['| json | user="ann"', 'line']]) {
+    const query = `{stream="${stream}", app="api"} ${stages}`;
+    const metric = `sum(count_over_time(${query} [1h]))`;
+    for (const view of [undefined, 'line']) {
+      const answers = [all(ledger.search(query, { since: '1h', view })), ledger.count(metric, { view }), ledger.countRange(metric, { step: '7m', view })];
+      assert.deepEqual((await Promise.all(answers)).map(({ length }) => length), view === finding ? [1, 1, 1] : [0, 0, 0], `${stages} in ${view}`);
+    }
+  }
+});
+
+test('a search takes a time zone, and keeps warnings', async () => {
+  const [ledger, stream] = [new Client(node.url), randomUUID()];
+  await ledger.append(stream, Array(2).fill('{"at":"2024-07-29 14:30:00","user":{"name":"ann"}}'));
+  const zoned = ledger.search(`{stream="${stream}"}`, { until: '2024-07-29T13:00Z', timeField: 'at', timeZone: 'Europe/Berlin', page: 1 });
+  assert.deepEqual([(await all(zoned)).length, zoned.warnings], [2, []]);
+  const misspelled = ledger.search(`{stream="${stream}"} | json | name!="ann"`, { page: 1 });
+  assert.equal((await all(misspelled)).length, 2);
+  assert.deepEqual(misspelled.warnings.map((warning) => warning.includes('user_name')), [true]);
+});
+
+test('a count need not be finite', async () => {
+  for (const [query, value] of [['vector(10) ^ 999', Infinity], ['0 - vector(10) ^ 999', -Infinity], ['vector(0) / 0', Number.NaN]]) {
+    assert.deepEqual(await new Client(node.url).count(query), [{ labels: {}, value }]);
+  }
+});
+
 test('a bad query throws the message of the server, and a bad argument a TypeError', async () => {
   const ledger = new Client(node.url);
-  const query = '{stream="a"} | line_format "x"';
-  const isExplained = (error) => error instanceof ServerError && error.status === 400 && error.detail.includes('line_format');
+  const query = '{stream="a"} | line_format "{{ upper .a }}"';
+  const isExplained = (error) => error instanceof ServerError && error.status === 400 && error.detail.includes('upper');
   await assert.rejects(all(ledger.search(query)), isExplained);
   await assert.rejects(ledger.count(`count_over_time(${query} [1m])`), isExplained);
-  for (const options of [{ order: 'up' }, { limit: -1 }, { page: 0 }, { start: '1h' }, { since: 5 }, { time_field: 'at' }]) {
+  for (const options of [{ order: 'up' }, { limit: -1 }, { page: 0 }, { start: '1h' }, { since: 5 }, { time_field: 'at' }, { view: 'raw' }, { timeZone: 'UTC' }]) {
     assert.throws(() => ledger.search('{stream="a"}', options), TypeError);
   }
   await assert.rejects(ledger.countRange('vector(1)', { step: 60 }), TypeError);
