@@ -7,9 +7,9 @@
 import { readJson, withQuery } from '../src/records.js';
 import { followedBy } from './query.js';
 
-/** @import { Get } from './tail.js' */
+/** @import { Get, Question } from './tail.js' */
 
-/** @typedef {{ startMs: number, endMs: number, count: number }} Bucket The events that arrived in `[startMs, endMs)`. */
+/** @typedef {{ startMs: number, endMs: number, count: number }} Bucket The events of `[startMs, endMs)`. */
 
 const [SECOND, MINUTE, HOUR, DAY] = [1_000, 60_000, 3_600_000, 86_400_000];
 const STEPS_MS = [
@@ -42,10 +42,10 @@ export function cut(startMs, endMs, bucketsMax) {
  * Fills in the counts, with one request for each run of equally long buckets: three at most.
  *
  * @param {Get} get
- * @param {string} query A log query.
+ * @param {Question} question Of a log query.
  * @param {Bucket[]} buckets
  */
-export async function countInto(get, query, buckets) {
+export async function countInto(get, { query, view, by }, buckets) {
   for (let first = 0, end = 0; first < buckets.length; first = end) {
     const stepMs = widthOf(buckets[first]);
     while (end < buckets.length && widthOf(buckets[end]) === stepMs) end += 1;
@@ -54,6 +54,8 @@ export async function countInto(get, query, buckets) {
       start: lastNanosecond(buckets[first]),
       end: lastNanosecond(buckets[end - 1]),
       step: `${stepMs}ms`,
+      view,
+      by,
     }));
     for (const [seconds, count] of readJson(body).data.result[0]?.values ?? []) {
       // A sample's time may be rounded to the millisecond, which is a whole step for a short first or last bucket.

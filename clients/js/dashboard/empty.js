@@ -4,32 +4,35 @@
  * @module
  */
 
-import { selectorOf } from './query.js';
-import { findEvents } from './tail.js';
+import { selectorOf, termsOf } from './query.js';
+import { findEdgeMs } from './tail.js';
 import { moment } from './units.js';
 
-/** @import { Get } from './tail.js' */
+/** @import { Get, Question } from './tail.js' */
 
 const BY_ARRIVAL = 'The range selects by time of arrival, not by a time inside the events.';
+const BY_TIME = 'The range selects by the time inside the events, not by their arrival.';
 
 /**
  * @param {Get} get
- * @param {string} query A log query.
+ * @param {Question} question Of a log query.
  * @param {{ sinceMs?: number, untilMs?: number }} range
  */
-export async function whyEmpty(get, query, { sinceMs, untilMs }) {
+export async function whyEmpty(get, question, { sinceMs, untilMs }) {
+  const { query, view, by } = question;
   const selector = selectorOf(query);
-  const edge = async (/** @type {'asc' | 'desc'} */ order) => (await findEvents(get, { query: selector, order }, 1)).events.at(0);
-  const first = await edge('asc');
-  if (!first) return `No stream matches ${selector}. Streams lists those that you may read.`;
+  const [verb, rule] = by === 'time' ? ['happened', BY_TIME] : ['arrived', BY_ARRIVAL];
+  const firstMs = await findEdgeMs(get, question, 'asc');
+  if (firstMs === undefined) return `No stream matches ${selector}. Streams lists those that you may read.`;
   if (untilMs !== undefined && untilMs <= (sinceMs ?? -1)) return 'The time range ends before it begins.';
-  if (untilMs !== undefined && untilMs <= first.timestampMs) return `The first event arrived at ${moment(first.timestampMs)}, after this range. ${BY_ARRIVAL}`;
-  const last = sinceMs === undefined ? undefined : await edge('desc');
-  if (last && last.timestampMs < (sinceMs ?? 0)) return `The last event arrived at ${moment(last.timestampMs)}, before this range. ${BY_ARRIVAL}`;
+  if (untilMs !== undefined && untilMs <= firstMs) return `The first event ${verb} at ${moment(firstMs)}, after this range. ${rule}`;
+  const lastMs = sinceMs === undefined ? undefined : await findEdgeMs(get, question, 'desc');
+  if (lastMs !== undefined && lastMs < (sinceMs ?? 0)) return `The last event ${verb} at ${moment(lastMs)}, before this range. ${rule}`;
   const hints = [
+    view === 'stored' && termsOf(query).some((term) => /\S\s+\S/.test(term)) && 'Several words are one phrase; in LogQL, |= "one" |= "two" finds them apart.',
     query !== selector && 'Text and field names are case-sensitive; in LogQL, |~ "(?i)text" ignores case.',
     /\|\s*\w+\s*[=!<>]/.test(query) && 'A field filter needs | json or | logfmt before it, and nested names are joined by _.',
-    (sinceMs ?? untilMs) !== undefined && `Try a wider time range. ${BY_ARRIVAL}`,
+    (sinceMs ?? untilMs) !== undefined && `Try a wider time range. ${rule}`,
   ];
   return ['No event matches.', ...hints.filter(Boolean)].join(' ');
 }

@@ -14,6 +14,7 @@ import { isContainer, memberOf, nameOf } from './json.js';
  * @property {string} label
  * @property {string} [path] What `label` has to be extracted from.
  * @property {string} value
+ * @property {'labels' | 'metadata'} [origin] The part of a push that has it, unless that is the line.
  *
  * @typedef {Generator<[name: string, scalar: Json]>} Named Values in the order in which `| json` sets them.
  * @typedef {(string | number)[]} Steps
@@ -32,11 +33,12 @@ const RESERVED = ['stream', 'seq', 'sender', '__error__'];
  * The values that a filter can select. Nulls, long values and overridden duplicates are not among them.
  *
  * @param {Json} root
+ * @param {Field[]} [taken] The labels and metadata of a pushed line.
  * @returns {Map<Json, Field>}
  */
-export function fieldsOf(root) {
+export function fieldsOf(root, taken = []) {
   const named = [...(root.token === '{' ? flattened(root, '') : [])].filter(([, node]) => !isContainer(node) && node.token !== 'null');
-  const owners = new Map(named.map(([name, node]) => [labelOf(name), node]));
+  const owners = new Map(named.map(([name, node]) => [labelOf(name, taken), node]));
   const labels = new Map([...owners].map(([label, node]) => [node, label]));
   /** @type {Map<Json, Field>} */
   const fields = new Map();
@@ -48,7 +50,7 @@ export function fieldsOf(root) {
       fields.set(node, { label, value });
     } else if (steps.length <= STEPS_MAX && steps.every((step) => fits(`${step}`) && !`${step}`.includes('"]')) && fits(pathOf(steps))) {
       // A path that an event lacks would leave the value that `| json` gave to a label of the same name.
-      const alias = labelOf(steps.slice(-3).join('_')) || 'field';
+      const alias = labelOf(steps.slice(-3).join('_'), taken) || 'field';
       fields.set(node, { label: owners.has(alias) ? `${alias}_by_path` : alias, path: pathOf(steps), value });
     }
   }
@@ -139,10 +141,18 @@ const textOf = ({ token }) => (token.startsWith('"') ? JSON.parse(token) : token
 /** Half a character cannot be written in a query. @param {string} text */
 const fits = (text) => text.length <= FIELD_CHARACTERS_MAX && !/\p{Surrogate}/u.test(text);
 
-/** @param {string} name */
-function labelOf(name) {
+/** Whether a query can have this label and value. @param {Field} field */
+export const isSelectable = ({ label, value }) => label !== '' && label.length <= LABEL_CHARACTERS_MAX && fits(value);
+
+/**
+ * What a query calls a field of this name.
+ *
+ * @param {string} name
+ * @param {Field[]} taken
+ */
+export function labelOf(name, taken) {
   const label = name.replace(/\W/gu, '_').replace(/^\d/, '_$&');
-  return RESERVED.includes(label) ? `${label}_extracted` : label;
+  return RESERVED.includes(label) || taken.some((field) => field.label === label) ? `${label}_extracted` : label;
 }
 
 /** Keys in brackets have no escapes. @param {Steps} steps */

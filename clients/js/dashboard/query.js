@@ -13,7 +13,9 @@ const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|`[^`]*`|#.*/g;
 /** A selector begins with a label and an operator, which pasted JSON never does. */
 const SELECTOR = /\{\s*(?:\}|[A-Za-z_]\w*\s*[=!])/;
 const LOG_QUERY = new RegExp(`^\\s*${SELECTOR.source}`);
-const CALL = /^[\s(]*[a-z_]+\s*(?:\(|by\b|without\b)/i;
+/** Arithmetic may come first, as in `100 * sum(…)`. */
+const CALL = /^[\s(]*(?:-?[\d.]+\s*[-+*/%^][\s(]*)*[a-z_]+\s*(?:\(|by\b|without\b)/i;
+const CHANGES_LINE = /\|\s*(?:line_format\s*["`]|unpack\s*(?:[|#]|![=~]|$))/i;
 
 /**
  * @param {string} text
@@ -44,6 +46,16 @@ export const containing = (text, stream) => `${stream ? `{stream=${quote(stream)
 export const selectorOf = (query) => query.slice(0, outline(query).indexOf('}') + 1);
 
 /**
+ * The name in `stream="name"`, if the query has one selector and that has such a matcher.
+ *
+ * @param {string} query
+ */
+export function onlyStreamOf(query) {
+  const matcher = /^[^{]*\{(?:[^}]*,)?\s*stream\s*=\s*(?=["`][^{]*$)/.exec(outline(query));
+  return matcher ? /^["`]([\w.-]+)["`]/.exec(query.slice(matcher[0].length))?.[1] : undefined;
+}
+
+/**
  * Appends to a query, on a new line if the query ends in a comment.
  *
  * @param {string} query
@@ -57,11 +69,28 @@ export const followedBy = (query, more) => `${query}${outline(query).endsWith('#
  * @param {string} query
  * @param {Field} field
  */
-export function withFilter(query, { label, path, value }) {
+export function withFilter(query, field) {
+  const [selector, matcher] = [selectorOf(query), `${field.label}=${quote(field.value)}`];
+  const stages = query.slice(selector.length);
+  if (field.origin === 'labels') {
+    if (['{', ' ', ','].some((before) => selector.includes(before + matcher))) return query;
+    return `${selector.slice(0, -1)}${/["`][\s#]*\}$/.test(outline(selector)) ? ', ' : ''}${matcher}}${stages}`;
+  }
+  // A later stage may drop metadata, or replace the line that has the field.
+  if (field.origin === 'metadata') return stages.startsWith(` | ${matcher}`) ? query : `${selector} | ${matcher}${stages}`;
+  const change = outline(query).search(CHANGES_LINE);
+  return change < 0 ? withJsonFilter(query, field) : `${withJsonFilter(query.slice(0, change).trimEnd(), field)} ${query.slice(change)}`;
+}
+
+/**
+ * @param {string} query
+ * @param {Field} field
+ */
+function withJsonFilter(query, { label, path, value }) {
   const filter = `| ${label}=${quote(value)}`;
   if (path !== undefined) return followedBy(query, `| json ${label}=${quote(path)} ${filter}`);
   // A query may have only a few parsers, so an earlier `| json` is reused unless a later stage may have changed the label.
-  const changesLabel = new RegExp(`^\\s*(?:json\\s*$|json\\s.*\\b${label}\\b|(?:logfmt|drop|keep)\\b)`, 'is');
+  const changesLabel = new RegExp(`^\\s*(?:json\\s*$|json\\s.*\\b${label}\\b|(?:logfmt|pattern|regexp|label_format|drop|keep)\\b)`, 'is');
   const last = outline(query).split('|').findLast((stage) => changesLabel.test(stage));
   return followedBy(query, last?.trim().toLowerCase() === 'json' ? filter : `| json ${filter}`);
 }

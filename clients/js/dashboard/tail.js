@@ -6,6 +6,9 @@
 
 import { ScribeError } from '../src/errors.js';
 import { readJson, readRecord, withQuery } from '../src/records.js';
+import { selectorOf } from './query.js';
+
+/** @import { View } from '../src/logql.js' */
 
 /** The most events that the page shows. */
 export const ROWS_MAX = 100;
@@ -17,21 +20,25 @@ const BYTES_MAX = 16 << 20;
  * @typedef {object} Preview An event, or its beginning.
  * @property {number} seq
  * @property {string} stream
- * @property {number} timestampMs
+ * @property {number} timestampMs The arrival.
+ * @property {number} timeMs The time that the search went by.
  * @property {string | null} sender The node's word.
  * @property {Uint8Array} head
  * @property {number} valueBytes
  *
- * @typedef {object} Tail Every matching event at the positions `[start, end)`.
+ * @typedef {object} Tail Every matching event at the positions `[start, end)`; by time, one page of them.
  * @property {Preview[]} events Newest first.
  * @property {number} start
  * @property {number} end
+ * @property {string} [cursor] By time: where the next page begins, if there is one.
  *
  * @typedef {object} Progress
  * @property {number} left Positions of the range that are not searched yet.
  * @property {number} nowMs Ledger time.
+ * @property {string[]} warnings The server's, from the first page that has any.
  *
- * @typedef {{ query: string, order: 'asc' | 'desc', since?: string, until?: string, from?: number, to?: number }} Range
+ * @typedef {{ query: string, view: View, by: 'arrival' | 'time' }} Question What the list, the histogram and the tail have in common.
+ * @typedef {Question & { order: 'asc' | 'desc', since?: string, until?: string, from?: number, to?: number, cursor?: string }} Range
  * @typedef {(path: string) => Promise<{ headers: Headers, body: Uint8Array }>} Get
  */
 
@@ -50,18 +57,35 @@ export async function findEvents(get, range, limit, onPage = () => {}) {
   const isAscending = range.order === 'asc';
   /** @type {number | undefined} */
   let origin;
+  /** @type {string[]} */
+  let warnings = [];
   for (let rest = range; ; ) {
     const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, limit: limit - events.length, consistency: 'stale' }));
-    const { records, next, end } = readJson(body);
+    const page = readJson(body);
+    const { records, end } = page;
+    // Each page of a search by time covers all positions.
+    const [next, cursor] = range.by === 'time' ? [end, page.cursor ?? undefined] : [page.next];
+    if (warnings.length === 0) warnings = page.warnings ?? [];
     origin ??= Number(headers.get(isAscending ? 'scribe-start' : 'scribe-end') ?? Number.NaN);
     if (!Array.isArray(records) || ![origin, next, end].every(Number.isSafeInteger)) throw new ScribeError('the response is not a page of events');
     events.push(...records.map(preview));
     const searched = isAscending ? { events: events.toReversed(), start: origin, end: next } : { events: [...events], start: next, end: origin };
-    const found = { ...searched, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
+    const found = { ...searched, cursor, warnings, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
     onPage(found);
-    if (next === end || events.length >= limit || events.reduce((sum, event) => sum + event.valueBytes, 0) > BYTES_MAX) return found;
-    rest = { query: range.query, order: range.order, from: Math.min(next, end), to: Math.max(next, end) };
+    if ((next === end && !cursor) || events.length >= limit || events.reduce((sum, event) => sum + event.valueBytes, 0) > BYTES_MAX) return found;
+    rest = cursor ? { ...range, cursor } : { ...range, since: undefined, until: undefined, from: Math.min(next, end), to: Math.max(next, end) };
   }
+}
+
+/**
+ * The time of the first or the last event of a query's selector, if it has any.
+ *
+ * @param {Get} get
+ * @param {Question} question
+ * @param {'asc' | 'desc'} order
+ */
+export async function findEdgeMs(get, question, order) {
+  return (await findEvents(get, { ...question, query: selectorOf(question.query), order }, 1)).events.at(0)?.timeMs;
 }
 
 /**
@@ -78,10 +102,11 @@ export function joined(newer, older) {
 }
 
 /**
- * @param {unknown} item
+ * @param {{ time?: string }} item
  * @returns {Preview}
  */
 function preview(item) {
   const { seq, keyText, timestampMs, value, claimedSender: sender } = readRecord(item, { valueIsText: true });
-  return { seq, stream: keyText.split('/')[0], timestampMs, sender, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
+  const timeMs = item.time === undefined ? timestampMs : Date.parse(item.time);
+  return { seq, stream: keyText.split('/')[0], timestampMs, timeMs, sender, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
 }

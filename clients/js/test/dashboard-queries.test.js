@@ -7,9 +7,12 @@ import { after, test } from 'node:test';
 import { countInto, cut } from '../dashboard/buckets.js';
 import { fieldsOf } from '../dashboard/fields.js';
 import { parseJson } from '../dashboard/json.js';
+import { parsePushed } from '../dashboard/pushed.js';
 import { kindOf, selectorOf, termsOf, toLogQl, withFilter } from '../dashboard/query.js';
+import { hasTimeField } from '../dashboard/time-fields.js';
 import { Client } from '../src/node.js';
 import { all, startNode } from './nodes.js';
+import { push } from './pushes.js';
 
 const node = await startNode({ after });
 const ledger = new Client(node.url);
@@ -56,9 +59,36 @@ test('a filter by any value finds its event, and no event without that value', a
     for (const [at, field] of fields.entries()) {
       const narrowed = fields.slice(Math.max(at - 4, 0), at + 1).reduce(withFilter, toLogQl('', stream));
       for (const query of [withFilter(toLogQl('', stream), field), narrowed]) {
-        assert.deepEqual((await all(ledger.search(query))).map((found) => found.seq), [seq], query);
+        assert.deepEqual((await all(ledger.search(query, { view: 'line' }))).map((found) => found.seq), [seq], query);
       }
     }
+  }
+});
+
+test('a filter by any label, metadata or field of a pushed entry finds it, whatever stages the query has', async () => {
+  const stream = randomUUID();
+  const line = String.raw`{"app":"inner","trace_id":"own","user":"José \"J\"","time":"noon","line":7,"ids":["x"],"labels":{"app":"deep"}}`;
+  await push(node.url, stream, { app: 'a"}\n', stream: 'stdout', pod: 'p', ids_0: 'label' }, [[1, line, { 'trace.id': 't', pod: 'q' }]]);
+  await push(node.url, stream, { app: 'other' }, [[1, '{"user":"bob"}']]);
+  const selector = toLogQl('', stream);
+  const [{ seq, text }] = await all(ledger.search(selector));
+  const pushed = parsePushed(text);
+  const pairs = [...pushed.labels, ...pushed.metadata];
+  const fields = [...pairs, ...fieldsOf(parseJson(pushed.line), pairs).values()];
+  assert.deepEqual([pushed.line, fields.length, parsePushed(text.replace(',', ', '))], [line, 13, undefined]);
+  for (const stages of ['', '!= "absent"', '| json | line_format "{{.user}}"', '| json | label_format user="x"', '| json | keep user # why']) {
+    for (const query of fields.map((field) => withFilter(`${selector} ${stages}`, field))) {
+      assert.deepEqual((await all(ledger.search(query, { view: 'line' }))).map((found) => found.seq), [seq], query);
+    }
+  }
+});
+
+test('a stream has the time field of its name, or else of its longest prefix', async () => {
+  const settings = Object.entries({ 'a*': 'at', 'ab*': null, 'abc*': 'at', abc: null }).map(([pattern, field]) => ({ pattern, time_field: field }));
+  const get = async () => ({ body: JSON.stringify({ settings }) });
+  const timed = ['{stream="a"}', '{stream="abcd"}', '{upstream="b"}', '{stream!="b"} | stream="b"', 'rate({stream="b"}[1m]) / rate({stream="a"}[1m])'];
+  for (const query of [...timed, '{stream="b"} |= "{"', '{app="a", stream = `abd`}', 'rate({stream="abc"}[1m])']) {
+    assert.equal(await hasTimeField(get, query), timed.includes(query), query);
   }
 });
 
@@ -78,7 +108,7 @@ test('a filter names a field as people would', () => {
 test('pasted JSON is text, and LogQL is not', () => {
   for (const text of ['', 'ann', '{"user":"ann"}', '{ann}', 'rate(limit)', 'GET /a?b={c=1}']) assert.equal(kindOf(text), 'text', text);
   for (const text of ['{}', ' { stream =~ "a" }', '{stream=']) assert.equal(kindOf(text), 'log', text);
-  for (const text of ['rate({stream="a"}[1m])', 'sum by (a) (rate({stream="a"}[1m]))']) assert.equal(kindOf(text), 'metric', text);
+  for (const text of ['rate({stream="a"}[1m])', '60 * rate({app="a"}[1m])', 'sum by (a) (rate({stream="a"}[1m]))']) assert.equal(kindOf(text), 'metric', text);
   const query = '{stream=~"a{2}"} |= "one" != "no" |~ "re" | json | b=`two` | c!="no"';
   assert.deepEqual([selectorOf(query), termsOf(query)], ['{stream=~"a{2}"}', ['one', 'two']]);
 });
@@ -96,7 +126,7 @@ test('each bucket has exactly the events that arrived in it', async () => {
   const [first, last] = [times[0], times.at(-1)];
   for (const [startMs, endMs] of [[first, last + 1], [first + 1, last], [times[40], times[40] + 1], [0, last + 1], [first - 3_600_123, times[40]]]) {
     const { buckets } = cut(startMs, endMs, 100);
-    await countInto(get, query, buckets);
+    await countInto(get, { query, view: 'stored', by: 'arrival' }, buckets);
     assert.ok(buckets.length <= 101 && buckets[0].startMs === startMs && buckets.at(-1).endMs === endMs);
     const expected = buckets.map((bucket) => times.filter((ms) => ms >= bucket.startMs && ms < bucket.endMs).length);
     assert.deepEqual(buckets.map(({ count }) => count), expected);

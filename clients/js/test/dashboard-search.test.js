@@ -8,6 +8,7 @@ import { Client } from '../src/node.js';
 import { all, startNode } from './nodes.js';
 import { HOSTILE, open, says, skip } from './pages.js';
 import { startProxy } from './proxy.js';
+import { push, setTimeField } from './pushes.js';
 
 const click = (page, name) => page.getByRole('link', { name, exact: true }).first().click();
 const box = (page) => page.getByLabel('Text or LogQL');
@@ -100,11 +101,79 @@ test('an event opens to its JSON as written, and leads to a filter, its neighbou
   await search(page, 'sum by (user_name) (count_over_time({stream="audit"} | json [1h]))');
   await says(page, '#events-counts tbody', '<b>a"U+202E');
   assert.deepEqual(await page.locator('#events-counts td').allTextContents(), ['bob', '100', '<b>a"U+202E', '1']);
-  await search(page, '{stream="audit"} | line_format "x"');
-  await says(page, '#events-error', 'line_format');
-  await search(page, 'BOB');
-  await says(page, '#events-hint', 'case-sensitive');
+  await search(page, '{stream="audit"} | line_format "{{ upper .a }}"');
+  await says(page, '#events-error', 'upper');
+  await search(page, 'name BOB');
+  await says(page, '#events-hint', /one phrase.*case-sensitive/);
   assert.ok(await page.locator('#events-error').isHidden());
+});
+
+test('a pushed entry shows its line and labels, which lead to queries that find it', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  await push(url, 'k8s', { app: 'api' }, [[1, '{"user":{"name":"ann"}}', { trace_id: '4bf92f' }], [2, '{"user":{"name":"bob"}}']]);
+  await push(url, 'k8s', { app: HOSTILE }, [[3, 'GET /api']]);
+  const page = await open(t, url);
+  const finds = async (query, lines) => {
+    // The page fills the box when it has cleared the last result.
+    await page.waitForFunction((text) => globalThis.document.getElementById('events-query').value === text, query);
+    await says(page, '#histogram-reading', `${lines.length} matching`);
+    assert.deepEqual(await page.locator('.excerpt').allTextContents(), lines);
+  };
+  const [ann, bob] = ['ann', 'bob'].map((name) => JSON.stringify({ user: { name } }));
+  await page.goto(`${url}/ui#/search?q=api`);
+  await finds('api', ['GET /api', bob, ann]);
+  await says(page, '.labels', 'app=<img src=x onerror=alert(1)>U+202EU+0007');
+  assert.ok(await page.getByLabel('Select and sort by').isHidden());
+  await click(page, 'app=api');
+  await finds('{stream=~".+", app="api"}', [bob, ann]);
+  await page.goto(`${url}/ui#/search?q=4bf9`);
+  await finds('4bf9', [ann]);
+  await page.locator('.excerpt').click();
+  await page.getByTitle('Filter by user_name').click();
+  await finds('{stream=~".+"} | trace_id="4bf92f" | json | user_name="ann"', [ann]);
+  await push(url, 'k8s', { app: 'api' }, [[4, ann, { trace_id: '4bf92f' }]]);
+  await says(page, '#events-said', 'Live tail: 2 events');
+
+  await search(page, '{app="api"} | json | name="ann"');
+  await says(page, '#events-warnings', 'user_name');
+  await search(page, 'sum(count_over_time({app="api"} | json | name!="ann" [1h]))');
+  await says(page, '#events-counts td', '3');
+  await says(page, '#events-warnings', 'user_name');
+});
+
+test('a backfilled year is listed, counted and paged by its own time, or by arrival', { skip }, async (t) => {
+  const { url } = await startNode(t);
+  const ledger = new Client(url);
+  const event = (day) => JSON.stringify({ at: new Date(Date.UTC(2019, 0, 1 + day)), day });
+  await setTimeField(url, 'trail*', 'at');
+  const days = Array.from({ length: 180 }, (_, n) => 2 * ((n * 7) % 180));
+  await ledger.append('trail', days.map(event));
+  const page = await open(t, url, { timezoneId: 'UTC' });
+  const shownDays = async () => (await page.locator('.excerpt').allTextContents()).map((text) => JSON.parse(text).day);
+  await page.goto(`${url}/ui#/search?stream=trail&since=1h`);
+  await says(page, '#events-hint', 'The last event happened at 2019-12-25 00:00:00, before this range');
+  await page.getByLabel('Happened').selectOption('At any time');
+  await says(page, '#histogram-reading', '180 matching events');
+  await says(page, '#histogram-axis', /^2019-01-01.*2019-12-25/);
+  await says(page, '#events-rows li:first-child', /^2019-12-25 00:00:00.000arrived 2/);
+
+  await ledger.append('trail', [event(355)]);
+  days.push(355);
+  await says(page, '#events-rows li:nth-child(3)', '"day":355');
+  const firstPage = await shownDays();
+  await click(page, 'Older');
+  await says(page, '#events-said', /^81 events$/);
+  assert.deepEqual([...firstPage, ...(await shownDays())], days.toSorted((one, other) => other - one));
+
+  await page.getByLabel('Select and sort by').selectOption('Arrival');
+  await says(page, '#events-said', 'Live tail: 100 events, back to record');
+  await says(page, '#histogram-reading', '181 matching events');
+  assert.deepEqual([address(page), await shownDays()], [{ stream: 'trail', by: 'arrival' }, days.slice(-100).reverse()]);
+
+  await ledger.append('trail', ['{"at":"2199-01-01T00:00:00Z"}', '{"at":"<b>soon"}']);
+  await page.goto(`${url}/ui#/search?stream=trail&since=1h`);
+  await says(page, '#events-warnings', '<b>soon');
+  await says(page, '#histogram-reading', /^2 matching events/);
 });
 
 test('the histogram zooms by drag, click and keyboard', { skip }, async (t) => {
