@@ -2,29 +2,35 @@
 
 import argparse
 import importlib
+import json
 import signal
 import sys
 import tempfile
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from datetime import datetime
+from decimal import Decimal
 from pathlib import Path
 from threading import Event
 from typing import Any
+from urllib.parse import urlencode
 
 from cluster import wait_for
 from secure_cluster import SecureCluster
-from senders import CHEAP, SENDERS, Kubernetes, Sender
+from senders import CHEAP, SENDERS, USERS, Kubernetes, Sender
 
 SECONDS_BETWEEN_EVENTS = 0.02
 # More than any recipe holds back for a batch.
 EVENTS_PER_PHASE = 60
+# Short enough to tell a sender's time from the arrival of its batch.
+BAR_MS = 20
 
 
 def send(sender: Sender, count: int = EVENTS_PER_PHASE) -> None:
     for _ in range(count):
-        message = sender.message(len(sender.sent))
-        sender.send(message)
-        sender.sent.append(message)
+        sender.send(sender.line(len(sender.sent)))
+        sender.sent.append(sender.message(len(sender.sent)))
 
 
 def feed(sender: Sender, elected: Event) -> None:
@@ -69,15 +75,50 @@ def query(sql: str, *parameters: object) -> list[Any]:
         return [row[0] for row in database.execute(sql, [str(each) for each in parameters]).fetchall()]
 
 
-def check_export(sender: Sender) -> int:
-    """Finds every event in the Parquet export, and returns its number of records."""
+def check_export(sender: Sender) -> list[tuple[int, str, str]]:
+    """Finds every event in the Parquet export. Returns the position, message and own time of each record."""
     export = sender.home / "events.parquet"
     sender.cluster.scribe("export", "--records", "--stream", sender.name, export)
-    found = query("SELECT trim(json_extract_string(value, ?)) FROM read_parquet(?)", sender.message_path, export)
-    missing = sorted(set(sender.sent) - set(found))
+    found = query(
+        "SELECT (seq, CASE WHEN json_valid(text) THEN text ->> 'message' ELSE text END, own_time) "
+        "FROM (SELECT seq, json_extract_string(value, ?) AS text, json_extract_string(value, ?) AS own_time "
+        "FROM read_parquet(?))",
+        sender.message_path,
+        f"$.{sender.search_commands()[0][-1]}",
+        export,
+    )
+    missing = sorted(set(sender.sent) - {message for _, message, _ in found})
     if isinstance(sender, Kubernetes):
         missing += sender.logged - set(query("SELECT value FROM read_parquet(?)", export))
     assert not missing, f"{sender.name}: {len(missing)} events are missing, such as {missing[:3]}"
+    return found
+
+
+def nanoseconds(time: str) -> int:
+    """Reads RFC 3339, or a Unix time in seconds or nanoseconds."""
+    if "T" in time:
+        return round(datetime.fromisoformat(time).timestamp() * 10**6) * 1_000
+    return int(time) if Decimal(time) > 10**18 else int(Decimal(time) * 10**9)
+
+
+def check_search(sender: Sender, records: list[tuple[int, str, str]]) -> int:
+    """The recipe's search finds one user's events, in order and in a histogram by own time. Returns their number."""
+    cluster, wanted = sender.cluster, set(sender.sent[:: len(USERS)])
+    expected = sorted((nanoseconds(time), seq) for seq, message, time in records if message in wanted)
+    set_time_field, search = sender.search_commands()
+    cluster.scribe(*set_time_field)
+    found = [json.loads(line)["seq"] for line in cluster.scribe("--format=json", *search).splitlines()]
+    assert found == [seq for _, seq in expected], f"{sender.name}: {search} finds {found}, not {expected}"
+
+    # A slow run gets wider bars, since a query has a limited number of steps. A bar includes its end.
+    step_ms = BAR_MS * (1 + (expected[-1][0] - expected[0][0]) // (60 * 10**9))
+    bars = Counter(-(-time // (step_ms * 10**6)) * step_ms for time, _ in expected)
+    count = f"sum(count_over_time({search[-1]} [{step_ms}ms]))"
+    parameters = {"query": count, "start": min(bars) * 10**6, "end": max(bars) * 10**6, "step": f"{step_ms}ms"}
+    answer = cluster.read(f"/api/loki/api/v1/query_range?{urlencode(parameters)}")
+    counted = {round(end * 1_000): int(bar) for series in answer["data"]["result"] for end, bar in series["values"]}
+    assert counted == bars, f"{sender.name}: {count} gives {counted}, not {bars}"
+    assert not answer.get("warnings"), f"{sender.name}: {count} warns: {answer['warnings']}"
     return len(found)
 
 
@@ -95,9 +136,12 @@ def run(home: Path, names: list[str]) -> None:
         senders = [kind(cluster, name, path) for name, (kind, path) in SENDERS.items() if name in names]
         deliver(cluster, senders)
         for sender in senders:
-            count = check_export(sender)
-            check_evidence(sender, count)
-            print(f"{sender.name:22} all {len(sender.sent)} events found in {count} records; evidence verified")
+            records = check_export(sender)
+            check_evidence(sender, len(records))
+            print(
+                f"{sender.name:22} all {len(sender.sent)} events found in {len(records)} records; evidence verified; "
+                f"{check_search(sender, records)} found by a field and counted by own time"
+            )
 
 
 def main() -> None:

@@ -3,9 +3,11 @@
 import json
 import os
 import re
+import shlex
 import socket
 import sys
 from abc import ABC, abstractmethod
+from datetime import datetime, timedelta, timezone
 from pathlib import Path
 
 from cluster import PATIENCE_SECONDS, ROOT, free_ports, wait_for
@@ -25,6 +27,17 @@ SETTINGS = {
     "splunk-node": "node.env",
     "winston-loki": "node.env",
 }
+# The recipes for a search that several senders share.
+SEARCHES = {
+    "otel-python": "otel",
+    "otel-node": "otel",
+    "otel-grpc-python": "otel",
+    "elasticsearch-python": "bulk",
+    "opensearch-python": "bulk",
+}
+# The recipes search for the first.
+USERS = ["ann", "bob", "anna"]
+LONG_AGO = datetime(2024, 3, 1, 9, tzinfo=timezone.utc)
 # The manual describes this program as a change to the one for HTTP.
 RECIPES["otel-grpc-python.py"] = RECIPES["otel-python.py"].replace("proto.http.", "proto.grpc.")
 # winston-loki silently sends JSON if it cannot load snappy.
@@ -48,7 +61,7 @@ class Sender(ABC):
     def start(self) -> None: ...
 
     @abstractmethod
-    def send(self, message: str) -> None: ...
+    def send(self, line: str) -> None: ...
 
     @abstractmethod
     def finish(self) -> None:
@@ -56,6 +69,17 @@ class Sender(ABC):
 
     def message(self, number: int) -> str:
         return f'event-{number} "quoted" back\\slash é 日本'
+
+    def line(self, number: int) -> str:
+        """What the application logs. Its times are out of order."""
+        time = LONG_AGO + timedelta(milliseconds=number * 7_919 % 10_000)
+        event = {"time": time.isoformat(), "user": USERS[number % len(USERS)], "message": self.message(number)}
+        return json.dumps(event, ensure_ascii=False)
+
+    def search_commands(self) -> list[list[str]]:
+        """The arguments of `scribe` that set the time field, and those that search."""
+        text = RECIPES[f"{SEARCHES.get(self.name, self.name)}.search"].replace("audit", self.name)
+        return [shlex.split(line)[1:] for line in text.splitlines()]
 
     def recipe(self, file: str) -> str:
         """A recipe with addresses, stream, key and paths filled in, and no other change."""
@@ -89,9 +113,9 @@ class Library(Sender):
             (self.home / "node_modules").symlink_to(INSTALLED / "node" / "node_modules")
         self._process = self.cluster.spawn(self.name, interpreter, program, **environment)
 
-    def send(self, message: str) -> None:
+    def send(self, line: str) -> None:
         assert self._process.stdin
-        self._process.stdin.write(f"{message}\n".encode())
+        self._process.stdin.write(f"{line}\n".encode())
 
     def finish(self) -> None:
         self._process.communicate(timeout=PATIENCE_SECONDS)
@@ -105,8 +129,8 @@ class Curl(Sender):
         self._script = self.save("curl.sh", "exec ")
         self._lines: list[str] = []
 
-    def send(self, message: str) -> None:
-        self._lines.append(json.dumps({"message": message}))
+    def send(self, line: str) -> None:
+        self._lines.append(line)
         if len(self._lines) == 20:
             self.finish()
 
@@ -134,8 +158,8 @@ class Syslog(Sender):
         assert found, f"{SYSLOG_ROOT / pattern} not found: scripts/senders says what to install"
         return found.parent
 
-    def send(self, message: str) -> None:
-        self._socket.send(f"<14>app: {message}".encode())
+    def send(self, line: str) -> None:
+        self._socket.send(f"<14>app: {line}".encode())
 
     def finish(self) -> None:
         self._socket.close()
@@ -194,8 +218,10 @@ class Kubernetes(Sender):
     def message(self, number: int) -> str:
         return f"event-{number}"
 
-    def send(self, message: str) -> None:
-        status, body = self._server.request("GET", f"/api/v1/namespaces/default/pods/{message}")
+    def send(self, line: str) -> None:
+        status, body = self._server.request(
+            "GET", "/api/v1/namespaces/{user}/pods/{message}".format(**json.loads(line))
+        )
         assert status == 404, f"kube-apiserver answered {status}: {body!r}"
 
     def finish(self) -> None:
@@ -207,7 +233,7 @@ class Kubernetes(Sender):
 
 
 OTLP_BODY = "$.resourceLogs[0].scopeLogs[0].logRecords[0].body.stringValue"
-# How each sender is started, and where its events have the message.
+# How each sender is started, and where its events have the message, or the application's JSON with it.
 SENDERS: dict[str, tuple[type[Sender], str]] = {
     "kubernetes": (Kubernetes, "$.objectRef.name"),
     "rsyslog": (Rsyslog, "$.message"),
