@@ -26,6 +26,12 @@ STAGES = [
     " ".join(f"!~ `a[ab]{{{count}}}[^ab]`" for count in range(20, 28)) + " |~ `b[ab]{20}[^ab]`",
     "|= " + " or ".join(f'"{number:010b}c"'.replace("0", "a").replace("1", "b") for number in range(900)),
 ]
+# The same for stages that capture fields and rewrite the line.
+REWRITING_STAGES = [
+    '| regexp `(?P<x>a[ab]{200})(?P<y>[^ab])?$` | y!=""',
+    '| pattern `<x>` | line_format "' + "{{.x}}" * 8 + '" | decolorize |~ `a[ab]{30}[^ab]`',
+    "| pattern `<x>ab<y>` " + '| label_format x="{{.x}}{{.y}}" ' * 20 + '| line_format "{{.x}}" |= ip("10.0.0.0/8")',
+]
 # Its parser would fold the case of all of Unicode 50 times.
 SLOW_TO_PARSE = "(?i)" + r"\p{Any}" * 50
 
@@ -41,11 +47,12 @@ def store_noise(member: Member, stream: Stream, count: int) -> None:
 
 
 def costly_calls(stream: Stream) -> list[str]:
-    """Return each query as pages, as a download, and as a search and a count of Loki."""
+    """Return the queries as pages, as downloads, and as searches and counts of Loki."""
     calls = []
-    for query in (f"{stream.selector} {stages}" for stages in STAGES):
-        calls += [url(RECORDS, query=query), url(RECORDS, query=query, format="ndjson")]
-        calls += [url(f"{LOKI}/query_range", query=query), url(f"{LOKI}/query", query=f"count_over_time({query} [1h])")]
+    for pair in zip(STAGES, REWRITING_STAGES):
+        query, rewriting = (f"{stream.selector} {stages}" for stages in pair)
+        calls += [url(RECORDS, query=rewriting, by="time"), url(RECORDS, query=query, format="ndjson")]
+        calls += [url(f"{LOKI}/query_range", query=query), url(f"{LOKI}/query", query=f"rate({rewriting} [1h])")]
     return calls
 
 

@@ -1,4 +1,4 @@
-"""The events that are sent: samples from a file or made up, each with an id and a shade to search for."""
+"""The events that are sent: samples from a file or made up, each with an id, a shade and an own time."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ import random
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import datetime, timezone
 from pathlib import Path
 
 from cold_ledger import lines_of
 
 SHADES = [f"shade-{name}" for name in ("amber", "blue", "coral", "green", "ivory", "olive", "plum", "teal")]
+TIME_FIELD = "happened"
+# Own times are Unix seconds long before any arrival, and so few that many events share one.
+OWN_TIMES = range(1_709_283_600, 1_709_283_900)
 
 
 @dataclass(frozen=True)
@@ -21,6 +25,18 @@ class Event:
     text: str
     id: str = ""
     shade: str = ""
+    # None if the time field does not reach it.
+    own_time: int | None = None
+    # Of an entry of Loki's push: its line, and its label `batch`.
+    line: str | None = None
+    batch: str = ""
+
+    def seen_in(self, view: str) -> str:
+        return self.line if view == "line" and self.line is not None else self.text
+
+
+def rfc3339(ms: int) -> str:
+    return f"{datetime.fromtimestamp(ms // 1000, timezone.utc):%Y-%m-%dT%H:%M:%S}.{ms % 1000:03}Z"
 
 
 def read_samples(file: Path) -> list[str]:
@@ -60,4 +76,9 @@ def new_id(draw: random.Random) -> str:
 
 def draw_events(samples: Sequence[str], draw: random.Random, count: int) -> list[Event]:
     marks = [(new_id(draw), draw.choice(SHADES)) for _ in range(count)]
-    return [Event(f'{{"trace":"{id}","shade":"{shade}",{draw.choice(samples)[1:]}', id, shade) for id, shade in marks]
+    events = []
+    for id, shade in marks:
+        own_time = OWN_TIMES[int(id, 16) % len(OWN_TIMES)]
+        head = f'"trace":"{id}","shade":"{shade}","{TIME_FIELD}":"{rfc3339(own_time * 1000)}"'
+        events.append(Event(f"{{{head},{draw.choice(samples)[1:]}", id, shade, own_time))
+    return events

@@ -6,6 +6,7 @@ comes from a start of that list: one that ends with a request, and has all that 
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ class Row(NamedTuple):
     seq: int
     text: str
     sender: str | None
+    view: str = "stored"
 
 
 def rows_of(records: Iterable[Mapping[str, Any]], has_senders: bool = True) -> list[Row]:
@@ -34,7 +36,7 @@ def rows_of(records: Iterable[Mapping[str, Any]], has_senders: bool = True) -> l
 
 def rows_of_loki(streams: Iterable[Mapping[str, Any]]) -> list[Row]:
     entries = [(line, more["structuredMetadata"]) for stream in streams for _, line, more in stream["values"]]
-    return [Row(int(known["seq"]), line, known.get("sender", "")) for line, known in entries]
+    return [Row(int(known["seq"]), line, known.get("sender", ""), "line") for line, known in entries]
 
 
 def everything(_: Event) -> bool:
@@ -49,6 +51,7 @@ class Stream:
         self.selector = f'{{stream="{name}"}}'
         self.events: list[Event] = []
         self.acknowledged = 0
+        self.has_time_field = False
         self._ends = [0]
         self._seqs: dict[int, int] = {}
         self._lock = threading.Lock()
@@ -81,8 +84,8 @@ class Stream:
     def check_row(self, index: int, row: Row) -> None:
         """Check that this is the stream's event of that number."""
         expect(index < len(self.events), f"no more than {index} events in {self.name}", row)
-        if row.text != (text := self.events[index].text):
-            sent_as = [number for number, event in enumerate(self.events) if event.text == row.text]
+        if row.text != (text := self.events[index].seen_in(row.view)):
+            sent_as = [number for number, event in enumerate(self.events) if event.seen_in(row.view) == row.text]
             seen = f"event {sent_as[0]}" if sent_as else f"one that was not sent to it: {row.text[:400]}"
             raise Failure(f"expected event {index} of {self.name}, {text[:400]}; saw at position {row.seq} {seen}")
         expect(row.sender in (None, self.key.sender), f"the sender {self.key.sender}", row)
@@ -100,6 +103,12 @@ class Stream:
     def check_rows(self, rows: Sequence[Row], floor: int, matches: Matches = everything) -> None:
         """Check a whole answer, oldest first."""
         for index, row in zip(self.check_count(len(rows), floor, matches), rows):
+            self.check_row(index, row)
+
+    def check_rows_by_time(self, rows: Sequence[Row], floor: int, matches: Matches) -> None:
+        """Check a whole answer in the order of own times. Ties, and events that have none, go by position."""
+        found = self.check_count(len(rows), floor, matches)[: len(rows)]
+        for index, row in zip(sorted(found, key=lambda index: self.events[index].own_time or math.inf), rows):
             self.check_row(index, row)
 
 

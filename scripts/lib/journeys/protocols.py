@@ -21,18 +21,20 @@ PROTOBUF = {"Content-Type": "application/x-protobuf"}
 GRPC_PATH = "/opentelemetry.proto.collector.logs.v1.LogsService/Export"
 # What `| json` calls an event's shade, by the form in which it is stored.
 SHADE_FIELDS = ["shade", "event_shade", "metadata_shade", "data_shade"]
+BATCHES = ["even", "odd"]
 
 Events = Sequence[Event]
 
 
 @dataclass(frozen=True)
 class Request:
-    """`suffix` follows the stream's URL."""
+    """`suffix` follows the stream's URL. `batch` is a label of Loki's push."""
 
     body: bytes
     stored: list[str]
     suffix: str = ""
     headers: dict[str, str] = field(default_factory=dict)
+    batch: str = ""
 
     def send(self, door: Door, stream: str, idempotency_key: str) -> Answer:
         headers = self.headers | {"Idempotency-Key": idempotency_key}
@@ -128,15 +130,19 @@ def splunk(events: Events) -> Request:
     return Request("".join(stored).encode(), stored, "/services/collector/event", JSON)
 
 
+def batch_of(events: Events) -> str:
+    return BATCHES[len(events) % len(BATCHES)]
+
+
 def loki_entries(events: Events) -> list[str]:
-    entry = {"time": "1970-01-01T00:00:01.000000000Z", "labels": {"app": "journey"}}
+    entry = {"time": "1970-01-01T00:00:01.000000000Z", "labels": {"app": "journey", "batch": batch_of(events)}}
     return [compact(entry | {"line": event.text, "metadata": {"shade": event.shade}}) for event in events]
 
 
 def loki_json(events: Events) -> Request:
     values = [["1000000000", event.text, {"shade": event.shade}] for event in events]
-    body = compact({"streams": [{"stream": {"app": "journey"}, "values": values}]})
-    return Request(body.encode(), loki_entries(events), "/loki/api/v1/push", JSON)
+    body = compact({"streams": [{"stream": {"app": "journey", "batch": batch_of(events)}, "values": values}]})
+    return Request(body.encode(), loki_entries(events), "/loki/api/v1/push", JSON, batch_of(events))
 
 
 def loki_protobuf(events: Events) -> Request:
@@ -144,9 +150,9 @@ def loki_protobuf(events: Events) -> Request:
         nested(2, nested(1, b"\x08\x01"), nested(2, event.text), nested(3, nested(1, "shade"), nested(2, event.shade)))
         for event in events
     ]
-    push = nested(1, nested(1, '{app="journey"}'), *entries)
+    push = nested(1, nested(1, f'{{app="journey", batch="{batch_of(events)}"}}'), *entries)
     one_snappy_literal = varint(len(push)) + struct.pack("<BI", 63 << 2, len(push) - 1) + push
-    return Request(one_snappy_literal, loki_entries(events), "/loki/api/v1/push", PROTOBUF)
+    return Request(one_snappy_literal, loki_entries(events), "/loki/api/v1/push", PROTOBUF, batch_of(events))
 
 
 def otlp_document(events: Events) -> str:

@@ -8,17 +8,17 @@ import re
 import shutil
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable
-from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
 from journeys.cluster import Cluster, Member
-from journeys.events import SHADES
+from journeys.events import OWN_TIMES, SHADES, rfc3339
 from journeys.excuses import Call, Excuses
 from journeys.oracle import Matches, Row, Stream, Tenant, rows_of, rows_of_loki
-from journeys.protocols import SHADE_FIELDS
-from journeys.report import expect
+from journeys.protocols import BATCHES, SHADE_FIELDS
+from journeys.report import Failure, expect
 from journeys.web import CATEGORIZED, LOKI, RECORDS, Answer, url
 
 LOKI_ENTRIES_MAX = 10_000
@@ -26,10 +26,6 @@ LOKI_ENTRIES_MAX = 10_000
 
 class Refused(Exception):
     """A fault has ended a read, and may."""
-
-
-def rfc3339(ms: int) -> str:
-    return f"{datetime.fromtimestamp(ms // 1000, timezone.utc):%Y-%m-%dT%H:%M:%S}.{ms % 1000:03}Z"
 
 
 def json_lines(text: str) -> list[Any]:
@@ -45,19 +41,41 @@ class Read:
         self.tenant, self.stranger, self.stream = reader.tenant, reader.stranger, stream
         self.call, self.door = Call(what, reader.tenant.name, member), member.door(stream.key)
         self.floor = stream.acknowledged
+        # The last question, for the report of a failure.
+        self.asked: object = stream.name
 
-    def filter(self, may_be_broad: bool = True) -> tuple[str, Matches]:
-        """Draw the stages of a query, and the same in Python."""
+    def query(self, view: str, may_be_broad: bool = True) -> tuple[str, Matches]:
+        """Draw a query, and the same in Python."""
         event, shade = self.stream.events[self.draw.randrange(self.floor)], self.draw.choice(SHADES)
         word = self.draw.choice(re.findall(r"(?<=\")[A-Za-z0-9]{4,}", event.text))
+        name, batch = self.stream.name, self.draw.choice(BATCHES)
+        # These see a pushed line only in its own view.
+        captures = [
+            '| pattern `{"trace":"<_>","shade":"<hue>"<_>`',
+            '| regexp `^."trace":"\\w+","shade":"(?P<hue>[a-z-]+)`',
+        ]
         filters: list[tuple[str, Matches]] = [
             (f'|= "{event.id}"', lambda each: each.id == event.id),
             (f'|= "{shade}"', lambda each: each.shade == shade),
             (f'|~ "(?i){shade.upper()}|{event.id[:20]}"', lambda each: each.shade == shade or each.id == event.id),
-            ("| json | " + " or ".join(f'{name}="{shade}"' for name in SHADE_FIELDS), lambda each: each.shade == shade),
-            (f'|= "{word}" != "{shade}"', lambda each: word in each.text and each.shade != shade),
+            ("| json | " + " or ".join(f'{key}="{shade}"' for key in SHADE_FIELDS), lambda each: each.shade == shade),
+            (
+                f'{self.draw.choice(captures)} | label_format tint=hue | tint="{shade}"',
+                lambda each: each.shade == shade and each.seen_in(view).startswith('{"trace"'),
+            ),
+            (f'|= "{word}" != "{shade}"', lambda each: word in each.seen_in(view) and each.shade != shade),
         ]
-        return self.draw.choice(filters if may_be_broad else filters[:-1])
+        queries: list[tuple[str, Matches]] = [
+            (f'{{stream="{name}", batch="{batch}"}}', lambda each: each.batch == batch),
+            (f'{{stream="{name}", app!="journey"}} |= "{shade}"', lambda each: not each.batch and each.shade == shade),
+            *((f"{self.stream.selector} {stages}", matches) for stages, matches in filters),
+        ]
+        return self.draw.choice(queries if may_be_broad else queries[:-1])
+
+    def period(self, matches: Matches) -> tuple[int, int, Matches]:
+        """Draw a range of own times, without its end, and narrow `matches` to it."""
+        since, until = sorted(self.draw.sample(OWN_TIMES, 2))
+        return since, until, lambda each: since <= (each.own_time or 0) < until and matches(each)
 
     def served(self, answer: Answer, call: Call | None = None) -> Answer:
         if not self.excuses.judge(call or self.call, answer):
@@ -65,16 +83,19 @@ class Read:
         return answer
 
     def pages(self, **parameters: object) -> list[Row]:
+        self.asked = parameters
         answers = map(self.served, self.door.pages(**parameters))
         return rows_of(record for answer in answers for record in answer.json()["records"])
 
     def loki(self, route: str, **parameters: object) -> Any:
+        self.asked = parameters
         return self.served(self.door.call(url(f"{LOKI}/{route}", **parameters), None, CATEGORIZED)).json()["data"][
             "result"
         ]
 
     def scribe(self, *arguments: object, successes: tuple[int, ...] = (0,)) -> str:
         """Run a command with all servers, this read's first."""
+        self.asked = arguments
         servers = sorted(self.cluster.members, key=lambda member: member is not self.call.member)
         began = time.monotonic()
         done = self.cluster.scribe(self.stream.key, servers, *arguments)
@@ -89,15 +110,30 @@ class Read:
 
 
 def search_pages(read: Read) -> None:
-    (stages, matches), order = read.filter(), read.draw.choice(["asc", "desc"])
-    rows = read.pages(query=f"{read.stream.selector} {stages}", order=order, limit=read.draw.choice([200, 10_000]))
+    view, order = read.draw.choice(["stored", "line"]), read.draw.choice(["asc", "desc"])
+    query, matches = read.query(view)
+    rows = read.pages(query=query, view=view, order=order, limit=read.draw.choice([200, 10_000]))
     read.stream.check_rows(rows if order == "asc" else rows[::-1], read.floor, matches)
 
 
+def search_pages_by_time(read: Read) -> None:
+    """Backdated events arrive between the pages."""
+    (query, matches), order = read.query("stored"), read.draw.choice(["asc", "desc"])
+    period = {}
+    if read.stream.has_time_field and read.draw.random() < 0.5:
+        since, until, matches = read.period(matches)
+        period = {"since": rfc3339(since * 1000), "until": rfc3339(until * 1000)}
+    limit = max(10, sum(map(matches, read.stream.events[: read.floor])) * 2 // 5)
+    rows = read.pages(query=query, by="time", order=order, limit=limit, **period)
+    read.stream.check_rows_by_time(rows if order == "asc" else rows[::-1], read.floor, matches)
+
+
 def search_loki(read: Read) -> None:
-    stages, matches = read.filter(may_be_broad=False)
-    query, end = f"{read.stream.selector} {stages}", int(time.time()) + 600
-    result = read.loki("query_range", query=query, end=end, direction="forward", limit=LOKI_ENTRIES_MAX)
+    query, matches = read.query("line", may_be_broad=False)
+    start, end = OWN_TIMES.start, int(time.time()) + 600
+    if read.stream.has_time_field and read.draw.random() < 0.5:
+        start, end, matches = read.period(matches)
+    result = read.loki("query_range", query=query, start=start, end=end, direction="forward", limit=LOKI_ENTRIES_MAX)
     read.stream.check_rows(sorted(rows_of_loki(result)), read.floor, matches)
 
 
@@ -105,18 +141,28 @@ def count(read: Read) -> None:
     """Ask about all streams, of which only the tenant's may count."""
     floors, shade = {stream: stream.acknowledged for stream in read.tenant.streams}, read.draw.choice(SHADES)
     query = f'sum by (stream) (count_over_time({{stream=~".+"}} |= "{shade}" [1h]))'
-    result = read.loki("query", query=query, time=int(time.time()) + 600)
+    by = read.draw.choice(["time", "arrival"])
+    result = read.loki("query", query=query, by=by, time=int(time.time()) + 600)
     counts = {series["metric"]["stream"]: int(series["value"][1]) for series in result}
     for stream, floor in floors.items():
-        stream.check_count(counts.pop(stream.name, 0), floor, lambda event: event.shade == shade)
+        counted = counts.pop(stream.name, 0)
+        stream.check_count(counted, floor, lambda each: each.shade == shade and (by == "arrival" or not each.own_time))
     expect(not counts, f"only streams of {read.tenant.name}", counts)
 
 
 def histogram(read: Read) -> None:
-    (stages, matches), now = read.filter(), int(time.time())
-    query = f"sum(count_over_time({read.stream.selector} {stages} [10s]))"
-    result = read.loki("query_range", query=query, start=now - 900, end=now + 100, step=10)
-    read.stream.check_count(sum(int(bar) for series in result for _, bar in series["values"]), read.floor, matches)
+    (query, matches), stream, now = read.query("line"), read.stream, int(time.time())
+    start, end = (OWN_TIMES.start, OWN_TIMES.stop) if stream.has_time_field else (now - 900, now + 100)
+    result = read.loki("query_range", query=f"sum(count_over_time({query} [10s]))", start=start, end=end, step=10)
+    bars = {round(at): int(bar) for series in result for at, bar in series["values"]}
+    total = sum(bars.values())
+    found = stream.check_count(
+        total, read.floor, lambda each: matches(each) and bool(each.own_time) == stream.has_time_field
+    )
+    if stream.has_time_field:
+        # A bar includes its end.
+        right = Counter(((stream.events[index].own_time or 0) + 9) // 10 * 10 for index in found[:total])
+        expect(bars == right, f"the bars {sorted(right.items())} for {query}", bars)
 
 
 def download(read: Read) -> None:
@@ -137,10 +183,10 @@ def look_at_the_stranger(read: Read) -> None:
 
 
 def scribe_search(read: Read) -> None:
-    stages, matches = read.filter()
+    query, matches = read.query("line")
     # 1 says that nothing matches.
-    printed = read.scribe("--format=json", "search", f"{read.stream.selector} {stages}", successes=(0, 1))
-    read.stream.check_rows(rows_of(json_lines(printed)), read.floor, matches)
+    printed = read.scribe("--format=json", "search", query, successes=(0, 1))
+    read.stream.check_rows_by_time(rows_of(json_lines(printed)), read.floor, matches)
 
 
 def scribe_export(read: Read) -> None:
@@ -168,7 +214,7 @@ def evidence(read: Read) -> None:
 
 
 Kind = Callable[[Read], None]
-CALLS: list[Kind] = [search_pages, search_loki, count, histogram, download, look_at_the_stranger]
+CALLS: list[Kind] = [search_pages, search_pages_by_time, search_loki, count, histogram, download, look_at_the_stranger]
 COMMANDS: list[Kind] = [scribe_search, scribe_export, evidence]
 
 
@@ -182,8 +228,11 @@ class Reader:
 
     def read(self, kind: Kind, stream: Stream, member: Member) -> bool:
         """Return whether it was served."""
+        read = Read(self, kind.__name__, stream, member)
         try:
-            kind(Read(self, kind.__name__, stream, member))
+            kind(read)
+        except Failure as failure:
+            raise Failure(f"{kind.__name__} of {read.asked} at {member}: {failure}") from failure
         except Refused:
             return False
         return True

@@ -11,7 +11,7 @@ from journeys import damage, readers, tails
 from journeys.cluster import Cluster, Member, Run
 from journeys.costly import store_noise
 from journeys.crew import Crew
-from journeys.events import draw_events
+from journeys.events import TIME_FIELD, draw_events
 from journeys.excuses import Excuses
 from journeys.faults import FAULTS, NEED_NAMESPACES, Fault, Target, partition
 from journeys.machine import IS_ISOLATED
@@ -64,6 +64,11 @@ class Journey:
         self.streams = [tenant.add_stream(suffix) for tenant in self.tenants for suffix in ("audit", "app")]
         self.noise = self.bob.add_stream("noise")
         leader = cluster.leader()
+        # One stream of each tenant, and of each kind of sender.
+        for stream in (self.streams[0], self.streams[3]):
+            done = cluster.scribe(cluster.admin, [leader], "streams", "set", stream.name, "--time-field", TIME_FIELD)
+            expect(done.returncode == 0, f"that {stream.name} gets a time field", done.stderr)
+            stream.has_time_field = True
         for stream in self.streams:
             store(leader, stream, draw_events(run.samples, self.draw, 200))
         store_noise(leader, self.noise, 200)

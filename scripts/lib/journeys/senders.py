@@ -24,7 +24,14 @@ RETRY_SECS = 120
 
 def offer(stream: Stream, protocol: Protocol, events: Sequence[Event]) -> Request:
     request = protocol(events)
-    stream.offer(replace(event, text=text) for event, text in zip(events, request.stored))
+
+    def stored_as(event: Event, text: str) -> Event:
+        line = event.text if request.batch else None
+        # Any other envelope hides the time field.
+        own_time = event.own_time if stream.has_time_field and event.text in (text, line) else None
+        return replace(event, text=text, own_time=own_time, line=line, batch=request.batch)
+
+    stream.offer(map(stored_as, events, request.stored))
     return request
 
 

@@ -115,6 +115,9 @@ class Door:
         onward, limit = ("to", "from_") if parameters.get("order") == "desc" else ("from_", "to")
         while True:
             yield (answer := self.call(url(RECORDS, **parameters)))
-            if not answer.is_ok or (page := answer.json())["next"] == page["end"]:
+            if not answer.is_ok:
                 return
-            parameters |= {onward: page["next"], limit: page["end"]}
+            page, is_by_time = answer.json(), parameters.get("by") == "time"
+            if page["cursor"] is None if is_by_time else page["next"] == page["end"]:
+                return
+            parameters |= {"cursor": page["cursor"]} if is_by_time else {onward: page["next"], limit: page["end"]}

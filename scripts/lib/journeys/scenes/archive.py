@@ -8,8 +8,8 @@ from functools import partial
 
 from journeys.cluster import Member, Run
 from journeys.crew import Crew
+from journeys.events import rfc3339
 from journeys.oracle import rows_of
-from journeys.readers import rfc3339
 from journeys.report import expect, wait_for
 from journeys.scenes.cold import ColdLedger
 from journeys.web import LOKI, RECORDS, url

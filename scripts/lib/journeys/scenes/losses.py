@@ -13,10 +13,10 @@ from pathlib import Path
 from journeys import damage, readers
 from journeys.cluster import Cluster, Run
 from journeys.damage import damage_object, integrity, name_in
-from journeys.events import draw_events
+from journeys.events import draw_events, rfc3339
 from journeys.excuses import Excuses
 from journeys.oracle import Stream, Tenant, rows_of
-from journeys.readers import Reader, json_lines, rfc3339
+from journeys.readers import Reader, json_lines
 from journeys.report import expect, wait_for
 from journeys.scenes.scrub import ARCHIVE, check_exit, seal_and_archive, with_bucket
 from journeys.senders import store
