@@ -94,7 +94,15 @@ def finds_short_address(parting: Parting) -> bool:
     return (is_field or is_line) and bool(parting.ours) != bool(re.search(r'!= ?ip\("::1', parting.stage))
 
 
+def keeps_target_of_empty_field(parting: Parting) -> bool:
+    rename, before = re.fullmatch(r"\| label_format (\w+)=(\w+)", parting.stage), parting.before
+    if not rename or rename[2] in before.labels:
+        return False
+    return parting.ours == before and parting.changes() == {rename[1]: (before.labels.get(rename[1]), "")}
+
+
 DIFFERENCES = {
+    "label_format does not rename an empty field": keeps_target_of_empty_field,
     "the address ::1 is found at the end of a text, too": finds_short_address,
     "an address filter is not passed by an empty field, or by any line with an error": address_filter_needs_an_address,
     "flawed JSON gives more fields, and every flaw but NaN and Infinity is an error": reads_more_of_flawed_json,
