@@ -223,8 +223,9 @@ class Cluster:
         return subprocess.CompletedProcess(command, process.returncode, printed.decode(), said.decode())
 
     def create_key(self, tenant: str) -> Key:
-        """Make a key for the streams whose names begin with the tenant's."""
-        request = json.dumps({"name": tenant, "grants": f"append@{tenant}-+read-only@{tenant}-+proofs"}).encode()
+        """Make a key for the streams whose names begin with the tenant's. `ann` is a customer, without `proofs`."""
+        reads = f"evidence@{tenant}-" if tenant == "ann" else f"read-only@{tenant}-+proofs"
+        request = json.dumps({"name": tenant, "grants": f"append@{tenant}-+{reads}"}).encode()
         made = self.leader().door().call("/api/v1/access/keys", request, {"Content-Type": "application/json"}).json()
         key = Key(made["key"], f"{tenant}#{made['id']}")
         doors = [member.door(key) for member in self.members]

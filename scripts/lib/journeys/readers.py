@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import csv
 import json
 import random
 import re
@@ -193,6 +194,15 @@ def scribe_export(read: Read) -> None:
     read.stream.check_rows(rows_of(json_lines(read.scribe("export", "--stream", read.stream.name))), read.floor)
 
 
+def scribe_columns(read: Read) -> None:
+    lines = read.scribe("export", "--stream", read.stream.name, "--csv", "--columns", "seq,stream").splitlines()
+    rows = list(csv.DictReader(lines))
+    names, positions = {row["stream"] for row in rows}, {row["seq"] for row in rows}
+    expect(names <= {read.stream.name}, "that the table has only its stream", names)
+    expect(len(rows) == len(positions), "each event once", len(rows))
+    read.stream.check_count(len(rows), read.floor)
+
+
 def evidence(read: Read) -> None:
     """Export all of a stream up to now, and verify it as an auditor does. A false bundle is kept."""
     stream, cluster, until = read.stream, read.cluster, time.time_ns() // 1_000_000 + 1
@@ -204,18 +214,21 @@ def evidence(read: Read) -> None:
     read.scribe("export", "--digests", "--evidence", bundle, *claim)
     is_due = read.excuses.is_due(read.call, began, time.monotonic())
     trust = ["--keys", cluster.keys_file, "--witness", cluster.witness, "--after", "0" * 64]
-    verdict = cluster.scribe(stream.key, cluster.members, "verify", bundle, *trust, *claim)
+    page = bundle.parent / "report.html"
+    verdict = cluster.scribe(stream.key, cluster.members, "verify", bundle, *trust, *claim, "--report", page)
     # 3 says that the witness has not cosigned in time.
     expect(
         verdict.returncode in ((0,) if is_due else (0, 3)), f"that {bundle} verifies", verdict.stderr + verdict.stdout
     )
+    says_verified = ">Verified<" in page.read_text("utf-8")
+    expect(says_verified == (verdict.returncode == 0), f"that {page} has the verdict", verdict.stdout)
     stream.check_rows(rows_of(json_lines((bundle / "records.ndjson").read_text("utf-8"))), read.floor)
     shutil.rmtree(bundle.parent)
 
 
 Kind = Callable[[Read], None]
 CALLS: list[Kind] = [search_pages, search_pages_by_time, search_loki, count, histogram, download, look_at_the_stranger]
-COMMANDS: list[Kind] = [scribe_search, scribe_export, evidence]
+COMMANDS: list[Kind] = [scribe_search, scribe_export, scribe_columns, evidence]
 
 
 class Reader:
