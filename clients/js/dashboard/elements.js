@@ -76,6 +76,27 @@ export function mark(of, name, value) {
   if (of.getAttribute(`data-${name}`) !== value) of.setAttribute(`data-${name}`, value);
 }
 
+/**
+ * A button whose sign is drawn by the style sheet, and so is not copied with the text around it.
+ *
+ * @param {string} icon
+ * @param {string} title
+ * @param {() => void} click
+ */
+export const iconButton = (icon, title, click) => element('button', { type: 'button', 'data-icon': icon, title, 'aria-label': title, click });
+
+/**
+ * Has the browser save a file.
+ *
+ * @param {Blob} blob
+ * @param {string} name
+ */
+export function save(blob, name) {
+  const url = URL.createObjectURL(blob);
+  element('a', { href: url, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+}
+
 /** @param {Part[]} parts */
 const there = (parts) =>
   parts.filter((one) => one !== null && one !== undefined && one !== false).map((one) => (typeof one === 'number' ? `${one}` : one));

@@ -41,6 +41,9 @@ export function beginKeys(server) {
 
 /** @param {Server} server */
 export async function showKeys(server) {
+  if (!here().query.get('prefix') && !server.access.mayRead('')) {
+    history.replaceState(null, '', linkTo('keys', { prefix: server.access.prefixes[0], at: numberOf(here().query, 'at') }));
+  }
   const { query } = here();
   fieldOf('keys-prefix').value = query.get('prefix') ?? '';
   fieldOf('keys-at').value = query.get('at') ?? '';
@@ -64,6 +67,10 @@ async function list(server) {
   const wantsOwn = isOwn(query.get('prefix') ?? '');
   const before = rows.children.length;
   more.hidden = true;
+  if (!server.access.mayRead(query.get('prefix') ?? '')) {
+    say(said, `You may list only keys that begin with ${server.access.prefixes.join(' or ')}`);
+    return;
+  }
   say(said, 'Loading…');
   try {
     // Where many keys are deleted, a page may be empty before the end.
@@ -89,7 +96,7 @@ async function list(server) {
     } while (rows.children.length === before && cursor !== null && pages < EMPTY_PAGES_MAX);
     const shown = rows.children.length;
     more.hidden = cursor === null;
-    part('keys-verify').hidden = shown > 0 || cursor !== null || !query.get('prefix');
+    part('keys-verify').hidden = shown > 0 || cursor !== null || !query.get('prefix') || !server.access.mayVerify;
     say(said, cursor !== null ? `${count(shown)} keys so far` : shown === 0 ? 'No keys found.' : `${count(shown)} in all`);
   } catch (error) {
     if (question === asked) say(said, String(error instanceof Error ? error.message : error));

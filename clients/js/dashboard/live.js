@@ -15,12 +15,6 @@ const REFUSED_PAUSE_MS = 10_000;
 /** Rates are those of the last so many milliseconds: calm, and still of now. */
 const KEPT_MS = 60_000;
 
-/** Ends the pause. */
-let wake = () => {};
-
-/** Looks at once, because the answer may be another one now. */
-export const lookNow = () => wake();
-
 /**
  * @typedef {object} Watcher
  * @property {(looks: Look[]) => void} seen The newest look is the last.
@@ -40,24 +34,15 @@ export async function watch(server, watcher) {
     const answer = await look(server);
     if (answer instanceof ScribeError) {
       watcher.failed(answer);
-      await pause(pauseAfter(answer));
+      await sleepVisibly(pauseAfter(answer));
       continue;
     }
     // A node that has started anew counts from the beginning.
     const isSame = looks.length > 0 && looks[looks.length - 1].status.uptime_ms <= answer.status.uptime_ms;
     looks = [...(isSame ? looks.filter(({ at }) => at > answer.at - KEPT_MS) : []), answer];
     watcher.seen(looks);
-    await pause(PAUSE_MS);
+    await sleepVisibly(PAUSE_MS);
   }
-}
-
-/** @param {number} ms */
-async function pause(ms) {
-  /** @type {Promise<void>} */
-  const woken = new Promise((resolve) => {
-    wake = resolve;
-  });
-  await Promise.race([sleepVisibly(ms), woken]);
 }
 
 /**

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { ServerError } from '../src/errors.js';
+import { ScribeError, ServerError } from '../src/errors.js';
 import { part, say } from './elements.js';
 import { beginEvents, showEvents } from './events.js';
 import { showHour } from './hour.js';
-import { askForKey } from './key.js';
+import { keepKey, takeKeyOfAddress } from './key.js';
 import { beginKeys, showKeys } from './keys.js';
-import { lookNow, sleepVisibly, watch } from './live.js';
+import { pauseAfter, sleepVisibly, watch } from './live.js';
 import { drawOverview, showOverview, showRefusal } from './overview.js';
-import { here } from './place.js';
+import { here, linkTo, numberOf } from './place.js';
 import { beginRecord, showRecord } from './record.js';
 import { beginRecords, showRecords } from './records.js';
 import { movedAddress } from './search-form.js';
@@ -24,12 +24,13 @@ import { count, duration, UNKNOWN } from './units.js';
 
 /** The parts of the page that take turns, by their names in the address. @type {{ [view: string]: string }} */
 const VIEWS = { overview: 'overview', search: 'events', streams: 'streams', keys: 'keys', records: 'records-view', record: 'record' };
-/** The one that is shown. */
-const view = () => (Object.hasOwn(VIEWS, here().view) ? here().view : 'overview');
+/** The one that is shown; nothing if the key allows none. */
+const view = () => (server.access.views.includes(here().view) ? here().view : server.access.views.at(0));
 const HOUR_PAUSE_MS = 10_000;
+const RECORDS_PAUSE_MS = 2_000;
 const KEYS_ROUNDS = 6;
 
-const server = new Server(askForKey);
+const server = new Server();
 /** @type {Look | undefined} */
 let newest;
 /** Stops the polling of a view that the user leaves. */
@@ -40,10 +41,12 @@ function turn() {
   const moved = movedAddress();
   if (moved) history.replaceState(null, '', moved);
   const now = view();
+  if (now && now !== here().view) history.replaceState(null, '', linkTo(now));
   for (const [name, id] of Object.entries(VIEWS)) part(id).hidden = name !== now;
   for (const link of document.querySelectorAll('nav a')) {
-    const isHere = link.getAttribute('href') === (now === 'overview' ? '#/' : `#/${now}`);
-    if (isHere) link.setAttribute('aria-current', 'page');
+    const name = link.getAttribute('href')?.slice(2) || 'overview';
+    link.toggleAttribute('hidden', !server.access.views.includes(name));
+    if (name === now) link.setAttribute('aria-current', 'page');
     else link.removeAttribute('aria-current');
   }
   visit.abort();
@@ -58,8 +61,7 @@ function turn() {
 /** @param {Look[]} looks */
 function seen(looks) {
   newest = looks[looks.length - 1];
-  const { node_id: id, role, version, records, security } = newest.status;
-  part('key-change').hidden = !security.authentication;
+  const { node_id: id, role, version, records } = newest.status;
   part('trouble').hidden = true;
   document.body.removeAttribute('data-old');
   say(part('who'), `Node ${id}, ${role}`);
@@ -102,23 +104,63 @@ async function watchHour() {
   }
 }
 
+/** Follows the records for a key that may not see the status, which tells others when there are new ones. */
+async function watchRecords() {
+  for (;;) {
+    await sleepVisibly(RECORDS_PAUSE_MS);
+    if (view() === 'records' && numberOf(here().query, 'at') === undefined) await showRecords(server);
+  }
+}
+
+/** Tries until the node answers. */
+async function signIn() {
+  for (;;) {
+    try {
+      return await server.signIn();
+    } catch (error) {
+      if (!(error instanceof ScribeError)) throw error;
+      say(part('trouble'), `Cannot sign in: ${error.message}; retrying.`);
+      part('trouble').hidden = false;
+      await sleepVisibly(pauseAfter(error));
+    }
+  }
+}
+
+async function start() {
+  await signIn();
+  const { name, needsKey, mayMonitor, views } = server.access;
+  part('key-change').hidden = !needsKey;
+  part('key-forget').hidden = !server.hasKey;
+  part('state').hidden = !mayMonitor;
+  say(part('who'), name ?? '');
+  say(part('trouble'), name === null ? 'This node needs an API key.' : 'This key may neither read nor monitor. Use another one.');
+  part('trouble').hidden = views.length > 0;
+  addEventListener('hashchange', () => {
+    turn();
+    const now = view();
+    // Whoever refines a search stays in its form or histogram.
+    if (!now || (now === 'search' && document.activeElement?.closest('#events-form, #histogram'))) return;
+    // Whoever goes by keyboard goes on from the new heading.
+    [...part(VIEWS[now]).querySelectorAll('h1')].find((heading) => !heading.closest('[hidden]'))?.focus();
+  });
+  turn();
+  await Promise.all(mayMonitor ? [watch(server, { seen, failed }), watchHour()] : [watchRecords()]);
+}
+
 drawOverview();
 beginEvents();
 beginKeys(server);
 beginRecords();
 beginRecord(server);
-part('key-change').addEventListener('click', async () => {
-  if (!(await server.unlock('Enter another API key.'))) return;
-  turn();
-  lookNow();
+part('key-change').addEventListener('click', () => server.changeKey('Enter another API key.'));
+part('key-forget').addEventListener('click', () => {
+  keepKey(undefined);
+  location.reload();
 });
-addEventListener('hashchange', () => {
-  turn();
-  // Whoever refines a search stays in its form or histogram.
-  if (view() === 'search' && document.activeElement?.closest('#events-form, #histogram')) return;
-  // Whoever goes by keyboard goes on from the new heading.
-  [...part(VIEWS[view()]).querySelectorAll('h1')].find((heading) => !heading.closest('[hidden]'))?.focus();
+// A link with a key may be opened in a tab that shows the page already.
+addEventListener('hashchange', (event) => {
+  if (takeKeyOfAddress() === undefined) return;
+  event.stopImmediatePropagation();
+  location.reload();
 });
-turn();
-watch(server, { seen, failed });
-watchHour();
+start();

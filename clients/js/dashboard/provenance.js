@@ -41,7 +41,8 @@ export async function provenance(server, verifier, checkpoint, size) {
  */
 async function restore(server, verifier, { origin }) {
   // A ledger with a name of its own has no epoch in its origin, and a tenant may not read the record.
-  const item = (await listAt(server, withQuery('/api/v1/kv', { prefix: EPOCH_PREFIX, limit: 1_000, consistency: 'stale' }), 'items')).at(-1);
+  const path = withQuery('/api/v1/kv', { prefix: EPOCH_PREFIX, limit: 1_000, consistency: 'stale' });
+  const item = server.access.mayRead(EPOCH_PREFIX) ? (await listAt(server, path, 'items')).at(-1) : undefined;
   const record = item === undefined ? undefined : readRecord(item);
   if (record) await verifier.checkRecords([record], record.keyText.startsWith(EPOCH_PREFIX));
   const [recorded, named] = [record?.keyText.slice(EPOCH_PREFIX.length), /^scribe\/[0-9a-f]{32}\/(\d+)$/.exec(origin)?.[1]].map((text) => Number(text ?? 1));

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { ServerError, VerificationError } from '../src/errors.js';
+import { VerificationError } from '../src/errors.js';
 import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
 import { fromBase64, toUtf8 } from '../src/proof/hash.js';
-import { element, fill, part, say, time } from './elements.js';
+import { element, fill, part, save, say, time } from './elements.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
 import { here, linkTo, numberOf } from './place.js';
@@ -49,9 +49,7 @@ export function beginRecord(server) {
     if (!shown) return;
     try {
       const value = await wholeValue(server, shown);
-      const url = URL.createObjectURL(new Blob([/** @type {BlobPart} */ (value)], { type: 'application/octet-stream' }));
-      element('a', { href: url, download: `record-${shown.seq}` }).click();
-      setTimeout(() => URL.revokeObjectURL(url), 60_000);
+      save(new Blob([/** @type {BlobPart} */ (value)], { type: 'application/octet-stream' }), `record-${shown.seq}`);
     } catch (error) {
       complain(part('record-verdict'), error);
     }
@@ -95,12 +93,10 @@ export async function showRecord(server) {
  */
 async function find(server, seq) {
   let listed;
-  try {
+  if (server.access.mayRead('')) {
     const page = await server.json(withQuery('/api/v1/records', { from: seq, limit: 1, keys_only: 'true', consistency: 'stale' }));
     if (page.records.length === 0) throw new Error('There is no such record yet.');
     listed = rowOf(page.records[0]);
-  } catch (error) {
-    if (!(error instanceof ServerError && error.status === 403)) throw error;
   }
   // A list skips the ledger's hidden records, and whoever may read only some keys is given records one by one.
   const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq);
@@ -129,6 +125,7 @@ async function showValue(server, row, question) {
   if (value) writeValue(value, row);
   // Not before, so that what is verified is what one sees.
   part('record-actions').hidden = false;
+  part('record-verify').hidden = !server.access.mayVerify;
   part('record-save').hidden = row.isDelete;
 }
 

@@ -1,34 +1,26 @@
 /**
- * The node that has given the page, and the key that it is shown. The key is in this memory and nowhere else.
+ * The node that has given the page, and the key that it is shown.
  *
  * @module
  */
 
 import { NoAnswer, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
+import { Access } from './access.js';
+import { askForKey, keepKey, keptKey, takeKeyOfAddress } from './key.js';
 
 /** A value may be large, and the way to it long. */
 const PATIENCE_MS = 60_000;
 
-/**
- * Asks whoever looks at the page for a key, and says why; nothing when they have none.
- *
- * @typedef {(why: string) => Promise<string | undefined>} AskForKey
- */
-
 /** One node, and what may be asked of it. */
 export class Server {
-  #askForKey;
-  /** @type {string | undefined} */
-  #key;
-  /** @type {Promise<boolean> | undefined} */
+  #key = takeKeyOfAddress() ?? keptKey();
+  /** @type {Promise<void> | undefined} */
   #asking;
   #isDeclined = false;
-
-  /** @param {AskForKey} askForKey */
-  constructor(askForKey) {
-    this.#askForKey = askForKey;
-  }
+  /** Why the node no longer takes the key. @type {ServerError | undefined} */
+  #rejection;
+  access = new Access({ authentication: true, name: null, grants: '' });
 
   /** Whether a key is shown. */
   get hasKey() {
@@ -40,25 +32,40 @@ export class Server {
     return AbortSignal.timeout(PATIENCE_MS);
   }
 
-  /** Shows no key any more. */
-  forget() {
-    this.#key = undefined;
-    this.#isDeclined = false;
+  /** Finds out what the user may do, and asks for a key if the node needs one. Throws as {@link get} does. */
+  async signIn() {
+    for (;;) {
+      const response = await this.#send('/api/v1/access/me', {}, this.timeout());
+      if (response.ok) {
+        this.access = new Access(readJson(response.body));
+        return;
+      }
+      if (response.status !== 401) throw refusal(response);
+      // The status may be public.
+      if (this.#key === undefined && (await this.#send('/api/v1/status', {}, this.timeout())).ok) {
+        // The other views ask for a key when they are opened.
+        this.access = new Access({ authentication: true, name: null, grants: 'monitor+read-only' });
+        return;
+      }
+      keepKey(undefined);
+      this.#key = await askForKey(refusal(response).detail);
+      if (this.#key === undefined) return;
+      keepKey(this.#key);
+    }
   }
 
   /**
-   * Asks for a key, also if there is one, or if nobody wanted to show one before.
+   * Asks for another key. The page then loads anew, so that nothing of the last key's data or polling is left.
    *
    * @param {string} why
-   * @returns {Promise<boolean>} Whether there is another key now.
    */
-  unlock(why) {
+  changeKey(why) {
     // Many calls may be refused at a time.
-    this.#asking ??= this.#askForKey(why).then((key) => {
-      this.#asking = undefined;
-      this.#isDeclined = key === undefined;
-      this.#key = key ?? this.#key;
-      return key !== undefined;
+    this.#asking ??= askForKey(why).then((key) => {
+      [this.#asking, this.#isDeclined] = [undefined, true];
+      if (key === undefined) return;
+      keepKey(key);
+      location.reload();
     });
     return this.#asking;
   }
@@ -82,15 +89,16 @@ export class Server {
    * @returns {Promise<{ headers: Headers, body: Uint8Array }>}
    */
   async get(path, headers = {}, signal = undefined) {
-    for (;;) {
-      const key = this.#key;
-      const response = await this.#send(path, headers, signal ?? this.timeout());
-      if (response.ok) return { headers: response.headers, body: response.body };
-      const refused = refusal(response);
-      if (refused.status !== 401 || this.#isDeclined) throw refused;
-      // Another call may have got a key meanwhile.
-      if (key === this.#key && !(await this.unlock(refused.detail))) throw refused;
+    // An idle tab must not fill the audit log with an expired key.
+    if (this.#rejection) throw this.#rejection;
+    const response = await this.#send(path, headers, signal ?? this.timeout());
+    if (response.ok) return { headers: response.headers, body: response.body };
+    const refused = refusal(response);
+    if (refused.status === 401) {
+      if (this.#key !== undefined) this.#rejection = refused;
+      if (this.#rejection || !this.#isDeclined) await this.changeKey(refused.detail);
     }
+    throw refused;
   }
 
   /**

@@ -110,7 +110,7 @@ test('a record that was changed on its way is refused', { skip }, async (t) => {
   assert.equal(evidence.suggestedFilename(), 'evidence.json');
 });
 
-test('a node that asks for keys is shown one, which is kept nowhere', { skip }, async (t) => {
+test('a node that asks for keys is shown one, which only its tab keeps', { skip }, async (t) => {
   const [key, narrow] = ['k'.repeat(40), 'n'.repeat(40)];
   const env = { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${key},app:read-only@greet:${narrow}` };
   const { url } = await startNode(t, { env });
@@ -122,22 +122,32 @@ test('a node that asks for keys is shown one, which is kept nowhere', { skip }, 
   await page.getByLabel('API key', { exact: true }).fill(narrow);
   await page.getByRole('button', { name: 'Sign in' }).click();
   // It reads, and may not see how the node is.
-  await says(page, '#warnings', 'monitor');
+  await says(page, 'nav [aria-current]', 'Search');
   await page.getByRole('link', { name: 'Keys' }).click();
-  await says(page, '#keys-said', 'prefix= within');
+  await says(page, '#keys-said', '1 in all');
+  await page.getByLabel('Prefix').fill('other');
+  await page.keyboard.press('Enter');
+  await says(page, '#keys-said', 'only keys that begin with greet');
   await page.getByLabel('Prefix').fill('greet');
   await page.keyboard.press('Enter');
   await page.getByRole('link', { name: 'greeting' }).click();
   await says(page, '#record-value', 'hello');
-  await page.getByRole('button', { name: 'Verify' }).click();
-  await says(page, '#record-verdict', 'Not verified');
+  assert.ok(await page.locator('#record-verify').isHidden());
   await page.getByRole('button', { name: 'API key…' }).click();
   await page.getByLabel('API key', { exact: true }).fill(key);
   await page.keyboard.press('Enter');
   await says(page, '#state', 'Healthy');
-  const kept = await page.evaluate('JSON.stringify([{ ...localStorage }, { ...sessionStorage }, document.cookie, location.href])');
+  const kept = await page.evaluate('JSON.stringify([{ ...localStorage }, document.cookie, location.href])');
   assert.ok(!kept.includes(key) && !kept.includes(narrow), kept);
-  await page.reload();
+  await page.getByRole('button', { name: 'Sign out' }).click();
+  await says(page, '#key-why', 'authentication required');
+});
+
+test('a public status needs no key', { skip }, async (t) => {
+  const { url } = await startNode(t, { env: { SCRIBE_SECURITY_AUTH_ENABLED: 'true', SCRIBE_SECURITY_AUTH_PUBLIC: 'metrics' } });
+  const page = await open(t, url);
+  await says(page, '#who', 'Node 1');
+  await page.getByRole('link', { name: 'Search' }).click();
   await says(page, '#key-why', 'authentication required');
 });
 

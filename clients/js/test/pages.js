@@ -24,7 +24,7 @@ before(async () => {
 after(() => browser?.close());
 
 /** Opens a page of its own, which may neither fail nor ask anybody but its server. */
-export async function open(t, url, options = {}) {
+export async function open(t, url, { hash = '', ...options } = {}) {
   const context = await browser.newContext(options);
   t.after(() => context.close());
   const page = await context.newPage();
@@ -34,7 +34,7 @@ export async function open(t, url, options = {}) {
   page.on('console', (message) => /Content Security|Trusted/.test(message.text()) && wrong.push(message.text()));
   page.on('request', (request) => new URL(request.url()).origin === url || request.url().startsWith('blob:') || wrong.push(request.url()));
   t.after(() => assert.deepEqual(wrong, []));
-  await page.goto(`${url}/ui`);
+  await page.goto(`${url}/ui${hash}`);
   return page;
 }
 

@@ -38,6 +38,7 @@ macro_rules! files {
 pub(crate) const PAGE: &str = "dashboard/index.html";
 
 const FILES: &[File] = files![
+    "dashboard/access.js",
     "dashboard/buckets.js",
     "dashboard/chart.js",
     "dashboard/elements.js",
