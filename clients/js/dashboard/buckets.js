@@ -71,6 +71,6 @@ const widthOf = ({ startMs, endMs }) => endMs - startMs;
 /**
  * A sample at `t` counts `(t − step, t]`, so the sample of a bucket is at its last nanosecond.
  *
- * @param {Bucket} bucket
+ * @param {{ endMs: number }} bucket
  */
-const lastNanosecond = ({ endMs }) => new Date(endMs - 1).toISOString().replace('Z', '999999Z');
+export const lastNanosecond = ({ endMs }) => new Date(endMs - 1).toISOString().replace('Z', '999999Z');

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { selectorOf, termsOf } from './query.js';
+import { selectorOf } from './query.js';
 import { findEdgeMs } from './tail.js';
 import { moment } from './units.js';
 
@@ -17,8 +17,9 @@ const BY_TIME = 'The range selects by the time inside the events, not by their a
  * @param {Get} get
  * @param {Question} question Of a log query.
  * @param {{ sinceMs?: number, untilMs?: number }} range
+ * @param {import('./search-form.js').Search} search
  */
-export async function whyEmpty(get, question, { sinceMs, untilMs }) {
+export async function whyEmpty(get, question, { sinceMs, untilMs }, search) {
   const { query, view, by } = question;
   const selector = selectorOf(query);
   const [verb, rule] = by === 'time' ? ['happened', BY_TIME] : ['arrived', BY_ARRIVAL];
@@ -29,9 +30,11 @@ export async function whyEmpty(get, question, { sinceMs, untilMs }) {
   const lastMs = sinceMs === undefined ? undefined : await findEdgeMs(get, question, 'desc');
   if (lastMs !== undefined && lastMs < (sinceMs ?? 0)) return `The last event ${verb} at ${moment(lastMs)}, before this range. ${rule}`;
   const hints = [
-    view === 'stored' && termsOf(query).some((term) => /\S\s+\S/.test(term)) && 'Several words are one phrase; in LogQL, |= "one" |= "two" finds them apart.',
-    query !== selector && 'Text and field names are case-sensitive; in LogQL, |~ "(?i)text" ignores case.',
-    /\|\s*\w+\s*[=!<>]/.test(query) && 'A field filter needs | json or | logfmt before it, and nested names are joined by _.',
+    view === 'stored' && /\S\s+\S/.test(search.q) && 'Several words are one phrase; in LogQL, |= "one" |= "two" finds them apart.',
+    view === 'stored' && search.q.includes('=') && 'This was searched for as text; to filter by a field, choose a suggestion while you type.',
+    search.q && search.q !== selector && !search.case && 'Text is case-sensitive unless you choose Ignore case.',
+    search.filter?.length && 'An event has to pass all filters.',
+    /\|\s*\w+\s*[=!<>]/.test(search.q) && 'A field filter needs | json or | logfmt before it, and nested names are joined by _.',
     (sinceMs ?? untilMs) !== undefined && `Try a wider time range. ${rule}`,
   ];
   return ['No event matches.', ...hints.filter(Boolean)].join(' ');

@@ -1,48 +1,67 @@
 /**
- * The list of a search's events. Each is a few lines that open to its indented JSON. A pushed entry shows its line and labels.
+ * The table of a search's events. A row opens to the event's indented JSON, and to the labels of a pushed entry.
  *
  * @module
  */
 
-import { element, fill, part, time } from './elements.js';
-import { fieldsOf, isSelectable } from './fields.js';
+import { defaultColumns, isBlank } from './columns.js';
+import { contentOf, LINE, SHOWN_BYTES_MAX } from './content.js';
+import { element, fill, iconButton, part, time } from './elements.js';
+import { isSelectable } from './fields.js';
+import { filterButton, filterLink } from './filter-controls.js';
 import { indented } from './indented.js';
-import { parseJson } from './json.js';
+import { splitPaths } from './paths.js';
 import { linkTo } from './place.js';
-import { parsePushed } from './pushed.js';
-import { kindOf, selectorOf, termsOf, withFilter, withSenderFilter } from './query.js';
-import { readableKey, readableText, readableValue, textOf } from './readable.js';
-import { senderLink } from './rows.js';
+import { escaped, termsOf, toLogQl } from './query.js';
+import { readableKey, readableText, readableValue } from './readable.js';
+import { amend, searchOfAddress } from './search-form.js';
+import { ROWS_MAX } from './tail.js';
 import { bytes, count, preciseMoment } from './units.js';
 
+/** @import { Content } from './content.js' */
 /** @import { Field } from './fields.js' */
-/** @import { Pushed } from './pushed.js' */
 /** @import { Search } from './search-form.js' */
+/** @import { Settings } from './stream-settings.js' */
 /** @import { Preview } from './tail.js' */
 
 const EXCERPT_CHARACTERS = 400;
-/** At most so much stands before a match. */
-const LEAD_CHARACTERS = 120;
+/** At most so much stands before a match in a text that is cut. */
+const LEAD_CHARACTERS = 40;
+const ELEMENTS_MAX = 10;
+const COLUMNS_MAX = 64;
+/** A column of values up to this length is never wrapped. */
+const SHORT_CHARACTERS = 16;
+const WIDE_CHARACTERS = 70;
 
 /** Open events stay open when the user pauses, or comes back from a proof. @type {Set<number>} */
 const opened = new Set();
 
-/** Draws events, newest first. */
+/** Draws events. */
 export class EventRows {
-  #list = part('events-rows');
+  #body = part('events-rows');
   #search;
-  #query;
   #terms;
+  #onColumns;
+  /** @type {string[]} */
+  #default = [];
+  /** @type {Settings[]} */
+  settings = [];
+  /** @type {Preview[]} */
+  events = [];
+  /** @type {string[]} */
+  columns = [];
 
   /**
    * @param {Search} search
-   * @param {string} query The search as LogQL.
+   * @param {() => void} onColumns Is called when the columns have changed.
    */
-  constructor(search, query) {
+  constructor(search, onColumns) {
+    const terms = termsOf(toLogQl(search.q, search.stream));
     this.#search = search;
-    this.#query = query;
-    this.#terms = termsOf(query);
-    fill(this.#list);
+    this.#terms = new RegExp(`(${terms.map(escaped).join('|') || '(?!)'})`, search.case ? 'i' : '');
+    this.#onColumns = onColumns;
+    fill(this.#body);
+    part('events-results').hidden = true;
   }
 
   /** Closes all events of later lists. */
@@ -52,136 +71,195 @@ export class EventRows {
 
   /** Whether the user is reading an event. */
   get hasOpenEvent() {
-    return this.#list.querySelector('details[open]') !== null;
+    return this.#body.querySelector('.whole') !== null;
   }
 
-  /**
-   * Existing rows stay in place, which keeps the user's text selection and focus.
-   *
-   * @param {Preview[]} events
-   */
+  /** @param {Preview[]} events */
   show(events) {
-    const wanted = new Set(events.map(({ seq }) => seq));
-    for (const row of [...this.#list.children]) if (!wanted.has(seqOf(row))) row.remove();
-    const rows = new Map([...this.#list.children].map((row) => [seqOf(row), row]));
-    let next = this.#list.firstElementChild;
-    for (const event of events) {
-      const row = rows.get(event.seq) ?? this.#row(event);
-      if (row === next) next = row.nextElementSibling;
-      else this.#list.insertBefore(row, next);
+    if (events.length === this.events.length && events.every((event, at) => event === this.events[at])) return;
+    // The columns of a live tail stay as long as they show something of every event.
+    if (this.events.length < ROWS_MAX || events.some((event) => isBlank(contentOf(event), this.#default))) this.#default = defaultColumns(events, this.settings);
+    this.events = events;
+    this.#draw();
+  }
+
+  /** @param {string[]} columns Empty for the default. */
+  choose(columns) {
+    amend({ columns: columns.join(',') }, 'pushState');
+    this.#draw();
+    this.#onColumns();
+  }
+
+  /** @param {string} name */
+  toggleColumn(name) {
+    const others = this.columns.filter((column) => column !== name);
+    if (!this.columns.includes(name)) others.push(name);
+    this.choose(others.length > 0 ? others : [LINE]);
+  }
+
+  /** Existing rows stay in place, which keeps the user's text selection and focus. */
+  #draw() {
+    const chosen = splitPaths(searchOfAddress().columns ?? '').slice(0, COLUMNS_MAX);
+    const columns = chosen.length > 0 ? chosen : this.#default;
+    part('columns-reset').hidden = chosen.length === 0;
+    part('events-results').hidden = this.events.length === 0;
+    if (columns.join() !== this.columns.join()) {
+      this.columns = columns;
+      fill(this.#body);
+      fill(part('events-head'), element('th', {}, 'Time'), ...columns.map((column, at) => this.#heading(column, at)));
+      this.#onColumns();
     }
+    const wanted = new Set(this.events.map(({ seq }) => seq));
+    for (const row of [...this.#body.children]) if (!wanted.has(seqOf(row))) row.remove();
+    const drawn = new Set([...this.#body.children].map(seqOf));
+    let next = this.#body.firstElementChild;
+    for (const event of this.events) {
+      if (!drawn.has(event.seq)) this.#insert(contentOf(event), next);
+      while (next && seqOf(next) === event.seq) next = next.nextElementSibling;
+    }
+    // Tab stops once in the table, and arrow keys go on from there.
+    this.#body.querySelector('.opener[tabindex="0"]')?.setAttribute('tabindex', '-1');
+    this.#body.querySelector('.opener')?.setAttribute('tabindex', '0');
+    part('events-table').style.setProperty('--columns', columns.map((column) => this.#width(column)).join(' '));
   }
 
-  /** @param {Preview} event */
-  #row(event) {
-    const { seq, stream, timestampMs, timeMs, sender, head, valueBytes } = event;
-    const stored = textOf(head);
-    const pushed = stored !== undefined && head.length === valueBytes ? parsePushed(stored) : undefined;
-    const text = pushed?.line ?? stored;
-    const query = this.#queryFor(pushed);
-    const summary = element('summary', {},
-      element('span', { class: 'about' },
-        time(timeMs, preciseMoment),
-        timeMs !== timestampMs && element('small', {}, 'arrived ', time(timestampMs)),
-        element('span', {}, `${stream} · ${count(seq)}`),
-        sender !== null && element('span', {}, 'from ', senderLink(sender, this.#searchFor(withSenderFilter(query, sender)))),
-      ),
-      element('span', {},
-        element('span', { class: 'excerpt' },
-          ...(text === undefined ? [readableKey(head.subarray(0, EXCERPT_CHARACTERS / 2))] : excerpt(text, this.#terms)),
-          text === '' && element('small', {}, 'empty'),
-        ),
-        pushed && element('span', { class: 'labels' }, ...pairsOf(pushed).map((field) => {
-          const parts = excerpt(`${field.label}=${field.value}`, this.#terms);
-          return isSelectable(field) ? element('a', this.#filterLink(query, field), ...parts) : element('span', {}, ...parts);
-        })),
+  /** Long columns share the room that short ones leave. @param {string} column */
+  #width(column) {
+    const longest = Math.max(...this.events.map((event) => (column === LINE ? event.valueBytes : contentOf(event).values(column).join(', ').length)));
+    return longest <= SHORT_CHARACTERS ? 'minmax(min-content, 5fr)' : `minmax(9rem, ${Math.min(longest, WIDE_CHARACTERS)}fr)`;
+  }
+
+  /**
+   * @param {string} column
+   * @param {number} at
+   */
+  #heading(column, at) {
+    const { columns } = this;
+    const change = (/** @type {() => void} */ act) => () => {
+      act();
+      part('events-head').children[Math.max(at, 1)]?.querySelector('button')?.focus();
+    };
+    const name = column === LINE ? 'Whole event' : column;
+    return element('th', { 'aria-label': name, title: name },
+      ...name.split(/(?<=\.)/).flatMap((step) => [readableText(step), element('wbr')]),
+      element('span', { class: 'actions' },
+        at > 0 && iconButton('←', `Move ${name} left`, change(() => this.choose(columns.toSpliced(at - 1, 2, column, columns[at - 1])))),
+        iconButton('×', `Remove the column ${name}`, change(() => this.toggleColumn(column))),
       ),
     );
-    const details = element('details', { open: opened.has(seq) }, summary);
-    details.addEventListener('toggle', () => {
-      if (!details.hasAttribute('open')) opened.delete(seq);
-      else opened.add(seq);
-      if (opened.has(seq) && details.children.length === 1) details.append(this.#whole(event, text, pushed));
+  }
+
+  /**
+   * @param {Content} content
+   * @param {Element | null} before
+   */
+  #insert(content, before) {
+    const { seq, timeMs } = content.event;
+    const opener = element('button', { type: 'button', class: 'opener', tabindex: '-1' }, time(timeMs, preciseMoment));
+    const row = element('tr', { 'data-seq': `${seq}`, 'aria-current': seq === this.#search.around && 'true' },
+      element('td', {}, opener),
+      ...this.columns.map((column) => this.#cell(content, column)),
+    );
+    const update = () => {
+      opener.setAttribute('aria-expanded', `${opened.has(seq)}`);
+      if (opened.has(seq)) row.after(element('tr', { class: 'whole', 'data-seq': `${seq}` }, this.#whole(content)));
+      else if (row.nextElementSibling?.matches('.whole')) row.nextElementSibling.remove();
+    };
+    row.addEventListener('click', ({ target }) => {
+      const button = /** @type {Element} */ (target).closest('button');
+      if (button ? button !== opener : getSelection()?.type === 'Range') return;
+      if (!opened.delete(seq)) opened.add(seq);
+      update();
     });
-    return element('li', { 'data-seq': `${seq}`, 'aria-current': seq === this.#search.around && 'true' }, details);
+    this.#body.insertBefore(row, before);
+    update();
   }
 
   /**
-   * @param {Preview} event
-   * @param {string | undefined} text
-   * @param {Pushed | undefined} pushed
+   * @param {Content} content
+   * @param {string} column
    */
-  #whole({ seq, stream, sender, head, valueBytes }, text, pushed) {
-    const isWhole = head.length === valueBytes;
-    const json = isWhole && text !== undefined ? parseJson(text) : undefined;
-    const fields = json ? fieldsOf(json, pushed && pairsOf(pushed)) : new Map();
-    const query = this.#queryFor(pushed);
-    const value = json ? indented(json, (node) => {
-      const field = fields.get(node);
-      return field && this.#filterLink(query, field);
-    }) : readableValue(pushed ? new TextEncoder().encode(pushed.line) : head);
-    return element('div', { class: 'whole' },
-      element('p', { class: 'turn' },
-        element('a', { href: linkTo('search', { stream, by: this.#search.by, around: seq }) }, 'Surrounding events'),
-        element('a', { href: linkTo('record', { seq }) }, 'Record and proof'),
-        pushed && element('span', { class: 'quiet' }, `Pushed with the time ${pushed.time}.`),
-        fields.size > 0 && element('span', { class: 'quiet' }, 'Click a value to filter by it.'),
-        sender !== null && element('span', { class: 'quiet' }, 'The sender is the node’s word.'),
-        !isWhole && element('span', { class: 'quiet' }, `These are the first ${bytes(head.length)} of ${bytes(valueBytes)}.`),
-      ),
-      value,
+  #cell(content, column) {
+    const { line, event } = content;
+    if (column === LINE) {
+      const parts = line === undefined ? [readableKey(event.head.subarray(0, EXCERPT_CHARACTERS / 2))] : excerpt(line, this.#terms);
+      return element('td', {}, element('span', { class: 'excerpt' }, ...parts, line === '' && element('small', {}, 'empty')));
+    }
+    const values = content.values(column);
+    return element('td', { 'data-name': column },
+      ...values.slice(0, ELEMENTS_MAX).map((value) => {
+        const field = content.fieldAt(column, value);
+        const buttons = field ? [filterButton(field, '='), filterButton(field, '!=')] : [];
+        // Arrow keys reach them.
+        for (const button of buttons) button.tabIndex = -1;
+        return element('div', { class: 'value' },
+          element('span', { class: value.length > SHORT_CHARACTERS && 'long' }, ...excerpt(value, this.#terms)),
+          element('span', { class: 'actions' }, ...buttons),
+        );
+      }),
+      values.length > ELEMENTS_MAX && element('small', {}, `and ${count(values.length - ELEMENTS_MAX)} more`),
     );
   }
 
-  /**
-   * The query that a click narrows. LogQL looks for text only in a pushed line, so plain text that was found beside the line
-   * gives way to the label or metadata that has it.
-   *
-   * @param {Pushed | undefined} pushed
-   */
-  #queryFor(pushed) {
-    const { q } = this.#search;
-    if (!pushed || kindOf(q) !== 'text' || pushed.line.includes(q)) return this.#query;
-    const field = pairsOf(pushed).find((pair) => isSelectable(pair) && pair.value.includes(q));
-    return field ? withFilter(selectorOf(this.#query), field) : selectorOf(this.#query);
-  }
-
-  /** @param {string} q */
-  #searchFor(q) {
-    const { since, until, by } = this.#search;
-    return { q, since, until, by };
-  }
-
-  /**
-   * @param {string} query
-   * @param {Field} field
-   */
-  #filterLink(query, field) {
-    return { href: linkTo('search', this.#searchFor(withFilter(query, field))), title: `Filter by ${field.label}` };
+  /** @param {Content} content */
+  #whole({ event, json, pushed, pairs, lineFields }) {
+    const { seq, stream, sender, timestampMs, head, valueBytes } = event;
+    const isWhole = valueBytes <= SHOWN_BYTES_MAX;
+    const around = linkTo('search', { stream, by: this.#search.by, columns: searchOfAddress().columns, around: seq });
+    return element('td', { colspan: `${this.columns.length + 1}` },
+      element('p', { class: 'turn' },
+        element('a', { href: around }, 'Surrounding events'),
+        element('a', { href: linkTo('record', { seq }) }, 'Record and proof'),
+        element('span', { class: 'quiet' }, `Record ${count(seq)} of ${stream}, arrived `, time(timestampMs), '.'),
+        pushed && element('span', { class: 'quiet' }, `Pushed with the time ${pushed.time}.`),
+        sender !== null && element('span', { class: 'quiet' }, 'Sent by ', filterLink({ name: 'sender', value: sender }, readableText(sender)), ', says the node.'),
+        lineFields.size > 0 && element('span', { class: 'quiet' }, 'Click a value to filter by it.'),
+        !isWhole && element('span', { class: 'quiet' }, `These are the first ${bytes(SHOWN_BYTES_MAX)} of ${bytes(valueBytes)}.`),
+      ),
+      pushed && element('p', { class: 'labels' }, ...pairs.map((pair) =>
+        element('span', {}, ...withControls(pair, element('span', {}, ...excerpt(`${pair.label}=${pair.value}`, this.#terms)))))),
+      json && isWhole
+        ? indented(json, (node, shown) => withControls(lineFields.get(node), shown))
+        : readableValue((pushed ? new TextEncoder().encode(pushed.line) : head).subarray(0, SHOWN_BYTES_MAX)),
+    );
   }
 }
 
-/** @param {Pushed} pushed */
-const pairsOf = ({ labels, metadata }) => [...labels, ...metadata];
+/**
+ * ↑ and ↓ go from row to row, and ← and → along a row's buttons.
+ *
+ * @param {KeyboardEvent} event
+ */
+export function moveInTable(event) {
+  const row = document.activeElement?.closest('tr:not(.whole)');
+  const step = { ArrowUp: -1, ArrowDown: 1, ArrowLeft: -1, ArrowRight: 1 }[event.key];
+  if (!row || !step || event.altKey || event.metaKey) return;
+  event.preventDefault();
+  const isVertical = ['ArrowUp', 'ArrowDown'].includes(event.key);
+  const stops = /** @type {HTMLElement[]} */ ([...(isVertical ? part('events-rows').querySelectorAll('.opener') : row.querySelectorAll('button'))]);
+  stops[stops.findIndex((stop) => (isVertical ? row.contains(stop) : stop === document.activeElement)) + step]?.focus();
+}
+
+/** @type {(field: Field | undefined, shown: Node) => Node[]} */
+const withControls = (field, shown) => (field && isSelectable(field) ? [filterLink(field, shown), filterButton(field, '!=')] : [shown]);
 
 /** @param {Element} row */
 const seqOf = (row) => Number(row.getAttribute('data-seq'));
 
 /**
- * The beginning of an event, or the part around the newest term of the query, with the terms highlighted.
+ * The beginning of a text, or of a long one the part around the first term of the query, with the terms highlighted.
  *
  * @param {string} text
- * @param {string[]} terms
+ * @param {RegExp} terms
  */
 function excerpt(text, terms) {
-  const match = terms.map((term) => text.indexOf(term)).findLast((at) => at >= 0) ?? 0;
+  const match = text.length > EXCERPT_CHARACTERS / 2 ? text.search(terms) : 0;
   const earliest = Math.max(match - LEAD_CHARACTERS, 0);
   // An excerpt reads better from the start of a field or word.
   const start = earliest > 0 ? earliest + text.slice(earliest, match).search(/[, ]/) + 1 : 0;
   const end = start + EXCERPT_CHARACTERS;
   // A cut may leave half a character.
   const shown = text.slice(start, end).replace(/\p{Surrogate}/gu, '');
-  const anyTerm = new RegExp(`(${terms.map((term) => term.replace(/[$()*+.?[\\\]^{|}]/g, '\\$&')).join('|')})`);
-  const parts = (terms.length > 0 ? shown.split(anyTerm) : [shown]).map((piece, at) => (at % 2 ? element('mark', {}, readableText(piece)) : readableText(piece)));
+  const parts = shown.split(terms).map((piece, at) => (at % 2 ? element('mark', {}, readableText(piece)) : readableText(piece)));
   return [start > 0 && '…', ...parts, end < text.length && '…'];
 }

@@ -9,22 +9,27 @@ import { ScribeError, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
 import { toMs } from '../src/times.js';
 import { countInto, cut } from './buckets.js';
+import { beginCompletion } from './completion.js';
+import { beginDownloads, offerDownload } from './download.js';
 import { element, fill, part, say } from './elements.js';
 import { whyEmpty } from './empty.js';
-import { EventRows } from './event-rows.js';
+import { EventRows, moveInTable } from './event-rows.js';
+import { FieldList } from './field-list.js';
+import { showFilters } from './filter-controls.js';
+import { compile, PUSHED_LINE } from './filters.js';
 import { Histogram } from './histogram.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
-import { containing, kindOf, toLogQl } from './query.js';
+import { kindOf, namedStreamsOf } from './query.js';
 import { readableText } from './readable.js';
-import { beginForm, fillForm, goTo, offerTimes, searchOfAddress, suggestStreams } from './search-form.js';
+import { beginForm, fillForm, FIRST_PAGE, goTo, offerTimes, searchOfAddress, suggestStreams } from './search-form.js';
+import { hasTimeField } from './stream-settings.js';
 import { findEdgeMs, findEvents, joined, ROWS_MAX } from './tail.js';
-import { hasTimeField } from './time-fields.js';
 import { count, counted, moment } from './units.js';
 
 /** @import { Search } from './search-form.js' */
 /** @import { Server } from './server.js' */
-/** @import { Get, Question, Tail } from './tail.js' */
+/** @import { Get, Question, Range, Tail } from './tail.js' */
 
 /**
  * @typedef {object} Run One search, from its start until it is stopped or the user navigates away.
@@ -34,6 +39,7 @@ import { count, counted, moment } from './units.js';
  * @property {Get} get Has no timeout: the user stops what takes too long.
  * @property {AbortSignal} signal
  * @property {EventRows} rows
+ * @property {FieldList} fields
  */
 
 const POLL_PAUSE_MS = 1_000;
@@ -42,7 +48,7 @@ const RECOUNT_PAUSE_MS = 5_000;
 const RECOUNT_PAUSE_FACTOR = 20;
 /** A live tail by time waits so many times as long as it took to read its page again. */
 const REREAD_PAUSE_FACTOR = 5;
-const FIRST_PAGE = { to: undefined, cursor: undefined };
+const TAIL = { 'scribe-purpose': 'tail' };
 const AROUND = 20;
 const GROUPS_MAX = 1_000;
 
@@ -50,12 +56,24 @@ const histogram = new Histogram((startMs, endMs) => goTo({ ...searchOfAddress(),
 let stopper = new AbortController();
 /** The search without its page. */
 let shownSearch = '';
-/** Whether the histogram is that of `shownSearch`, so that turning a page does not count again. */
-let isCounted = false;
+/**
+ * The histogram's range if it is that of `shownSearch`, so that turning a page does not count again.
+ *
+ * @type {{ startMs: number, endMs: number } | undefined}
+ */
+let countedRange;
+/** @type {Pick<Run, 'rows' | 'fields'> | undefined} */
+let current;
 
-/** Listens to the form and to Stop. */
-export function beginEvents() {
+/** Listens to the view's controls. @param {Server} server */
+export function beginEvents(server) {
   beginForm();
+  beginCompletion(() => current?.fields.known ?? new Map());
+  beginDownloads(server);
+  part('fields').toggleAttribute('open', matchMedia('(width > 60rem)').matches);
+  part('fields-find').addEventListener('input', () => current?.fields.draw());
+  part('columns-reset').addEventListener('click', () => current?.rows.choose([]));
+  part('events-rows').addEventListener('keydown', moveInTable);
   part('events-stop').addEventListener('click', () => stopper.abort());
 }
 
@@ -69,10 +87,11 @@ export async function showEvents(server, left) {
   const search = searchOfAddress();
   stopper = new AbortController();
   const signal = AbortSignal.any([left, stopper.signal]);
-  const query = search.around === undefined ? toLogQl(search.q, search.stream) : containing('', search.stream);
-  const isMetric = kindOf(query) === 'metric';
+  const isMetric = search.around === undefined && kindOf(search.q) === 'metric';
   reset(search, !isMetric && search.around === undefined);
-  const rows = new EventRows(search, query);
+  const rows = new EventRows(search, () => current?.fields.draw());
+  const fields = new FieldList(rows);
+  current = { rows, fields };
   server.json('/api/v1/events?limit=1000&consistency=stale').then(
     ({ streams }) => suggestStreams(streams.map((/** @type {{ stream: string }} */ { stream }) => stream)),
     () => suggestStreams([]),
@@ -83,8 +102,13 @@ export async function showEvents(server, left) {
     fillForm(search, { sinceMs, untilMs });
     /** @type {Get} */
     const get = (path) => server.get(path, {}, signal);
+    rows.settings = await get('/api/v1/streams?consistency=stale').then(({ body }) => readJson(body).settings, (error) => {
+      // A search by arrival works even if the settings cannot be read.
+      if (search.by === 'arrival' || search.around !== undefined) return [];
+      throw error;
+    });
     /** @type {Run} */
-    const run = { search, question: await questionOf(get, search, query), times: { sinceMs, untilMs }, get, signal, rows };
+    const run = { search, question: questionOf(search, rows.settings), times: { sinceMs, untilMs }, get, signal, rows, fields };
     if (search.around !== undefined) await showAround(run, search.around);
     else if (isMetric) await showCounts(run);
     else await showMatches(run, server);
@@ -92,28 +116,32 @@ export async function showEvents(server, left) {
     if (left.aborted) return;
     if (signal.aborted) {
       say(part('events-said'), part('events-said').textContent.replace(/^(?:Searching|Live tail)(?:…$|(?=:))/, 'Stopped'));
-      if (!isCounted) histogram.clear('Stopped before the events were counted.');
+      if (!countedRange) histogram.clear('Stopped before the events were counted.');
     } else {
       showError(error);
       say(part('events-said'), '');
       part('histogram').hidden = true;
     }
   }
-  if (!left.aborted) part('events-running').hidden = true;
+  if (left.aborted) return;
+  part('events-running').hidden = true;
+  if (signal.aborted || search.around !== undefined) {
+    fields.sample(rows.events);
+    await fields.count();
+  }
 }
 
 /**
- * @param {Get} get
  * @param {Search} search
- * @param {string} query
- * @returns {Promise<Question>}
+ * @param {import('./stream-settings.js').Settings[]} settings
+ * @returns {Question}
  */
-async function questionOf(get, { q, by, around }, query) {
-  // A search by arrival needs no settings, and so works even if they cannot be read.
-  const hasChoice = around === undefined && (by === 'arrival' || (await hasTimeField(get, query)));
+function questionOf(search, settings) {
+  const { by, around, stream } = search;
+  const { query, view } = compile(around === undefined ? search : { q: '', stream });
+  const hasChoice = around === undefined && (by === 'arrival' || hasTimeField(settings, query));
   offerTimes(hasChoice);
-  // Plain text also has to find an id in the labels and metadata of a push.
-  return { query, view: kindOf(q) === 'text' ? 'stored' : 'line', by: by ?? (hasChoice ? 'time' : 'arrival') };
+  return { query, view, by: by ?? (hasChoice ? 'time' : 'arrival') };
 }
 
 /**
@@ -121,21 +149,34 @@ async function questionOf(get, { q, by, around }, query) {
  * @param {Server} server
  */
 async function showMatches(run, server) {
-  const { search, question, times, get, rows } = run;
+  const { search, question, times, get, rows, fields } = run;
   const since = utc(times.sinceMs);
   const cursor = question.by === 'time' ? search.cursor : undefined;
-  const first = await findEvents(get, { ...question, order: 'desc', since, until: utc(times.untilMs), to: search.to, cursor }, ROWS_MAX, (found) => {
+  /** @type {Range} */
+  const range = { ...question, order: search.order ?? 'desc', since, until: utc(times.untilMs) };
+  let bound = 0;
+  const first = await findEvents(get, { ...range, from: search.from, to: search.to, cursor }, ROWS_MAX, (found) => {
     const searched = found.end - found.start;
     part('events-progress').setAttribute('value', `${searched / (searched + found.left || 1)}`);
-    draw(run, found, found.start - found.left, 'Searching: ');
+    bound = search.order === 'asc' ? found.end + found.left : found.start - found.left;
+    draw(run, found, bound, 'Searching: ');
   });
-  showWarnings(first.warnings);
-  const floor = first.start - first.left;
-  const isLive = search.until === undefined && search.to === undefined;
-  draw(run, first, floor, isLive ? 'Live tail: ' : '');
+  // The audit log has each request for a forbidden stream as refused, so that is not followed.
+  const forbidden = namedStreamsOf(question.query).filter((stream) => !server.access.mayRead(`${stream}/`));
+  showWarnings([...forbidden.map((stream) => `You may not read the stream ${stream}.`), ...first.warnings]);
+  const isLive = search.until === undefined && isFirstPage(search) && search.order !== 'asc' && forbidden.length === 0;
+  draw(run, first, bound, isLive ? 'Live tail: ' : '');
+  if (forbidden.length > 0 && first.events.length === 0) {
+    part('histogram').hidden = true;
+    return;
+  }
+  fields.sample(first.events);
+  offerDownload({ range, columns: () => rows.columns });
   part('events-progress').removeAttribute('value');
-  if (first.events.length === 0) say(part('events-hint'), search.to === undefined ? await whyEmpty(get, question, times) : 'No earlier event matches.');
-  let recountAt = isCounted && !isLive ? 0 : await showHistogram(run, first.nowMs);
+  if (first.events.length === 0) say(part('events-hint'), isFirstPage(search) ? await whyEmpty(get, question, times, search) : 'No further event matches.');
+  let recountAt = await recount(run, first.nowMs);
+  const farEvents = first.cursor || first.left > 0 ? await sampleFarEnd(run, range) : [];
+  fields.sample([...first.events, ...farEvents]);
   part('events-running').hidden = true;
   /** @type {Tail} */
   let tail = first;
@@ -147,11 +188,11 @@ async function showMatches(run, server) {
     run.signal.throwIfAborted();
     // New rows would push away the event that is being read.
     if (rows.hasOpenEvent) {
-      draw(run, tail, floor, 'Live tail waits while an event is open: ');
+      draw(run, tail, bound, 'Live tail waits while an event is open: ');
       continue;
     }
     try {
-      const poll = (/** @type {string} */ path) => server.get(path, {}, AbortSignal.any([run.signal, server.timeout()]));
+      const poll = (/** @type {string} */ path) => server.get(path, TAIL, AbortSignal.any([run.signal, server.timeout()]));
       const newer = await findEvents(poll, { ...question, order: 'desc', since, from: tail.end }, question.by === 'time' ? 1 : ROWS_MAX);
       if (question.by === 'arrival') {
         // The advice was about an empty result.
@@ -163,16 +204,21 @@ async function showMatches(run, server) {
       } else {
         // New events can belong anywhere in the page, and only the server can give the cursor of its new end.
         const began = performance.now();
-        const page = await findEvents(get, { ...question, order: 'desc', since }, ROWS_MAX);
+        const page = await findEvents((path) => server.get(path, TAIL, run.signal), { ...question, order: 'desc', since }, ROWS_MAX);
         [tail, rereadMs] = [page, performance.now() - began];
         showWarnings(page.warnings);
       }
       part('events-error').hidden = true;
-      draw(run, tail, floor, 'Live tail: ');
+      draw(run, tail, bound, 'Live tail: ');
       hasNews ||= newer.events.length > 0;
-      if (hasNews && performance.now() >= recountAt && !histogram.isInUse) [recountAt, hasNews] = [await showHistogram(run, newer.nowMs), false];
+      if (hasNews && performance.now() >= recountAt && !histogram.isInUse && !fields.isInUse) {
+        fields.sample([...tail.events, ...farEvents]);
+        [recountAt, hasNews] = [await recount(run, newer.nowMs), false];
+      }
     } catch (error) {
       if (run.signal.aborted || !(error instanceof ScribeError)) throw error;
+      // Asking again would only add to the audit log.
+      if (error instanceof ServerError && [401, 403].includes(error.status)) throw error;
       showError(error);
       await sleepVisibly(pauseAfter(error));
     }
@@ -180,14 +226,43 @@ async function showMatches(run, server) {
 }
 
 /**
- * A count that fails leaves the events in place.
+ * Events from the other end of the result, which often have other fields. The page can do without them.
+ *
+ * @param {Run} run
+ * @param {Range} range
+ */
+async function sampleFarEnd({ get, signal }, range) {
+  try {
+    return (await findEvents(get, { ...range, order: range.order === 'asc' ? 'desc' : 'asc' }, ROWS_MAX)).events;
+  } catch (error) {
+    if (signal.aborted || !(error instanceof ScribeError)) throw error;
+    return [];
+  }
+}
+
+/**
+ * Counts the histogram and the open fields.
  *
  * @param {Run} run
  * @param {number} nowMs
  * @returns {Promise<number>} When a live tail may count again, as `performance.now()`.
  */
-async function showHistogram({ question, times, get, signal }, nowMs) {
+async function recount(run, nowMs) {
+  const { get, search, question, fields } = run;
   const began = performance.now();
+  if (!countedRange || isFirstPage(search)) await showHistogram(run, nowMs);
+  await fields.count(countedRange && { get, search, by: question.by, ...countedRange });
+  run.signal.throwIfAborted();
+  return performance.now() + Math.max(RECOUNT_PAUSE_MS, RECOUNT_PAUSE_FACTOR * (performance.now() - began));
+}
+
+/**
+ * A count that fails leaves the events in place.
+ *
+ * @param {Run} run
+ * @param {number} nowMs
+ */
+async function showHistogram({ question, times, get, signal }, nowMs) {
   try {
     const startMs = times.sinceMs ?? (await findEdgeMs(get, question, 'asc'));
     // Own times can end years ago, or in the future.
@@ -196,12 +271,11 @@ async function showHistogram({ question, times, get, signal }, nowMs) {
     const { buckets, stepMs } = cut(startMs ?? Infinity, endMs, histogram.bucketsMax);
     await countInto(get, question, buckets);
     histogram.show(buckets, stepMs);
-    isCounted = true;
+    countedRange = { startMs: startMs ?? endMs, endMs };
   } catch (error) {
     if (signal.aborted || !(error instanceof ScribeError)) throw error;
     histogram.clear(`The events cannot be counted: ${error.message}`);
   }
-  return performance.now() + Math.max(RECOUNT_PAUSE_MS, RECOUNT_PAUSE_FACTOR * (performance.now() - began));
 }
 
 /**
@@ -231,14 +305,15 @@ async function showCounts({ question: { query, view, by }, times, get }) {
   const counts = await readCounts(getAndWarn, query, { time: utc(times.untilMs), view, by });
   const rank = (/** @type {number} */ value) => (Number.isNaN(value) ? -Infinity : value);
   const shown = counts.sort((one, other) => rank(other.value) - rank(one.value)).slice(0, GROUPS_MAX);
-  const names = [...new Set(shown.flatMap(({ labels }) => Object.keys(labels)))].sort();
+  const names = [...new Set(counts.flatMap(({ labels }) => Object.keys(labels)))].sort();
   fill(part('events-counts'),
     element('thead', {}, element('tr', {}, ...names.map((name) => element('th', {}, name)), element('th', { class: 'number' }, 'Value'))),
     element('tbody', {}, ...shown.map(({ labels, value }) => element('tr', {},
-      ...names.map((name) => element('td', {}, readableText(Object.hasOwn(labels, name) ? labels[name] : ''))),
+      ...names.map((name) => element('td', {}, readableText(labelOf(labels, name)))),
       element('td', { class: 'number' }, Number.isInteger(value) ? count(value) : `${value}`),
     ))),
   );
+  offerDownload({ table: [[...names, 'value'], ...counts.map(({ labels, value }) => [...names.map((name) => labelOf(labels, name)), `${value}`])] });
   part('events-counts').hidden = counts.length === 0;
   const groups = `${shown.length < counts.length ? `The largest ${count(shown.length)} of ` : ''}${counted(counts.length, 'group')}`;
   say(part('events-said'), `${groups}, over the query’s [range] up to ${moment(times.untilMs ?? Date.now())}`);
@@ -249,43 +324,53 @@ async function showCounts({ question: { query, view, by }, times, get }) {
  * @param {boolean} hasHistogram
  */
 function reset(search, hasHistogram) {
-  const whole = linkTo('search', { ...search, ...FIRST_PAGE });
+  const whole = linkTo('search', { ...search, ...FIRST_PAGE, columns: undefined, top: [] });
   if (whole !== shownSearch) {
-    [shownSearch, isCounted] = [whole, false];
+    [shownSearch, countedRange] = [whole, undefined];
     EventRows.forgetOpened();
   }
   // The first page counts anew: its range may have moved since.
-  isCounted &&= search.to !== undefined;
-  if (!isCounted) histogram.clear('Counting…');
+  if (isFirstPage(search)) countedRange = undefined;
+  if (!countedRange) histogram.clear('Counting…');
   part('histogram').hidden = !hasHistogram;
-  for (const name of ['pause', 'live', 'newest', 'newer', 'older']) link(name, false);
+  for (const name of ['pause', 'live', 'newest', 'oldest', 'newer', 'older']) link(name, false);
   for (const name of ['error', 'counts']) part(`events-${name}`).hidden = true;
   part('events-running').hidden = false;
   part('events-progress').removeAttribute('value');
   say(part('events-hint'), '');
   showWarnings([]);
+  showFilters(search);
+  offerDownload();
   say(part('events-said'), 'Searching…');
 }
 
 /**
  * @param {Run} run
  * @param {Tail} tail
- * @param {number} floor Where the selected range starts.
+ * @param {number} bound Where the search ends: the start of the selected range, or its end if the oldest are first.
  * @param {string} state
  */
-function draw({ search, rows }, { events, start, end, cursor }, floor, state) {
-  rows.show(events);
+function draw({ search, rows }, { events, start, end, cursor }, bound, state) {
+  rows.show(search.order === 'asc' ? events.toReversed() : events);
   if (events.length > 0) say(part('events-hint'), '');
-  const reach = cursor && events.length > 0 ? moment(events[events.length - 1].timeMs) : start > floor && `record ${count(start)}`;
+  if (search.order === 'asc') {
+    const hasMore = cursor !== undefined || end < bound;
+    say(part('events-said'), `${state}${counted(events.length, 'event')}${hasMore && events.length > 0 ? `, up to ${moment(events[0].timeMs)}` : ''}`);
+    link('oldest', !isFirstPage(search) && { ...search, ...FIRST_PAGE });
+    link('newer', hasMore && { ...search, from: cursor ? start : end, cursor });
+    return;
+  }
+  const reach = cursor && events.length > 0 ? moment(events[events.length - 1].timeMs) : start > bound && `record ${count(start)}`;
   say(part('events-said'), `${state}${counted(events.length, 'event')}${reach ? `, back to ${reach}` : ''}`);
   link('pause', search.until === undefined && search.to === undefined && { ...search, to: end });
   link('live', (search.until ?? search.to) !== undefined && { ...search, until: undefined, ...FIRST_PAGE });
   link('newest', search.until !== undefined && search.to !== undefined && { ...search, ...FIRST_PAGE });
-  link('older', cursor ? { ...search, to: end, cursor } : start > floor && { ...search, to: start });
+  link('older', cursor ? { ...search, to: end, cursor } : start > bound && { ...search, to: start });
 }
 
-/** @param {string[]} warnings */
-function showWarnings(warnings) {
+/** @param {string[]} all */
+function showWarnings(all) {
+  const warnings = all.filter((warning) => !warning.includes(PUSHED_LINE));
   const shown = part('events-warnings');
   // A screen reader would repeat warnings that are drawn again.
   if (shown.textContent !== warnings.join('')) fill(shown, ...warnings.map((warning) => element('p', {}, readableText(warning))));
@@ -305,9 +390,10 @@ function showError(error) {
  * @param {Search | false} target False hides the link.
  */
 function link(name, target) {
+  const { columns, top } = searchOfAddress();
   for (const anchor of part('events').querySelectorAll(`[data-link=${name}]`)) {
     anchor.toggleAttribute('hidden', !target);
-    if (target) anchor.setAttribute('href', linkTo('search', target));
+    if (target) anchor.setAttribute('href', linkTo('search', { ...target, columns, top }));
   }
 }
 
@@ -322,3 +408,9 @@ function readTime(text) {
 
 /** @param {number | undefined} ms */
 const utc = (ms) => (ms === undefined ? undefined : new Date(ms).toISOString());
+
+/** @param {Search} search */
+const isFirstPage = ({ from, to }) => from === undefined && to === undefined;
+
+/** @type {(labels: { [name: string]: string }, name: string) => string} */
+const labelOf = (labels, name) => (Object.hasOwn(labels, name) ? labels[name] : '');

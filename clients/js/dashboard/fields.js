@@ -1,29 +1,28 @@
 /**
- * How a query names each value of an event: by the label that `| json` gives it, or by a path if it has no label, as in an
- * array, or loses its label to a later value. The rules are those of `src/query/fields`.
+ * How columns and filters name each value of an event: by its path, or in an OTLP event by the label that `| json` gives it.
+ * The rules are those of `src/query/fields`.
  *
  * @module
  */
 
 import { isContainer, memberOf, nameOf } from './json.js';
+import { EACH, formatPath, isName, valueText } from './paths.js';
 
 /** @import { Json } from './json.js' */
+/** @import { Steps } from './paths.js' */
 
 /**
  * @typedef {object} Field
- * @property {string} label
- * @property {string} [path] What `label` has to be extracted from.
+ * @property {string} name A filter takes a plain name for a label, and anything else for a path.
+ * @property {string} [label] What `| json` calls it.
  * @property {string} value
- * @property {'labels' | 'metadata'} [origin] The part of a push that has it, unless that is the line.
  *
  * @typedef {Generator<[name: string, scalar: Json]>} Named Values in the order in which `| json` sets them.
- * @typedef {(string | number)[]} Steps
  */
 
 /** A whole query has 16 KiB at most. */
 const FIELD_CHARACTERS_MAX = 1_000;
 const LABEL_CHARACTERS_MAX = 256;
-const STEPS_MAX = 32;
 const OTLP_DEPTH_MAX = 24;
 const OTLP_FIELDS = ['severity_text', 'trace_id', 'span_id'];
 const OTLP_SCALARS = ['string_value', 'int_value', 'bool_value', 'double_value', 'bytes_value'];
@@ -37,24 +36,30 @@ const RESERVED = ['stream', 'seq', 'sender', '__error__'];
  * @returns {Map<Json, Field>}
  */
 export function fieldsOf(root, taken = []) {
-  const named = [...(root.token === '{' ? flattened(root, '') : [])].filter(([, node]) => !isContainer(node) && node.token !== 'null');
-  const owners = new Map(named.map(([name, node]) => [labelOf(name, taken), node]));
-  const labels = new Map([...owners].map(([label, node]) => [node, label]));
+  const labels = new Map([...labelsOf(root, taken)].map(([label, node]) => [node, label]));
   /** @type {Map<Json, Field>} */
   const fields = new Map();
   for (const [steps, node] of reachable(root, [])) {
-    const value = textOf(node);
-    if (node.token === 'null' || !fits(value)) continue;
-    const label = labels.get(node);
-    if (label && label.length <= LABEL_CHARACTERS_MAX) {
-      fields.set(node, { label, value });
-    } else if (steps.length <= STEPS_MAX && steps.every((step) => fits(`${step}`) && !`${step}`.includes('"]')) && fits(pathOf(steps))) {
-      // A path that an event lacks would leave the value that `| json` gave to a label of the same name.
-      const alias = labelOf(steps.slice(-3).join('_'), taken) || 'field';
-      fields.set(node, { label: owners.has(alias) ? `${alias}_by_path` : alias, path: pathOf(steps), value });
-    }
+    const [label, path] = [labels.get(node), formatPath(steps)];
+    // Within an array, only OTLP's values have labels.
+    let name = (steps.includes(EACH) ? (label ?? path) : (path ?? label)) ?? '';
+    if (isName(name) && (name !== label || name === 'arrived')) name = `["${name}"]`;
+    const field = { name, label, value: valueText(node) };
+    if (node.token !== 'null' && isSelectable(field)) fields.set(node, field);
   }
   return fields;
+}
+
+/**
+ * The labels that `| json` sets.
+ *
+ * @param {Json} root
+ * @param {Field[]} taken
+ */
+export function labelsOf(root, taken) {
+  const named = [...(root.token === '{' ? flattened(root, '') : [])]
+    .filter(([name, node]) => name !== '' && name.length <= LABEL_CHARACTERS_MAX && !isContainer(node) && node.token !== 'null');
+  return new Map(named.map(([name, node]) => [labelOf(name, taken), node]));
 }
 
 /**
@@ -67,7 +72,7 @@ export function fieldsOf(root, taken = []) {
 function* reachable(node, steps) {
   if (!isContainer(node)) yield [steps, node];
   const children = new Map(node.children.map((child, at) => [node.token === '{' ? nameOf(child) : at, child]));
-  for (const [step, child] of children) yield* reachable(child, [...steps, step]);
+  for (const [step, child] of children) yield* reachable(child, [...steps, typeof step === 'number' ? EACH : step]);
 }
 
 /**
@@ -109,7 +114,7 @@ function* otlpEvent(resourceLogs) {
 function* otlpPairs(pairs, prefix, depth) {
   for (const pair of pairs) {
     const [key, value] = [memberOf(pair, 'key'), memberOf(pair, 'value')];
-    if (key && value) yield* otlpValue(value, prefix + textOf(key), depth);
+    if (key && value) yield* otlpValue(value, prefix + valueText(key), depth);
   }
 }
 
@@ -135,14 +140,11 @@ const is = (member, name) => nameOf(member).replaceAll('_', '').toLowerCase() ==
 /** The elements of an OTLP object's list. @type {(object: Json, name: string) => Json[]} */
 const listed = (object, name) => membersOf(object).flatMap((member) => (is(member, name) ? member.children : []));
 
-/** @type {(scalar: Json) => string} */
-const textOf = ({ token }) => (token.startsWith('"') ? JSON.parse(token) : token);
-
 /** Half a character cannot be written in a query. @param {string} text */
 const fits = (text) => text.length <= FIELD_CHARACTERS_MAX && !/\p{Surrogate}/u.test(text);
 
-/** Whether a query can have this label and value. @param {Field} field */
-export const isSelectable = ({ label, value }) => label !== '' && label.length <= LABEL_CHARACTERS_MAX && fits(value);
+/** Whether a query can have this name and value. @param {Field} field */
+export const isSelectable = ({ name, value }) => name !== '' && fits(name) && fits(value);
 
 /**
  * What a query calls a field of this name.
@@ -153,10 +155,4 @@ export const isSelectable = ({ label, value }) => label !== '' && label.length <
 export function labelOf(name, taken) {
   const label = name.replace(/\W/gu, '_').replace(/^\d/, '_$&');
   return RESERVED.includes(label) || taken.some((field) => field.label === label) ? `${label}_extracted` : label;
-}
-
-/** Keys in brackets have no escapes. @param {Steps} steps */
-function pathOf(steps) {
-  const parts = steps.map((step) => (typeof step === 'number' ? `[${step}]` : /^\w+$/.test(step) ? `.${step}` : `["${step}"]`));
-  return parts.join('').replace(/^\./, '');
 }

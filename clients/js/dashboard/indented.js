@@ -12,9 +12,9 @@ import { readableText } from './readable.js';
 
 /**
  * @param {Json} root
- * @param {(scalar: Json) => { href: string, title: string } | undefined} [linkOf] Makes a value a link.
+ * @param {(scalar: Json, shown: Node) => Node[]} [decorated] Gives a value as it is shown, and what follows its comma.
  */
-export function indented(root, linkOf = () => undefined) {
+export function indented(root, decorated = (_, shown) => [shown]) {
   const lines = element('pre', { class: 'json', tabindex: '0' });
   /** @type {(depth: number, ...parts: (Node | string)[]) => void} */
   const line = (depth, ...parts) => {
@@ -29,8 +29,8 @@ export function indented(root, linkOf = () => undefined) {
     const name = key === undefined ? [] : [element('span', { class: 'quiet' }, readableText(key)), ': '];
     const close = token === '{' ? '}' : ']';
     if (!isContainer(node)) {
-      const link = linkOf(node);
-      line(depth, ...name, link ? element('a', { ...link, draggable: 'false' }, readableText(token)) : readableText(token), comma);
+      const [value, ...after] = decorated(node, readableText(token));
+      line(depth, ...name, value, comma, ...after);
     } else if (children.length === 0) {
       line(depth, ...name, token + close + comma);
     } else {

@@ -56,7 +56,7 @@ export const isContainer = ({ token }) => token === '{' || token === '[';
  * @param {Json} node
  * @returns {string}
  */
-export const nameOf = ({ key }) => JSON.parse(key ?? '""');
+export const nameOf = ({ key = '""' }) => (key.includes('\\') ? JSON.parse(key) : key.slice(1, -1));
 
 /**
  * An object's member of this name. Of duplicates it is the last one, as in queries.

@@ -148,7 +148,7 @@ async function start() {
 }
 
 drawOverview();
-beginEvents();
+beginEvents(server);
 beginKeys(server);
 beginRecords();
 beginRecord(server);

@@ -18,10 +18,10 @@ export function here() {
 
 /**
  * @param {string} view
- * @param {{ [name: string]: string | number | undefined }} [query]
+ * @param {{ [name: string]: string | string[] | number | undefined }} [query] A list repeats its name.
  */
 export function linkTo(view, query = {}) {
-  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined || value === '' ? [] : [[name, `${value}`]]));
+  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined || value === '' ? [] : [value].flat().map((each) => [name, `${each}`])));
   const text = new URLSearchParams(given).toString();
   return `#/${view}${text && `?${text}`}`;
 }

@@ -5,10 +5,11 @@
  */
 
 import { labelOf } from './fields.js';
+import { formatPath } from './paths.js';
 
 /** @import { Field } from './fields.js' */
 
-/** @typedef {{ time: string, line: string, labels: Field[], metadata: Field[] }} Pushed Names are those that a query uses. */
+/** @typedef {{ time: string, line: string, pairs: Field[] }} Pushed `pairs` are its labels and metadata. */
 
 const STRING = String.raw`"(?:[^"\\\x00-\x1f]|\\["\\nrt]|\\u00[01][\da-fA-F])*"`;
 const PAIRS = String.raw`\{(?:${STRING}:${STRING}(?:,${STRING}:${STRING})*)?\}`;
@@ -23,16 +24,15 @@ export function parsePushed(text) {
   if (!ENTRY.test(text)) return undefined;
   const entry = JSON.parse(text);
   const labels = named(entry.labels, 'labels', []);
-  return { time: entry.time, line: entry.line, labels, metadata: named(entry.metadata ?? {}, 'metadata', labels) };
+  return { time: entry.time, line: entry.line, pairs: [...labels, ...named(entry.metadata ?? {}, 'metadata', labels)] };
 }
 
 /**
  * @param {{ [name: string]: string }} pairs
- * @param {Field['origin']} origin
+ * @param {string} origin
  * @param {Field[]} taken
  * @returns {Field[]}
  */
 function named(pairs, origin, taken) {
-  const values = new Map(Object.entries(pairs).map(([name, value]) => [labelOf(name, taken), value]));
-  return [...values].map(([label, value]) => ({ label, value, origin }));
+  return Object.entries(pairs).map(([name, value]) => ({ name: formatPath([origin, name]) ?? '', label: labelOf(name, taken), value }));
 }

@@ -7,32 +7,40 @@
 
 import { quote } from '../src/logql.js';
 
-/** @import { Field } from './fields.js' */
-
 const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"|`[^`]*`|#.*/g;
 /** A selector begins with a label and an operator, which pasted JSON never does. */
-const SELECTOR = /\{\s*(?:\}|[A-Za-z_]\w*\s*[=!])/;
-const LOG_QUERY = new RegExp(`^\\s*${SELECTOR.source}`);
+const SELECTOR = /\{\s*(?:\}|[A-Za-z_][\w.]*\s*[=!])/;
+const LOG_QUERY = new RegExp(`^[\\s(]*${SELECTOR.source}`);
 /** Arithmetic may come first, as in `100 * sum(…)`. */
 const CALL = /^[\s(]*(?:-?[\d.]+\s*[-+*/%^][\s(]*)*[a-z_]+\s*(?:\(|by\b|without\b)/i;
-const CHANGES_LINE = /\|\s*(?:line_format\s*["`]|unpack\s*(?:[|#]|![=~]|$))/i;
+const STAGES = /^\s*(?:\||![=~]\s*["`])/;
+/** In an outline: the end of a selector, with the line filters that follow it. */
+const LINE_FILTERS = /\}(?:[\s#]*(?:[|!][=~]|or)\s*(?:["`]+|ip\s*\([^)]*\)))*/g;
+/** In an outline: a selector, a stage in which `=` assigns, or else a comparison with its operator and its texts. */
+const COMPARISON = /\{[^}]*\}|\|\s*(?:json|label_format)\s+\w[\w\s#,="`]*|([|!][=~]|=~?)(\s*["`]+(?:\s*or\s*(?:["`]+|ip\b))*)/g;
+const SPECIAL = /[$()*+.?[\\\]^{|}]/g;
 
 /**
  * @param {string} text
- * @returns {'text' | 'log' | 'metric'}
+ * @returns {'text' | 'stages' | 'log' | 'metric'}
  */
 export function kindOf(text) {
   if (LOG_QUERY.test(text)) return 'log';
+  if (STAGES.test(text)) return 'stages';
   return CALL.test(text) && SELECTOR.test(text) ? 'metric' : 'text';
 }
 
 /**
- * LogQL as it is, or the query for plain text.
+ * LogQL as it is, or the query for plain text or for stages without a selector.
  *
  * @param {string} text
  * @param {string} stream Empty for all streams.
  */
-export const toLogQl = (text, stream) => (kindOf(text) === 'text' ? containing(text, stream) : text.trim());
+export function toLogQl(text, stream) {
+  const kind = kindOf(text);
+  if (kind === 'text') return containing(text, stream);
+  return kind === 'stages' ? `${containing('', stream)} ${text.trim()}` : text.trim();
+}
 
 /**
  * The query for a stream's events that have this text.
@@ -43,7 +51,7 @@ export const toLogQl = (text, stream) => (kindOf(text) === 'text' ? containing(t
 export const containing = (text, stream) => `${stream ? `{stream=${quote(stream)}}` : '{stream=~".+"}'}${text && ` |= ${quote(text)}`}`;
 
 /** @param {string} query A log query. */
-export const selectorOf = (query) => query.slice(0, outline(query).indexOf('}') + 1);
+export const selectorOf = (query) => query.slice(outline(query).indexOf('{'), outline(query).indexOf('}') + 1);
 
 /**
  * The name in `stream="name"`, if the query has one selector and that has such a matcher.
@@ -64,46 +72,59 @@ export function onlyStreamOf(query) {
 export const followedBy = (query, more) => `${query}${outline(query).endsWith('#') ? '\n' : ' '}${more}`;
 
 /**
- * A log query narrowed to the events whose field has this value.
+ * The streams that a log query's selector names, as in `stream="a"` or `stream=~"a|b"`.
  *
  * @param {string} query
- * @param {Field} field
  */
-export function withFilter(query, field) {
-  const [selector, matcher] = [selectorOf(query), `${field.label}=${quote(field.value)}`];
-  const stages = query.slice(selector.length);
-  if (field.origin === 'labels') {
-    if (['{', ' ', ','].some((before) => selector.includes(before + matcher))) return query;
-    return `${selector.slice(0, -1)}${/["`][\s#]*\}$/.test(outline(selector)) ? ', ' : ''}${matcher}}${stages}`;
+export const namedStreamsOf = (query) => /\bstream\s*=~?\s*["`]\(?([\w.|-]+)\)?["`]/.exec(selectorOf(query))?.[1].split('|') ?? [];
+
+/**
+ * Puts stages after each selector's line filters, which are cheaper, and before any stage that may change the line.
+ *
+ * @param {string} query
+ * @param {string[]} stages
+ */
+export const withStages = (query, stages) => rewritten(query, LINE_FILTERS, (text) => [text, ...stages].join(' '));
+
+/**
+ * Turns line filters and field filters into regular expressions that ignore case, as `scribe search -i` does.
+ *
+ * @param {string} query
+ */
+export const ignoringCase = (query) => rewritten(query, COMPARISON, (text, [, operator, operands]) => {
+  if (!operator || operands.includes('ip')) return text;
+  const patterns = text.slice(operator.length).replace(STRING_OR_COMMENT, (literal) =>
+    `${literal[0]}(?i)${(operator.endsWith('~') ? literal : escapedLiteral(literal)).slice(1)}`);
+  return `${operator[0]}~${patterns}`;
+});
+
+/** The regular expression for exactly this text. @param {string} text */
+export const escaped = (text) => text.replace(SPECIAL, '\\$&');
+
+/** @param {string} literal A string of LogQL, with its quotes. */
+function escapedLiteral(literal) {
+  if (literal.startsWith('`')) return escaped(literal);
+  return literal.replace(/\\(?:x|u00)([2-7][\da-f])|\\.|./gis, (written, hex) => {
+    if (hex) return `\\\\x${hex}`;
+    return written === '\\\\' || (written.length === 1 && escaped(written) !== written) ? `\\\\${written}` : written;
+  });
+}
+
+/**
+ * Replaces the parts of a query whose outline matches.
+ *
+ * @param {string} query
+ * @param {RegExp} pattern
+ * @param {(text: string, match: string[]) => string} replace
+ */
+function rewritten(query, pattern, replace) {
+  let [result, copied] = ['', 0];
+  for (const match of outline(query).matchAll(pattern)) {
+    result += query.slice(copied, match.index);
+    copied = match.index + match[0].length;
+    result += replace(query.slice(match.index, copied), match);
   }
-  // A later stage may drop metadata, or replace the line that has the field.
-  if (field.origin === 'metadata') return stages.startsWith(` | ${matcher}`) ? query : `${selector} | ${matcher}${stages}`;
-  const change = outline(query).search(CHANGES_LINE);
-  return change < 0 ? withJsonFilter(query, field) : `${withJsonFilter(query.slice(0, change).trimEnd(), field)} ${query.slice(change)}`;
-}
-
-/**
- * @param {string} query
- * @param {Field} field
- */
-function withJsonFilter(query, { label, path, value }) {
-  const filter = `| ${label}=${quote(value)}`;
-  if (path !== undefined) return followedBy(query, `| json ${label}=${quote(path)} ${filter}`);
-  // A query may have only a few parsers, so an earlier `| json` is reused unless a later stage may have changed the label.
-  const changesLabel = new RegExp(`^\\s*(?:json\\s*$|json\\s.*\\b${label}\\b|(?:logfmt|pattern|regexp|label_format|drop|keep)\\b)`, 'is');
-  const last = outline(query).split('|').findLast((stage) => changesLabel.test(stage));
-  return followedBy(query, last?.trim().toLowerCase() === 'json' ? filter : `| json ${filter}`);
-}
-
-/**
- * A log query narrowed to one sender, unless it ends with that filter already.
- *
- * @param {string} query
- * @param {string} sender
- */
-export function withSenderFilter(query, sender) {
-  const filter = `| sender=${quote(sender)}`;
-  return query.endsWith(filter) ? query : followedBy(query, filter);
+  return result + query.slice(copied);
 }
 
 /**

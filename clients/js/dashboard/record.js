@@ -12,7 +12,6 @@ import { indented } from './indented.js';
 import { parseJson } from './json.js';
 import { here, linkTo, numberOf } from './place.js';
 import { isRefuted, prove, showFailure } from './proof.js';
-import { containing, withSenderFilter } from './query.js';
 import { readableKey, readableValue, textOf } from './readable.js';
 import { ownLabel, rowElement, rowOf, senderLink } from './rows.js';
 import { bytes, count } from './units.js';
@@ -77,7 +76,7 @@ export async function showRecord(server) {
     const [, stream, position] = /^([\w.-]+)\/([0-9a-f]{16})$/.exec(textOf(row.key) ?? '') ?? [];
     if (Number.parseInt(position, 16) === seq) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
     if (row.sender !== null) {
-      const link = senderLink(row.sender, { q: withSenderFilter(containing('', stream ?? ''), row.sender) });
+      const link = senderLink(row.sender, { stream, filter: `sender=${row.sender}` });
       fill(part('record-sender'), 'Sent by ', link, ', says the node: the record’s proof does not cover its sender.');
     }
     await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);

@@ -17,16 +17,28 @@ import { preciseMoment } from './units.js';
  * @property {string} [since] A time in UTC, or a duration back from now.
  * @property {string} [until]
  * @property {'arrival'} [by] Ignores the streams' time fields.
+ * @property {string[]} [filter] Values that events must have or lack, as in `verb=get` and `verb!=get`.
+ * @property {'ignore'} [case] For `q`.
+ * @property {'asc'} [order] Oldest first.
+ * @property {string} [columns] Separated by commas.
+ * @property {string[]} [top] The fields whose top values are shown.
+ * @property {number} [from] Oldest first: only events from this position on.
  * @property {number} [to] Only events before this position.
- * @property {string} [cursor] With `to`, a later page of a search by time.
+ * @property {string} [cursor] With `to` or `from`, a later page of a search by time.
  * @property {number} [around] Instead of matches, the events of `stream` around this position.
  */
 
+export const FIRST_PAGE = { from: undefined, to: undefined, cursor: undefined };
+
 /** @returns {Search} */
-export function searchOfAddress() {
-  const { query } = here();
-  const [q = '', stream = '', since, until, cursor] = ['q', 'stream', 'since', 'until', 'cursor'].map((name) => query.get(name) || undefined);
-  return { q, stream, since, until, by: readBy(query.get('by')), to: numberOf(query, 'to'), cursor, around: numberOf(query, 'around') };
+export function searchOfAddress(query = here().query) {
+  const [q = '', stream = '', since, until, cursor, columns] = ['q', 'stream', 'since', 'until', 'cursor', 'columns'].map((name) => query.get(name) || undefined);
+  const [from, to, around] = ['from', 'to', 'around'].map((name) => numberOf(query, name));
+  return {
+    q, stream, since, until, by: readBy(query.get('by')), filter: query.getAll('filter'),
+    case: query.get('case') === 'ignore' ? 'ignore' : undefined, order: query.get('order') === 'asc' ? 'asc' : undefined,
+    columns, top: query.getAll('top'), from, to, cursor, around,
+  };
 }
 
 /** Where a link to one stream's events leads that was made when they were shown under `#/streams`. */
@@ -48,26 +60,58 @@ export function goTo(search) {
   else location.hash = link;
 }
 
+/**
+ * Changes how the results are shown, in the address and in the links to other pages, without searching again.
+ *
+ * @param {Pick<Search, 'columns' | 'top'>} changes
+ * @param {'pushState' | 'replaceState'} method
+ */
+export function amend(changes, method) {
+  history[method](null, '', linkTo('search', { ...searchOfAddress(), ...changes }));
+  for (const link of part('events').querySelectorAll('[data-link][href]')) {
+    const query = new URLSearchParams(link.getAttribute('href')?.split('?')[1]);
+    link.setAttribute('href', linkTo('search', { ...searchOfAddress(query), ...changes }));
+  }
+}
+
+/** @returns {Search} */
+export function searchOfForm() {
+  const [q, range] = [field('query').value.trim(), field('range').value];
+  // The fields have local time and the address has UTC, so that links can be shared.
+  const local = { custom: [field('since').value, field('until').value], day: edgesOf(field('day').value) }[range];
+  const [since, until] = local?.map((text) => new Date(text).toJSON() ?? undefined) ?? [range];
+  const shown = searchOfAddress();
+  const stream = needsStream(q) ? field('stream').value.trim() : '';
+  return {
+    ...shown, ...FIRST_PAGE, around: undefined, q, stream, since, until, by: readBy(field('by').value),
+    case: field('case').checked ? 'ignore' : undefined, order: field('order').checked ? 'asc' : undefined,
+    // Another stream has other fields.
+    ...(stream && shown.stream && stream !== shown.stream && { columns: undefined, top: [] }),
+  };
+}
+
 /** Listens to the form. */
 export function beginForm() {
   const form = /** @type {HTMLFormElement} */ (part('events-form'));
   form.addEventListener('submit', (event) => {
     event.preventDefault();
-    const [q, range] = [field('query').value, field('range').value];
-    // The fields have local time and the address has UTC, so that links can be shared.
-    const [since, until] = range === 'custom' ? ['since', 'until'].map((name) => new Date(field(name).value).toJSON() ?? undefined) : [range];
-    goTo({ q, stream: kindOf(q) === 'text' ? field('stream').value.trim() : '', since, until, by: readBy(field('by').value) });
+    goTo(searchOfForm());
   });
   field('query').addEventListener('keydown', (event) => {
-    if (event.key !== 'Enter' || event.shiftKey || event.isComposing) return;
+    if (event.key !== 'Enter' || event.shiftKey || event.isComposing || event.defaultPrevented) return;
     event.preventDefault();
     form.requestSubmit();
   });
   field('query').addEventListener('input', showFields);
-  field('by').addEventListener('change', () => form.requestSubmit());
+  for (const name of ['by', 'case', 'order']) field(name).addEventListener('change', () => form.requestSubmit());
   field('range').addEventListener('change', () => {
     showFields();
-    if (field('range').value !== 'custom') form.requestSubmit();
+    if (!['custom', 'day'].includes(field('range').value)) form.requestSubmit();
+  });
+  addEventListener('keydown', (event) => {
+    if (event.key !== '/' || event.ctrlKey || event.metaKey || part('events').hidden || document.activeElement?.matches(':read-write')) return;
+    event.preventDefault();
+    field('query').focus();
   });
 }
 
@@ -75,12 +119,17 @@ export function beginForm() {
  * @param {Search} search
  * @param {{ sinceMs?: number, untilMs?: number }} times The search's times as moments.
  */
-export function fillForm({ q, stream, since = '', until, by }, { sinceMs, untilMs }) {
+export function fillForm({ q, stream, since = '', until, by, order, case: letterCase }, { sinceMs, untilMs }) {
   field('query').value = q;
   field('stream').value = stream;
   field('by').value = by ?? 'time';
+  field('case').checked = letterCase === 'ignore';
+  field('order').checked = order === 'asc';
   const isListed = [...part('events-range').children].some((option) => option.getAttribute('value') === since);
   field('range').value = !until && isListed && (!since || durationMs(since)) ? since : 'custom';
+  field('day').value = preciseMoment(sinceMs ?? Date.now()).slice(0, 10);
+  const [dayStartMs, dayEndMs] = edgesOf(field('day').value).map(Date.parse);
+  if (sinceMs === dayStartMs && untilMs === dayEndMs) field('range').value = 'day';
   for (const [name, ms] of Object.entries({ since: sinceMs, until: untilMs })) field(name).value = ms === undefined ? '' : preciseMoment(ms);
   showFields();
 }
@@ -103,17 +152,23 @@ export function suggestStreams(streams) {
 function showFields() {
   // LogQL names its own streams, and a metric query also how far back it counts.
   const kind = kindOf(field('query').value);
-  part('events-stream-label').hidden = kind !== 'text';
+  part('events-stream-label').hidden = !needsStream(field('query').value);
   for (const option of part('events-range').querySelectorAll('option')) {
-    option.disabled = kind === 'metric' && durationMs(option.value) !== undefined;
+    option.disabled = kind === 'metric' && (option.value === 'day' || durationMs(option.value) !== undefined);
     if (option.disabled && option.selected) field('range').value = '';
   }
-  for (const name of ['since', 'until']) {
+  for (const name of ['day', 'since', 'until']) {
     // A hidden field that is half filled would keep the form from being submitted.
-    field(name).disabled = field('range').value !== 'custom' || (kind === 'metric' && name === 'since');
+    field(name).disabled = field('range').value !== (name === 'day' ? 'day' : 'custom') || (kind === 'metric' && name === 'since');
     part(`events-${name}-label`).hidden = field(name).disabled;
   }
 }
+
+/** @param {string} q */
+const needsStream = (q) => ['text', 'stages'].includes(kindOf(q));
+
+/** A local day can have 23 or 25 hours. @param {string} day */
+const edgesOf = (day) => [`${day}T00:00`, `${day}T24:00`];
 
 /** @param {string | null} text */
 const readBy = (text) => (text === 'arrival' ? text : undefined);

@@ -13,7 +13,7 @@ import { selectorOf } from './query.js';
 /** The most events that the page shows. */
 export const ROWS_MAX = 100;
 /** Of a longer event, only the beginning is kept. */
-const KEPT_BYTES_MAX = 64 << 10;
+const KEPT_BYTES_MAX = 1 << 20;
 const BYTES_MAX = 16 << 20;
 
 /**
@@ -54,13 +54,34 @@ const BYTES_MAX = 16 << 20;
 export async function findEvents(get, range, limit, onPage = () => {}) {
   /** @type {Preview[]} */
   const events = [];
+  /** @type {Tail & Progress} */
+  let found = { events, start: 0, end: 0, left: 0, nowMs: 0, warnings: [] };
+  for await (const page of readPages(get, range, () => limit - events.length, KEPT_BYTES_MAX)) {
+    events.push(...page.events);
+    found = { ...page, events: range.order === 'asc' ? events.toReversed() : [...events] };
+    onPage(found);
+    if (events.length >= limit || events.reduce((sum, event) => sum + event.valueBytes, 0) > BYTES_MAX) break;
+  }
+  return found;
+}
+
+/**
+ * Each page has only its own events, in the range's order, and the positions that have been searched so far.
+ *
+ * @param {Get} get
+ * @param {Range} range
+ * @param {() => number} limit The most events of the next page.
+ * @param {number} keptBytesMax
+ * @returns {AsyncGenerator<Tail & Progress>}
+ */
+export async function* readPages(get, range, limit, keptBytesMax) {
   const isAscending = range.order === 'asc';
   /** @type {number | undefined} */
   let origin;
   /** @type {string[]} */
   let warnings = [];
   for (let rest = range; ; ) {
-    const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, limit: limit - events.length, consistency: 'stale' }));
+    const { headers, body } = await get(withQuery('/api/v1/records', { ...rest, limit: limit(), consistency: 'stale' }));
     const page = readJson(body);
     const { records, end } = page;
     // Each page of a search by time covers all positions.
@@ -68,11 +89,10 @@ export async function findEvents(get, range, limit, onPage = () => {}) {
     if (warnings.length === 0) warnings = page.warnings ?? [];
     origin ??= Number(headers.get(isAscending ? 'scribe-start' : 'scribe-end') ?? Number.NaN);
     if (!Array.isArray(records) || ![origin, next, end].every(Number.isSafeInteger)) throw new ScribeError('the response is not a page of events');
-    events.push(...records.map(preview));
-    const searched = isAscending ? { events: events.toReversed(), start: origin, end: next } : { events: [...events], start: next, end: origin };
-    const found = { ...searched, cursor, warnings, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
-    onPage(found);
-    if ((next === end && !cursor) || events.length >= limit || events.reduce((sum, event) => sum + event.valueBytes, 0) > BYTES_MAX) return found;
+    const searched = isAscending ? { start: origin, end: next } : { start: next, end: origin };
+    const events = records.map((record) => preview(record, keptBytesMax));
+    yield { ...searched, events, cursor, warnings, left: Math.abs(end - next), nowMs: Number(headers.get('scribe-time-ms') ?? Date.now()) };
+    if (next === end && !cursor) return;
     rest = cursor ? { ...range, cursor } : { ...range, since: undefined, until: undefined, from: Math.min(next, end), to: Math.max(next, end) };
   }
 }
@@ -103,10 +123,11 @@ export function joined(newer, older) {
 
 /**
  * @param {{ time?: string }} item
+ * @param {number} keptBytesMax
  * @returns {Preview}
  */
-function preview(item) {
+function preview(item, keptBytesMax) {
   const { seq, keyText, timestampMs, value, claimedSender: sender } = readRecord(item, { valueIsText: true });
   const timeMs = item.time === undefined ? timestampMs : Date.parse(item.time);
-  return { seq, stream: keyText.split('/')[0], timestampMs, timeMs, sender, head: value?.slice(0, KEPT_BYTES_MAX) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
+  return { seq, stream: keyText.split('/')[0], timestampMs, timeMs, sender, head: value?.slice(0, keptBytesMax) ?? new Uint8Array(), valueBytes: value?.length ?? 0 };
 }

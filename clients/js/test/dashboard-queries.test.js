@@ -5,17 +5,29 @@ import { randomUUID } from 'node:crypto';
 import { after, test } from 'node:test';
 
 import { countInto, cut } from '../dashboard/buckets.js';
+import { defaultColumns } from '../dashboard/columns.js';
+import { Content } from '../dashboard/content.js';
 import { fieldsOf } from '../dashboard/fields.js';
+import { compile } from '../dashboard/filters.js';
 import { parseJson } from '../dashboard/json.js';
 import { parsePushed } from '../dashboard/pushed.js';
-import { kindOf, selectorOf, termsOf, toLogQl, withFilter } from '../dashboard/query.js';
-import { hasTimeField } from '../dashboard/time-fields.js';
+import { kindOf, selectorOf, termsOf, toLogQl } from '../dashboard/query.js';
+import { hasTimeField } from '../dashboard/stream-settings.js';
+import { countValues } from '../dashboard/top-values.js';
 import { Client } from '../src/node.js';
 import { all, startNode } from './nodes.js';
 import { push } from './pushes.js';
 
 const node = await startNode({ after });
 const ledger = new Client(node.url);
+const get = async (path) => ({ body: await (await fetch(node.url + path)).text() });
+const previewOf = (text) => ({ stream: 's', sender: null, head: Buffer.from(text), valueBytes: Buffer.byteLength(text) });
+const including = ({ name, value }) => `${name}=${value}`;
+
+async function assertFinds(search, seqs) {
+  const { query, view } = compile({ q: '', ...search });
+  assert.deepEqual((await all(ledger.search(query, { view }))).map(({ seq }) => seq), seqs, query);
+}
 
 const attribute = (key, value) => ({ key, value });
 const OTLP = JSON.stringify({
@@ -56,11 +68,11 @@ test('a filter by any value finds its event, and no event without that value', a
     const { seq } = await ledger.append(stream, [event, '{"other":"event","a_b":"other"}']);
     const fields = [...fieldsOf(parseJson(event)).values()];
     assert.equal(fields.length, selectable, event);
-    for (const [at, field] of fields.entries()) {
-      const narrowed = fields.slice(Math.max(at - 4, 0), at + 1).reduce(withFilter, toLogQl('', stream));
-      for (const query of [withFilter(toLogQl('', stream), field), narrowed]) {
-        assert.deepEqual((await all(ledger.search(query, { view: 'line' }))).map((found) => found.seq), [seq], query);
-      }
+    await assertFinds({ stream, q: '"', filter: fields.map(including) }, [seq]);
+    for (const field of fields) {
+      await assertFinds({ stream, filter: [including(field)] }, [seq]);
+      await assertFinds({ stream, filter: [`${field.name}!=${field.value}`] }, [seq + 1]);
+      assert.ok(new Content(previewOf(event)).values(field.name).includes(field.value), field.name);
     }
   }
 });
@@ -73,36 +85,50 @@ test('a filter by any label, metadata or field of a pushed entry finds it, whate
   const selector = toLogQl('', stream);
   const [{ seq, text }] = await all(ledger.search(selector));
   const pushed = parsePushed(text);
-  const pairs = [...pushed.labels, ...pushed.metadata];
-  const fields = [...pairs, ...fieldsOf(parseJson(pushed.line), pairs).values()];
+  const fields = new Content(previewOf(text)).fields.filter(({ name }) => name !== 'stream');
   assert.deepEqual([pushed.line, fields.length, parsePushed(text.replace(',', ', '))], [line, 13, undefined]);
   for (const stages of ['', '!= "absent"', '| json | line_format "{{.user}}"', '| json | label_format user="x"', '| json | keep user # why']) {
-    for (const query of fields.map((field) => withFilter(`${selector} ${stages}`, field))) {
-      assert.deepEqual((await all(ledger.search(query, { view: 'line' }))).map((found) => found.seq), [seq], query);
-    }
+    for (const field of fields) await assertFinds({ stream, q: stages, filter: [including(field)] }, [seq]);
   }
+  // Plain text goes on matching beside the line.
+  await assertFinds({ stream, q: 'stdout', filter: ['labels.pod=p', 'metadata["trace.id"]=t', 'ids[*]=x', 'time=noon', '["app"]=inner'] }, [seq]);
 });
 
-test('a stream has the time field of its name, or else of its longest prefix', async () => {
+test('a stream has the time field of its name, or else of its longest prefix', () => {
   const settings = Object.entries({ 'a*': 'at', 'ab*': null, 'abc*': 'at', abc: null }).map(([pattern, field]) => ({ pattern, time_field: field }));
-  const get = async () => ({ body: JSON.stringify({ settings }) });
   const timed = ['{stream="a"}', '{stream="abcd"}', '{upstream="b"}', '{stream!="b"} | stream="b"', 'rate({stream="b"}[1m]) / rate({stream="a"}[1m])'];
   for (const query of [...timed, '{stream="b"} |= "{"', '{app="a", stream = `abd`}', 'rate({stream="abc"}[1m])']) {
-    assert.equal(await hasTimeField(get, query), timed.includes(query), query);
+    assert.equal(hasTimeField(settings, query), timed.includes(query), query);
   }
 });
 
-test('a filter names a field as people would', () => {
-  const filters = (event) => [...fieldsOf(parseJson(event)).values()].map((field) => withFilter('{} | json', field).slice(10));
-  assert.deepEqual(filters('{"user":{"name":"ann","groups":["ops"]},"x-id":7}'), [
-    '| user_name="ann"',
-    '| json user_groups_0="user.groups[0]" | user_groups_0="ops"',
-    '| x_id="7"',
-  ]);
-  for (const filter of ['| service_name="shop"', '| body="paid"', '| cart_id="c7"', '| http_status="402"']) assert.ok(filters(OTLP).includes(filter), filter);
-  const field = { label: 'a', value: 'b' };
-  assert.equal(withFilter('{} |= "| json"', field), '{} |= "| json" | json | a="b"');
-  assert.equal(withFilter('{} | json | keep c # why', field), '{} | json | keep c # why\n| json | a="b"');
+test('a value is found and counted in any element of an array, once for each event', async () => {
+  const stream = randomUUID();
+  const events = [['a', 'b,c'], ['b,c', 'a', 'a'], ['d'], []].map((ids) => JSON.stringify({ targets: ids.map((id) => ({ id })) }));
+  const { seq } = await ledger.append(stream, events);
+  const [field] = fieldsOf(parseJson(events[0])).values();
+  await assertFinds({ stream, filter: [including(field)] }, [seq, seq + 1]);
+  for (const q of ['', 'targets']) {
+    const counts = await countValues({ get, search: { q, stream }, by: 'arrival', startMs: 0, endMs: Date.now() + 60_000 }, field.name);
+    assert.deepEqual(Object.fromEntries(counts), { a: 2, 'b,c': 2, d: 1, '': 1 });
+  }
+});
+
+test('case is ignored in text and filters, but not in selectors and paths', async () => {
+  const stream = randomUUID();
+  const { seq } = await ledger.append(stream, [String.raw`{"Who":"JOSÉ (A.B) \\ \"X\""}`, '{"Who":"josé (a-b)"}']);
+  const queries = ['josé (a.b) \\ "x"', '|= "none" or `a.b`', '!= "A-B"', String.raw`|= "a\x2eb"`, '| json w="Who", v="Who" | label_format u="{{.v}}" | u=~"j.*x."', '| json | Who!="José (A-B)"'];
+  for (const q of queries) await assertFinds({ stream, q, case: 'ignore' }, [seq]);
+  await assertFinds({ stream: stream.toUpperCase(), case: 'ignore' }, []);
+});
+
+test('columns are those of the settings, or else who did what', () => {
+  const trail = '{"eventVersion":"1.08","userIdentity":{"arn":"a"},"eventSource":"s3","eventName":"Get","sourceIPAddress":"::1","errorCode":"Denied"}';
+  const columns = (text, settings = []) => defaultColumns([previewOf(text)], settings).join();
+  assert.equal(columns(trail), 'userIdentity.arn,eventName,eventSource,errorCode,sourceIPAddress');
+  assert.equal(columns(trail, [{ pattern: 's*', columns: ['a', 'b'] }]), 'a,b');
+  assert.equal(columns(OTLP), 'service_name,http_status,body');
+  assert.equal(columns('plain text'), '__line__');
 });
 
 test('pasted JSON is text, and LogQL is not', () => {
@@ -122,7 +148,6 @@ test('each bucket has exactly the events that arrived in it', async () => {
   for (let n = 0; n < 40; n += 1) await ledger.append(stream, ['hit', 'miss', 'hit']);
   const query = toLogQl('hit', stream);
   const times = (await all(ledger.search(query))).map(({ timestampMs }) => timestampMs);
-  const get = async (path) => ({ body: await (await fetch(node.url + path)).text() });
   const [first, last] = [times[0], times.at(-1)];
   for (const [startMs, endMs] of [[first, last + 1], [first + 1, last], [times[40], times[40] + 1], [0, last + 1], [first - 3_600_123, times[40]]]) {
     const { buckets } = cut(startMs, endMs, 100);

@@ -33,7 +33,7 @@ test('a tenant lists, tails and searches its streams, whose events stay text', {
   await says(page, '#histogram-reading', /^2 matching events/);
   await says(page, '#events-said', /^Live tail: 2 events$/);
   await says(page, '#events-rows', '<img src=x onerror=alert(1)>U+202EU+0007');
-  await page.locator('#events-rows summary').first().click();
+  await page.locator('.opener').first().click();
   await click(page, 'Record and proof');
   await page.getByRole('button', { name: 'Verify' }).click();
   await says(page, '#record-verdict [data-state=well]', 'Verified');
@@ -46,13 +46,13 @@ test('a tenant lists, tails and searches its streams, whose events stay text', {
   await click(page, 'audit');
   await says(page, '#events-said', /^Live tail: 2 events$/);
   await ledger.append('audit', Array.from({ length: 5_000 }, (_, n) => `event ${n}`));
-  await says(page, '#events-rows li:first-child', 'event 4999');
-  assert.equal(await page.locator('#events-rows li').count(), 100);
+  await says(page, '#events-rows tr:first-child', 'event 4999');
+  assert.equal(await page.locator('#events-rows tr').count(), 100);
   await click(page, 'Older');
-  await says(page, '#events-rows li:first-child', 'event 4899');
+  await says(page, '#events-rows tr:first-child', 'event 4899');
   await search(page, '+b= & c?');
   await says(page, '#events-said', /^Live tail: 1 event$/);
-  await page.getByLabel('Arrived').selectOption('Custom range');
+  await page.getByLabel(/^Arrived/).selectOption('Custom range');
   await page.getByLabel('Until').fill('2020-01-01T09:00');
   await page.getByRole('button', { name: 'Search' }).click();
   await says(page, '#events-hint', /^The first event arrived at .* after this range/);
@@ -63,7 +63,7 @@ test('a tenant lists, tails and searches its streams, whose events stay text', {
   await page.goto(`${url}/ui#/streams?stream=audit&contains=event+4321`);
   await says(page, '#events-said', /^Live tail: 1 event$/);
   await page.goto(`${url}/ui#/search?stream=payroll`);
-  await says(page, '#events-hint', 'No stream matches {stream="payroll"}');
+  await says(page, '#events-warnings', 'You may not read the stream payroll');
 });
 
 test('an event opens to its JSON as written, and leads to a filter, its neighbours and its record', { skip }, async (t) => {
@@ -74,16 +74,17 @@ test('an event opens to its JSON as written, and leads to a filter, its neighbou
   await ledger.append('audit', [...others(0), event, ...others(51)]);
   const page = await open(t, url);
   await click(page, 'Search');
+  await says(page, '#events-said', 'Live tail');
   await search(page, '10.0.0.1');
   await says(page, '#events-rows mark', '10.0.0.1');
-  await page.locator('#events-rows summary').click();
+  await page.locator('.opener').click();
   const json = '{\n  "id": 12345678901234567890,\n  "2": 1.0,\n  "2": [],\n  "user": {\n    "name": "<b>a\\"U+202E"\n  },\n  "ips": [\n    "10.0.0.1"\n  ]\n}\n';
   assert.equal(await page.locator('#events-rows .json').textContent(), json);
 
-  await page.getByTitle('Filter by user_name').click();
+  await page.getByTitle('Filter by user.name').click();
   await says(page, '#events-rows mark', '10.0.0.1');
-  await page.locator('#events-rows details:not([open]) summary').click();
-  assert.equal(await box(page).inputValue(), String.raw`{stream=~".+"} |= "10.0.0.1" | json | user_name="<b>a\"\u202e"`);
+  await page.locator('.opener[aria-expanded=false]').click();
+  assert.deepEqual(address(page), { q: '10.0.0.1', filter: 'user.name=<b>a"\u202e' });
   await click(page, 'Record and proof');
   assert.equal(await page.locator('#record-value .json').textContent(), json);
   const [saved] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Download the value' }).click()]);
@@ -91,9 +92,9 @@ test('an event opens to its JSON as written, and leads to a filter, its neighbou
   await page.goBack();
   await click(page, 'Surrounding events');
   await says(page, '#events-said', '41 events around record 50');
-  await says(page, '#events-rows li:nth-child(21)[aria-current]', '10.0.0.1');
+  await says(page, '#events-rows tr:nth-child(21)[aria-current]', '<b>a');
   await click(page, 'Newer');
-  await says(page, '#events-rows li:first-child', '"n":90');
+  await says(page, '#events-rows tr:first-child', 'bob90');
   for (let steps = 0; steps < 3; steps += 1) await page.goBack();
   await says(page, '#events-said', /1 event$/);
   assert.equal(await box(page).inputValue(), '10.0.0.1');
@@ -113,27 +114,29 @@ test('a pushed entry shows its line and labels, which lead to queries that find 
   await push(url, 'k8s', { app: 'api' }, [[1, '{"user":{"name":"ann"}}', { trace_id: '4bf92f' }], [2, '{"user":{"name":"bob"}}']]);
   await push(url, 'k8s', { app: HOSTILE }, [[3, 'GET /api']]);
   const page = await open(t, url);
-  const finds = async (query, lines) => {
-    // The page fills the box when it has cleared the last result.
-    await page.waitForFunction((text) => globalThis.document.getElementById('events-query').value === text, query);
+  const finds = async (filter, lines) => {
+    if (filter) await says(page, '#events-filters', filter);
     await says(page, '#histogram-reading', `${lines.length} matching`);
     assert.deepEqual(await page.locator('.excerpt').allTextContents(), lines);
   };
   const [ann, bob] = ['ann', 'bob'].map((name) => JSON.stringify({ user: { name } }));
-  await page.goto(`${url}/ui#/search?q=api`);
-  await finds('api', ['GET /api', bob, ann]);
+  await page.goto(`${url}/ui#/search?q=api&columns=__line__`);
+  await finds('', ['GET /api', bob, ann]);
+  for (const at of [0, 1]) await page.locator('.opener').nth(at).click();
   await says(page, '.labels', 'app=<img src=x onerror=alert(1)>U+202EU+0007');
   assert.ok(await page.getByLabel('Select and sort by').isHidden());
   await click(page, 'app=api');
-  await finds('{stream=~".+", app="api"}', [bob, ann]);
-  await page.goto(`${url}/ui#/search?q=4bf9`);
-  await finds('4bf9', [ann]);
+  await finds('labels.app is api', [bob, ann]);
+  await page.goto(`${url}/ui#/search?q=4bf9&columns=__line__`);
+  await finds('', [ann]);
   await page.locator('.excerpt').click();
-  await page.getByTitle('Filter by user_name').click();
-  await finds('{stream=~".+"} | trace_id="4bf92f" | json | user_name="ann"', [ann]);
+  await page.getByTitle('Filter by user.name').click();
+  await finds('user.name is ann', [ann]);
   await push(url, 'k8s', { app: 'api' }, [[4, ann, { trace_id: '4bf92f' }]]);
   await says(page, '#events-said', 'Live tail: 2 events');
 
+  await page.getByRole('button', { name: 'Remove the filter' }).click();
+  await page.locator('.chip').waitFor({ state: 'detached' });
   await search(page, '{app="api"} | json | name="ann"');
   await says(page, '#events-warnings', 'user_name');
   await search(page, 'sum(count_over_time({app="api"} | json | name!="ann" [1h]))');
@@ -149,17 +152,17 @@ test('a backfilled year is listed, counted and paged by its own time, or by arri
   const days = Array.from({ length: 180 }, (_, n) => 2 * ((n * 7) % 180));
   await ledger.append('trail', days.map(event));
   const page = await open(t, url, { timezoneId: 'UTC' });
-  const shownDays = async () => (await page.locator('.excerpt').allTextContents()).map((text) => JSON.parse(text).day);
-  await page.goto(`${url}/ui#/search?stream=trail&since=1h`);
+  const shownDays = async () => (await page.locator('[data-name=day]').allTextContents()).map(Number);
+  await page.goto(`${url}/ui#/search?stream=trail&since=1h&columns=day`);
   await says(page, '#events-hint', 'The last event happened at 2019-12-25 00:00:00, before this range');
   await page.getByLabel('Happened').selectOption('At any time');
   await says(page, '#histogram-reading', '180 matching events');
   await says(page, '#histogram-axis', /^2019-01-01.*2019-12-25/);
-  await says(page, '#events-rows li:first-child', /^2019-12-25 00:00:00.000arrived 2/);
+  await says(page, '#events-rows tr:first-child', /^2019-12-25 00:00:00.000/);
 
   await ledger.append('trail', [event(355)]);
   days.push(355);
-  await says(page, '#events-rows li:nth-child(3)', '"day":355');
+  await says(page, '#events-rows tr:nth-child(3) [data-name=day]', '355');
   const firstPage = await shownDays();
   await click(page, 'Older');
   await says(page, '#events-said', /^81 events$/);
@@ -168,7 +171,16 @@ test('a backfilled year is listed, counted and paged by its own time, or by arri
   await page.getByLabel('Select and sort by').selectOption('Arrival');
   await says(page, '#events-said', 'Live tail: 100 events, back to record');
   await says(page, '#histogram-reading', '181 matching events');
-  assert.deepEqual([address(page), await shownDays()], [{ stream: 'trail', by: 'arrival' }, days.slice(-100).reverse()]);
+  assert.deepEqual([address(page), await shownDays()], [{ stream: 'trail', by: 'arrival', columns: 'day' }, days.slice(-100).reverse()]);
+
+  for (const [by, expected] of Object.entries({ arrival: days, time: days.toSorted((one, other) => one - other) })) {
+    await page.goto(`${url}/ui#/search?stream=trail&columns=day&order=asc&by=${by}`);
+    await says(page, '#events-said', /^100 events, up to/);
+    const oldest = await shownDays();
+    await click(page, 'Newer');
+    await says(page, '#events-said', /^81 events$/);
+    assert.deepEqual([...oldest, ...(await shownDays())], expected);
+  }
 
   await ledger.append('trail', ['{"at":"2199-01-01T00:00:00Z"}', '{"at":"<b>soon"}']);
   await page.goto(`${url}/ui#/search?stream=trail&since=1h`);

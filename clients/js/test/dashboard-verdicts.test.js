@@ -84,9 +84,9 @@ test('a sender is the node’s word and leads to a filter, and digests have name
   await page.getByLabel('API key', { exact: true }).fill(ann);
   await page.keyboard.press('Enter');
   await page.getByRole('link', { name: 'Search' }).click();
-  await page.getByRole('link', { name: 'bob' }).click();
+  await page.getByRole('button', { name: 'Include sender: bob' }).click();
   await says(page, '#events-said', /^Live tail: 1 event$/);
-  assert.equal(await page.getByLabel('Text or LogQL').inputValue(), '{stream=~".+"} | sender="bob"');
+  await says(page, '#events-filters', 'sender is bob');
   await page.locator('#events-rows .excerpt').click();
   await page.getByRole('link', { name: 'Record and proof' }).click();
   await says(page, '#record-sender', 'Sent by bob, says the node');

@@ -1,0 +1,66 @@
+/**
+ * The controls that add a filter, and the list from which one is removed.
+ *
+ * @module
+ */
+
+import { element, fill, iconButton, part } from './elements.js';
+import { compile, parseFilter } from './filters.js';
+import { linkTo } from './place.js';
+import { readableText } from './readable.js';
+import { FIRST_PAGE, goTo, searchOfAddress } from './search-form.js';
+
+/** @import { Field } from './fields.js' */
+/** @import { Search } from './search-form.js' */
+
+/**
+ * The shown search with one more filter, which replaces its opposite.
+ *
+ * @param {Field} field
+ * @param {string} operator
+ * @returns {Search}
+ */
+export function narrowed({ name, value }, operator) {
+  const search = searchOfAddress();
+  const others = (search.filter ?? []).filter((text) => text !== `${name}=${value}` && text !== `${name}!=${value}`);
+  return { ...search, ...FIRST_PAGE, around: undefined, filter: [...others, name + operator + value] };
+}
+
+/**
+ * @param {Field} field
+ * @param {'=' | '!='} operator
+ */
+export function filterButton(field, operator) {
+  const [icon, verb] = operator === '=' ? ['+', 'Include'] : ['−', 'Exclude'];
+  return iconButton(icon, `${verb} ${field.name}: ${field.value || '(none)'}`, () => goTo(narrowed(field, operator)));
+}
+
+/**
+ * A value as a link that includes it.
+ *
+ * @param {Field} field
+ * @param {Node | string} shown
+ */
+export function filterLink(field, shown) {
+  const target = () => linkTo('search', narrowed(field, '='));
+  const link = element('a', { href: target(), title: `Filter by ${field.name}`, draggable: 'false' }, shown);
+  // The columns may have changed since.
+  link.addEventListener('click', () => link.setAttribute('href', target()));
+  return link;
+}
+
+/** @param {Search} search */
+export function showFilters({ filter: filters = [] }) {
+  const change = (/** @type {Partial<Search>} */ changes) => goTo({ ...searchOfAddress(), ...FIRST_PAGE, ...changes });
+  const toBox = () => change({ q: compile({ ...searchOfAddress(), case: undefined }, { view: 'line' }).query, stream: '', filter: [] });
+  fill(part('events-filters'),
+    ...filters.map((text) => {
+      const { name = text, operator = '=', value = '' } = parseFilter(text) ?? {};
+      return element('li', { class: operator === '=' ? 'chip' : 'chip excluded' },
+        element('span', {}, readableText(name), operator === '=' ? ' is ' : ' is not ', element('strong', {}, value ? readableText(value) : 'empty')),
+        iconButton('×', `Remove the filter ${text}`, () => change({ filter: filters.filter((other) => other !== text) })),
+      );
+    }),
+    filters.length > 0 && filters.every(parseFilter) && element('li', {}, element('button', { type: 'button', class: 'plain', click: toBox }, 'Edit as LogQL')),
+  );
+}
