@@ -39,7 +39,7 @@ enum AccessCommand {
     Create {
         /// Name of the API key's owner, shown in responses and logs.
         name: String,
-        /// Permissions: read-only, read-write, delete, append, admin, monitor, proofs. Join several with +; add @PREFIX
+        /// Permissions: read-only, read-write, delete, append, admin, monitor, proofs, evidence. Join several with +; add @PREFIX
         /// to limit one to a key prefix.
         grants: String,
         /// Lifetime of the API key, such as 12h or 90d.
@@ -73,7 +73,7 @@ enum AccessCommand {
     Generate {
         /// Name of the API key's owner, shown in responses and logs.
         name: String,
-        /// Permissions: read-only, read-write, delete, append, admin, monitor, proofs. Join several with +; add @PREFIX
+        /// Permissions: read-only, read-write, delete, append, admin, monitor, proofs, evidence. Join several with +; add @PREFIX
         /// to limit one to a key prefix.
         grants: String,
         /// Write the key to this new file, which only you can read, and print the line alone.

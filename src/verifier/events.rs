@@ -17,6 +17,9 @@ const FIRST: [(&str, &str); 5] =
     [("seq", "seq"), ("arrived", "time"), ("sender", "sender"), ("op", "op"), ("key", "key")];
 const LAST: [&str; 3] = ["value", "value_b64", "key_b64"];
 
+/// The column that marks a value which is no valid JSON object, and so has no fields.
+const UNPARSED: &str = "unparsed";
+
 /// The fields that become columns, and those that are counted to choose them.
 const COLUMNS_MAX: usize = 100;
 const COUNTED_MAX: usize = 10_000;
@@ -37,8 +40,8 @@ pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
         }
         Ok(())
     })?;
-    let mut paths: Vec<_> = counts.keys().map(String::as_str).filter(|path| *path != "event").collect();
-    paths.sort_by_key(|path| Reverse(counts[*path]));
+    let mut paths: Vec<_> = counts.keys().map(String::as_str).collect();
+    paths.sort_by_key(|path| (*path != UNPARSED, Reverse(counts[*path])));
     paths.truncate(COLUMNS_MAX);
     let names = FIRST.into_iter().map(|(name, _)| name).chain(paths.iter().copied()).chain(LAST);
     write!(out, "{}{}", sheet::BYTE_ORDER_MARK, sheet::row(names, ','))?;
@@ -59,7 +62,15 @@ pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
 fn each_record(path: &Path, mut visit: impl FnMut(&Json, Fields) -> io::Result<()>) -> io::Result<()> {
     BufReader::new(File::open(path)?).lines().try_for_each(|line| {
         let (record, mut fields): (Json, _) = (serde_json::from_str(&line?)?, Fields::new());
-        flatten(record["value"].as_str().unwrap_or_default(), "event".to_owned(), 0, &mut fields);
+        flatten(
+            record["value"].as_str().unwrap_or_default().trim_start(),
+            "event".to_owned(),
+            0,
+            &mut fields,
+        );
+        if fields.remove("event").is_some() {
+            fields.insert(UNPARSED.to_owned(), "true".to_owned());
+        }
         visit(&record, fields)
     })
 }
@@ -71,9 +82,26 @@ fn flatten(json: &str, path: String, depth: usize, fields: &mut Fields) {
         && let Ok(members) = serde_json::from_str::<BTreeMap<String, &RawValue>>(json)
     {
         for (name, value) in members {
-            flatten(value.get(), format!("{path}.{name}"), depth + 1, fields);
+            // The key "a.b" must not take the cell of the field b in a.
+            let step = if name.contains(['.', '[']) { format!("[{name:?}]") } else { format!(".{name}") };
+            flatten(value.get(), format!("{path}{step}"), depth + 1, fields);
         }
     } else if json != "null" {
-        fields.insert(path, serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()));
+        let text: Option<String> = serde_json::from_str(json).ok();
+        // A pushed line is JSON within a string.
+        if let Some(inner) = text.as_ref().filter(|text| text.starts_with('{')) {
+            flatten(inner, path.clone(), depth, fields);
+        }
+        fields.insert(path, text.unwrap_or_else(|| json.to_owned()));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn no_field_hides_another() {
+        let mut fields = super::Fields::new();
+        super::flatten(r#"{"a":{"b":1},"a.b":2,"line":"{\"c\":3}"}"#, "e".to_owned(), 0, &mut fields);
+        assert_eq!(["e.a.b", r#"e["a.b"]"#, "e.line.c"].map(|path| fields[path].as_str()), ["1", "2", "3"]);
     }
 }

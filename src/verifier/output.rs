@@ -10,7 +10,7 @@ use scribe_ledger_proof::evidence::{RECORDS_FILE, Rejection};
 
 use crate::{Report, Request, events, page};
 
-/// Refuses files that would change the evidence, or replace each other.
+/// Refuses files that would change the evidence, or replace keys, a kept checkpoint or each other.
 pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Result<(), Rejection> {
     for path in expected.report.iter().chain(&expected.csv) {
         let real = path.canonicalize().or_else(|_| std::path::absolute(path)).unwrap_or_default();
@@ -21,11 +21,18 @@ pub fn check_paths(Request { path: bundle, expected, .. }: &Request<'_>) -> Resu
             folder if folder == bundle.canonicalize().ok() && real.exists() => {
                 "it would replace a file of the evidence"
             }
+            _ if has_content(path) && !path.extension().is_some_and(|end| end == "html" || end == "csv") => {
+                "it exists, and only a .html or .csv file is replaced"
+            }
             _ => continue,
         };
         return Err(Rejection::Usage(format!("cannot write {}: {why}", path.display())));
     }
     Ok(())
+}
+
+fn has_content(path: &Path) -> bool {
+    path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0)
 }
 
 pub fn write(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Result<(), Rejection> {
@@ -34,6 +41,10 @@ pub fn write(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Resu
     }
     match (&request.expected.csv, outcome) {
         (Some(path), Ok(_)) => create(path, |out| events::write_csv(&request.path.join(RECORDS_FILE), out)),
+        // The events of an earlier run must not pass for these.
+        (Some(path), Err(Rejection::Wrong(_) | Rejection::Undecided(_))) if has_content(path) => {
+            create(path, |_| Ok(()))
+        }
         _ => Ok(()),
     }
 }

@@ -61,10 +61,12 @@ fn rows_of(Report { lines, document }: &Report) -> Vec<(&'static str, Vec<String
     let [keys, witnesses, trusted, gaps] = SHOWN_APART.map(after);
     let mut details =
         lines.iter().skip(1).filter(|line| !SHOWN_APART.iter().any(|start| line.starts_with(start))).cloned();
+    let times = ["after", "before"]
+        .map(|side| Some(format!("arrived {side} {}", document[format!("complete_{side}")].as_str()?)));
     let stream = document.get("stream").and_then(Json::as_str).unwrap_or("the whole ledger");
     vec![
         ("Stream", vec![stream.to_owned()]),
-        ("Range", details.next().into_iter().collect()),
+        ("Range", times.into_iter().flatten().chain(details.next()).collect()),
         ("Count", vec![document["records"].to_string()]),
         ("Keys", keys),
         ("Witnesses", witnesses),

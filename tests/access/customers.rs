@@ -83,6 +83,10 @@ fn a_customer_proves_its_own_stream_and_sees_no_other_leaves() {
     );
     assert!(it.read("second/README.txt").len() < 2_000);
     it.run("verify second --keys keys.json --csv second/records.ndjson", 2);
+    it.run("verify second --keys keys.json --report first/checkpoint", 2);
+    it.run(&format!("{verify} --stream other"), 1);
+    assert_eq!(it.read("events.csv"), "");
+    assert!(it.run("export --stream acme --evidence third", 5).contains("add --digests"));
 }
 
 #[test]

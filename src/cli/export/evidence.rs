@@ -102,6 +102,12 @@ pub(super) fn run<W: Write>(
     let export = Export { args, client, earlier, done: AtomicU64::new(0) };
     let (cosigners, contradiction) = bar::watched(None, "records", &export.done, || {
         runtime()?.block_on(export.write(&mut bundle, clock_warning))
+    })
+    .map_err(|failure| match &failure {
+        Failure::Call(error) if error.status() == Some(403) && !args.proof.digests => {
+            failure.and("with the grant evidence, add --digests")
+        }
+        _ => failure,
     })?;
     let checked =
         check(dir, args).map_err(|error| failure(error).and("the exported evidence does not verify"))?;

@@ -467,7 +467,7 @@ pub static KEYS: &[Key] = &[
         security.auth.api_keys,
         Kind::Texts,
         "Keys, each NAME:GRANTS:KEY, as `scribe access generate` prints them; KEY may be sha256:HEX. Grants are \
-         read-only, read-write (which may not delete), delete, append, admin, monitor, proofs, joined by +, and \
+         read-only, read-write (which may not delete), delete, append, admin, monitor, proofs, evidence, joined by +, and \
          bounded to keys that begin with PREFIX by @PREFIX."
     )
     .secret(),
