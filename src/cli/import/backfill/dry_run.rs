@@ -54,7 +54,7 @@ pub(in crate::cli::import) fn run<W: Write>(
         warnings.add(
             &args.name(),
             &format!(
-                "the count includes {} with a repeated id, and those that the stream has",
+                "a dry run counts all events; the import skips ids that the stream has, and {} repeated in the input",
                 counted(repeated, "event")
             ),
         );

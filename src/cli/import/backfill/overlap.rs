@@ -82,7 +82,7 @@ pub(super) fn warn(inputs: &[Input], steps: &[Step], warnings: &mut Warnings) {
             && *number > stored.events
         {
             let warning = format!(
-                "it overlaps {other:?} near its event {number}, and shared events are stored again; --id-field skips them"
+                "it overlaps {other:?} at its event {number}; a first import of it stores shared events again, unless you give --id-field"
             );
             warnings.add(&input.name(), &warning);
         }
