@@ -82,6 +82,7 @@ def test_damaged_files_get_a_verdict(ledger: Tuple[Node, str], flags: str, tmp_p
     node, key = ledger
     _export(node, tmp_path / "true", ["--stream", "audit", "--since", "1", "--until", "9", *flags.split()])
     bundle = shutil.copytree(tmp_path / "true", tmp_path / "bundle")
+    (bundle / "README.txt").unlink()  # The proof does not cover it.
     for path in bundle.iterdir():
         data = path.read_bytes()
         for damaged in (b"", b"[" * 100_000, data[: len(data) // 2], data + b"\xff\n"):
