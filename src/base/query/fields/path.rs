@@ -57,7 +57,10 @@ impl Path {
 
     /// Replaces `out` with the first value at the path, if there is one.
     pub fn read(&self, line: &[u8], out: &mut Vec<u8>) -> Option<()> {
-        let value = *find(line, std::slice::from_ref(self), 1, out).found[0].first()?;
+        let value = match &self.0[..] {
+            [Step::Key(key)] => last_member(line, key, out)?,
+            _ => *find(line, std::slice::from_ref(self), 1, out).found[0].first()?,
+        };
         out.clear();
         value.push_to(out);
         Some(())
@@ -97,6 +100,29 @@ pub(super) fn extract(
         }
     }
     is_json.then_some(())
+}
+
+/// As [`find`] for a path of one key, which most time fields are. The seal does this for each event.
+fn last_member<'a>(line: &'a [u8], wanted: &[u8], decoded: &mut Vec<u8>) -> Option<Raw<'a>> {
+    let mut found = None;
+    Cursor::new(line).members(|cursor, key| {
+        if unescaped(key, decoded) != wanted {
+            return cursor.skip();
+        }
+        found = cursor.text_of(Cursor::skip);
+        found.map(drop)
+    });
+    Raw::of_json(found?)
+}
+
+#[inline(always)]
+fn unescaped<'a>(key: Raw<'a>, decoded: &'a mut Vec<u8>) -> &'a [u8] {
+    if let Raw::Plain(key) = key {
+        return key;
+    }
+    decoded.clear();
+    key.push_to(decoded);
+    decoded
 }
 
 /// For each path, its values. Only `[*]` gives several.
@@ -160,14 +186,7 @@ impl<'a> Walk<'a, '_> {
             });
         }
         cursor.members(|cursor, key| {
-            let key = match key {
-                Raw::Plain(key) => key,
-                Raw::Escaped(_) => {
-                    self.key.clear();
-                    key.push_to(self.key);
-                    self.key.as_slice()
-                }
-            };
+            let key = unescaped(key, self.key);
             let inner = taking(paths, set, depth, |step| matches!(step, Step::Key(own) if own == key));
             if inner == 0 { cursor.skip() } else { self.value(cursor, depth + 1, inner) }
         })
