@@ -114,13 +114,13 @@ pub static KEYS: &[Key] = &[
         Restart,
         node.bootstrap,
         Kind::Bool,
-        "Whether a node without state founds a ledger of its own if no peer belongs to one; ignored once it has state."
+        "Whether a node without state bootstraps a new ledger if no peer belongs to one; ignored once it has state."
     ),
     key!(
         Restart,
         node.rejoin,
         Kind::Bool,
-        "Whether this is a member that lost its data and comes back under a new id: it founds nothing and waits to \
+        "Whether this is a member that lost its data and comes back under a new id: it never bootstraps, and waits to \
          be let in."
     ),
     key!(
@@ -174,7 +174,7 @@ pub static KEYS: &[Key] = &[
         Restart,
         pipeline.batch_linger,
         time(Duration::ZERO, Duration::from_millis(100)),
-        "How long an entry waits for company although nothing is in flight; a part of a millisecond counts as one."
+        "How long a batch waits for more writes although nothing is in flight; rounded up to a millisecond."
     ),
     key!(Restart, pipeline.inflight_entries_max, int(1, 1_024), "Entries proposed and not yet applied."),
     key!(
@@ -288,29 +288,28 @@ pub static KEYS: &[Key] = &[
         Restart,
         storage.tiering.enable_auto_archival,
         Kind::Bool,
-        "Whether the leader copies sealed segments to the archive. While none does, no file leaves a node; what has left is \
-         read from there all the same."
+        "Whether the leader copies sealed segments to the archive. Without it nothing more is evicted; evicted \
+         segments are still read from the archive."
     ),
     key!(
         Restart,
         storage.tiering.local_bytes_max,
         size(0, 1_024 * TIB),
-        "Bytes of segments on this node's disk above which the files of archived ones leave, the oldest first; their \
-         records are read from the archive then. 0 = they stay. Set it on all members: nothing leaves before each has \
+        "Bytes of segments on this node's disk above which archived ones are evicted, the oldest first; their \
+         records are read from the archive then. 0 = no eviction. Set it on all members: nothing is evicted before each has \
          marked the archive as its own, too."
     ),
     key!(
         Restart,
         storage.tiering.age_threshold_secs,
         int(0, INT_MAX),
-        "Age of a segment's newest record before which its file does not leave."
+        "Age of a segment's newest record before which it is not evicted."
     ),
     key!(
         Restart,
         storage.tiering.archival_check_interval_secs,
         int(1, INT_MAX),
-        "How long a node waits, at most, before it tries again what the archive has refused: copies, and files that \
-         were to leave."
+        "The longest wait before a failed upload or eviction is retried."
     ),
     key!(
         Restart,
@@ -396,7 +395,7 @@ pub static KEYS: &[Key] = &[
         Restart,
         cluster.bootstrap_expect,
         int(1, 1_024),
-        "Nodes that have to find each other before they found a cluster together; 1 = one node founds it alone, and \
+        "Nodes that have to find each other before they bootstrap a cluster; 1 = one node bootstraps alone, and \
          those with peers or discovery join it."
     ),
     key!(
