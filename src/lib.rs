@@ -30,6 +30,8 @@ pub use scribe_ledger_engine::{Ledger, SimpleScribeLedger, crypto, ledger, raft,
 pub use scribe_ledger_engine::{archiver, cluster, membership, node, pipeline, transfer, witness};
 #[doc(inline)]
 pub use scribe_ledger_input::events;
+#[doc(hidden)]
+pub use scribe_ledger_proof::retention;
 #[doc(inline)]
 pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
 #[doc(hidden)]

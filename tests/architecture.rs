@@ -52,6 +52,7 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
         "proof",
         &[
             &["evidence"],
+            &["retention"],
             &["proof"],
             &["stream_name"],
             &["error", "time", "duration", "terminal"],
@@ -286,6 +287,7 @@ fn formats_and_proofs_do_no_io() {
         "membership/bootstrap.rs",
         "proof",
         "evidence",
+        "retention",
         "query",
         "events",
         "cluster/message.rs",

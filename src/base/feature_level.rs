@@ -12,4 +12,5 @@
 /// | 6 | events in batches, whose keys apply completes: `LEVEL_EVENTS`; `LEVEL_SHARES`; `LEVEL_CONTENTION` |
 /// | 7 | segments of version 2: `LEVEL_STREAMS` |
 /// | 8 | settings of streams: `LEVEL_STREAM_SETTINGS`; `LEVEL_EVIDENCE_GRANT` |
-pub const FEATURE_LEVEL: u32 = 8;
+/// | 9 | records of retention, and segments of version 3: `LEVEL_RETENTION` |
+pub const FEATURE_LEVEL: u32 = 9;

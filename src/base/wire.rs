@@ -114,6 +114,14 @@ pub fn push_frame(out: &mut Vec<u8>, op: Op, key: &[u8], value: &[u8]) -> Result
     Ok(())
 }
 
+/// In an answer of `/api/v1/records`: expired events before this position are left out.
+pub const SCRIBE_EXPIRED_BEFORE: HeaderName = HeaderName::from_static("scribe-expired-before");
+
+/// The type of the problem of a read that needs an expired event.
+pub const EXPIRED: &str = "expired";
+/// The type of the problem of a read that needs an erased value.
+pub const ERASED: &str = "erased";
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,6 +9,7 @@ mod backup;
 pub mod bar;
 mod certs;
 mod doctor;
+mod erase;
 mod export;
 mod failure;
 mod home;
@@ -31,6 +32,7 @@ mod recover;
 mod reindex;
 mod reload;
 mod restore;
+mod retention;
 mod search;
 mod selection;
 mod stream_settings;
@@ -164,7 +166,7 @@ enum Command {
     Reindex(reindex::ReindexArgs),
     /// Restore a data directory for a new cluster from an archive or backup, verifying every record.
     Restore(restore::RestoreArgs),
-    /// Import records or events from files. A run that is repeated or resumed stores nothing twice.
+    /// Import records or events from files; an interrupted run resumes.
     Import(import::ImportArgs),
     /// Migrate from a running etcd, including retained history, and verify the copy.
     ImportEtcd(import_etcd::ImportEtcdArgs),
@@ -216,6 +218,11 @@ enum Call {
         #[command(subcommand)]
         command: Option<stream_settings::Command>,
     },
+    /// Show or change how long streams are kept, and which are on legal hold.
+    #[command(subcommand)]
+    Retention(retention::Command),
+    /// Erase the values of single records, on the record.
+    Erase(erase::EraseArgs),
     /// Show the node's positions, role and stages.
     Status,
     /// Run a health check; exits 1 if the node is unhealthy.
@@ -314,6 +321,8 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
         Call::Search(args) => search::run(client, printer, args).await,
         Call::Streams { command: Some(command) } => stream_settings::run(client, printer, command).await,
         Call::Streams { command: None } => streams::run(client, printer).await,
+        Call::Retention(command) => retention::run(client, printer, command).await,
+        Call::Erase(args) => erase::run(client, printer, args).await,
         Call::Status => Ok(printer.status(&client.status().await?)?),
         Call::Health => match client.readiness().await {
             // A 503 is an answer to the question of health, not a failed call.

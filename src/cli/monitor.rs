@@ -7,6 +7,7 @@
 //! What is asked and printed is here, how servers are asked in `source`, `--key-map` in `heads`;
 //! the judgement is `crate::verify`'s.
 
+mod expired;
 mod heads;
 mod source;
 mod state;
@@ -286,11 +287,11 @@ impl Monitor<'_> {
 
         let mut tiles = Tiles::default();
         if let Some((from, earlier)) = visit.growth().map(|(from, _)| from).zip(visit.earlier()) {
-            self.prove(now, &mut tiles, |tiles| tiles.check_growth((from, earlier.root()), now)).await?;
+            self.check_growth((from, earlier.root()), now, &mut tiles).await?;
         }
         let mut edge = match checked {
             Some(checked) => checked,
-            None if self.args.from_now => self.prove(now, &mut tiles, |tiles| tiles.edge(now)).await?,
+            None if self.args.from_now => self.edge(now, &mut tiles).await?,
             None => Frontier::default(),
         };
         let has_entries = !self.args.hashes_only;
@@ -302,8 +303,11 @@ impl Monitor<'_> {
             true => Some(Heads::open(self, held.take(), &path, now).await?),
             false => None,
         };
+        let mut skipped = 0;
         while has_entries && edge.size() < now.size() {
+            let from = edge.size();
             let entries = self.check_stretch(now, &mut tiles, &mut edge).await?;
+            skipped += edge.size() - from - entries.len() as u64;
             for (index, entry) in &entries {
                 let mut hits = self.args.watch.iter().filter_map(|key| hit(*index, entry, key));
                 hits.try_for_each(|hit| printer.hit(&hit))?;
@@ -327,6 +331,13 @@ impl Monitor<'_> {
         }
         let tally = heads.as_mut().map(Heads::save).transpose()?;
         *held = heads;
+        if skipped > 0 {
+            let what = format!(
+                "cannot tell what {skipped} new entries were: the log says that they have expired, or share a tile with expired events. Its history is unchanged, and the next run goes on at {}",
+                now.size()
+            );
+            return Err(Trouble::Failure(Failure::Undecided(what)));
+        }
         if !self.args.quiet && (self.args.every.is_none() || now.size() > began) {
             printer.monitored(&Monitored {
                 origin: &origin,
@@ -453,17 +464,25 @@ impl Monitor<'_> {
             .collect();
         let fetch = |tile: Tile| async move {
             let bundle = self.source.signed(&TilePath::Entries(tile), size, self.patience).await;
-            bundle.map(|bundle| (tile, bundle)).map_err(|error| match error.is_not_found() {
+            // A key map needs every leaf.
+            if bundle.as_ref().is_err_and(ClientError::is_removed) && !self.args.key_map {
+                return Ok((tile, None));
+            }
+            bundle.map(|bundle| (tile, Some(bundle))).map_err(|error| match error.is_not_found() {
                 true => error.with_advice(
                     "the next run tries again; if this log serves no entries, give --hashes-only",
                 ),
                 false => error,
             })
         };
-        let bundles: Vec<(Tile, Bytes)> =
+        let bundles: Vec<(Tile, Option<Bytes>)> =
             stream::iter(places).map(fetch).buffered(FETCHED_AT_ONCE).try_collect().await?;
         let (mut new, mut grown) = (Vec::new(), edge.clone());
         for (tile, bundle) in &bundles {
+            let Some(bundle) = bundle else {
+                new.extend(self.pass_expired(now, *tile, &mut grown).await?);
+                continue;
+            };
             let entries =
                 entries_of(*tile, bundle).map_err(|error| wrong_bundle(error.into(), *tile, bundle, None))?;
             for (index, entry) in (tile.index() * width..).zip(entries) {
@@ -486,7 +505,11 @@ impl Monitor<'_> {
                 *edge = grown;
                 Ok(new)
             }
-            Err(Trouble::Distrust(why, _)) => Err(self.culprit(now, &bundles, why).await),
+            Err(Trouble::Distrust(why, _)) => {
+                let bundles =
+                    Vec::from_iter(bundles.into_iter().filter_map(|(tile, bundle)| Some((tile, bundle?))));
+                Err(self.culprit(now, &bundles, why).await)
+            }
             Err(failure) => Err(failure),
         }
     }

@@ -26,12 +26,14 @@ use super::{
     print::{Format, Printer},
 };
 use crate::{
-    evidence::{Directory, RECORDS_FILE, cosigned, is_bundle},
+    evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
     proof::{
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
         note::Note,
     },
+    retention::Removal,
+    verify::removals::Removed,
 };
 
 /// What scripts go by.
@@ -45,7 +47,7 @@ where perhaps none is; or a restore into DIR has not ended; or an earlier epoch 
 server, or the disk, did not answer; or --key-map needs records that are only in the archive; or cosignatures are missing; or \
 evidence is checked without keys or with those from before a restore, is signed by retired keys only, does not reach its end, \
 was witnessed too late, needs --since as a time for --witness, has no proof or no closing digest for \
---checkpoint, has wrong times, has CRLF line endings, or is of a later version";
+--checkpoint, has wrong times, has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not cover that";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -168,11 +170,22 @@ pub(super) fn run<W: Write>(
 }
 
 fn verify_offline<W: Write>(request: &Request<'_>, printer: &mut Printer<W>) -> Result<(), Failure> {
-    let report = scribe_verify::verify(request)?;
+    let report = match scribe_verify::verify(request) {
+        Err(Rejection::Removed { why, document, .. }) if printer.format() == Format::Json => {
+            printer.document(&document)?;
+            return Err(Failure::Doubted(why));
+        }
+        report => report?,
+    };
     match printer.format() {
         Format::Json => Ok(printer.document(&report.document)?),
         Format::Table => Ok(printer.text(&report.text())?),
     }
+}
+
+/// Why removed records leave the verdict on a directory or an archive open.
+fn doubt_of_removals(removed: &Removed, args: &VerifyArgs) -> Option<String> {
+    removed.doubt.clone().or_else(|| Removal::doubt(&removed.removals, args.expected.accept_removals))
 }
 
 /// That witnesses have cosigned the checkpoints that files are held against.

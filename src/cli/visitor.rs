@@ -61,6 +61,11 @@ impl From<Failure> for Trouble {
 
 impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
+        if error.is_removed() {
+            return Self::Failure(Failure::Undecided(format!(
+                "cannot tell: the server says that {error}; scribe verify checks removals in an archive or a backup"
+            )));
+        }
         // A missing key or grant says nothing about the ledger.
         let refused =
             error.status().is_some_and(|status| (400..500).contains(&status) && !matches!(status, 401 | 403));

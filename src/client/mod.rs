@@ -31,6 +31,7 @@ mod key_proofs;
 mod matching;
 mod path;
 mod records;
+mod retention;
 mod search;
 mod slow;
 mod stream;

@@ -15,7 +15,10 @@ use crate::{
     stream_name::StreamName,
     time::LedgerTime,
     types::{Seq, TimestampMs},
-    wire::{SCRIBE_END, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
+    wire::{
+        ERASED, EXPIRED, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_START, SCRIBE_TIME_MS,
+        SCRIBE_TIME_OFFSET_MS,
+    },
 };
 
 /// Most positions in one request. A filter that matches nothing keeps the server silent, so only the end of a request
@@ -54,6 +57,10 @@ pub struct RecordLines<'a> {
     partial_line: BytesMut,
     /// What has come and was not looked at yet.
     unread: Bytes,
+    /// Whether the caller takes marks, and goes on behind expired events.
+    accepts_removed: bool,
+    /// Older servers refuse the parameter, so marks are asked for only once an erased value was met.
+    asks_for_marks: bool,
 }
 
 impl Client {
@@ -65,11 +72,30 @@ impl Client {
         since: Option<Bound>,
         until: Option<Bound>,
     ) -> Result<Range<u64>, ClientError> {
+        Ok(self.record_range_and_expiry(filter, since, until).await?.0)
+    }
+
+    /// As [`Client::record_range`], with the position before which events have expired, if the range begins before that.
+    #[doc(hidden)]
+    pub async fn record_range_and_expiry(
+        &self,
+        filter: &RecordFilter,
+        since: Option<Bound>,
+        until: Option<Bound>,
+    ) -> Result<(Range<u64>, Option<u64>), ClientError> {
         let mut path = self.records_path(filter, since, until);
         path.add("limit", b"1");
-        let response = self.open_at_any(&path.text).await?;
+        let response = match self.open_at_any(&path.text).await {
+            // Without a record to read, none is refused.
+            Err(error) if error.is_removed() => {
+                self.open_at_any(&format!("{}&limit=0", self.records_path(filter, since, until).text)).await?
+            }
+            response => response?,
+        };
         let position = |name| response.headers().get(name)?.to_str().ok()?.parse::<u64>().ok();
-        let range = position(SCRIBE_START).zip(position(SCRIBE_END)).map(|(start, end)| start..end);
+        let range = position(SCRIBE_START)
+            .zip(position(SCRIBE_END))
+            .map(|(start, end)| (start..end, position(SCRIBE_EXPIRED_BEFORE)));
         range.ok_or_else(|| ClientError::local(BAD_ANSWER, "the response lacks Scribe-Start or Scribe-End"))
     }
 
@@ -110,6 +136,8 @@ impl Client {
             response: None,
             partial_line: BytesMut::new(),
             unread: Bytes::new(),
+            accepts_removed: false,
+            asks_for_marks: false,
         }
     }
 
@@ -178,6 +206,12 @@ impl PathWithQuery {
 }
 
 impl ClientError {
+    /// Whether the call needed an event that has expired, or a value that was erased.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        [EXPIRED, ERASED].contains(&self.slug())
+    }
+
     /// Whether the server is of a release that cannot read records by time or as NDJSON.
     #[doc(hidden)]
     pub fn lacks_record_ranges(&self) -> bool {
@@ -186,6 +220,36 @@ impl ClientError {
 }
 
 impl RecordLines<'_> {
+    /// Gives erased records with their marks, and goes on behind a stream's expired events.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn accepting_removed(mut self) -> Self {
+        self.accepts_removed = true;
+        self
+    }
+
+    /// Changes the next request so that it is not refused again, if the caller accepts that.
+    async fn pass_removed(&mut self, refusal: ClientError) -> Result<(), ClientError> {
+        if self.accepts_removed
+            && refusal.slug() == ERASED
+            && !std::mem::replace(&mut self.asks_for_marks, true)
+        {
+            return Ok(());
+        }
+        if !self.accepts_removed || refusal.slug() != EXPIRED {
+            return Err(refusal);
+        }
+        let (_, end) = self
+            .client
+            .record_range_and_expiry(self.filter, Some(Bound::Seq(self.remaining.start)), None)
+            .await?;
+        let end = end.filter(|end| self.remaining.start < *end).ok_or(refusal)?;
+        if self.filter.stream.is_some() {
+            self.remaining.start = end.min(self.remaining.end);
+        }
+        Ok(())
+    }
+
     /// The positions that have not been read yet.
     #[doc(hidden)]
     pub fn remaining(&self) -> Range<u64> {
@@ -217,6 +281,9 @@ impl RecordLines<'_> {
         let from = self.remaining.start;
         let to = self.remaining.end.min(from.saturating_add(self.window));
         let mut path = self.client.records_path(self.filter, Some(Bound::Seq(from)), Some(Bound::Seq(to)));
+        if self.asks_for_marks {
+            path.add("erased", b"mark");
+        }
         if !self.filter.contains.is_empty() {
             path.add("contains", &self.filter.contains);
         }
@@ -230,7 +297,10 @@ impl RecordLines<'_> {
     async fn read(&mut self) -> Result<Bytes, ClientError> {
         let (mut body, end) = match self.response.take() {
             Some(response) => response,
-            None => self.request().await?,
+            None => match self.request().await {
+                Ok(response) => response,
+                Err(error) => return self.pass_removed(error).await.map(|()| Bytes::new()),
+            },
         };
         loop {
             if let Some(lines) = self.whole_lines()? {

@@ -18,6 +18,7 @@ mod options;
 mod recover;
 mod reindex;
 mod restore;
+pub mod retention;
 mod scrubs;
 mod stalls;
 mod start;

@@ -162,6 +162,17 @@ pub struct Error {
     damaged: Option<SegmentId>,
     cold: Vec<ColdBlock>,
     lost: Option<Lost>,
+    gone: Option<Gone>,
+}
+
+/// How retention has removed a record that a read has needed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum Gone {
+    /// By a policy.
+    Expired,
+    /// By a request.
+    Erased,
 }
 
 /// What a read has needed, and of which no good copy was found.
@@ -189,7 +200,33 @@ impl Error {
             damaged: None,
             cold: Vec::new(),
             lost: None,
+            gone: None,
         }
+    }
+
+    /// Marks the error as one of a removed record.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn of_removal(mut self, gone: Gone) -> Self {
+        self.gone = Some(gone);
+        self
+    }
+
+    /// How the record was removed, if the error is of a removal.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn removal(&self) -> Option<Gone> {
+        self.gone
+    }
+
+    /// Makes a removal [`Code::Forbidden`]: released verifiers take any other refusal of a record or a proof for tampering.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn for_verifiers(mut self) -> Self {
+        if self.gone.is_some() {
+            self.code = Code::Forbidden;
+        }
+        self
     }
 
     /// Marks the error as one of a loss, which a retry does not help.

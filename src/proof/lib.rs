@@ -7,6 +7,7 @@ pub mod duration;
 pub mod error;
 pub mod evidence;
 pub mod proof;
+pub mod retention;
 pub mod stream_name;
 pub mod terminal;
 pub mod time;

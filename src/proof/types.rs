@@ -58,6 +58,7 @@ pub fn end_of_unlisted(key: &[u8]) -> Option<&'static [u8]> {
         _ if key.starts_with(DIGEST_KEY_PREFIX) => Some(b"\0scribe\0digest0"),
         _ if key.starts_with(WITNESSED_KEY_PREFIX) => Some(b"\0scribe\0witnessed0"),
         ROUND_KEY => Some(b"\0scribe\0round\0"),
+        crate::retention::RETENTION_KEY => Some(b"\0scribe\0retention\0"),
         _ => None,
     }
 }

@@ -3,14 +3,14 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-
-use crate::moment::parse_bound;
 use scribe_ledger_proof::{
     duration::parse_span,
     evidence::{Bound, Expected},
     proof::Hash,
     stream_name::StreamName,
 };
+
+use crate::moment::parse_bound;
 
 /// What the evidence has to cover, and which files to write of it.
 #[derive(Debug, Args)]
@@ -30,6 +30,9 @@ pub struct ExpectedArgs {
     /// Longest time that events may have gone without a cosigned digest; default 2d. Needs evidence by digests.
     #[arg(long, value_name = "DURATION", value_parser = span, requires_all = ["dir", "witness"])]
     within: Option<Duration>,
+    /// Accept what the retention policies and erasure requests up to this position have removed.
+    #[arg(long, value_name = "SEQ")]
+    pub accept_removals: Option<u64>,
     /// Write the verdict, whichever it is, as one printable page.
     #[arg(long, value_name = "FILE.html", requires = "dir")]
     pub(crate) report: Option<PathBuf>,
@@ -62,6 +65,7 @@ impl ExpectedArgs {
     pub(crate) fn expected(&self) -> Expected {
         let mut expected = Expected::default();
         expected.stream = self.stream.clone();
+        expected.accept_removals = self.accept_removals;
         (expected.since, expected.until) = (self.since, self.until);
         (expected.after, expected.within) = (self.after, self.within);
         expected

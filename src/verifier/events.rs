@@ -19,6 +19,8 @@ const LAST: [&str; 3] = ["value", "value_b64", "key_b64"];
 
 /// The column that marks a value which is no valid JSON object, and so has no fields.
 const UNPARSED: &str = "unparsed";
+/// The column with the request that has erased a value.
+const ERASED: &str = "erased_by_request";
 
 /// The fields that become columns, and those that are counted to choose them.
 const COLUMNS_MAX: usize = 100;
@@ -41,7 +43,7 @@ pub fn write_csv(records: &Path, out: &mut dyn Write) -> io::Result<()> {
         Ok(())
     })?;
     let mut paths: Vec<_> = counts.keys().map(String::as_str).collect();
-    paths.sort_by_key(|path| (*path != UNPARSED, Reverse(counts[*path])));
+    paths.sort_by_key(|path| (![UNPARSED, ERASED].contains(path), Reverse(counts[*path])));
     paths.truncate(COLUMNS_MAX);
     let names = FIRST.into_iter().map(|(name, _)| name).chain(paths.iter().copied()).chain(LAST);
     write!(out, "{}{}", sheet::BYTE_ORDER_MARK, sheet::row(names, ','))?;
@@ -68,7 +70,10 @@ fn each_record(path: &Path, mut visit: impl FnMut(&Json, Fields) -> io::Result<(
             0,
             &mut fields,
         );
-        if fields.remove("event").is_some() {
+        let is_unparsed = fields.remove("event").is_some();
+        if let Some(request) = record["erased"]["request"].as_u64() {
+            fields.insert(ERASED.to_owned(), request.to_string());
+        } else if is_unparsed {
             fields.insert(UNPARSED.to_owned(), "true".to_owned());
         }
         visit(&record, fields)

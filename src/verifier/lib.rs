@@ -15,12 +15,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use serde_json::{Value as Json, json};
-
-pub use crate::{
-    args::ExpectedArgs,
-    moment::{parse_bound, started_ms},
-};
 use scribe_ledger_proof::{
     evidence::{self, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
     proof::{
@@ -28,6 +22,12 @@ use scribe_ledger_proof::{
         key::VerifierKey,
     },
     terminal::printable,
+};
+use serde_json::{Value as Json, json};
+
+pub use crate::{
+    args::ExpectedArgs,
+    moment::{parse_bound, started_ms},
 };
 
 /// More than a ledger's keys, a checkpoint or a receipt can take.
@@ -68,6 +68,7 @@ impl Report {
 pub fn document_of(rejection: &Rejection) -> Option<Json> {
     match rejection {
         Rejection::Usage(_) => None,
+        Rejection::Removed { document, .. } => Some(document.clone()),
         Rejection::Wrong(problem) => Some(json!({ "verified": false, "problem": problem })),
         _ => Some(json!({ "verified": null, "problem": rejection.to_string() })),
     }

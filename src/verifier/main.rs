@@ -28,7 +28,8 @@ Exit codes:
   3  cannot tell: the disk did not answer; or cosignatures are missing; or evidence is checked without keys or with \
 those from before a restore, is signed by retired keys only, does not reach its end, was witnessed too late, needs \
 --since as a time for --witness, has no proof or no closing digest for --checkpoint, has wrong times, \
-has CRLF line endings, or is of a later version";
+has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not \
+cover that";
 
 /// Verify an evidence bundle or a receipt of Scribe Ledger, offline.
 #[derive(Debug, Parser)]

@@ -42,7 +42,7 @@ pub fn write(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Resu
     match (&request.expected.csv, outcome) {
         (Some(path), Ok(_)) => create(path, |out| events::write_csv(&request.path.join(RECORDS_FILE), out)),
         // The events of an earlier run must not pass for these.
-        (Some(path), Err(Rejection::Wrong(_) | Rejection::Undecided(_))) if has_content(path) => {
+        (Some(path), Err(rejection)) if !matches!(rejection, Rejection::Usage(_)) && has_content(path) => {
             create(path, |_| Ok(()))
         }
         _ => Ok(()),

@@ -5,3 +5,4 @@ mod events;
 mod handlers;
 mod key_proofs;
 mod proofs;
+mod retention;

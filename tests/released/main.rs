@@ -5,6 +5,7 @@ mod access;
 mod events;
 mod grpc;
 mod library;
+mod retention;
 mod senders;
 mod stored;
 mod surface;

@@ -37,11 +37,13 @@ pub enum AuditEvent {
     ConfigChange,
     /// Something happened to the node itself.
     SystemEvent,
+    /// The retention policy was set, or an erasure was requested or cancelled.
+    RetentionChange,
 }
 
 impl AuditEvent {
     /// The names of all kinds, in their order.
-    pub const NAMES: [&str; 11] = [
+    pub const NAMES: [&str; 12] = [
         "auth_success",
         "auth_failure",
         "authz_failure",
@@ -53,6 +55,7 @@ impl AuditEvent {
         "member_change",
         "config_change",
         "system_event",
+        "retention_change",
     ];
 
     /// The field `event`.

@@ -29,6 +29,12 @@ pub struct ExtraConfig {
     pub scrub_secs: u64,
     /// `storage.scrub_bucket_secs`: the same for an archive in a bucket. Default 0, because downloads can cost money.
     pub scrub_bucket_secs: u64,
+    /// `ledger.retention`: whether policies may expire events, and requests erase values. Default false; an embedded ledger has neither.
+    pub retention: bool,
+    /// `ledger.retention_notice_secs`: how long a change that removes more waits. Default a week.
+    pub retention_notice_secs: u64,
+    /// `ledger.retention_check_secs`: the seconds between two looks for records that are due. Default an hour.
+    pub retention_check_secs: u64,
 }
 
 impl Default for ExtraConfig {
@@ -42,6 +48,9 @@ impl Default for ExtraConfig {
             memory_limit: 0,
             scrub_secs: 7 * 86_400,
             scrub_bucket_secs: 0,
+            retention: false,
+            retention_notice_secs: 7 * 86_400,
+            retention_check_secs: 3_600,
         }
     }
 }

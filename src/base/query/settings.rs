@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Selector, TimeField, fields::Path, refusal};
-use crate::{error::Result, stream_name::StreamName};
+use crate::error::Result;
 
 /// The key of the record that has all settings. It lies among the API keys, which released clients expect to be hidden, and
 /// of which a member keeps copies when their segment goes cold.
@@ -97,12 +97,7 @@ impl SettingsTable {
 
     /// Fails for anything but a pattern.
     pub fn check_pattern(pattern: &str) -> Result<()> {
-        match pattern.strip_suffix('*').unwrap_or(pattern).parse::<StreamName>() {
-            Err(error) if pattern != "*" => {
-                Err(refusal(format!("a pattern is a stream's name, or a prefix and *: {}", error.message())))
-            }
-            _ => Ok(()),
-        }
+        crate::retention::check_pattern(pattern)
     }
 
     /// Replaces the settings of a pattern.

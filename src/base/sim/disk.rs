@@ -219,6 +219,12 @@ impl SimIo {
         self.disk.lock().trace
     }
 
+    /// The paths of all files.
+    #[must_use]
+    pub fn paths(&self) -> Vec<PathBuf> {
+        self.disk.lock().names.keys().cloned().collect()
+    }
+
     /// A hash of all names and bytes, as a reader sees them now.
     #[must_use]
     pub fn contents_hash(&self) -> u64 {

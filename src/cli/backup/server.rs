@@ -44,6 +44,8 @@ struct Row {
     id: u64,
     bytes: u64,
     digest: Hash,
+    #[serde(default)]
+    edition: u32,
 }
 
 /// What a server's copy has come to.
@@ -75,22 +77,49 @@ async fn seal(client: &Client, args: &BackupArgs) -> Result<Result<Seq, String>,
     }))
 }
 
-/// Brings a copy up to what the server has, all that was answered before among it.
-pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, Failure> {
-    let sealed = seal(client, args).await?;
+async fn list(client: &Client) -> Result<Vec<Row>, Failure> {
     let listed = patiently(|| client.get_json("/api/v1/segments")).await?;
     let rows: Vec<Row> = serde_json::from_value(listed)
         .map_err(|error| Failure::Failed(format!("{} lists no segments: {error}", client.authority())))?;
     if rows.iter().zip(0..).any(|(row, id)| row.id != id) {
         return Err(Failure::Failed(format!("{} lists segments out of order", client.authority())));
     }
-    let io: Arc<dyn Io> = Arc::new(RealIo::new());
-    let mut copy = Backup::open(&io, &args.to).map_err(failed)?;
-    for row in &rows {
+    Ok(rows)
+}
+
+async fn fetch_all(
+    client: &Client,
+    copy: &mut Backup,
+    rows: &[Row],
+    args: &BackupArgs,
+) -> Result<(), Failure> {
+    for row in rows {
         if !copy.has(SegmentId(row.id), &row.digest.0).map_err(failed)? {
-            fetch(client, &mut copy, row, args.skip_damaged).await?;
+            fetch(client, copy, row, args.skip_damaged).await?;
         }
     }
+    for row in rows {
+        if copy.is_outdated(SegmentId(row.id), row.edition).map_err(failed)? {
+            fetch(client, copy, row, args.skip_damaged).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Brings a copy up to what the server has, all that was answered before among it.
+pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, Failure> {
+    let sealed = seal(client, args).await?;
+    let io: Arc<dyn Io> = Arc::new(RealIo::new());
+    let mut rows = list(client).await?;
+    let copy = loop {
+        let mut copy = Backup::open(&io, &args.to).map_err(failed)?;
+        let Err(failure) = fetch_all(client, &mut copy, &rows, args).await else { break copy };
+        // Retention may have rewritten a segment meanwhile.
+        let is_rewritten = |now: &Vec<Row>| rows.iter().zip(now).any(|(old, new)| old.edition < new.edition);
+        let now =
+            client.get_json("/api/v1/segments").await.ok().and_then(|now| serde_json::from_value(now).ok());
+        rows = now.filter(is_rewritten).ok_or(failure)?;
+    };
     let done = copy.done(client.authority()).map_err(failed)?;
     let covered = match rows.last() {
         Some(last) => cover(client, &copy, last.id, args, io).await?,

@@ -104,6 +104,9 @@ pub(super) fn run<W: Write>(
         runtime()?.block_on(export.write(&mut bundle, clock_warning))
     })
     .map_err(|failure| match &failure {
+        Failure::Call(error) if error.is_removed() && !args.proof.digests => {
+            Failure::Undecided(format!("{error}; export a --stream with --digests"))
+        }
         Failure::Call(error) if error.status() == Some(403) && !args.proof.digests => {
             failure.and("with the grant evidence, add --digests")
         }

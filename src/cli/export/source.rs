@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 
 use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_records};
 use crate::{
-    cli::{Failure, patience::until_answered, runtime},
+    cli::{Failure, bar, patience::until_answered, runtime},
     client::{Client, ScanQuery},
     evidence::Bound,
     sender::SenderRuns,
@@ -103,11 +103,16 @@ async fn fetch_records(
 ) -> Result<(), Failure> {
     let range = match cursor {
         Some(cursor) => read_cursor(args, &cursor)?,
-        None => positions(args, client).await?,
+        None => {
+            let (range, expired) = positions_and_expiry(args, client).await?;
+            expired.inspect(|end| warn_of_expiry(*end));
+            range
+        }
     };
     let filter = args.filter();
-    let mut transfer = client.record_lines(&filter, range);
+    let (mut transfer, mut erased) = (client.record_lines(&filter, range).accepting_removed(), 0);
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
+        erased += memchr::memmem::find_iter(&lines, b"}}\n").count();
         let batch = match layout {
             Layout::Ndjson => Batch::Lines(lines),
             _ => parse_records(&lines).map(|(records, senders)| Batch::Records(records, senders))?,
@@ -116,7 +121,18 @@ async fn fetch_records(
             break;
         }
     }
+    if erased > 0 {
+        bar::say(&format!(
+            "warning: erased values: {erased}; they are empty here, and only NDJSON has their marks"
+        ));
+    }
     Ok(())
+}
+
+pub(super) fn warn_of_expiry(end: u64) {
+    bar::say(&format!(
+        "warning: events before position {end} have expired under the retention policy, and are left out"
+    ));
 }
 
 pub(super) fn read_cursor<T: DeserializeOwned>(args: &ExportArgs, cursor: &str) -> Result<T, Failure> {
@@ -126,9 +142,17 @@ pub(super) fn read_cursor<T: DeserializeOwned>(args: &ExportArgs, cursor: &str) 
 
 /// The positions that `--since` and `--until` stand for now.
 pub(super) async fn positions(args: &ExportArgs, client: &Client) -> Result<Range<u64>, Failure> {
+    Ok(positions_and_expiry(args, client).await?.0)
+}
+
+/// As [`positions`], with the end of the expired events among them.
+pub(super) async fn positions_and_expiry(
+    args: &ExportArgs,
+    client: &Client,
+) -> Result<(Range<u64>, Option<u64>), Failure> {
     let (filter, since, until) =
         (args.filter(), args.since().map(Bound::from), args.until().map(Bound::from));
-    match until_answered(async || client.record_range(&filter, since, until).await).await {
+    match until_answered(async || client.record_range_and_expiry(&filter, since, until).await).await {
         Err(error) if error.lacks_record_ranges() => {
             Err(Failure::Usage(format!("{} is too old to export records: upgrade it", client.authority())))
         }

@@ -64,6 +64,7 @@ impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
         let Terms { named, is_held, doubt, archive, heads, digests } = terms;
+        let removed = digests.map(|digests| &digests.removed).filter(|removed| removed.is_in_use);
         let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
             let mut document = report_json(report, named);
@@ -77,7 +78,12 @@ impl<W: Write> Printer<W> {
             if let Some(heads) = heads {
                 document["key_map"] = heads_json(heads);
             }
-            if let Some(DigestTally { checked, unchecked, unchecked_between }) = digests {
+            if let Some(removed) = removed {
+                document["expired_records"] = removed.expired_records.into();
+                document["erased_records"] = removed.erased_records.into();
+                document["removals"] = json!(removed.removals);
+            }
+            if let Some(DigestTally { checked, unchecked, unchecked_between, .. }) = digests {
                 document["digests"] = json!({"checked": checked, "unchecked": unchecked, "unchecked_between": unchecked_between});
             }
             return self.line(&document);
@@ -114,7 +120,15 @@ impl<W: Write> Printer<W> {
         if let Some(heads) = heads {
             self.heads(heads)?;
         }
-        if let Some(DigestTally { checked, unchecked, unchecked_between }) = digests {
+        if let Some(removed) = removed {
+            writeln!(
+                self.out,
+                "  retention has removed {} expired events and {} erased values",
+                removed.expired_records, removed.erased_records
+            )?;
+            removed.removals.iter().try_for_each(|removal| writeln!(self.out, "  under {removal}"))?;
+        }
+        if let Some(DigestTally { checked, unchecked, unchecked_between, .. }) = digests {
             writeln!(self.out, "  digests of streams: {checked} checked")?;
             if let Some((first, last)) = unchecked_between {
                 writeln!(

@@ -45,11 +45,7 @@ async fn in_one_tile(
 ) -> Result<Vec<(u64, Leaf)>, Trouble> {
     let (first, last) = match *positions {
         [] => return Ok(Vec::new()),
-        [seq] => {
-            let proof = inclusion(client, tree, seq).await?;
-            verify_inclusion(&proof.leaf.hash(), seq, tree.size(), &proof.siblings, tree.root())?;
-            return Ok(vec![(seq, proof.leaf)]);
-        }
+        [seq] => return Ok(vec![single(client, tree, seq).await?]),
         [first, .., last] => (first, last),
     };
     let width = u64::from(TILE_WIDTH);
@@ -57,7 +53,12 @@ async fn in_one_tile(
     let tile =
         Tile::of_tree(0, first / width, tree.size()).filter(|_| last < tree.size()).ok_or_else(outside)?;
     let path = format!("/tile/{}", TilePath::Entries(tile));
-    let bundle = despite_lag(|| client.get_bytes(&path)).await?;
+    let bundle = match despite_lag(|| client.get_bytes(&path)).await {
+        Err(error) if error.is_removed() => {
+            return stream::iter(positions).then(|seq| single(client, tree, *seq)).try_collect().await;
+        }
+        bundle => bundle?,
+    };
     let entries = decode_entries(tile, &bundle)?;
     let entry = |seq: u64| entries[(seq % width) as usize];
     let (of_first, of_last) = (inclusion(client, tree, first).await?, inclusion(client, tree, last).await?);
@@ -65,6 +66,12 @@ async fn in_one_tile(
     (first + 1..=last).for_each(|seq| range.push(leaf_hash(entry(seq))));
     range.finish(&of_last.siblings)?;
     positions.iter().map(|seq| Ok((*seq, Leaf::decode(entry(*seq))?))).collect()
+}
+
+async fn single(client: &Client, tree: &Checkpoint, seq: u64) -> Result<(u64, Leaf), Trouble> {
+    let proof = inclusion(client, tree, seq).await?;
+    verify_inclusion(&proof.leaf.hash(), seq, tree.size(), &proof.siblings, tree.root())?;
+    Ok((seq, proof.leaf))
 }
 
 async fn inclusion(client: &Client, tree: &Checkpoint, seq: u64) -> Result<InclusionAnswer, Trouble> {

@@ -58,7 +58,7 @@ pub(super) fn verify<W: Write>(
     if let Some(damaged) = report.damaged_earlier.first() {
         return Err(Failure::Failed(damaged.clone()));
     }
-    let doubt = doubt(&report, &signers);
+    let doubt = doubt(&report, &signers).or_else(|| super::doubt_of_removals(&digests.removed, args));
     printer.report(
         &report,
         &Terms {

@@ -88,6 +88,7 @@ pub(super) fn verify<W: Write>(
             )
         })
     });
+    let doubt = doubt.or_else(|| super::doubt_of_removals(&digests.removed, args));
     let is_held = !report.checkpoints.is_empty();
     // A node's own, where it is not told of another place.
     let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());

@@ -31,13 +31,20 @@ pub(super) async fn verify<W: Write>(
             all::check(client, visit.checkpoint()).await?;
         }
         let samples = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
-        check_samples(client, &visit, &samples).await?;
+        let removed = check_samples(client, &visit, &samples).await?;
         let cosigned = match quorum {
             Some(quorum) => Some(look_for_cosigned(client, &visit, quorum, None, patience).await?),
             None => None,
         };
         visitor.remember(&visit).await?;
-        Ok((visit, samples.len() as u64, cosigned))
+        if removed > 0 && args.expected.accept_removals.is_none() {
+            let what = format!(
+                "cannot tell what {removed} of {} sampled records were: the server says that retention has removed them. Its history is unchanged. Check the removals in an archive or a backup, and give --accept-removals",
+                samples.len()
+            );
+            return Err(Failure::Undecided(what).into());
+        }
+        Ok((visit, samples.len() as u64 - removed, cosigned))
     };
     let looked = looked.await;
     let (visit, samples, cosigned) = looked.map_err(|trouble| visitor.verdict(trouble, Json::Null))?;
@@ -57,12 +64,21 @@ pub(super) async fn verify<W: Write>(
     Ok(printer.visited(&visited)?)
 }
 
-async fn check_samples(client: &Client, visit: &Visit, samples: &[u64]) -> Result<(), Trouble> {
-    let size = visit.checkpoint().size();
+/// Gives the number of samples that the server says are removed.
+async fn check_samples(client: &Client, visit: &Visit, samples: &[u64]) -> Result<u64, Trouble> {
+    let (size, mut removed) = (visit.checkpoint().size(), 0);
     for seq in samples {
-        let proof = get(client, &format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
-        let record = get(client, &format!("/api/v1/records/{seq}")).await?;
-        visit.check_sample(*seq, &InclusionAnswer::read(proof)?, &RecordAnswer::read(record)?)?;
+        let answers = async {
+            let proof = get(client, &format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
+            get(client, &format!("/api/v1/records/{seq}")).await.map(|record| (proof, record))
+        };
+        match answers.await {
+            Ok((proof, record)) => {
+                visit.check_sample(*seq, &InclusionAnswer::read(proof)?, &RecordAnswer::read(record)?)?
+            }
+            Err(error) if error.is_removed() => removed += 1,
+            Err(error) => return Err(error.into()),
+        }
     }
-    Ok(())
+    Ok(removed)
 }

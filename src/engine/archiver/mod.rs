@@ -6,6 +6,7 @@
 //!    ├──► tier (every member): reads an object back ─► a stub replaces the file ─┤ missing or damaged
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
 //!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
+//!    ├──► editions: replaces and deletes objects, when retention asks
 //!    └──► owner (a ledger's founders): whether the archive holds another ledger
 //! ```
 //!
@@ -16,6 +17,7 @@ pub mod archive;
 mod audit;
 mod backoff;
 mod decide;
+pub mod editions;
 pub mod executor;
 mod last_store;
 mod ledger;

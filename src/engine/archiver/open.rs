@@ -10,6 +10,7 @@ use std::{
 
 use super::{
     archive::{Archive, ArchiveDeps, Options},
+    editions::ArchivedEditions,
     executor::ArchiveExecutor,
     ledger::Ledger,
     mend::Mend,
@@ -22,7 +23,7 @@ use super::{
 use crate::{
     archive::{
         DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, damaged::DamagedObjects,
-        object::packing, progress::Owner,
+        fence::Claim, object::packing, progress::Owner,
     },
     config::{Config, ExtraConfig},
     data_dir::{
@@ -75,6 +76,8 @@ pub struct Archiver {
     pub stage: Option<Archive>,
     /// For the scrub; none without a store.
     pub reread: Option<Reread>,
+    /// For retention; none where nothing is archived.
+    pub editions: Option<ArchivedEditions>,
     /// The stage that lets files go, until it runs; none where none go.
     tier: Option<Tier>,
     mend: Option<Mend>,
@@ -90,6 +93,7 @@ impl Archiver {
             executor: None,
             stage: None,
             reread: None,
+            editions: None,
             tier: None,
             mend: None,
             owner: None,
@@ -192,6 +196,14 @@ impl Archiver {
             let (store, progress, executor) = (store.clone(), progress.clone(), executor.clone());
             OwnerCheck { store, ledger: cluster, progress, executor, retry_max }
         });
+        let editions = Some(ArchivedEditions {
+            ledger: ledger.clone(),
+            store: store.clone(),
+            claim: Claim { epoch, cluster },
+            executor: executor.clone(),
+            progress: progress.clone(),
+            packing,
+        });
         let tier = evicts.then(|| {
             let deps = TierDeps {
                 consensus: consensus.clone(),
@@ -235,6 +247,7 @@ impl Archiver {
             reread,
             tier,
             mend,
+            editions,
             owner,
             filters,
         })

@@ -37,7 +37,7 @@ impl Reread {
         let manifest = self.ledger.manifest(&self.store).map_err(away)?;
         let manifest =
             manifest.ok_or_else(|| Error::new(Code::Unavailable, "the ledger's id is not known"))?;
-        let (id, progress) = (listed.summary().id(), self.progress.clone());
+        let (id, edition, progress) = (listed.summary().id(), listed.edition(), self.progress.clone());
         let fetched = self.executor.run(async move {
             let fetched = fetch(&manifest, &listed, &progress).await;
             if fetched.is_err() {
@@ -45,7 +45,11 @@ impl Reread {
             }
             fetched
         });
-        fetched.await.inspect_err(|error| {
+        let fetched = fetched.await;
+        if fetched.as_ref().is_ok_and(|object| object.edition() != edition) {
+            self.ledger.state.sealed().recheck_edition(id);
+        }
+        fetched.inspect_err(|error| {
             if error.code() == Code::Corrupt {
                 self.damaged.suspect(id);
             }

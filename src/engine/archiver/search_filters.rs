@@ -175,7 +175,7 @@ impl FilterCopies {
                     let Some(segment) = sealed.segment(id).filter(|segment| segment.stub().is_some()) else {
                         continue;
                     };
-                    spare = spare.saturating_sub(filters.whole_bytes(segment.summary()).unwrap_or(0));
+                    spare = spare.saturating_sub(filters.whole_bytes(&segment).unwrap_or(0));
                     wanted.extend((spare > 0).then_some(segment));
                 }
                 _ => {}
@@ -212,7 +212,7 @@ async fn list(sealed: Arc<Sealed>, store: Arc<dyn Store>) -> Result<BTreeSet<Seg
     loop {
         let page = store.list(layout::SEARCH_FILTERS, after.as_deref()).await?;
         for (id, digest) in page.names.iter().filter_map(layout::parse_search_filter) {
-            there.extend(sealed.segment(id).filter(|segment| segment.summary().digest == digest).map(|_| id));
+            there.extend(sealed.segment(id).filter(|segment| segment.filter_digest() == digest).map(|_| id));
         }
         match page.next {
             Some(next) if Some(&next) > after.as_ref() => after = Some(next),
@@ -229,9 +229,10 @@ async fn upload(
     segment: Arc<ListedSegment>,
 ) -> Result<bool> {
     let (store, summary) = (&**manifest.store(), segment.summary());
-    let Some(file) = sealed.search_filters().read_whole(summary) else { return Ok(false) };
-    let version = Head::decode(&file, &summary.digest).map_or(VERSION, |head| head.version());
-    let (name, body) = (layout::search_filter(summary.id(), &summary.digest, version), Body::from(file));
+    let Some(file) = sealed.search_filters().read_whole(&segment) else { return Ok(false) };
+    let version = Head::decode(&file, &segment.filter_digest()).map_or(VERSION, |head| head.version());
+    let (name, body) =
+        (layout::search_filter(summary.id(), &segment.filter_digest(), version), Body::from(file));
     // A directory where nothing is mounted must not be written to.
     let unmounted = || Error::new(Code::Io, format!("{} is no archive: is it mounted?", store.place()));
     marks::store_id(store, manifest.ledger()).await?.ok_or_else(unmounted)?;
@@ -260,7 +261,8 @@ async fn download(
     if room.is_short() {
         return Err(Error::new(Code::DiskFull, "the disk has no room for search filters"));
     }
-    let [name, older] = VERSIONS.map(|version| layout::search_filter(summary.id(), &summary.digest, version));
+    let [name, older] =
+        VERSIONS.map(|version| layout::search_filter(summary.id(), &segment.filter_digest(), version));
     let (prefix, name) = match read(&*store, &name, 0..HEAD_PREFIX_BYTES as u64).await {
         Err(error) if error.code() == Code::NotFound => {
             (read(&*store, &older, 0..HEAD_PREFIX_BYTES as u64).await?, older)
@@ -269,11 +271,11 @@ async fn download(
     };
     // A head from the archive does not decide by itself what is allocated: no filter is much larger than its events.
     let end =
-        if filters.head(summary).is_some() { Head::file_bytes_of(&prefix) } else { Head::bytes_of(&prefix) };
+        if filters.head(&segment).is_some() { Head::file_bytes_of(&prefix) } else { Head::bytes_of(&prefix) };
     let end = end.map(|end| end as u64).filter(|end| *end <= summary.raw_bytes.saturating_add(1 << 20));
     let end =
         end.ok_or_else(|| Error::new(Code::Corrupt, format!("{name} in {} is damaged", store.place())))?;
-    filters.store(summary, &read(&*store, &name, 0..end).await?, room.short_below_bytes())
+    filters.store(&segment, &read(&*store, &name, 0..end).await?, room.short_below_bytes())
 }
 
 /// Builds the filter of a segment whose file is about to leave, if the stage that builds them has not come to it. A failure
@@ -308,5 +310,5 @@ pub(super) async fn evict_pages(
     if !upload(sealed.clone(), manifest, room, segment.clone()).await? {
         return Ok(false);
     }
-    sealed.search_filters().keep_only_head(segment.summary()).map(|()| true)
+    sealed.search_filters().keep_only_head(&segment).map(|()| true)
 }

@@ -346,6 +346,7 @@ async fn evict(
     others: Vec<NodeId>,
     id: SegmentId,
 ) -> Result<u64> {
+    let _alone = sealed.lock_file(id).await;
     let (store, segments) = (manifest.store(), sealed.segments());
     let segment = usize::try_from(id.0).ok().and_then(|at| segments.get(at));
     let segment = segment.ok_or_else(|| Error::new(Code::NotFound, format!("there is no segment {id}")))?;
@@ -368,7 +369,17 @@ async fn evict(
     if packed.summary().digest != segment.summary().digest {
         return Err(Error::new(Code::Corrupt, format!("{name} in {place} holds another segment")));
     }
+    if packed.edition() != segment.edition() {
+        return Err(Error::new(
+            Code::Unavailable,
+            format!("segment {id} stays until retention has rewritten both its file and its object"),
+        ));
+    }
     packed.check_blocks()?;
+    // An edition's hashes are not under its digest.
+    if packed.edition() > 0 {
+        super::editions::check_copy(&packed, segment)?;
+    }
     search_filters::build_before_eviction(&sealed, &room, segment);
     if marks::store_id(&**store, ledger).await? != Some(there) {
         return Err(Error::new(

@@ -134,10 +134,13 @@ pub(super) async fn read(
     }
     let here = |id: SegmentId| segments.get(usize::try_from(id.0).ok()?);
     let own = |id| Some((here(id)?.original_digest().ok()?, here(id)?.summary().end_seq));
-    let has_file =
-        |id| here(id).is_some_and(|segment| segment.stub().is_none() && !segment.flags().is_salvaged);
+    let edition = |id| {
+        here(id)
+            .filter(|segment| segment.stub().is_none() && !segment.flags().is_salvaged)
+            .map(|file| file.edition())
+    };
     let (carried, forks) = match tip.next {
-        SegmentId(0) => manifest.carry_over_for(own, has_file).await?,
+        SegmentId(0) => manifest.carry_over_editions(own, edition).await?,
         _ => (0, Vec::new()),
     };
     let (archive, epoch) = (target.store.place(), target.claim.epoch.0);

@@ -90,6 +90,27 @@ pub struct Vitals {
     pub ledger_offset_ms: Option<i64>,
     /// The version of its program; nothing from 0.1.0.
     pub version: Option<String>,
+    /// How far it is with retention; nothing where that is not in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<RetentionReport>,
+}
+
+/// How far a member is with retention. Positions are those of versions that removed records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetentionReport {
+    /// The id of its archive; empty without one, and nothing until the archive has answered.
+    pub archive: Option<String>,
+    /// The removal for which it has rotated its log.
+    pub rotated: Option<u64>,
+    /// The entry that has to be sealed for the log's earlier files to go.
+    pub needs_sealed: Option<u64>,
+    /// None of its files holds what was removed up to this version.
+    pub cleared: Option<u64>,
+    /// Why it is not further.
+    pub waits_for: Option<String>,
+    /// While it leads: why records that are due stay.
+    pub blocked: Option<String>,
 }
 
 impl Vitals {
@@ -261,6 +282,7 @@ mod tests {
                 trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
                 authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()),
+                retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
             };
             prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));
             let _ = Vitals::decode(&bytes);

@@ -4,7 +4,7 @@
 //! a segment of the original ─► one that the copy has: the same digest?     one that it has not: .part ─► verified ─► its name
 //! ```
 //!
-//! Sealed segments never change, so nothing has to be stopped or locked, and a copy that has been made before only gets
+//! A sealed file is only ever replaced whole, so nothing has to be stopped or locked, and a copy that has been made before only gets
 //! what is new; they are taken in order, so that a copy is the beginning of a ledger whenever it breaks off. What is not
 //! sealed yet, the signing key and the index are left out; a segment whose records are in the archive alone is copied from
 //! there. A signed checkpoint may lie beside the segments.
@@ -141,6 +141,16 @@ impl Backup {
         Ok(true)
     }
 
+    /// Whether the copy has an earlier edition of a segment. Replace it only after all new segments are copied, because those have the
+    /// record of the removal.
+    ///
+    /// # Errors
+    /// [`Code::Io`], [`Code::Corrupt`].
+    pub fn is_outdated(&self, id: SegmentId, edition: u32) -> Result<bool> {
+        let own = || Segment::open_ends_in(&*self.io, &self.to, id, self.cache.clone());
+        Ok(edition > 0 && own()?.edition() < edition)
+    }
+
     /// The file that a segment is copied into, with what was copied before.
     ///
     /// # Errors
@@ -211,7 +221,7 @@ impl Backup {
             .map_err(|e| Error::io(format!("measuring {}", incoming.path.display()), &e))?;
         let segment = incoming.open()?;
         self.losses.extend(segment.loss()?);
-        if segment.has_streams() || segment.is_salvaged() {
+        if segment.has_streams() || segment.edition() > 0 || segment.is_salvaged() {
             let marked = self.io.open(&self.to.join(COPY_VERSION_FILE), OpenMode::Buffered);
             let marked = marked.and_then(|_| self.io.sync_dir(&self.to));
             marked.map_err(|e| Error::io(format!("writing into {}", self.to.display()), &e))?;
@@ -239,8 +249,8 @@ impl Backup {
     }
 
     fn count(&mut self, summary: &SegmentSummary) {
-        self.done.segments += 1;
-        self.done.end_seq = summary.end_seq;
+        self.done.segments = self.done.segments.max(summary.id().0 + 1);
+        self.done.end_seq = self.done.end_seq.max(summary.end_seq);
     }
 
     /// Puts a signed checkpoint beside the segments, in place of an older one.
@@ -304,12 +314,9 @@ pub fn backup_remains(
 ) -> Result<(BackedUp, Vec<Loss>)> {
     let from = Listing::of(&**io, data_dir)?;
     let mut copy = Backup::open(io, to)?;
-    for id in (0..from.segments).map(SegmentId) {
-        let original = Segment::open_ends_in(&**io, &from.segments_dir, id, copy.cache.clone())?;
-        let digest = original.summary().digest;
-        if copy.has(id, &digest)? {
-            continue;
-        }
+    let open = |id| Segment::open_ends_in(&**io, &from.segments_dir, id, BlockCache::scratch());
+    let take = |copy: &mut Backup, original: Segment| {
+        let (id, digest) = (original.summary().id(), original.summary().digest);
         let file = copy.partial(id)?;
         file.set_len(0).map_err(|e| Error::io(format!("writing into {}", to.display()), &e))?;
         let object = original.stub().map(|stub| ObjectRef::of_stub(id, stub));
@@ -321,9 +328,28 @@ pub fn backup_remains(
         match (copied.and_then(|()| copy.keep(id, &digest)), remains_of) {
             (Err(error), Some(remains_of)) if matches!(error.code(), Code::Corrupt | Code::NotFound) => {
                 let remains = object.map(|object| remains_of(&object)).transpose()?.flatten();
-                copy.keep_remains(&original, remains.as_deref())?;
+                copy.keep_remains(&original, remains.as_deref())
             }
-            (kept, _) => kept?,
+            (kept, _) => kept,
+        }
+    };
+    let mut editions = Vec::new();
+    for id in (0..from.segments).map(SegmentId) {
+        let original = open(id)?;
+        editions.extend((original.edition() > 0).then_some((id, original.edition())));
+        if !copy.has(id, &original.summary().digest)? {
+            take(&mut copy, original)?;
+        }
+    }
+    for &(id, edition) in &editions {
+        if copy.is_outdated(id, edition)? {
+            take(&mut copy, open(id)?)?;
+        }
+    }
+    // A segment may have been rewritten after the listing, under a record that was sealed since.
+    if !editions.is_empty() {
+        for id in (from.segments..Listing::of(&**io, data_dir)?.segments).map(SegmentId) {
+            take(&mut copy, open(id)?)?;
         }
     }
     Ok((copy.done(data_dir.display())?, copy.losses))

@@ -25,6 +25,7 @@ use crate::{
         digests::{Chain, Digests, Idle, witnessed_key},
         search::{Filter, Order, Searcher},
     },
+    retention::RETENTION_KEY,
     state::batch::{Condition, Draft},
     stream_name::StreamName,
     types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
@@ -45,7 +46,12 @@ const WITNESSES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Digests that are written as one batch.
 const BATCH_DIGESTS: usize = 1_024;
 
-async fn put(ingest: &Ingest, key: &[u8], value: &[u8], condition: Option<Condition>) -> Result<Seq> {
+pub(super) async fn put(
+    ingest: &Ingest,
+    key: &[u8],
+    value: &[u8],
+    condition: Option<Condition>,
+) -> Result<Seq> {
     let mut draft = Draft::new();
     draft.put_reserved(key, value)?;
     condition.into_iter().for_each(|condition| draft.set_condition(condition));
@@ -191,7 +197,10 @@ impl Rounds {
             return Ok(());
         }
         let mark = self.newest(ROUND_KEY)?;
-        if mark.is_none() && self.every_secs.is_none() && self.newest(ASKED_KEY)?.is_none() {
+        if mark.is_none()
+            && self.every_secs.is_none()
+            && self.newest(ASKED_KEY)?.or(self.newest(RETENTION_KEY)?).is_none()
+        {
             return Ok(());
         }
         seal_old_segment(&self.node.ingest, &reader).await?;
@@ -309,6 +318,10 @@ impl Rounds {
                     Some(chain) => Ok(chain.digest(&stream, template)),
                     None => digests.of_stream(&stream, template.clone()).await,
                 };
+                // The round was interrupted, and a later digest has let the events before its mark expire.
+                if self.searcher.reader().expired_part(&stream, Seq(template.size))?.is_some() {
+                    continue;
+                }
                 let Some(digest) = self.node.state.sealed().unless_lost(digest)? else {
                     is_complete = false;
                     continue;

@@ -85,6 +85,7 @@ pub struct NodeInfo {
     pub(super) authentication: Arc<AtomicBool>,
     pub(super) lacks_keys: Arc<AtomicBool>,
     pub(super) digests_fail: Arc<AtomicBool>,
+    pub(super) retention: Arc<super::retention::Shared>,
     pub(super) scrubs: super::scrubs::Scrubs,
     pub(super) witnessed: Arc<super::witnessed::Witnessed>,
     pub(super) grpc_port: Option<u16>,
@@ -539,6 +540,7 @@ pub(super) fn vitals(
             ledger_offset_ms: leads.map(NodeInfo::ledger_offset_ms),
             grpc_port: serving.get().and_then(|node| node.grpc_port),
             version: Some(env!("CARGO_PKG_VERSION").into()),
+            retention: serving.get().and_then(|node| node.retention.report()),
         }
     })
 }

@@ -527,6 +527,7 @@ impl Start<'_> {
             Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
         let info = NodeInfo {
             digests_fail: Arc::default(),
+            retention: super::retention::Shared::new(&self.options.extra),
             scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
             witnessed: Witnessed::new(self.options.extra.digest_secs),
             identity: self.identity.clone(),
@@ -665,6 +666,7 @@ impl Start<'_> {
         tasks.push(watch.spawn("stalls", stalls));
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
         node.start_scrubs(archiver.reread);
+        node.start_retention(archiver.editions, Room::new(self.env.io.clone(), self.config));
     }
 }
 

@@ -129,6 +129,8 @@ impl Prove {
         let is_same = match self.tree.root_at(size) {
             // The segment was fetched as a stub, and verified then. Signing must not wait for the archive.
             Err(error) if !error.cold_blocks().is_empty() => true,
+            // The events around the mark expired while this member was away.
+            Err(error) if error.removal().is_some() => true,
             here => here? == root,
         };
         if is_same {

@@ -47,17 +47,27 @@ pub async fn purge_what_is_sealed(
     keep: Keep,
 ) {
     boundaries.mark_changed();
-    let mut holds_back = false;
+    let (mut holds_back, mut retired) = (false, wal.retired());
     loop {
         // Members that come further do not tell; a new boundary does.
-        let look_again = if holds_back { LOOK_EVERY } else { Duration::MAX };
-        if let Ok(Err(_)) = timeout(look_again, boundaries.changed()).await {
+        let pause = if retired.borrow().is_some() { ASK_AGAIN } else { LOOK_EVERY };
+        let changed = async {
+            tokio::select! {
+                biased;
+                changed = boundaries.changed() => changed,
+                changed = retired.changed() => changed,
+            }
+        };
+        if let Ok(Err(_)) = timeout(if holds_back { pause } else { Duration::MAX }, changed).await {
             return;
         }
         let Some(Boundary { log, .. }) = boundaries.borrow_and_update().clone() else { continue };
         let needed = needed_by_others(&raft);
         holds_back = needed.is_some_and(|needed| needed <= log.index);
-        let Some(up_to) = purge_point(&wal, log.index, needed, keep) else { continue };
+        // Retired files hold removed values, so `keep_bytes` does not keep them.
+        let retired_end = retired.borrow_and_update().filter(|end| *end <= log.index);
+        let forced = retired_end.and_then(|end| purge_point(&wal, end, needed, Keep { always: 0, ..keep }));
+        let Some(up_to) = purge_point(&wal, log.index, needed, keep).max(forced) else { continue };
         // openraft purges only what it knows to be in a snapshot. Each step fails only when it has stopped.
         if !is_in_snapshot(&raft, log.index).await || raft.trigger().purge_log(up_to.0).await.is_err() {
             return;

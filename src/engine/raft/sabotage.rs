@@ -41,4 +41,6 @@ pub struct Sabotage {
     pub forget_answers: Planted,
     /// Fetched segments are put in place as they came.
     pub skip_verification: Planted,
+    /// Events expire one segment too far.
+    pub expire_too_far: Planted,
 }

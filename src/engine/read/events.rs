@@ -96,12 +96,20 @@ impl Reader {
             let Some(segment) = sealed.segment_of(step.left.start).filter(|_| !step.left.is_empty()) else {
                 break;
             };
+            if segment.summary().end_seq <= self.on_removed.expired_before
+                && self.expired_part(stream, step.left.start)?.is_some()
+            {
+                // A page must not end among expired events, where the next one would be refused.
+                let known_end = Some(self.on_removed.expired_before).filter(|end| end.0 < u64::MAX);
+                step.left.start = known_end.unwrap_or(segment.summary().end_seq).min(step.left.end);
+                continue;
+            }
             let segment = segment.open()?;
             let end = step.left.end;
             step.left.end = end.min(first_unknown(&segment, stream, step.left.start)?);
             let walked = match segment.has_streams() {
                 true => RecordWalk::step(&segment, step.caching, kept, |walk| {
-                    walk_by_runs(&segment, walk.metered(meter).lend_senders(), stream, step)
+                    walk_by_runs(&segment, walk.metered(meter).lend_senders().lend_removed(), stream, step)
                 }),
                 false => walk_by_keys(&segment, stream, step, meter).map_err(|error| match step.has_found {
                     true => error,
@@ -114,6 +122,9 @@ impl Reader {
                 break;
             }
             walked?;
+            if step.is_full {
+                break;
+            }
         }
         Ok(())
     }
@@ -171,7 +182,7 @@ fn walk_by_keys(
     const LOOKED_UP: usize = 64;
     let end = step.left.end.min(segment.summary().end_seq);
     let mut records = RecordWalk::new(segment, step.caching);
-    records.metered(meter);
+    records.metered(meter).lend_removed();
     let mut events = positions(segment, stream, step.left.start..end, step.caching)?;
     loop {
         let next = events.by_ref().take(LOOKED_UP).collect::<Result<Vec<_>>>()?;

@@ -181,10 +181,13 @@ impl PendingKeyProof {
             left.start = left.start.plus(span.len() as u64);
             if span.is_empty() {
                 let Some(segment) = self.state.sealed().open_at(left.start)? else { break };
-                RecordWalk::new(&segment, Caching::Fill).metered(meter).visit(left.clone(), |record| {
-                    look(record.seq, record.key);
-                    ControlFlow::Continue(())
-                })?;
+                RecordWalk::new(&segment, Caching::Fill).metered(meter).lend_removed().visit(
+                    left.clone(),
+                    |record| {
+                        look(record.seq, record.key);
+                        ControlFlow::Continue(())
+                    },
+                )?;
                 left.start = segment.summary().end_seq;
             }
         }

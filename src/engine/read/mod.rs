@@ -15,6 +15,7 @@ mod leases;
 mod lineage;
 mod live_keys;
 mod proofs;
+mod removed;
 mod retry;
 mod scoped;
 #[doc(hidden)]
@@ -25,6 +26,8 @@ mod walk;
 
 use std::sync::Arc;
 
+#[doc(hidden)]
+pub use self::removed::{OnErased, OnRemoved};
 pub use self::{
     follow::{Stretch, detached},
     key_proofs::{KeyProofs, PendingKeyProof},
@@ -52,13 +55,14 @@ pub struct Reader {
     consensus: Consensus,
     state: Arc<State>,
     caches: Arc<lineage::Caches>,
+    on_removed: OnRemoved,
 }
 
 impl Reader {
     /// Reads of what `state` holds, as fresh as `consensus` can vouch for.
     #[must_use]
     pub fn new(consensus: Consensus, state: Arc<State>) -> Self {
-        Self { consensus, state, caches: Arc::default() }
+        Self { consensus, state, caches: Arc::default(), on_removed: OnRemoved::default() }
     }
 
     /// Waits until this node may answer a read of this consistency.

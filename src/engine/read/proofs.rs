@@ -23,8 +23,9 @@ use crate::{
         tile::{TILE_WIDTH, Tile, encode_tile},
         tiled::TileSource,
     },
+    retention::Removed,
     sealed::Segments,
-    segment::{Segment, file_name},
+    segment::{Segment, StoredRecord, file_name},
     state::{State, signers::retired},
     tree::{Checkpoints, Cosigned, Signed, Tree},
     types::{NodeId, Op, Record, SegmentId, Seq},
@@ -173,15 +174,23 @@ impl Proofs {
     /// [`Code::Corrupt`] when segment and tree contradict each other.
     pub fn checkpoint_behind(&self, id: SegmentId) -> Result<String> {
         let segment = self.segment(id)?;
-        let Some(signer) = &self.signer else {
-            return Err(Error::new(Code::NotFound, "nobody signs checkpoints of this ledger"));
-        };
-        let (size, root) = (segment.summary().end_seq, Hash(segment.summary().root_after));
-        if self.tree.root_at(size)? != root {
+        let Signed { size, root, note, .. } = self.checkpoint_at(segment.summary().end_seq)?;
+        if root.0 != segment.summary().root_after {
             let what = format!("segment {id} ends with another root than the tree of {size} records has");
             return Err(Error::new(Code::Corrupt, what));
         }
-        Ok(Checkpoint::new(signer.name(), size.0, root)?.sign(signer)?.to_string())
+        Ok(note)
+    }
+
+    /// A checkpoint of a size that is proven, signed by this member.
+    pub(super) fn checkpoint_at(&self, size: Seq) -> Result<Signed> {
+        let signer = self
+            .signer
+            .as_ref()
+            .ok_or_else(|| Error::new(Code::NotFound, "nobody signs checkpoints of this ledger"))?;
+        let root = self.tree.root_at(size)?;
+        let note = Checkpoint::new(signer.name(), size.0, root)?.sign(signer)?.to_string();
+        Ok(Signed { size, root, note, cosigners: Default::default() })
     }
 
     /// How many records are proven.
@@ -284,9 +293,22 @@ impl Proofs {
             if span.is_empty() {
                 let Some(segment) = self.state.sealed().open_at(at)? else { break };
                 let end = segment.summary().end_seq.min(range.end);
-                for stored in segment.records(at..end).metered(meter) {
-                    let stored = stored?;
-                    leaves.push(leaf_of(&stored.record, stored.value_commitment.map(Hash)));
+                let mut records = segment.records(at..end).metered(meter);
+                for seq in (at.0..end.0).map(Seq) {
+                    let stored = match segment.removed(seq)? {
+                        None => records.next().transpose()?,
+                        Some(Removed::Erased(mark)) => {
+                            records = segment.records(seq.plus(1)..end).metered(meter);
+                            Some(StoredRecord {
+                                value_commitment: Some(mark.value_sha256.0),
+                                ..segment.remains_of(seq, meter)?
+                            })
+                        }
+                        Some(expired) => return Err(expired.error(seq).for_verifiers()),
+                    };
+                    leaves.extend(
+                        stored.map(|stored| leaf_of(&stored.record, stored.value_commitment.map(Hash))),
+                    );
                 }
                 at = end;
             } else {

@@ -1,6 +1,9 @@
 //! The reader as request handlers get it: every key that comes out is checked against the caller's grants.
 
-use std::ops::{ControlFlow, Range};
+use std::{
+    collections::BTreeMap,
+    ops::{ControlFlow, Range},
+};
 
 use bytes::Bytes;
 
@@ -9,6 +12,7 @@ use crate::{
     access::{Act, Scope},
     error::{Error, Result},
     memory::Meter,
+    retention::Erased,
     segment::{Caching, KeptBlocks, LentRecord, Note},
     sender::SenderRuns,
     stream_name::StreamName,
@@ -47,6 +51,34 @@ impl ScopedReader {
     /// A reader whose `as_of`, `scan` and `before_write` read values or skip them.
     pub fn with(&self, values: Values) -> Self {
         Self { values, ..self.clone() }
+    }
+
+    /// A reader whose walks treat removed records in this way.
+    #[must_use]
+    pub fn on_removed(self, on_removed: super::OnRemoved) -> Self {
+        Self { reader: self.reader.on_removed(on_removed), ..self }
+    }
+
+    /// The marks of the erased ones among records that were read with empty values for them.
+    pub fn marks_of(&self, records: &[Record]) -> Result<BTreeMap<Seq, Erased>> {
+        let mut marks = BTreeMap::new();
+        for record in records.iter().filter(|record| record.value.is_empty()) {
+            self.scope.allow(Act::Read, &record.key)?;
+            marks.extend(self.reader.mark_at(record.seq)?.map(|mark| (record.seq, mark)));
+        }
+        Ok(marks)
+    }
+
+    /// A sealed record, with an empty value if it was removed.
+    pub fn remains_of(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+        let Some(segment) = self.reader.state.sealed().open_at(seq)? else { return Ok(None) };
+        let record = segment.remains_of(seq, meter)?.record;
+        self.scope.allow(Act::Read, &record.key).map(|()| Some(record))
+    }
+
+    pub fn stretch(&self, prefix: &[u8], range: Range<Seq>, meter: Meter<'_>) -> Result<Stretch> {
+        self.scope.allow_below(prefix)?;
+        self.reader.gather(Wanted::Prefix(prefix), range, meter)
     }
 
     fn allow(&self, act: Act, range: &RangeAt) -> Result<()> {

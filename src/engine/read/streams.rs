@@ -185,7 +185,10 @@ impl Reader {
 
     fn time_of(&self, mark: &mut Mark, meter: Meter<'_>) -> Result<TimestampMs> {
         if mark.timestamp_ms.is_none() {
-            mark.timestamp_ms = self.record_with(mark.seq, meter)?.map(|record| record.timestamp_ms);
+            mark.timestamp_ms = match self.state.sealed().open_at(mark.seq)? {
+                Some(segment) => Some(segment.time_at(mark.seq)?.0),
+                None => self.record_with(mark.seq, meter)?.map(|record| record.timestamp_ms),
+            };
         }
         Ok(mark.timestamp_ms.unwrap_or_default())
     }

@@ -5,11 +5,13 @@ use std::ops::{ControlFlow, Range};
 
 use super::Reader;
 use crate::{
-    error::Result,
+    error::{Error, Result},
     memory::Meter,
+    read::OnRemoved,
+    retention::Removed,
     segment::{Caching, KeptBlocks, LentRecord, RecordWalk},
     sender::Sender,
-    stream_name::{StreamName, is_event},
+    stream_name::{StreamName, is_event, own_prefix},
     types::{Op, Seq, is_hidden_key},
 };
 
@@ -42,6 +44,13 @@ impl<'a> Wanted<'a> {
     pub(super) fn has(self, record: &LentRecord<'_>) -> bool {
         let LentRecord { seq, op, key, .. } = *record;
         match self {
+            // A run of expired events is shown as its last one.
+            Self::Prefix(prefix)
+                if record.removed == Some(Removed::Expired)
+                    && own_prefix(key, seq).is_some_and(|stream| prefix.starts_with(stream)) =>
+            {
+                true
+            }
             Self::Prefix(prefix) => key.starts_with(prefix) && (!is_hidden_key(key) || is_hidden_key(prefix)),
             Self::Stream(stream) => op == Op::Put && stream.has_event(key, seq),
         }
@@ -55,6 +64,9 @@ pub(super) struct Step<V> {
     pub caching: Caching,
     pub has_found: bool,
     pub is_full: bool,
+    on_removed: OnRemoved,
+    /// Why the step has ended before a removed record.
+    refusal: Option<Error>,
     records: usize,
     bytes: usize,
     visit: V,
@@ -63,7 +75,16 @@ pub(super) struct Step<V> {
 impl<V: FnMut(&LentRecord<'_>) -> ControlFlow<()>> Step<V> {
     /// Goes past a record, and shows it to the visitor if it is wanted.
     #[inline]
-    pub fn pass(&mut self, record: &LentRecord<'_>, is_wanted: bool) -> ControlFlow<()> {
+    pub fn pass(&mut self, record: &LentRecord<'_>, mut is_wanted: bool) -> ControlFlow<()> {
+        if let Some(removed) = record.removed.filter(|_| is_wanted) {
+            match self.on_removed.shows(record.seq, removed) {
+                Ok(shows) => is_wanted = shows,
+                Err(error) => {
+                    (self.refusal, self.is_full) = (Some(error), true);
+                    return ControlFlow::Break(());
+                }
+            }
+        }
         self.left.start = record.seq.plus(1);
         self.records += 1;
         self.bytes += record.key.len() + record.value.len();
@@ -93,8 +114,18 @@ impl Reader {
     ) -> Result<Seq> {
         let count_max = range.end.0.saturating_sub(range.start.0).min(RECORDS_MAX as u64);
         let span = self.state.span(range.start, count_max as usize);
-        let mut step =
-            Step { left: range, caching, has_found: false, is_full: false, records: 0, bytes: 0, visit };
+        let (start, on_removed) = (range.start, self.on_removed);
+        let mut step = Step {
+            left: range,
+            on_removed,
+            refusal: None,
+            caching,
+            has_found: false,
+            is_full: false,
+            records: 0,
+            bytes: 0,
+            visit,
+        };
         if !span.is_empty() {
             for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
                 let (key, value, share_value) = (op.key, op.value, &|| span.record(n).value);
@@ -102,8 +133,17 @@ impl Reader {
                 // A batch names the sender of all of a request's operations.
                 let sender = Some(span.sender(n)).filter(|name| !name.is_empty() && is_event(op, key, seq));
                 let sender = sender.map_or(Sender::None, Sender::Name);
-                let record =
-                    LentRecord { seq, op, timestamp_ms, key, value, share_value, sender, ends_block };
+                let record = LentRecord {
+                    seq,
+                    op,
+                    timestamp_ms,
+                    key,
+                    value,
+                    share_value,
+                    sender,
+                    ends_block,
+                    removed: None,
+                };
                 if step.pass(&record, wanted.has(&record)).is_break() {
                     break;
                 }
@@ -114,6 +154,7 @@ impl Reader {
             let walked = RecordWalk::step(&segment, caching, kept, |walk| {
                 walk.metered(meter)
                     .lend_senders()
+                    .lend_removed()
                     .visit(step.left.clone(), |record| step.pass(record, wanted.has(record)))
             });
             // What was read is handed over first; the next step begins at the block that is cold or damaged.
@@ -121,6 +162,6 @@ impl Reader {
                 walked?;
             }
         }
-        Ok(step.left.start)
+        step.refusal.filter(|_| step.left.start == start).map_or(Ok(step.left.start), Err)
     }
 }

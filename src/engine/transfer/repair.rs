@@ -207,7 +207,7 @@ impl Repairs {
     /// The events of a cold segment that may match, by its search filter in the archive. `None` if any of them may.
     pub async fn fetch_candidates(&self, segment: Arc<ListedSegment>, plan: &Plan) -> Option<Candidates> {
         let filters = self.inner.sealed.search_filters();
-        filters.fetch_candidates(self.remote_blocks.as_ref()?, segment.summary(), plan).await
+        filters.fetch_candidates(self.remote_blocks.as_ref()?, &segment, plan).await
     }
 
     /// The segments that are repaired.
@@ -286,7 +286,7 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
     let mut sources = (inner.sources)();
     sources.retain(|source| of == Damage::OfFile || !source.is_archive());
     let mut state = inner.state.lock();
-    if sources.is_empty() || state.is_stopped {
+    if (sources.is_empty() && !inner.sealed.is_rewritten(id)) || state.is_stopped {
         state.unrepaired.extend((of == Damage::OfFile).then_some(id));
         return None;
     }
@@ -325,6 +325,7 @@ fn begin(inner: &Arc<Inner>, id: SegmentId, of: Damage) -> Option<watch::Receive
 
 impl Inner {
     async fn repair(&self, id: SegmentId, of: Damage, sources: &[Box<dyn SegmentSource>]) -> Result<()> {
+        let _alone = self.sealed.lock_file(id).await;
         let segment = self
             .sealed
             .segment(id)
@@ -373,11 +374,17 @@ impl Inner {
         check_space(&**io, dir, wanted.id(), bytes, free_bytes_min)?;
         let incoming = Incoming::create(io, dir, wanted.id())?;
         incoming.discard_on_error(source.fetch(wanted, &incoming.file, &incoming.path).await)?;
-        let is_wanted = |found: &SegmentSummary| match found.digest == wanted.digest {
+        // An edition only claims its digest, so the root has to be the same, too.
+        let identity = |of: &SegmentSummary| (of.digest, of.head, of.end_seq, of.root_after, of.last_log);
+        let is_wanted = |found: &SegmentSummary| match identity(found) == identity(wanted) {
             true => Ok(()),
             false => Err(Error::new(Code::Corrupt, "it is not the segment that was here")),
         };
         incoming.discard_on_error(without_blocking_others(HEAVY_BYTES, || incoming.verify(is_wanted)))?;
+        let edition = incoming.open()?.edition();
+        if let Some(listed) = self.sealed.segment(wanted.id()).filter(|listed| listed.edition() != edition) {
+            self.sealed.expect_edition(&listed)?;
+        }
         incoming.install()?;
         self.sealed.replace(wanted.id())
     }

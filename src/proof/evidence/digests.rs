@@ -4,10 +4,13 @@ use std::collections::BTreeMap;
 
 use super::{
     Bound, Bundle, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE,
-    VERSION_DIGESTS,
+    VERSION_DIGESTS, VERSION_ERASED,
     format::{PROOF_BYTES_MAX, read_manifest, read_small, read_whole, wrong, wrong_in},
     line::{parse_line_with_sender, write_line_with_sender},
+    mark_of_line,
     records::Lines,
+    removals::Removals,
+    write_erased_line,
 };
 use crate::{
     error::Result,
@@ -20,6 +23,7 @@ use crate::{
             check::{Digests, EventsCheck, Place, ProvenRange},
         },
     },
+    retention::Erased,
     stream_name::StreamName,
     types::Op,
 };
@@ -47,6 +51,8 @@ pub struct ProvenByDigests {
     pub digests: Digests,
     /// Which of them close the range.
     pub closing: Closing,
+    /// What retention has removed before and within the range.
+    pub(super) removals: Removals,
 }
 
 /// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the proof, the senders' names
@@ -83,11 +89,21 @@ pub(super) fn verify_digests_until(
     let (since, until) = (manifest.since.map(Place::from), manifest.until.map(Place::from));
     let mut check =
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
+    let mut removals = Removals::open(&proof.retention, &keys).map_err(wrong_in(PROOF_FILE))?;
     let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
     let mut closing = Closing::new(&digests, manifest.until, asked);
     while !lines.text.is_empty() {
-        let (leaf, sender) = event(&lines, &stream, &mut canonical)?;
+        let mark = mark_of_line(&lines.text).filter(|_| manifest.version == VERSION_ERASED);
+        let (leaf, sender) = event(&lines, &stream, mark, &mut canonical)?;
+        if let Some(mark) = mark
+            && !removals.add_erased(&stream, leaf.seq, mark.request)
+        {
+            return Err(lines.wrong(&format!(
+                "the value of record {} is missing, and no erasure request covers that",
+                leaf.seq
+            )));
+        }
         check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
         closing.push(Place::of(&leaf));
         *senders.entry(sender).or_default() += 1;
@@ -99,7 +115,9 @@ pub(super) fn verify_digests_until(
     if let Some(after) = range.after {
         closing.push(after);
     }
+    removals.find_expiry(&stream, &range);
     Ok(ProvenByDigests {
+        removals,
         manifest,
         signers: digests.last.signers.clone(),
         records: range.counts.end - range.counts.start,
@@ -114,7 +132,12 @@ pub(super) fn verify_digests_until(
 }
 
 /// The leaf and the sender of the current line.
-fn event(lines: &Lines<'_>, stream: &StreamName, canonical: &mut Vec<u8>) -> Result<(Leaf, String)> {
+fn event(
+    lines: &Lines<'_>,
+    stream: &StreamName,
+    mark: Option<Erased>,
+    canonical: &mut Vec<u8>,
+) -> Result<(Leaf, String)> {
     let (record, sender) = parse_line_with_sender(&lines.text)
         .map_err(|why| lines.wrong(&format!("added or changed, not an event: {why}")))?;
     let seq = record.seq;
@@ -122,10 +145,14 @@ fn event(lines: &Lines<'_>, stream: &StreamName, canonical: &mut Vec<u8>) -> Res
         return Err(lines.wrong(&format!("record {seq} is not an event of stream {stream}")));
     }
     canonical.clear();
-    write_line_with_sender(&record, sender.as_bytes(), canonical);
+    match &mark {
+        Some(mark) => write_erased_line(&record, sender.as_bytes(), mark, canonical),
+        None => write_line_with_sender(&record, sender.as_bytes(), canonical),
+    }
     if *canonical != lines.text {
         return Err(lines
             .wrong(&format!("the formatting (fields, escapes or line ending) of record {seq} was changed")));
     }
-    Ok((Leaf::of(Op::Put, seq, record.timestamp_ms, &record.key, &record.value), sender))
+    let leaf = Leaf::of(Op::Put, seq, record.timestamp_ms, &record.key, &record.value);
+    Ok((mark.map_or(leaf, |mark| Leaf { value_commit: mark.value_sha256, ..leaf }), sender))
 }

@@ -31,6 +31,8 @@ pub struct Expected {
     /// The evidence has to be of the same history as each of these. In version 2, one from after the range also has to
     /// cover the digest that closes the range.
     pub checkpoints: Vec<KeptCheckpoint>,
+    /// The retention policies and erasure requests up to this position are known to the auditor, and accepted.
+    pub accept_removals: Option<u64>,
 }
 
 /// A checkpoint that the auditor has kept. It may be of an epoch whose keys are gone, so its signatures are not checked.
@@ -91,6 +93,11 @@ impl Expected {
         begins_earlier && (has_ended || !found.covers_until(since))
     }
 
+    /// Whether events are asked for that precede the evidence.
+    pub(super) fn begins_earlier(&self, found: &Findings) -> bool {
+        self.since.is_some_and(|since| !found.covers_since(since))
+    }
+
     /// Fails if the evidence is of something else.
     pub(super) fn check_same(&self, found: &Findings) -> Result<(), Rejection> {
         let other = |what| Err(Rejection::Wrong(format!("the evidence {what}: it holds {}", claim(found))));
@@ -99,7 +106,9 @@ impl Expected {
         {
             return other(format!("is not of stream {stream}"));
         }
-        if let Some(since) = self.since.filter(|since| !found.covers_since(*since)) {
+        if let Some(since) =
+            self.since.filter(|since| !found.covers_since(*since) && found.removals.expiry.is_none())
+        {
             return other(format!("begins after {since}"));
         }
         if let Some(until) = self.until.filter(|until| found.is_followed && !found.covers_until(*until)) {
@@ -109,17 +118,24 @@ impl Expected {
             return other(format!("ends before {since}"));
         }
         match (self.after, &found.chained) {
-            (Some(after), Some(chained)) if after != chained.begins => Err(Rejection::Wrong(format!(
-                "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
+            (Some(after), Some(chained)) if after != chained.begins && !self.begins_earlier(found) => {
+                Err(Rejection::Wrong(format!(
+                    "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
                  ranges do not meet",
-                chained.begins
-            ))),
+                    chained.begins
+                )))
+            }
             _ => Ok(()),
         }
     }
 
     /// Fails if the range reaches beyond what the evidence can speak of.
     pub(super) fn check_covered(&self, found: &Findings) -> Result<(), Rejection> {
+        if let Some(after) = self.after.filter(|_| self.begins_earlier(found)) {
+            return Err(Rejection::Undecided(format!(
+                "cannot tell whether the evidence continues {after}: events in between have expired"
+            )));
+        }
         let claimed = found.manifest.until.filter(|_| found.chained.is_some());
         if let Some(until) =
             [self.until, claimed, self.since].into_iter().flatten().find(|until| !found.covers_until(*until))
@@ -171,8 +187,8 @@ impl Expected {
         let ties = Ties::read(bundle)?;
         let mut outcome = Ok(());
         for KeptCheckpoint { name, checkpoint, .. } in &self.checkpoints {
-            for anchor in found.anchors() {
-                let is_joined = ties.join(checkpoint, &anchor.checkpoint).map_err(|error| {
+            for own in found.anchors().map(|anchor| &anchor.checkpoint).chain(found.removals.checkpoints()) {
+                let is_joined = ties.join(checkpoint, own).map_err(|error| {
                     Rejection::Wrong(format!(
                         "the evidence is not of the history that {name} was kept from: {error}"
                     ))
@@ -182,7 +198,7 @@ impl Expected {
                         "cannot tell whether the evidence is of the history that {name} was kept from: no proof between {} \
                          and {} records is in {CONSISTENCY_FILE}. Ask for an export with --checkpoint and that file",
                         checkpoint.size(),
-                        anchor.checkpoint.size()
+                        own.size()
                     )));
                 }
             }

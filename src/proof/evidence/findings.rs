@@ -6,7 +6,8 @@ use std::{
 };
 
 use super::{
-    Bound, Bundle, Closing, Manifest, ProvenByDigests, digests::verify_digests_until, verify_leaves,
+    Bound, Bundle, Closing, Manifest, ProvenByDigests, digests::verify_digests_until, removals::Removals,
+    verify_leaves,
 };
 use crate::{
     error::Result,
@@ -86,6 +87,7 @@ pub struct Findings {
     pub fixed: u64,
     /// `None` in version 1.
     pub chained: Option<Chained>,
+    pub(super) removals: Removals,
 }
 
 impl Findings {
@@ -133,6 +135,7 @@ impl Findings {
             restored_ms: edges.after.filter(is_restore).or(restore).map(time),
             fixed,
             chained: None,
+            removals: Removals::default(),
         })
     }
 
@@ -156,6 +159,7 @@ impl Findings {
             range,
             digests,
             closing,
+            removals,
             ..
         } = verify_digests_until(bundle, keys, until)?;
         let kept = digests.all().filter(|opened| opened.leaf.seq.0 < kept_size);
@@ -181,6 +185,7 @@ impl Findings {
             ledger_start_ms: (start.seq == 0).then_some(start.ms),
             restored_ms,
             fixed: fixed.unwrap_or(0),
+            removals,
             chained: Some(Chained {
                 begins,
                 ends,

@@ -50,6 +50,8 @@ pub const FILES: [&str; 5] = [MANIFEST_FILE, RECORDS_FILE, LEAVES_FILE, INTERNAL
 pub const VERSION: u32 = 1;
 /// The version of bundles that rest on a stream's digests.
 pub const VERSION_DIGESTS: u32 = 2;
+/// The version of bundles that are as those of version 2, and have erased events.
+pub const VERSION_ERASED: u32 = 3;
 
 /// Largest proof that is read: the page hashes of more than a billion events.
 pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
@@ -113,7 +115,7 @@ impl fmt::Display for Bound {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// [`VERSION`] or [`VERSION_DIGESTS`].
+    /// [`VERSION`], [`VERSION_DIGESTS`] or [`VERSION_ERASED`].
     pub version: u32,
     /// `None` for all records.
     pub stream: Option<String>,
@@ -192,7 +194,7 @@ pub(super) fn readable_version(bundle: &dyn Bundle) -> Result<u32> {
     }
     let Versioned { version } =
         serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
-    let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_DIGESTS) else {
+    let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_ERASED) else {
         let what = format!("{MANIFEST_FILE}: unknown version {version}: try a newer scribe");
         return Err(Error::new(Code::Unavailable, what));
     };
@@ -227,7 +229,7 @@ pub(super) fn read_manifest(
 ) -> Result<(Manifest, Option<StreamName>, Vec<VerifierKey>)> {
     let manifest: Manifest =
         serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
-    if manifest.version != version {
+    if manifest.version != version && (manifest.version, version) != (VERSION_ERASED, VERSION_DIGESTS) {
         return Err(wrong(MANIFEST_FILE, format!("version {}, not {version}", manifest.version)));
     }
     let stream = manifest.stream.as_deref().map(str::parse::<StreamName>).transpose();

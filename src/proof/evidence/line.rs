@@ -7,6 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    retention::Erased,
     time::{Iso, parse_time},
     types::{Op, Record, Seq, VALUE_BYTES_MAX},
 };
@@ -45,7 +46,12 @@ fn text_or_base64(bytes: &[u8]) -> [Text<'_>; 2] {
 
 /// Appends the canonical line of a record. Stored evidence depends on these exact bytes.
 pub fn write_line(record: &Record, out: &mut Vec<u8>) {
+    write_fields(record, true, out);
+}
+
+fn write_fields(record: &Record, has_value: bool, out: &mut Vec<u8>) {
     let [key, key_b64, value, value_b64] = text_fields(record);
+    let (value, value_b64) = if has_value { (value, value_b64) } else { (None, None) };
     let time = &Iso(record.timestamp_ms).to_string();
     let line =
         Line { seq: record.seq.0, time, op: record.op.name(), key, key_b64, value, value_b64, sender: None };
@@ -56,6 +62,10 @@ pub fn write_line(record: &Record, out: &mut Vec<u8>) {
 /// Appends the canonical line of an event in a bundle of version 2. An empty sender is `null`.
 pub fn write_line_with_sender(record: &Record, sender: &[u8], out: &mut Vec<u8>) {
     write_line(record, out);
+    add_sender(sender, out);
+}
+
+fn add_sender(sender: &[u8], out: &mut Vec<u8>) {
     out.truncate(out.len() - b"}\n".len());
     out.extend_from_slice(b",\"sender\":");
     let sender = (!sender.is_empty()).then(|| String::from_utf8_lossy(sender));
@@ -84,6 +94,29 @@ pub fn parse_line_with_sender(line: &[u8]) -> Result<(Record, String), String> {
         value: bytes(line.value, line.value_b64)?,
     };
     Ok((record, line.sender.unwrap_or_default().into_owned()))
+}
+
+/// Appends the canonical line of an erased event in a bundle of version 3.
+pub fn write_erased_line(record: &Record, sender: &[u8], mark: &Erased, out: &mut Vec<u8>) {
+    write_fields(record, false, out);
+    add_sender(sender, out);
+    out.truncate(out.len() - b"}\n".len());
+    mark.write_field(out);
+    out.extend_from_slice(b"}\n");
+}
+
+/// The mark of a line, if it has a valid one as its last field.
+#[must_use]
+pub fn mark_of_line(line: &[u8]) -> Option<Erased> {
+    #[derive(Deserialize)]
+    struct Marked {
+        erased: Erased,
+    }
+    line.trim_ascii_end()
+        .ends_with(b"}}")
+        .then(|| serde_json::from_slice(line).ok())
+        .flatten()
+        .map(|Marked { erased }| erased)
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ mod leaves;
 mod line;
 mod records;
 mod rejection;
+mod removals;
 mod times;
 mod trust;
 mod verdict;
@@ -56,10 +57,14 @@ pub use self::{
     digests::{ProvenByDigests, verify_digests},
     format::{
         CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Edges, FILES, INTERNAL_FILE, LEAVES_FILE,
-        MANIFEST_FILE, Manifest, PROOF_FILE, Proven, RECORDS_FILE, VERSION, VERSION_DIGESTS, is_bundle,
+        MANIFEST_FILE, Manifest, PROOF_FILE, Proven, RECORDS_FILE, VERSION, VERSION_DIGESTS, VERSION_ERASED,
+        is_bundle,
     },
     leaves::verify_leaves,
-    line::{LINE_BYTES_MAX, parse_line, text_fields, write_line, write_line_with_sender},
+    line::{
+        LINE_BYTES_MAX, mark_of_line, parse_line, text_fields, write_erased_line, write_line,
+        write_line_with_sender,
+    },
     trust::{Cosigned, cosigned},
 };
 use self::{
@@ -84,7 +89,7 @@ pub fn verify(
     now_ms: TimestampMs,
 ) -> Result<Verdict, Rejection> {
     expected.check_order()?;
-    let has_digests = format::readable_version(bundle)? == VERSION_DIGESTS;
+    let has_digests = format::readable_version(bundle)? >= VERSION_DIGESTS;
     if expected.needs_digests() && !has_digests {
         return Err(Rejection::Usage(
             "--after and --within need evidence of version 2: ask for an export with --digests".to_owned(),
@@ -98,6 +103,7 @@ pub fn verify(
         false => Findings::of_leaves(bundle, keys, expected.kept_size())?,
     };
     let times = Times::of(&found, expected, trust.quorum.as_ref(), now_ms)?;
+    let doubt = found.removals.doubt(trust, expected, now_ms)?;
     expected.check_same(&found)?;
     expected.check_kept(bundle, &found)?;
 
@@ -129,5 +135,5 @@ pub fn verify(
             .then(|| found.is_closed_under(expected.kept_size())),
         is_continued: expected.after.is_some(),
     };
-    Ok(grounds.verdict())
+    found.removals.judge(grounds.verdict(), expected, expected.begins_earlier(&found), doubt)
 }

@@ -14,16 +14,25 @@ pub enum Rejection {
     Usage(String),
     /// Nothing contradicts the evidence, but it does not prove all that was asked.
     Undecided(String),
+    /// The evidence holds, but retention has removed a part of what was asked, and the caller has not
+    /// [accepted](super::Expected::accept_removals) that.
+    #[non_exhaustive]
+    Removed {
+        /// What is missing, and under which policies and requests.
+        why: String,
+        /// The verdict as `scribe verify --format json` prints it.
+        document: serde_json::Value,
+    },
 }
 
 impl Rejection {
-    /// The exit code of `scribe verify` and `scribe-verify`: 1, 2 or 3, in the order of the variants.
+    /// The exit code of `scribe verify` and `scribe-verify`: 1 if it is wrong, 2 for invalid input, and else 3.
     #[must_use]
     pub const fn exit_code(&self) -> u8 {
         match self {
             Self::Wrong(_) => 1,
             Self::Usage(_) => 2,
-            Self::Undecided(_) => 3,
+            Self::Undecided(_) | Self::Removed { .. } => 3,
         }
     }
 }
@@ -41,7 +50,7 @@ impl From<Error> for Rejection {
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Wrong(why) | Self::Usage(why) | Self::Undecided(why)) = self;
+        let (Self::Wrong(why) | Self::Usage(why) | Self::Undecided(why) | Self::Removed { why, .. }) = self;
         f.write_str(why)
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     types::TimestampMs,
 };
 
-const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
+pub(super) const WITHIN_DEFAULT: Duration = Duration::from_secs(2 * 86_400);
 
 pub(super) struct Times<'a> {
     found: &'a Findings,

@@ -93,6 +93,20 @@ impl Growth {
         self.append_at(1, root, closed);
     }
 
+    /// Adds the root of `1 << level` leaves, a tile at most. The tree's size is a multiple of that number.
+    #[doc(hidden)]
+    pub fn append_subtree(&mut self, level: u8, root: Hash, mut closed: impl FnMut(u8, Hash)) {
+        if self.edges.is_empty() {
+            self.edges.push(Frontier::default());
+        }
+        self.edges[0].append_subtree(level, root);
+        if self.edges[0].size() == WIDTH {
+            let tile = self.edges[0].root();
+            closed(1, tile);
+            self.append_tile(tile, closed);
+        }
+    }
+
     /// Adds an entry to a tile level; the levels below it are at the start of a tile.
     fn append_at(&mut self, lowest: usize, mut entry: Hash, mut closed: impl FnMut(u8, Hash)) {
         for level in lowest.. {

@@ -339,6 +339,23 @@ impl Store for DirectoryStore {
         Box::pin(async move { without_blocking_others(HEAVY_BYTES, || self.page(dir, after)) })
     }
 
+    fn destroy<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {
+        let destroy = || match self.io.remove(&self.path(name)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => self.sync_dir_of(&self.path(name)),
+        };
+        Box::pin(async move {
+            without_blocking_others(HEAVY_BYTES, destroy)
+                .map_err(|error| self.failed("deleting", name, &error))
+        })
+    }
+
+    fn remove_unfinished(&self, dir: &str) -> Result<()> {
+        self.prepare(&self.root.join(dir)).map_err(|error| {
+            StoreError::new(Trouble::Away, format!("cleaning {dir} in {}: {error}", self.place))
+        })
+    }
+
     fn compare_and_set<'a>(
         &'a self,
         name: &'a Name,

@@ -13,6 +13,7 @@
 
 mod carry;
 mod derive;
+mod editions;
 mod fork;
 
 use std::{pin::pin, sync::Arc};

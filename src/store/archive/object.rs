@@ -330,6 +330,7 @@ pub struct Cold {
     object: ObjectRef,
     summary: SegmentSummary,
     keyless: u32,
+    pub(super) edition: u32,
 }
 
 impl fmt::Debug for Cold {
@@ -380,7 +381,13 @@ impl Cold {
         if digest.is_some_and(|digest| summary.digest != *digest) || summary.id() != object.segment {
             return Err(damaged("it is another segment"));
         }
-        Ok(Self { store, object: *object, summary, keyless })
+        Ok(Self {
+            store,
+            object: *object,
+            summary,
+            keyless,
+            edition: crate::segment::format::edition(header),
+        })
     }
 
     /// What the segment is and holds.

@@ -315,6 +315,13 @@ impl Progress {
         known.extend(objects);
     }
 
+    /// Notes that the manifest names another object for a segment.
+    pub fn replace_object(&self, object: ObjectRef) {
+        if let Some(known) = self.objects.lock().get_mut(object.segment.0 as usize) {
+            *known = object;
+        }
+    }
+
     /// The objects of all segments, by number, as far as this node has read the manifest.
     #[must_use]
     pub fn objects(&self) -> Vec<ObjectRef> {

@@ -1,6 +1,6 @@
 //! What the archive asks of a store, and how a store says that it cannot.
 //!
-//! Seven calls, so that a directory and an object store can both make them true; nothing is ever removed. A store keeps
+//! Few calls, so that a directory and an object store can both make them true; only retention deletes. A store keeps
 //! or loses bytes as it likes: whoever reads them checks them, and no answer makes this process allocate more than it
 //! asked for.
 
@@ -93,7 +93,7 @@ pub trait Store: fmt::Debug + Send + Sync {
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>>;
 
     /// Replaces a small object if it still has the `expected` version, or writes it if none was expected and it is
-    /// not there. Not for names that [`Store::put_once`] writes.
+    /// not there. A name that [`Store::put_once`] writes has to exist already.
     ///
     /// A lost answer is made good by looking: if `bytes` are there, this was [`Swap::Done`]. They have to be bytes
     /// that nobody else would write.
@@ -106,6 +106,32 @@ pub trait Store: fmt::Debug + Send + Sync {
         expected: Option<&'a Version>,
         bytes: Bytes,
     ) -> BoxFuture<'a, Result<Swap>>;
+
+    /// The few names of a directory that begin with `start`, also those of which only earlier versions are left.
+    ///
+    /// # Errors
+    /// As [`Store::list`].
+    fn list_with_deleted<'a>(&'a self, dir: &'a str, start: &'a str) -> BoxFuture<'a, Result<Vec<Name>>> {
+        Box::pin(async move { Ok(self.list(dir, Some(start)).await?.beginning_with(start)) })
+    }
+
+    /// Deletes an object with all its versions, durably. It never bypasses a lock.
+    ///
+    /// # Errors
+    /// Any but [`Trouble::NotFound`].
+    fn destroy<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            Err(StoreError::new(Trouble::Denied, format!("{} cannot delete {name}", self.place())))
+        })
+    }
+
+    /// Deletes what this node's interrupted uploads have left in a directory. Blocks.
+    ///
+    /// # Errors
+    /// Any but [`Trouble::NotFound`].
+    fn remove_unfinished(&self, _dir: &str) -> Result<()> {
+        Ok(())
+    }
 }
 
 /// What keeps a write from undoing another's.
@@ -165,6 +191,13 @@ pub struct Page {
     pub names: Vec<Name>,
     /// What to go on behind; `None` at the end.
     pub next: Option<String>,
+}
+
+impl Page {
+    pub(super) fn beginning_with(mut self, start: &str) -> Vec<Name> {
+        self.names.retain(|name| name.last().starts_with(start));
+        self.names
+    }
 }
 
 /// The bytes of an object that is to be written; they can be read more than once.

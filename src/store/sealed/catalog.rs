@@ -5,6 +5,8 @@
 //! row    length u32 | an rkyv archive of `Stored` | XXH3-64 of the archive
 //! ```
 //!
+//! In the row of an edition, the length has its top bit set, and the archive begins with the edition as a `u32`.
+//!
 //! Rows are appended without a sync, and the last one of a segment counts. The file is derived and in no backup: a start reads
 //! the footer of every segment whose row is missing or stale, and then writes the file anew. So no failure in here is an error.
 
@@ -30,6 +32,10 @@ const HEAD: &[u8; 12] = b"SCRIBCAT\x01\0\0\0";
 
 /// The file is read and written in pieces of this size.
 const PIECE_BYTES: usize = 256 << 10;
+
+const HAS_EDITION: u32 = 1 << 31;
+/// The edition in a row that only cancels the earlier ones of its segment.
+pub(super) const UNKNOWN_EDITION: u32 = u32::MAX;
 
 /// A [`Row`] at rest.
 #[derive(Archive, Serialize, Deserialize)]
@@ -58,7 +64,7 @@ struct Stored {
 }
 
 impl From<&Row> for Stored {
-    fn from(Row { summary, stored_bytes, local_bytes, keyless, flags, stub }: &Row) -> Self {
+    fn from(Row { summary, stored_bytes, local_bytes, keyless, flags, stub, .. }: &Row) -> Self {
         Self {
             id: summary.id().0,
             positions: [summary.head.first_seq.0, summary.end_seq.0],
@@ -108,7 +114,7 @@ impl From<Stored> for Row {
         };
         let flags = Flags { has_streams, has_leases, has_idempotency, has_client_keys, is_salvaged: false };
         let stub = stored.object.map(|(epoch, bytes, hash)| StubObject { epoch, bytes, hash });
-        Self { summary, stored_bytes, local_bytes, keyless, flags, stub }
+        Self { summary, stored_bytes, local_bytes, keyless, flags, stub, edition: 0 }
     }
 }
 
@@ -118,7 +124,10 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
         return Ok(());
     }
     let archive = rkyv::to_bytes::<rancor::Error>(&Stored::from(row)).map_err(io::Error::other)?;
-    out.extend((archive.len() as u32).to_le_bytes());
+    let (flag, edition) =
+        if row.edition > 0 { (HAS_EDITION, &row.edition.to_le_bytes()[..]) } else { (0, &[][..]) };
+    let archive = [edition, &archive].concat();
+    out.extend((archive.len() as u32 | flag).to_le_bytes());
     out.extend_from_slice(&archive);
     out.extend(xxh3_64(&archive).to_le_bytes());
     Ok(())
@@ -127,12 +136,14 @@ fn encode(row: &Row, out: &mut Vec<u8>) -> io::Result<()> {
 /// Takes a whole, undamaged row off the front.
 fn decode(bytes: &mut &[u8]) -> Option<Row> {
     let (length, rest) = bytes.split_first_chunk()?;
-    let (archive, rest) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
+    let length = u32::from_le_bytes(*length);
+    let (archive, rest) = rest.split_at_checked((length & !HAS_EDITION) as usize)?;
     let (checksum, rest) = rest.split_first_chunk()?;
     let archive = Some(archive).filter(|archive| xxh3_64(archive) == u64::from_le_bytes(*checksum))?;
     let stored = rkyv::from_bytes::<Stored, rancor::Error>(archive).ok()?;
+    let edition = if length & HAS_EDITION == 0 { 0 } else { u32::from_le_bytes(*archive.first_chunk()?) };
     *bytes = rest;
-    Some(stored.into())
+    Some(Row { edition, ..stored.into() })
 }
 
 /// The catalog of one directory of segments.
@@ -180,6 +191,18 @@ impl Catalog {
             let written = encode(row, &mut bytes).and_then(|()| file.write_at(&bytes, end));
             Ok(Some(end + written.map_or(0, |()| bytes.len() as u64)))
         });
+    }
+
+    /// Makes the next start read this segment's footer, unless a newer row follows. Durable, so its file can be replaced by another
+    /// edition.
+    pub(super) fn forget(&self, row: &Row) -> io::Result<()> {
+        let (mut end, mut bytes) = (self.end.lock(), Vec::new());
+        let file = self.io.open(&self.path, OpenMode::Buffered)?;
+        encode(&Row { edition: UNKNOWN_EDITION, ..row.clone() }, &mut bytes)?;
+        *end = end
+            .filter(|end| file.write_at(&bytes, *end).and_then(|()| file.sync()).is_ok())
+            .map(|end| end + bytes.len() as u64);
+        if end.is_some() { Ok(()) } else { file.set_len(0).and_then(|()| file.sync()) }
     }
 
     /// Runs `write`, which gets the file's end and gives the new one.

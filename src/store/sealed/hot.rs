@@ -105,6 +105,10 @@ impl HotRecords {
         self.entries.insert(self.hasher.hash_one(&key[..]), entry.into());
     }
 
+    pub(super) fn clear(&self) {
+        self.entries.clear();
+    }
+
     /// Bytes that its entries take.
     pub(super) fn bytes(&self) -> u64 {
         self.entries.weight()

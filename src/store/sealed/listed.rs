@@ -48,6 +48,7 @@ pub(super) struct Row {
     pub keyless: u32,
     pub flags: Flags,
     pub stub: Option<StubObject>,
+    pub edition: u32,
 }
 
 impl Row {
@@ -75,6 +76,7 @@ impl Row {
                 is_salvaged: segment.is_salvaged(),
             },
             stub: segment.stub().copied(),
+            edition: segment.edition(),
         }
     }
 }
@@ -119,6 +121,34 @@ impl ListedSegment {
     #[must_use]
     pub const fn flags(&self) -> Flags {
         self.row.flags
+    }
+
+    /// See [`Segment::edition`].
+    #[must_use]
+    pub const fn edition(&self) -> u32 {
+        self.row.edition
+    }
+
+    /// What the segment's search filter is known by: each edition has its own.
+    #[must_use]
+    pub fn filter_digest(&self) -> [u8; 32] {
+        match self.edition() {
+            0 => self.summary().digest,
+            edition => *blake3::keyed_hash(&self.summary().digest, &edition.to_le_bytes()).as_bytes(),
+        }
+    }
+
+    /// Checks that a file with this segment's digest is the listed edition.
+    pub(super) fn check_edition(&self, segment: &Segment) -> Result<()> {
+        if (segment.edition(), segment.summary().root_after) == (self.edition(), self.summary().root_after) {
+            return Ok(());
+        }
+        let what = format!(
+            "{} is not edition {} of its segment; if you have put it there, remove segments/catalog and restart",
+            segment.path().display(),
+            self.edition()
+        );
+        Err(Error::new(Code::Corrupt, what).of_damage(Some(self.summary().id())))
     }
 
     /// Whether more than nine in ten of its records are keyless events.
@@ -194,6 +224,7 @@ impl ListedSegment {
             );
             return Err(Error::new(Code::Corrupt, what).of_damage(Some(id)));
         }
+        self.check_edition(&segment)?;
         Ok(self.keep_open(segment))
     }
 

@@ -16,6 +16,7 @@
 
 mod catalog;
 pub mod cold;
+mod editions;
 mod feed;
 mod hot;
 mod index_outage;
@@ -109,6 +110,7 @@ pub struct Sealed {
     is_closed: AtomicBool,
     outage: Outage,
     losses: losses::Losses,
+    editions: Mutex<editions::Editions>,
 }
 
 /// What is sealed at one moment.
@@ -264,7 +266,7 @@ impl Sealed {
     }
 
     /// Opens the file that has taken the place of a segment's: readers find its records there from now on. Those who
-    /// are at the old one finish with that. What caches hold of it was checked, and stays.
+    /// are at the old one finish with that. Caches are kept, unless it is another edition.
     ///
     /// # Errors
     /// [`Code::Io`]; [`Code::Corrupt`] when it is not the same
@@ -283,20 +285,22 @@ impl Sealed {
         let _nobody_else = self.changing.lock();
         let mut segments = self.segments.load().to_vec();
         let place = usize::try_from(segment.summary().id().0).ok().and_then(|at| segments.get_mut(at));
-        match place.filter(|place| place.summary().digest == segment.summary().digest) {
+        let rewritten = match place.filter(|place| place.summary().digest == segment.summary().digest) {
             Some(place) => {
                 if !place.opened().is_some_and(|old| old.holds_tables()) {
                     segment.release_tables();
                 }
-                *place = self.opener.list_open(segment);
+                let before = std::mem::replace(place, self.opener.list_open(segment));
                 self.catalog.append(&place.row);
+                (before.edition() != place.edition()).then(|| Arc::clone(place))
             }
             None => {
                 let what = format!("{} is not the segment that was there", path.display());
                 return Err(Error::new(Code::Corrupt, what));
             }
-        }
+        };
         self.segments.store(Arc::new(segments));
+        rewritten.inspect(|listed| self.note_edition(listed));
         Ok(())
     }
 

@@ -194,6 +194,7 @@ impl ExistingSegments {
             is_closed: AtomicBool::new(false),
             outage: Outage::default(),
             losses: Losses::default(),
+            editions: Mutex::default(),
         };
         if let Some(error) = trouble {
             sealed.doubt(&error);
@@ -240,10 +241,17 @@ fn list_segments(
         rows += 1;
         let at = usize::try_from(row.summary.id().0).unwrap_or(usize::MAX);
         match are_stubs.get(at) {
-            Some(is_stub) => known[at] = (*is_stub == row.stub.is_some()).then(|| opener.list(row)),
+            Some(is_stub) => {
+                let fits = *is_stub == row.stub.is_some() && row.edition != super::catalog::UNKNOWN_EDITION;
+                known[at] = fits.then(|| opener.list(row));
+            }
             None => has_others = true,
         }
     });
+    // The rows behind a damaged one may have been those of newer editions.
+    if !is_whole {
+        known.fill(None);
+    }
     // Tiering adds a second row for each segment.
     let mut is_current = is_whole && !has_others && rows <= 3 * known.len();
     let older = known.len().saturating_sub(recent::SEGMENTS_MAX);

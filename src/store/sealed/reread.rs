@@ -37,7 +37,10 @@ impl Sealed {
         if segment.summary().digest != listed.summary().digest {
             return Err(damaged("is not the segment that was sealed here"));
         }
-        Ok(segment)
+        if self.is_unlawful(listed) {
+            return Err(damaged("lacks records that no retention policy or erasure request covers"));
+        }
+        listed.check_edition(&segment).map(|()| segment)
     }
 
     fn open_uncached(&self, path: &Path) -> Result<Option<Arc<ReadAhead>>> {

@@ -11,6 +11,7 @@ use super::{
     LEAF_HASH_BYTES, LEAVES_PER_BLOCK, RECORDS_MAX, SegmentHead, SegmentSummary,
     codec::Codec,
     contents::{BlockSum, Contents, Facts, Kind, Place, Places},
+    edition::Edition,
     events::STREAMS_PER_BLOCK,
     format::{HEADER_BYTES, TRAILER_BYTES, align, has_streams},
 };
@@ -69,6 +70,8 @@ pub(super) struct BlockIndex {
     pub(super) tail: Option<u32>,
     /// Only in a salvaged segment.
     pub(super) loss: Option<u32>,
+    /// Only in version 3.
+    pub(super) edition: Option<Edition>,
     /// Numbers of the blocks of streams.
     pub(super) streams: Range<u32>,
     /// How many of the records are keyless events.
@@ -88,6 +91,7 @@ impl BlockIndex {
         places: &[u8],
         contents_offset: u64,
     ) -> Result<Self, &'static str> {
+        let original = contents.first_chunk().copied();
         let footer_bytes = (contents.len() + places.len() + TRAILER_BYTES) as u64;
         let no_contents = |_: rancor::Error| "the contents are not an archive of this version";
         let no_places = |_: rancor::Error| "the places are not an archive of this version";
@@ -120,7 +124,8 @@ impl BlockIndex {
         if has_streams(header) != blocks.iter().any(|block| block.kind.is_of_streams()) {
             return Err("the blocks are of another version than the header");
         }
-        Self::sort_out(contents.facts, blocks, arrays, footer_bytes)
+        let edition = Edition::of(header, original, &blocks)?;
+        Ok(Self { edition, ..Self::sort_out(contents.facts, blocks, arrays, footer_bytes)? })
     }
 
     /// Finds the blocks of each kind and checks that they cover the records.
@@ -183,6 +188,7 @@ impl BlockIndex {
         Ok(Self {
             arrays,
             tail,
+            edition: None,
             loss: numbers(Kind::Loss).first().copied(),
             streams,
             keyless: facts.records - keyed,
@@ -199,7 +205,11 @@ impl BlockIndex {
 
     /// What the segment with this header and digest is and holds.
     pub(super) fn summary(&self, head: SegmentHead, digest: [u8; 32]) -> SegmentSummary {
-        self.facts.clone().summary(head, digest, self.plain_bytes)
+        self.facts.clone().summary(
+            head,
+            self.edition.map_or(digest, |edition| edition.digest),
+            self.plain_bytes,
+        )
     }
 
     /// A block that this directory has named.

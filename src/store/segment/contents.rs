@@ -59,6 +59,10 @@ pub(super) enum Kind {
     Pieces = 16,
     /// What a salvaged segment of either version lacks.
     Loss = 17,
+    /// What an edition lacks.
+    Removals = 18,
+    /// The hashes that stand in for an edition's expired events.
+    Gaps = 19,
 }
 
 impl Kind {
@@ -81,6 +85,8 @@ impl Kind {
             15 => Some(Self::Senders),
             16 => Some(Self::Pieces),
             17 => Some(Self::Loss),
+            18 => Some(Self::Removals),
+            19 => Some(Self::Gaps),
             _ => None,
         }
     }
@@ -93,7 +99,7 @@ impl Kind {
     /// Whether it leaves this node with a segment's file: records and what is kept for each event do, and nothing that
     /// keys, checkpoints or a start need.
     pub(super) const fn is_payload(self) -> bool {
-        matches!(self, Self::Records | Self::Value | Self::Events | Self::Senders | Self::Pieces)
+        matches!(self, Self::Records | Self::Value | Self::Events | Self::Senders | Self::Pieces | Self::Gaps)
     }
 
     /// Whether an empty block of this kind stands for a lost one in a salvaged segment.
@@ -103,7 +109,7 @@ impl Kind {
 
     /// Whether the block holds hashes, which no compressor shrinks.
     pub(super) const fn is_hashes(self) -> bool {
-        matches!(self, Self::Leaves | Self::Filter | Self::Subtrees | Self::Tail | Self::Pieces)
+        matches!(self, Self::Leaves | Self::Filter | Self::Subtrees | Self::Tail | Self::Pieces | Self::Gaps)
     }
 
     /// Whether an archived object can do without the block: it follows from the records, and no cold read fetches it.
@@ -133,6 +139,7 @@ impl Kind {
             Self::Streams => STREAMS_PER_BLOCK * 256,
             Self::Tail => SUBTREE_LEAVES as usize * LEAF_HASH_BYTES,
             Self::Senders | Self::Pieces | Self::Loss => 1 << 27,
+            Self::Removals | Self::Gaps => 1 << 30,
         }
     }
 }

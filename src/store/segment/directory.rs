@@ -18,6 +18,7 @@ use super::{
     block_index::{Block, BlockIndex, join},
     codec::Codec,
     contents::{BlockSum, Kind, Place},
+    edition::Edition,
     format::{HEADER_BYTES, align},
     reader::{Parts, Source},
 };
@@ -84,6 +85,8 @@ pub(super) struct Directory {
     pub(super) tail: Option<u32>,
     /// Only in a salvaged segment.
     pub(super) loss: Option<u32>,
+    /// Only in version 3.
+    pub(super) edition: Option<Edition>,
     /// Numbers of the blocks of streams.
     pub(super) streams: Range<u32>,
     /// How many of the records are keyless events.
@@ -131,6 +134,7 @@ impl Directory {
             totals,
             tail: index.tail,
             loss: index.loss,
+            edition: index.edition,
             streams: index.streams.clone(),
             keyless: index.keyless,
             sums_at: contents_at + index.arrays.sums_at,

@@ -41,6 +41,10 @@ pub const LEVEL_COMPRESSED: u32 = 6;
 /// A segment whose first record is applied at this feature level or later, and that has an event, is of version 2.
 pub const LEVEL_STREAMS: u32 = 7;
 
+/// The version in the header of an [edition](super::Segment::edition). Byte 10 then has the version that the segment was sealed in,
+/// and the bytes from 40 on the edition's number, as a `u32`.
+pub const VERSION_EDITION: u16 = 3;
+
 const HEADER_MAGIC: [u8; 8] = *b"SCRIBSEG";
 const TRAILER_MAGIC: [u8; 8] = *b"SCRIBEND";
 
@@ -67,11 +71,11 @@ impl SegmentHead {
     /// Its bytes in version 1.
     #[must_use]
     pub fn encode(&self) -> [u8; HEADER_BYTES] {
-        self.encode_with(false)
+        self.encode_with(false, 0)
     }
 
     /// Its bytes, in version 2 if the segment has streams.
-    pub(super) fn encode_with(&self, has_streams: bool) -> [u8; HEADER_BYTES] {
+    pub(super) fn encode_with(&self, has_streams: bool, edition: u32) -> [u8; HEADER_BYTES] {
         let mut out = [0; HEADER_BYTES];
         out[0..8].copy_from_slice(&HEADER_MAGIC);
         out[8..10].copy_from_slice(&if has_streams { VERSION_STREAMS } else { VERSION }.to_le_bytes());
@@ -79,6 +83,10 @@ impl SegmentHead {
         out[16..24].copy_from_slice(&self.id.0.to_le_bytes());
         out[24..32].copy_from_slice(&self.first_seq.0.to_le_bytes());
         out[32..40].copy_from_slice(&self.segment_bytes.to_le_bytes());
+        if edition > 0 {
+            (out[10], out[8]) = (out[8], VERSION_EDITION as u8);
+            out[40..44].copy_from_slice(&edition.to_le_bytes());
+        }
         out
     }
 
@@ -90,25 +98,34 @@ impl SegmentHead {
         if bytes[0..8] != HEADER_MAGIC {
             return Err("this is not the header of a segment");
         }
-        if !matches!(part(bytes, 8).map(u16::from_le_bytes), Some(VERSION | VERSION_STREAMS)) {
+        if !matches!(
+            part(bytes, 8).map(u16::from_le_bytes),
+            Some(VERSION | VERSION_STREAMS | VERSION_EDITION)
+        ) {
             return Err(OTHER_VERSION);
         }
-        if bytes[10..12] != [0; 2] || bytes[40..] != [0; 24] {
-            return Err("the header's reserved bytes are not zero");
-        }
+
         let word = |at| part(bytes, at).map(u64::from_le_bytes).unwrap_or_default();
-        Ok(Self {
+        let head = Self {
             id: SegmentId(word(16)),
             first_seq: Seq(word(24)),
             feature_level: part(bytes, 12).map(u32::from_le_bytes).unwrap_or_default(),
             segment_bytes: word(32),
-        })
+        };
+        let is_canonical = head.encode_with(has_streams(bytes), edition(bytes)) == *bytes;
+        is_canonical.then_some(head).ok_or("the header's reserved bytes are not zero")
     }
 }
 
-/// Whether a header is of version 2.
+/// Whether a header is of version 2, or of an edition of that.
 pub(super) fn has_streams(header: &[u8; HEADER_BYTES]) -> bool {
-    header[8..10] == VERSION_STREAMS.to_le_bytes()
+    part(header, if edition(header) > 0 { 10 } else { 8 }) == Some(VERSION_STREAMS.to_le_bytes())
+}
+
+/// The edition that a header names; 0 for a segment as it was sealed.
+#[must_use]
+pub fn edition(header: &[u8; HEADER_BYTES]) -> u32 {
+    part(header, 40).map_or(0, u32::from_le_bytes)
 }
 
 const OTHER_VERSION: &str = "the file has a version that this build does not read";

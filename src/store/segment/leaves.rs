@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{
     error::Result,
-    proof::{Hash, frontier::Frontier, growth::Growth, leaf::Leaf},
+    proof::{Hash, frontier::Frontier, growth::Growth},
+    retention::Removed,
     types::Seq,
 };
 
@@ -93,16 +94,18 @@ impl Segment {
         self.cache.get(BlockKey { file: self.number, part: Part::Tiles, block: tile.start }, || {
             let mut hashes = Vec::with_capacity(tile.len() * LEAF_HASH_BYTES);
             let mut walk = RecordWalk::with(self, Caching::Fill, std::mem::take(kept));
+            walk.lend_removed();
             let mut left = tile;
             while !left.is_empty() {
                 let run = walk.kept.first_run(self, &left)?;
                 if run.is_keyed() {
                     hashes.extend_from_slice(&self.stored_leaves(run.ordinals())?);
+                } else if self.removals()?.has_stream(run.stream) {
+                    return Err(Removed::Expired.error(self.seq_of(run.first)).for_verifiers());
                 } else {
                     // The visitor never breaks.
                     let _ = walk.visit_events(run, (None, left.end), &mut |event| {
-                        let leaf = Leaf::of(event.op, event.seq, event.timestamp_ms, event.key, event.value);
-                        hashes.extend_from_slice(&leaf.hash().0);
+                        hashes.extend(event.leaf().map(|leaf| leaf.hash().0).unwrap_or_default());
                         ControlFlow::Continue(())
                     })?;
                 }

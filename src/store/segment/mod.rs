@@ -26,6 +26,8 @@
 //!
 //! Version 2 stores `events` without keys and leaf hashes, in blocks of their own; `leaves` computes their hashes.
 //!
+//! Version 3 is an `edition`: a segment of either version, written again without the records that retention has removed.
+//!
 //! A segment whose file has gone to the archive leaves a `stub`: all of it but records and values.
 //!
 //! The ends of the file are drawn in [`format`](mod@format), the footer in `contents` and `block_index`, records in
@@ -39,6 +41,7 @@ mod codec;
 mod cold_blocks;
 mod contents;
 mod directory;
+mod edition;
 mod events;
 pub mod filter;
 pub mod format;
@@ -50,6 +53,7 @@ mod loss;
 mod names;
 mod notes;
 mod open_files;
+mod output;
 mod pack;
 mod packed_view;
 mod reader;
@@ -68,14 +72,15 @@ mod walk;
 mod whole_file;
 mod writer;
 
-pub use self::loss::{Loss, lost};
-pub use self::packed_view::PackedView;
 pub use cache::{BlockCache, Caching, ColdBlocks};
 pub use codec::Packing;
+pub use edition::ToRemove;
 #[doc(hidden)]
 pub use events::EventLines;
-pub use events::{AllKeys, EventKeys, KeptBlocks, Keys, StreamPart};
-pub use events::{BlockRuns, EventBlock, EventRun, PieceHashes, StripeSenders};
+pub use events::{
+    AllKeys, BlockRuns, EventBlock, EventKeys, EventRun, KeptBlocks, Keys, PieceHashes, StreamPart,
+    StripeSenders,
+};
 pub use filter::KeyHash;
 pub use format::SegmentHead;
 pub use names::{
@@ -89,6 +94,11 @@ pub use scan::{KeyEntry, Records, StoredKeys, Versions};
 pub use stub::StubObject;
 pub use walk::{LentRecord, RecordWalk};
 pub use writer::{FinishInfo, SegmentWriter};
+
+pub use self::{
+    loss::{Loss, lost},
+    packed_view::PackedView,
+};
 
 /// A block of records closes once it has this many bytes: as few as BLAKE3 takes at full speed, because a read of
 /// one record loads, hashes and keeps a whole block.

@@ -29,12 +29,12 @@ impl Segment {
     /// # Errors
     /// [`Code::Io`] and [`Code::Corrupt`] of this segment's file; [`Code::Io`] of `out`.
     pub fn pack(&self, packing: Packing, out: &mut impl Write) -> Result<()> {
+        self.copy(self.source(), self.file_layout(packing)?, out)
+    }
+
+    pub(super) fn file_layout(&self, packing: Packing) -> Result<Layout> {
         let is_sealed_plain = packing == Packing::AsSealed && !self.summary().head.may_be_compressed();
-        self.copy(
-            self.source(),
-            self.layout(if is_sealed_plain { Packing::None } else { packing }, false)?,
-            out,
-        )
+        self.layout(if is_sealed_plain { Packing::None } else { packing }, false)
     }
 
     /// As [`Segment::pack`], for the archive. The segment is read through `file` where there is one.
@@ -74,7 +74,7 @@ impl Segment {
     }
 
     fn copy(&self, source: Source<'_>, layout: Layout, out: &mut impl Write) -> Result<()> {
-        let ends = self.copy_blocks(source, layout, out)?.ends(&self.contents()?, self.summary().digest)?;
+        let ends = self.copy_blocks(source, layout, out)?.ends(&self.contents()?, self.checksum)?;
         out.write_all(&ends).map_err(|error| self.not_copied(&error))
     }
 
@@ -131,7 +131,7 @@ impl Segment {
 /// How a copy stores blocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Layout {
-    packing: Packing,
+    pub(super) packing: Packing,
     /// Whether blocks that follow from the records are left out.
     leaves_out: bool,
     /// Whether blocks that were compressed at the seal stay as they are.

@@ -32,7 +32,7 @@ impl PackedView {
         let (layout, mut hasher) = (segment.object_layout(packing)?, blake3::Hasher::new());
         let packer = segment.copy_blocks(segment.source(), layout, &mut hasher)?;
         let (places, end) = (packer.places().to_vec(), packer.end());
-        let ends = packer.ends(&segment.contents()?, segment.summary().digest)?;
+        let ends = packer.ends(&segment.contents()?, segment.checksum)?;
         let hash = *hasher.update(&ends).finalize().as_bytes();
         Ok(Self { segment, layout, places, ends: (end, ends), hash, last: Mutex::default() })
     }

@@ -59,6 +59,8 @@ pub struct Segment {
     pub(super) path: PathBuf,
     pub(super) directory: Directory,
     summary: SegmentSummary,
+    /// BLAKE3(header ‖ contents). Only an edition's differs from its digest.
+    pub(super) checksum: [u8; 32],
     /// Offset and size of the contents.
     contents_at: (u64, u32),
     pub(super) tables: ArcSwapOption<Tables>,
@@ -204,6 +206,7 @@ impl Segment {
             file,
             directory,
             summary,
+            checksum: digest,
             contents_at,
             tables: ArcSwapOption::empty(),
             filter_checksums: OnceLock::new(),
@@ -292,6 +295,15 @@ impl Segment {
 
     /// As [`Segment::record`], charging large values to `meter`.
     pub(crate) fn record_with(&self, seq: Seq, meter: Meter<'_>) -> Result<StoredRecord> {
+        self.check_kept(seq)?;
+        self.remains_of(seq, meter)
+    }
+
+    /// The record at a position, with an empty value if it was removed.
+    ///
+    /// # Errors
+    /// As [`Segment::record`].
+    pub fn remains_of(&self, seq: Seq, meter: Meter<'_>) -> Result<StoredRecord> {
         let (number, mut kept) = (self.number_of(seq)?, KeptBlocks::default());
         let run = kept.first_run(self, &(number..number + 1))?;
         if !run.is_keyed() {
@@ -496,6 +508,8 @@ impl Segment {
             | Kind::Subtrees
             | Kind::Tail
             | Kind::Pieces
+            | Kind::Removals
+            | Kind::Gaps
             | Kind::Loss => Ok(()),
         }
         .map_err(|what| self.corrupt(at.offset, what))?;
@@ -504,14 +518,14 @@ impl Segment {
 
     /// The header as it stands in the file.
     pub(super) fn header(&self) -> [u8; HEADER_BYTES] {
-        self.summary.head.encode_with(self.has_streams())
+        self.summary.head.encode_with(self.has_streams(), self.edition())
     }
 
     /// The contents as they stand in the file.
     pub(super) fn contents(&self) -> Result<Vec<u8>> {
         let (offset, bytes) = self.contents_at;
         let contents = self.source().read(offset, bytes as usize)?;
-        if digest(&self.header(), &contents) != self.summary.digest {
+        if digest(&self.header(), &contents) != self.checksum {
             return Err(self.corrupt(offset, "the contents do not match the segment's digest"));
         }
         Ok(contents)

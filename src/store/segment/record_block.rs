@@ -59,25 +59,35 @@ pub(super) struct RecordBlock {
 impl RecordBlock {
     /// Appends a record; `value_block` is the number of the block that its value was written to, if it was.
     pub(super) fn push(&mut self, record: &RecordRef<'_>, value_block: Option<u32>) {
+        let RecordRef { op, timestamp_ms, key, value, value_commitment, .. } = *record;
+        let value = value_block
+            .map_or(ValuePlace::Inline(value), |block| ValuePlace::Block(block, value.len() as u32));
+        self.push_row(&Row { op, timestamp_ms, key, value, value_commitment });
+    }
+
+    /// Appends a record as another block has it.
+    #[inline]
+    pub(super) fn push_row(&mut self, record: &Row<'_>) {
+        let (block, value_bytes, inline) = match record.value {
+            ValuePlace::Inline(value) => (INLINE, value.len() as u32, value),
+            ValuePlace::Block(block, bytes) => (block, bytes, &[][..]),
+        };
         let slot = self.slots.len() as u32;
         if self.times.last().is_none_or(|run| run.timestamp_ms != record.timestamp_ms) {
             self.times.push(TimeRun { first_slot: slot, timestamp_ms: record.timestamp_ms });
         }
         if let Some(commitment) = record.value_commitment {
-            let block = value_block.unwrap_or(INLINE);
             self.big.push(BigValue { slot, block, commitment: *commitment });
         }
         self.slots.push(Slot {
             at: self.blob.len() as u32,
-            value_bytes: record.value.len() as u32,
+            value_bytes,
             key_bytes: record.key.len() as u16,
             op: record.op as u8,
             reserved: 0,
         });
         self.blob.extend_from_slice(record.key);
-        if value_block.is_none() {
-            self.blob.extend_from_slice(record.value);
-        }
+        self.blob.extend_from_slice(inline);
     }
 
     /// How many records the block has.

@@ -14,24 +14,22 @@
 use std::{collections::BTreeSet, io::Write, ops::Range};
 
 use bytes::Bytes;
-use rkyv::rancor;
 
 use super::{
-    HIGH_SUBTREE_LEAVES, KeptBlocks, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, Loss, Packing, SUBTREE_LEAVES,
-    Segment, SegmentHead, SegmentSummary,
+    HIGH_SUBTREE_LEAVES, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, Loss, Packing, SUBTREE_LEAVES, Segment,
+    SegmentSummary,
     block_index::Block,
     codec::Codec,
-    contents::{BlockSum, Contents, Facts, Kind},
+    contents::Kind,
     events::Run,
-    format::{HEADER_BYTES, digest},
     key_block::PackedVersion,
     key_table::KeyTable,
-    pack::Packer,
+    output::Output,
     record_block::{RecordBlockView, ValuePlace},
 };
 use crate::{
     env::File,
-    error::{Code, Error, Result},
+    error::{Code, Result},
     proof::{
         Hash,
         leaf::{Leaf, NO_VALUE},
@@ -59,7 +57,7 @@ impl Segment {
         };
         let records = ranges([&found.lost_events[..], &found.lost_keyed].concat());
         let loss = Loss { segment: self.summary().id(), original, records, keyed: ranges(found.lost_keyed) };
-        let mut file = Output::begin(self.summary().head, self.has_streams(), out)?;
+        let mut file = Output::begin(self.header(), Packing::AsSealed, out)?;
         for (number, at) in (0..).zip(&remains.entries) {
             let block = match (at.kind, remains.load(number)?) {
                 // These come behind all values, so no record names a block that moves.
@@ -76,7 +74,7 @@ impl Segment {
             };
             file.block(at.kind, at.first, &block)?;
         }
-        file.finish(self.summary(), found.keys, &loss)?;
+        finish(file, self.summary(), found.keys, &loss)?;
         Ok(loss)
     }
 
@@ -106,7 +104,7 @@ fn write_lost(
 ) -> Result<Loss> {
     let (first, end) = (summary.head.first_seq, summary.end_seq);
     let loss = Loss::of_all(summary.id(), original, first..end);
-    let mut file = Output::begin(summary.head, false, out)?;
+    let mut file = Output::begin(summary.head.encode(), Packing::AsSealed, out)?;
     if first < end {
         file.block(Kind::Records, 0, &[])?;
     }
@@ -124,7 +122,7 @@ fn write_lost(
     file.block(Kind::Subtrees, 0, &subtrees.unwrap_or_else(unknown))?;
     let mut summary = summary.clone();
     summary.high_subtrees.resize(closing(HIGH_SUBTREE_LEAVES), [0; LEAF_HASH_BYTES]);
-    file.finish(&summary, KeyTable::default(), &loss)?;
+    finish(file, &summary, KeyTable::default(), &loss)?;
     Ok(loss)
 }
 
@@ -165,19 +163,13 @@ impl Remains<'_> {
 
     /// All runs in position order; none if runs or streams are lost.
     fn runs(&self) -> Result<Option<Vec<Run>>> {
-        for number in self.segment.directory.streams.clone() {
+        let directory = &self.segment.directory;
+        for number in directory.streams.clone().chain(directory.edition.map(|edition| edition.removals)) {
             if self.load(number)?.is_none() {
                 return Ok(None);
             }
         }
-        let (mut runs, mut kept) = (Vec::new(), KeptBlocks::default());
-        let mut left = 0..self.segment.summary().records() as u32;
-        while !left.is_empty() {
-            let Some(run) = or_lost(kept.first_run(self.segment, &left))? else { return Ok(None) };
-            left.start = run.end();
-            runs.push(run);
-        }
-        Ok(Some(runs))
+        or_lost(self.segment.all_runs())
     }
 
     fn survey(&self, runs: &[Run]) -> Result<Found> {
@@ -221,6 +213,7 @@ impl Remains<'_> {
         let row = slot.and_then(|(view, slot)| view.row(slot));
         let leaf = row.as_ref().and_then(|row| {
             let value_commit = match row.value {
+                _ if let Some(removed) = self.segment.removals().ok()?.value(number) => removed.hash,
                 ValuePlace::Inline(_) if row.op == Op::Delete => NO_VALUE,
                 ValuePlace::Inline(value) => Hash::of(value),
                 ValuePlace::Block(..) => Hash(*row.value_commitment?),
@@ -239,57 +232,17 @@ impl Remains<'_> {
     }
 }
 
-/// The salvaged file while it is written.
-struct Output<'a, W> {
-    header: [u8; HEADER_BYTES],
-    packer: Packer,
-    sums: Vec<BlockSum>,
-    out: &'a mut W,
-}
-
-fn not_written(error: &std::io::Error) -> Error {
-    Error::io("writing what is left of a damaged segment", error)
-}
-
-impl<'a, W: Write> Output<'a, W> {
-    fn begin(head: SegmentHead, has_streams: bool, out: &'a mut W) -> Result<Self> {
-        let header = head.encode_with(has_streams);
-        let packer = Packer::begin(&header, out).map_err(|error| not_written(&error))?;
-        Ok(Self { header, packer, sums: Vec::new(), out })
-    }
-
-    fn block(&mut self, kind: Kind, first: u32, block: &[u8]) -> Result<()> {
-        let sum = BlockSum::of(kind, first, block);
-        self.sums.push(sum);
-        let written = match Packing::AsSealed.encode(kind, block, &sum.hash) {
-            Some((codec, stored)) => self.packer.block(codec, &stored, self.out),
-            None => self.packer.block(Codec::None, block, self.out),
-        };
-        written.map_err(|error| not_written(&error))
-    }
-
-    fn finish(mut self, summary: &SegmentSummary, keys: KeyTable, loss: &Loss) -> Result<()> {
-        let table = keys.write(|block| self.block(Kind::Keys, 0, block))?;
-        self.block(Kind::KeyIndex, 0, &table.index)?;
-        self.block(Kind::Filter, 0, &table.filter)?;
-        self.block(Kind::Loss, 0, &loss.encode())?;
-        let facts = Facts {
-            records: summary.records() as u32,
-            keys: table.keys,
-            deletes: summary.deletes as u32,
-            raw_bytes: summary.raw_bytes,
-            first_log: summary.first_log.into(),
-            last_log: summary.last_log.into(),
-            first_timestamp_ms: summary.first_timestamp_ms,
-            last_timestamp_ms: summary.last_timestamp_ms,
-            root_after: summary.root_after,
-            frontier_before: summary.frontier_before.clone(),
-            high_subtrees: summary.high_subtrees.clone(),
-            boundary: summary.boundary.clone(),
-        };
-        let contents = rkyv::to_bytes::<rancor::Error>(&Contents { facts, blocks: self.sums })
-            .map_err(|error| Error::new(Code::Internal, format!("building a footer failed: {error}")))?;
-        let ends = self.packer.ends(&contents, digest(&self.header, &contents))?;
-        self.out.write_all(&ends).map_err(|error| not_written(&error))
-    }
+fn finish(
+    mut file: Output<'_, impl Write>,
+    summary: &SegmentSummary,
+    keys: KeyTable,
+    loss: &Loss,
+) -> Result<()> {
+    let table = keys.write(|block| file.block(Kind::Keys, 0, block))?;
+    file.block(Kind::KeyIndex, 0, &table.index)?;
+    file.block(Kind::Filter, 0, &table.filter)?;
+    file.block(Kind::Loss, 0, &loss.encode())?;
+    // What is left of an edition must not pass for the original either.
+    let digest = *blake3::hash(&loss.encode()).as_bytes();
+    file.finish(&SegmentSummary { keys: table.keys.into(), digest, ..summary.clone() })
 }

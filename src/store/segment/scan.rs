@@ -47,6 +47,7 @@ impl<'a> Records<'a> {
 
     fn read(&mut self, number: u32) -> Result<StoredRecord> {
         let segment = self.segment;
+        segment.check_kept(segment.seq_of(number))?;
         let run = self.events.kept.first_run(segment, &(number..number + 1))?;
         if !run.is_keyed() {
             let mut record = None;

@@ -173,6 +173,12 @@ impl Segment {
     /// [`Code::Internal`] when the copy is of another segment; [`Code::Io`], [`Code::Corrupt`] of this segment's
     /// file; [`Code::Io`] of `out`.
     pub fn write_stub(&self, packed: &Self, object: &StubObject, out: &mut impl Write) -> Result<()> {
+        // Members that knew other pins have other gap hashes in the same edition.
+        if self.checksum != packed.checksum
+            && (self.summary().digest, self.edition()) == (packed.summary().digest, packed.edition())
+        {
+            return packed.write_stub_of_object(object, out);
+        }
         self.write_stub_from(Original::File, packed, object, out)
     }
 
@@ -196,7 +202,7 @@ impl Segment {
         let mut file_bytes = if is_plain { self.summary().file_bytes } else { self.stored_bytes() };
         let failed =
             |error: std::io::Error| Error::io(format!("writing the stub of {}", self.path.display()), &error);
-        if packed.summary().digest != self.summary().digest || packed.stub.is_some() {
+        if packed.checksum != self.checksum || packed.stub.is_some() {
             return Err(Error::new(Code::Internal, "a stub is written of a segment and its own packed copy"));
         }
         let mut end = HEADER_BYTES as u64;
@@ -233,7 +239,7 @@ impl Segment {
             places_bytes: places.len() as u32,
             file_bytes,
             object_contents_at: packed.contents_offset(),
-            digest: self.summary().digest,
+            digest: self.checksum,
             places_hash: *blake3::hash(&places).as_bytes(),
         };
         for part in [&contents[..], &places, &tail.encode()] {

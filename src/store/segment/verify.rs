@@ -15,10 +15,11 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::{
-    Caching, LEAF_HASH_BYTES, Segment,
+    Caching, INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, Segment,
     block_index::Block,
     codec::Codec,
     contents::Kind,
+    edition::{Gaps, Removals},
     events::{EventCheck, KeptBlocks, Run},
     format::HEADER_BYTES,
     key_block::PackedVersion,
@@ -33,18 +34,23 @@ use crate::{
         growth::Growth,
         leaf::{Leaf, NO_VALUE, hash_records},
     },
-    stream_name::{SEQ_DIGITS, seq_digits},
-    types::{Op, Seq},
+    stream_name::{SEQ_DIGITS, own_prefix, seq_digits},
+    types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
 
 /// More blocks of leaf hashes than the records of one block can fill.
 const LEAF_BLOCKS_AHEAD_MAX: usize = 8;
 
 const HASHED_AT_ONCE: u32 = 1_024;
+const NOT_REMOVED: &str = "a record is not removed in the way that the edition says";
+
+/// Operation, position, time, key and value.
+type Event<'a> = (Op, Seq, u64, &'a [u8], &'a [u8]);
 
 impl Segment {
     /// Checks every byte of the file as it is now, and that what it holds belongs together. `on_leaf` gets the
-    /// leaf hash of every record, made anew from it, in order; a stub of version 2 gives none. Memory is one stripe, every record's key, and
+    /// leaf hash of every record, made anew from it, in order; a stub of version 2 gives none, and an expired event any hash.
+    /// Memory is one stripe, every record's key, and
     /// the blocks that an object leaves out. Of a [salvaged](Segment::is_salvaged) segment it checks only the blocks' hashes.
     ///
     /// # Errors
@@ -64,8 +70,15 @@ impl Segment {
             .ok()
             .filter(|frontier| frontier.size() == summary.head.first_seq.0)
             .ok_or_else(|| segment.corrupt(HEADER_BYTES as u64, "the tree before its records is not one"))?;
-        let entries = segment.entries()?;
+        let (entries, removals) = (segment.entries()?, segment.removals()?);
+        if !removals.is_sound(summary.records() as u32)
+            || segment.edition_with(&removals)? != u64::from(segment.edition())
+        {
+            return Err(segment.corrupt(0, "the removals are not those of this edition"));
+        }
         let mut walk = Walk {
+            removals,
+            gaps: segment.gaps()?,
             events: segment.has_streams().then(|| EventCheck::new(&segment, &entries)).transpose()?,
             segment: &segment,
             on_leaf,
@@ -181,6 +194,8 @@ struct Walk<'a, F> {
     segment: &'a Segment,
     /// Only in version 2.
     events: Option<EventCheck<'a>>,
+    removals: Removals,
+    gaps: Gaps,
     on_leaf: F,
     tree: Growth,
     subtrees: Vec<[u8; LEAF_HASH_BYTES]>,
@@ -206,6 +221,7 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
     fn block(&mut self, number: u32, at: &Block, events: &mut KeptBlocks) -> Result<()> {
         let segment = self.segment;
         match at.kind {
+            Kind::Value if at.bytes == 0 && segment.edition() > 0 => {}
             Kind::Value => self.values.push_back((number, Hash::of(&segment.load(number)?))),
             Kind::Records => {
                 let block = segment.load(number)?;
@@ -213,8 +229,9 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 for slot in 0..segment.record_block(at.first)?.2 {
                     self.pass_events(events)?;
                     let row = view.row(slot).ok_or("a record points outside its block");
-                    row.and_then(|row| self.keyed_record(&row))
-                        .map_err(|what| segment.corrupt(at.offset, what))?;
+                    let row = row.map_err(|what| segment.corrupt(at.offset, what))?;
+                    let removed = self.removed_value(&row, at)?;
+                    self.keyed_record(&row, removed).map_err(|what| segment.corrupt(at.offset, what))?;
                 }
                 if !self.values.is_empty() {
                     return Err(segment.corrupt(at.offset, "a large value before this block has no record"));
@@ -228,9 +245,13 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
                 self.leaves.push_back(number);
                 self.compare_leaves()?;
             }
-            Kind::Idempotency | Kind::Notes | Kind::Leases | Kind::Pieces | Kind::Tail => {
-                drop(segment.load(number)?)
-            }
+            Kind::Idempotency
+            | Kind::Notes
+            | Kind::Leases
+            | Kind::Pieces
+            | Kind::Tail
+            | Kind::Removals
+            | Kind::Gaps => drop(segment.load(number)?),
             // Read in the order of their records.
             Kind::Events | Kind::Runs | Kind::Senders | Kind::Streams => {}
             // Compared when all records have been seen.
@@ -287,29 +308,89 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
         let events = seqs.zip(keys.chunks(key_bytes)).zip(slots.map(|slot| block.event(slot)));
         let records: Vec<_> =
             events.map(|((seq, key), (time, value))| (Op::Put, seq, time, key, value)).collect();
-        let (_, hashes) = hash_records(&records);
+        let hashes =
+            self.pass_leaves(run, &records).map_err(|what| segment.corrupt(HEADER_BYTES as u64, what))?;
         for ((op, _, time, key, value), hash) in records.into_iter().zip(&hashes) {
             self.record((op, time, key), (value.len(), value), hash)
                 .map_err(|what| segment.corrupt(HEADER_BYTES as u64, what))?;
         }
-        self.grow(&hashes);
         Ok(())
+    }
+
+    /// Grows the tree by the next keyless events, and gives their leaf hashes.
+    fn pass_leaves(&mut self, run: Run, events: &[Event<'_>]) -> Result<Vec<Hash>, &'static str> {
+        if self.removals.has_stream(run.stream) {
+            return self.pass_expired(events);
+        }
+        let (_, mut hashes) = hash_records(events);
+        for removed in self.removals.values(self.records..self.records + events.len() as u32) {
+            let at = (removed.number - self.records) as usize;
+            let ((op, seq, time, key, []), Some(_)) = (events[at], removed.request) else {
+                return Err(NOT_REMOVED);
+            };
+            hashes[at] = Leaf { value_commit: removed.hash, ..Leaf::of(op, seq, time, key, &[]) }.hash();
+        }
+        self.grow(&hashes)?;
+        Ok(hashes)
+    }
+
+    /// As [`Walk::pass_leaves`], by the gaps. The tree may get ahead of the records. Only the tail's hashes are those of leaves.
+    fn pass_expired(&mut self, events: &[Event<'_>]) -> Result<Vec<Hash>, &'static str> {
+        if events.iter().any(|(.., value)| !value.is_empty()) {
+            return Err(NOT_REMOVED);
+        }
+        let (first, mut hashes) = (self.next_seq().0, vec![Hash::default(); events.len()]);
+        while let Some(hash) = hashes.get_mut((self.tree.size() - first) as usize) {
+            let (level, root) = self.gaps.at(self.tree.size()).ok_or("an expired event has no gap hash")?;
+            *hash = root;
+            self.tree.append_subtree(level, root, |level, root| match level {
+                1 => self.subtrees.push(root.0),
+                2 => self.high_subtrees.push(root.0),
+                _ => {}
+            });
+        }
+        Ok(hashes)
+    }
+
+    /// The hash of the next keyed record's value, if that is removed.
+    fn removed_value(&self, row: &Row<'_>, at: &Block) -> Result<Option<Hash>> {
+        if self.segment.edition() == 0 {
+            return Ok(None);
+        }
+        let prefix = own_prefix(row.key, self.next_seq()).filter(|_| row.op == Op::Put);
+        let part = prefix.map(|prefix| self.segment.stream(prefix)).transpose()?.flatten();
+        let has_expired = part.is_some_and(|part| self.removals.has_stream(part.number));
+        let may_go = row.op == Op::Put
+            && row.value == ValuePlace::Inline(&[])
+            && !row.key.starts_with(RESERVED_KEY_PREFIX);
+        match self.removals.value(self.records) {
+            None if !has_expired => Ok(None),
+            Some(removed) if may_go && has_expired == removed.request.is_none() => Ok(Some(removed.hash)),
+            _ => Err(self.segment.corrupt(at.offset, NOT_REMOVED)),
+        }
     }
 
     fn next_seq(&self) -> Seq {
         self.segment.summary().head.first_seq.plus(self.records.into())
     }
 
-    fn grow(&mut self, leaves: &[Hash]) {
+    /// Grows the tree by the leaves of the next records.
+    fn grow(&mut self, leaves: &[Hash]) -> Result<(), &'static str> {
+        if self.tree.size() != self.next_seq().0 {
+            return Err("a gap hash covers a record that has not expired");
+        }
         self.tree.extend(leaves, |level, root| match level {
             1 => self.subtrees.push(root.0),
             2 => self.high_subtrees.push(root.0),
             _ => {}
         });
+        Ok(())
     }
 
-    fn keyed_record(&mut self, row: &Row<'_>) -> Result<(), &'static str> {
+    fn keyed_record(&mut self, row: &Row<'_>, removed: Option<Hash>) -> Result<(), &'static str> {
         let (value_commit, value) = match row.value {
+            // An event is stored with its key only if it was large.
+            _ if let Some(hash) = removed => (hash, (INLINE_VALUE_BYTES_MAX + 1, &[][..])),
             ValuePlace::Inline(_) if row.op == Op::Delete => (NO_VALUE, (0, &[][..])),
             ValuePlace::Inline(value) => (Hash::of(value), (value.len(), value)),
             ValuePlace::Block(number, bytes) => match self.values.pop_front() {
@@ -330,8 +411,8 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
         let Row { op, timestamp_ms, key, .. } = *row;
         let hash =
             Leaf { op, seq: self.next_seq(), timestamp_ms, key_commit: Hash::of(key), value_commit }.hash();
+        self.grow(&[hash])?;
         self.record((op, timestamp_ms, key), value, &hash)?;
-        self.grow(&[hash]);
         self.hashes.extend_from_slice(&hash.0);
         self.keyed += 1;
         Ok(())
@@ -398,8 +479,10 @@ impl<F: FnMut(&Hash)> Walk<'_, F> {
         if self.tree.root().0 != summary.root_after {
             return Err(segment.corrupt(HEADER_BYTES as u64, "the root is not that of the records"));
         }
+        // An edition keeps the size of the original.
+        let raw_bytes = if segment.edition() > 0 { summary.raw_bytes } else { self.raw_bytes };
         let counts_fit = (summary.records(), summary.keys, summary.deletes, summary.raw_bytes)
-            == (self.records.into(), table.keys.into(), self.deletes.into(), self.raw_bytes);
+            == (self.records.into(), table.keys.into(), self.deletes.into(), raw_bytes);
         let times_fit = (summary.first_timestamp_ms, summary.last_timestamp_ms)
             == (self.first_timestamp_ms, self.last_timestamp_ms);
         if !counts_fit || !times_fit || key_blocks != directory.key_blocks as usize || !self.values.is_empty()

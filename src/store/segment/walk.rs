@@ -15,6 +15,8 @@ use super::{
 use crate::{
     error::Result,
     memory::Meter,
+    proof::leaf::Leaf,
+    retention::Removed,
     sender::Sender,
     stream_name::{SEQ_DIGITS, is_event, seq_digits},
     types::{Op, Seq, TimestampMs},
@@ -38,6 +40,18 @@ pub struct LentRecord<'a> {
     pub sender: Sender<'a>,
     /// Whether a walk that ends here spares the next one loading the same block again.
     pub ends_block: bool,
+    /// Set only in a walk that [lends removed records](RecordWalk::lend_removed). Their values are empty.
+    pub removed: Option<Removed>,
+}
+
+impl LentRecord<'_> {
+    /// The record's leaf; none if it has expired.
+    #[must_use]
+    pub fn leaf(&self) -> Option<Leaf> {
+        let leaf = Leaf::of(self.op, self.seq, self.timestamp_ms, self.key, self.value);
+        self.removed
+            .map_or(Some(leaf), |removed| Some(Leaf { value_commit: removed.mark()?.value_sha256, ..leaf }))
+    }
 }
 
 /// Visits ranges of records, and keeps the last blocks between them.
@@ -54,6 +68,7 @@ pub struct RecordWalk<'a> {
     key: Vec<u8>,
     /// None if the visitor does not want senders.
     senders: Option<KeptSenders>,
+    lends_removed: bool,
     pub(super) meter: Meter<'a>,
 }
 
@@ -76,6 +91,7 @@ impl<'a> RecordWalk<'a> {
             kept,
             key: Vec::new(),
             senders: None,
+            lends_removed: false,
             meter: Meter::NONE,
         }
     }
@@ -83,6 +99,13 @@ impl<'a> RecordWalk<'a> {
     /// Makes the walk tell who sent each event.
     pub fn lend_senders(&mut self) -> &mut Self {
         self.senders.get_or_insert_default();
+        self
+    }
+
+    /// Makes the walk show removed records, instead of failing at the first. A run of expired events is shown as its last one, without
+    /// a time.
+    pub const fn lend_removed(&mut self) -> &mut Self {
+        self.lends_removed = true;
         self
     }
 
@@ -164,11 +187,31 @@ impl<'a> RecordWalk<'a> {
         (stream, end): (Option<u32>, u32),
         visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Visited {
-        let Self { segment, kept, key, event_caching, senders, .. } = self;
+        let Self { segment, kept, key, event_caching, senders, lends_removed, .. } = self;
         key.clear();
         key.extend_from_slice(kept.prefix(segment, run.stream)?);
         let digits_at = key.len();
         key.resize(digits_at + SEQ_DIGITS, 0);
+        let removals = segment.removals()?;
+        if removals.has_stream(run.stream) {
+            let (seq, removed) = (
+                segment.seq_of(run.end() - 1),
+                lent(Some(Removed::Expired), segment.seq_of(run.first), *lends_removed)?,
+            );
+            key[digits_at..].copy_from_slice(&seq_digits(seq));
+            let (op, share_value, sender) = (Op::Put, &Bytes::new, Sender::None);
+            return Ok(visit(&LentRecord {
+                seq,
+                op,
+                timestamp_ms: 0,
+                key,
+                value: &[],
+                share_value,
+                sender,
+                ends_block: false,
+                removed,
+            }));
+        }
         let mut left = run.ordinals();
         while !left.is_empty() {
             let number = run.first + (left.start - run.ordinal);
@@ -186,8 +229,10 @@ impl<'a> RecordWalk<'a> {
                 let (timestamp_ms, value) = block.event(ordinal - ordinals.start);
                 key[digits_at..].copy_from_slice(&seq_digits(seq));
                 let share_value = &|| block.share(value);
+                let number = run.first + (ordinal - run.ordinal);
+                let removed = lent(removals.value(number).map(|value| value.removed()), seq, *lends_removed)?;
                 let sender = match senders {
-                    Some(senders) => senders.of(segment, run.first + (ordinal - run.ordinal))?,
+                    Some(senders) => senders.of(segment, number)?,
                     None => Sender::None,
                 };
                 if visit(&LentRecord {
@@ -199,6 +244,7 @@ impl<'a> RecordWalk<'a> {
                     share_value,
                     sender,
                     ends_block: false,
+                    removed,
                 })
                 .is_break()
                 {
@@ -217,7 +263,7 @@ impl<'a> RecordWalk<'a> {
         end: u32,
         visit: &mut impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
     ) -> Visited {
-        let (segment, caching) = (self.segment, self.caching);
+        let (segment, caching, removals) = (self.segment, self.caching, self.segment.removals()?);
         let mut left = run.first..run.end();
         while !left.is_empty() {
             let ordinal = run.ordinal + (left.start - run.first);
@@ -235,6 +281,8 @@ impl<'a> RecordWalk<'a> {
                 let seq = segment.summary().head.first_seq.plus(u64::from(record));
                 let Row { op, timestamp_ms, key, value, .. } =
                     view.row(slot).ok_or_else(|| damaged("a record points outside its block"))?;
+                let removed =
+                    lent(removals.value(record).map(|value| value.removed()), seq, self.lends_removed)?;
                 let large;
                 let (owner, value) = match value {
                     ValuePlace::Inline(value) => (block, value),
@@ -248,13 +296,31 @@ impl<'a> RecordWalk<'a> {
                     Some(senders) if is_event(op, key, seq) => senders.of(segment, record)?,
                     _ => Sender::None,
                 };
-                if visit(&LentRecord { seq, op, timestamp_ms, key, value, share_value, sender, ends_block })
-                    .is_break()
+                if visit(&LentRecord {
+                    seq,
+                    op,
+                    timestamp_ms,
+                    key,
+                    value,
+                    share_value,
+                    sender,
+                    ends_block,
+                    removed,
+                })
+                .is_break()
                 {
                     return Ok(ControlFlow::Break(()));
                 }
             }
         }
         Ok(ControlFlow::Continue(()))
+    }
+}
+
+#[inline]
+fn lent(removed: Option<Removed>, seq: Seq, lends_removed: bool) -> Result<Option<Removed>> {
+    match removed {
+        Some(removed) if !lends_removed => Err(removed.error(seq)),
+        removed => Ok(removed),
     }
 }

@@ -55,7 +55,7 @@ impl Segment {
         }
         let end = packer.end();
         if part.touches(end..file_bytes) {
-            part.put(end, &packer.ends(&self.contents()?, self.summary().digest)?);
+            part.put(end, &packer.ends(&self.contents()?, self.checksum)?);
         }
         Ok(part.bytes.into())
     }

@@ -116,7 +116,7 @@ impl SegmentWriter {
         sync_dir_of(&*io, path)?;
         let prefixes = streams.iter().map(|stream| Bytes::copy_from_slice(stream.prefix()));
         let events = (!streams.is_empty()).then(|| EventEncoder::new(head.first_seq, prefixes));
-        let header = head.encode_with(events.is_some());
+        let header = head.encode_with(events.is_some(), 0);
         Ok(Self {
             sink: Sink::new(file, unfinished.clone(), &header)?,
             io,
@@ -407,7 +407,7 @@ type Serializer<'a> =
     rkyv::api::high::HighSerializer<Vec<u8>, rkyv::ser::allocator::ArenaHandle<'a>, rancor::Error>;
 
 /// Writes the archive of `value` behind the bytes of `buffer`.
-fn archive<T>(value: &T, buffer: Vec<u8>) -> Result<Vec<u8>>
+pub(super) fn archive<T>(value: &T, buffer: Vec<u8>) -> Result<Vec<u8>>
 where
     T: for<'a> rkyv::Serialize<Serializer<'a>>,
 {

@@ -18,6 +18,7 @@ use crate::{
     index::{KeyRange, Newest},
     memory::Meter,
     sealed::{self, Missing, Pinned, Sealed},
+    stream_name::own_prefix,
     types::{Op, Seq, end_of_unlisted},
 };
 
@@ -141,7 +142,13 @@ impl View {
                 } else if values == Values::Skip {
                     Some(without_value(key, newest.seq, Op::Put))
                 } else {
-                    sealed.record_with(newest.seq, meter)?
+                    match sealed.record_with(newest.seq, meter) {
+                        // Only an event can be removed while it is its key's newest version. A scan gives what remains.
+                        Err(error) if error.removal().is_some() && own_prefix(key, newest.seq).is_some() => {
+                            None
+                        }
+                        record => record?,
+                    }
                 }
             }
             (None, Some(_)) => newer.version_below(sealed, key, position, values, meter)?,

@@ -117,3 +117,14 @@ impl View {
         self.in_memory().find(|table| table.first_seq() <= seq).map(|table| table.record(seq))
     }
 }
+
+impl super::State {
+    /// Drops the memtables of sealed segments if any of them begins before `end`, so that those records are read from their files.
+    pub fn forget_recent(&self, end: Seq) {
+        let _nobody_applies = self.writer.lock();
+        let view = self.view.load();
+        if view.recent.last().is_some_and(|oldest| oldest.first_seq() < end) {
+            self.view.store(Arc::new(View { recent: Arc::default(), ..View::clone(&view) }));
+        }
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! A tile with an unknown hash cannot be served. A proof needs only some hashes of its tiles, though, and the frontier that the
 //! next segment begins with stands for all that was lost before it. So roots and proofs behind a loss are always there, and
-//! those before it as far as mathematics allows.
+//! those before it as far as mathematics allows. Expired events leave the hashes that proofs of all other records need.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -19,6 +19,7 @@ use crate::{
     },
     sealed::ListedSegment,
     segment::lost,
+    types::Seq,
 };
 
 /// Roots of subtrees that may have lost leaves, by level and index; none in a ledger that has lost nothing.
@@ -61,6 +62,7 @@ impl HashSource for TreeAt<'_> {
 
     fn subtree(&self, level: u8, index: u64) -> Result<Hash> {
         match (self.tiled.subtree(level, index), &self.tree.gaps.0) {
+            (Err(error), _) if error.removal().is_some() => self.among_expired(level, index),
             (Err(error), Some(known)) if is_loss(&error) => self.around_gaps(known, level, index),
             (hash, _) => hash,
         }
@@ -82,7 +84,21 @@ impl TreeAt<'_> {
                 let half = |index| self.around_gaps(known, level - 1, index);
                 Ok(node_hash(&half(2 * index)?, &half(2 * index + 1)?))
             }
+            Err(error) if error.removal().is_some() => self.among_expired(level, index),
             hashes => Ok(complete_root(&hashes?)),
+        }
+    }
+
+    /// A subtree of a level-0 tile that has expired events.
+    fn among_expired(&self, level: u8, index: u64) -> Result<Hash> {
+        let (start, end) = (index << level, (index + 1) << level);
+        match self.tree.sealed.open_at(Seq(start))? {
+            Some(segment) if segment.summary().end_seq.0 < end => {
+                let half = |index| self.among_expired(level - 1, index);
+                Ok(node_hash(&half(2 * index)?, &half(2 * index + 1)?))
+            }
+            Some(segment) if segment.edition() > 0 => segment.subtree(level, index),
+            _ => Ok(complete_root(&self.tree.hashes(0, start, end)?)),
         }
     }
 }

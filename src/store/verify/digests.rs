@@ -10,7 +10,7 @@
 //! A chain may begin anew at the end of any segment: that segment was lost at the time, even if it is back by now.
 
 mod chain;
-mod found;
+pub(super) mod found;
 
 use std::{collections::BTreeMap, mem, ops::Range};
 
@@ -20,7 +20,10 @@ use self::{
     chain::{Chain, Mark, Marks},
     found::{Contents, Found},
 };
-use super::Keeper;
+use super::{
+    Keeper,
+    removals::{self, RemovalCheck, Removed},
+};
 use crate::{
     archive::Entry,
     error::{Code, Error, Result},
@@ -40,6 +43,8 @@ pub struct DigestTally {
     pub unchecked: u64,
     /// The positions of the first and the last of those.
     pub unchecked_between: Option<(u64, u64)>,
+    /// What retention has removed. Only digests show that an expired position held an event.
+    pub removed: Removed,
 }
 
 /// Takes all segments of a ledger, in any order and from any thread.
@@ -50,7 +55,8 @@ pub struct DigestCheck(Mutex<Queue>);
 #[derive(Default)]
 struct Queue {
     next: u64,
-    waiting: BTreeMap<u64, Found>,
+    waiting: BTreeMap<u64, (Found, removals::Found)>,
+    removals: RemovalCheck,
     ledger: Ledger,
     /// The first false digest.
     fault: Option<Error>,
@@ -59,13 +65,16 @@ struct Queue {
 impl DigestCheck {
     /// Takes a segment that has been verified. Fails only if the segment cannot be read.
     pub(crate) fn push(&self, segment: &Segment) -> Result<()> {
-        let found = Found::of(segment)?;
-        let Queue { next, waiting, ledger, fault } = &mut *self.0.lock();
+        let found = (Found::of(segment)?, removals::Found::of(segment)?);
+        let Queue { next, waiting, removals, ledger, fault } = &mut *self.0.lock();
         waiting.insert(segment.summary().id().0, found);
-        while let Some(found) = waiting.remove(next) {
+        while let Some((found, removed)) = waiting.remove(next) {
             *next += 1;
             if fault.is_none() {
-                *fault = ledger.follow(found).err();
+                *fault = removals
+                    .follow(removed, found.digests.iter().filter_map(|record| decode(record).ok()))
+                    .and_then(|()| ledger.follow(found))
+                    .err();
             }
         }
         Ok(())
@@ -74,7 +83,10 @@ impl DigestCheck {
     /// Adds the verdict on the digests to that on the records. Damage is told first, then a false digest, then any doubt.
     #[doc(hidden)]
     pub fn finish<T>(self, verified: Result<T>) -> Result<(T, DigestTally)> {
-        let Queue { ledger, fault, .. } = self.0.into_inner();
+        let Queue { mut ledger, mut fault, removals, .. } = self.0.into_inner();
+        if verified.is_ok() && fault.is_none() {
+            fault = removals.finish().map(|removed| ledger.tally.removed = removed).err();
+        }
         match (verified, fault) {
             (Err(error), _) if error.code() == Code::Corrupt => Err(error),
             (_, Some(error)) | (Err(error), None) => Err(error),
@@ -252,7 +264,10 @@ impl Ledger {
             && since <= size
             && self.lost_at.is_none_or(|lost| lost <= size);
         let Some(expected) = expected.filter(|_| is_of_chain) else { return Ok(false) };
-        if link_hash(digest.link.as_ref()) == expected {
+        if [digest.link, digest.link.as_ref().map(chain::without_events)]
+            .iter()
+            .any(|link| link_hash(link.as_ref()) == expected)
+        {
             return Ok(true);
         }
         let unless = if self.gaps.is_empty() && self.lost_at.is_none() {

@@ -24,6 +24,7 @@ use super::{
     in_turn,
     links::{self, Links},
     listing::{Listing, WalFiles},
+    removals,
     roots::Roots,
 };
 use crate::{
@@ -196,6 +197,7 @@ struct Part {
     end_seq: Seq,
     root_after: Hash,
     digest: [u8; 32],
+    edition: u32,
     is_cold: bool,
 }
 
@@ -245,7 +247,7 @@ impl Plan {
             plan.boundary.clone_from(&summary.boundary);
             let (digest, is_cold) = (summary.digest, segment.stub().is_some());
             plan.losses.extend(segment.loss()?);
-            plan.parts.push(Part { end_seq, root_after, digest, is_cold });
+            plan.parts.push(Part { end_seq, root_after, digest, edition: segment.edition(), is_cold });
         }
         Ok(plan)
     }
@@ -314,7 +316,12 @@ impl Plan {
     /// [`Code::Corrupt`] with the first file that is damaged, and where, or the first note that does not agree;
     /// [`Code::Unavailable`] where nothing is wrong but that a backup or a restore has left damaged records out; [`Code::Io`].
     pub fn verify(&self, notes: &[Note], threads: usize, progress: &Progress) -> Result<Report> {
-        whole(self.verify_remains(notes, threads, progress)?)
+        if self.parts.iter().all(|part| part.edition == 0) {
+            return whole(self.verify_remains(notes, threads, progress)?);
+        }
+        let check = DigestCheck::default();
+        let verified = self.verify_with(notes, threads, progress, &check);
+        check.finish(verified).map(|(report, _)| report)
     }
 
     /// As [`Plan::verify`], and gives what salvaged segments lack. The report does not vouch for their records.
@@ -415,6 +422,9 @@ impl Plan {
             let what = format!("{} changed while it was verified: sealed segments never do", path.display());
             return Err(Error::new(Code::Corrupt, what));
         }
+        if self.parts[number as usize].edition != segment.edition() {
+            return Err(removals::rewritten(summary.id()));
+        }
         let mut roots = Roots::new(&summary.frontier_before, summary.end_seq.0, sizes);
         if segment.has_streams() && segment.stub().is_some() {
             segment.verify(|_| ())?;
@@ -434,7 +444,7 @@ impl Plan {
             }
         })?;
         progress.add(untold);
-        Ok((roots.found(), links::within(segment, &self.listing.path(number))?))
+        Ok((roots.found(segment)?, links::within(segment, &self.listing.path(number))?))
     }
 
     /// Opens a segment.

@@ -185,8 +185,13 @@ impl HeadCheck {
     #[doc(hidden)]
     pub fn push_segment(&mut self, segment: &Segment, tick: impl Fn()) -> Result<(), Fault> {
         let summary = segment.summary();
+        if !segment.all_removed()?.expired.is_empty() {
+            return Err(
+                Error::new(Code::Unavailable, "the key map cannot be checked: events have expired").into()
+            );
+        }
         let mut outcome = Ok(());
-        RecordWalk::new(segment, Caching::Bypass).visit(
+        RecordWalk::new(segment, Caching::Bypass).lend_removed().visit(
             summary.head.first_seq..summary.end_seq,
             |record| {
                 tick();

@@ -12,8 +12,8 @@ use std::{collections::BTreeMap, path::Path};
 use super::directory::Note;
 use crate::{
     error::{Code, Error, Result},
-    proof::{Hash, frontier::Frontier, link::Link},
-    segment::{LEAF_HASH_BYTES, Segment},
+    proof::link::Link,
+    segment::Segment,
     types::{Op, Seq},
 };
 
@@ -48,7 +48,7 @@ pub(super) fn within(segment: &Segment, path: &Path) -> Result<Links> {
             let link = link.and_then(|record| Link::decode(&record.value).ok());
             let link = link.filter(|link| Link::key(link.epoch) == key[..]);
             let link = link.ok_or_else(|| wrong("cannot be read".to_owned()))?;
-            let root = root_before(segment, seq)?;
+            let root = segment.root_at(seq.0)?;
             if (link.size, link.root) != (seq.0, root) {
                 let Link { size, root: said, .. } = &link;
                 return Err(wrong(format!(
@@ -59,17 +59,6 @@ pub(super) fn within(segment: &Segment, path: &Path) -> Result<Links> {
         }
     }
     Ok(links)
-}
-
-/// Root of the tree of all records before this one of the segment.
-fn root_before(segment: &Segment, seq: Seq) -> Result<Hash> {
-    let summary = segment.summary();
-    // The segment has been verified with all its leaves.
-    let mut frontier = Frontier::decode(&summary.frontier_before)
-        .map_err(|error| Error::new(Code::Corrupt, error.to_string()))?;
-    let leaves = segment.leaf_hashes(summary.head.first_seq..seq)?;
-    leaves.as_chunks::<LEAF_HASH_BYTES>().0.iter().for_each(|leaf| frontier.append(Hash(*leaf)));
-    Ok(frontier.root())
 }
 
 /// Checks that the links of a ledger go on from each other, and agree with those `notes` that cover no more than is

@@ -21,7 +21,7 @@
 //! Takes files through the seam of `env`, or a server's answers as bytes, and gives a verdict that names the first
 //! thing that is wrong. This module changes nothing in a directory that it checks, takes no lock and runs no stage. Of
 //! the project it uses `proof` (hashes, proofs, signatures), `segment` (the file format), `archive` (objects and their
-//! names), `key_map` (runs of key hashes), `env` (the disk), and `evidence` and `stream_name`, and nothing that a server runs:
+//! names), `key_map` (runs of key hashes), `env` (the disk), `evidence`, `retention` and `stream_name`, and nothing that a server runs:
 //! `tests/architecture.rs` sees to it.
 
 mod answers;
@@ -37,6 +37,8 @@ mod links;
 mod listing;
 mod monitor;
 mod remembered;
+#[doc(hidden)]
+pub mod removals;
 mod roots;
 mod visit;
 
@@ -44,6 +46,8 @@ pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer};
 pub use archive::{Archived, Keeper, LookOnly};
 pub use chain::Chain;
 pub use directory::{CheckedNote, LeftBehind, Note, Plan, Progress, Report};
+#[doc(hidden)]
+pub use listing::COPY_VERSION_FILE;
 pub use listing::{COPY_LOCK_FILE, Listing, WalFiles};
 pub use monitor::{Followed, Tiles, Wanting};
 pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_evidence_of};
@@ -53,5 +57,3 @@ pub use crate::{
     data_dir::files::RESTORING_FILE,
     evidence::{self, CHECKPOINT_FILE, keys},
 };
-#[doc(hidden)]
-pub use listing::COPY_VERSION_FILE;

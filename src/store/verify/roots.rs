@@ -2,7 +2,11 @@
 //!
 //! A segment without such a size costs nothing, so that few checkpoints slow few segments down.
 
-use crate::proof::{Hash, frontier::Frontier};
+use crate::{
+    error::{Code, Error, Result},
+    proof::{Hash, frontier::Frontier},
+    segment::Segment,
+};
 
 /// Collects roots on the way through one segment.
 #[derive(Debug, Default)]
@@ -36,8 +40,20 @@ impl Roots {
     }
 
     /// Sizes and their roots.
-    pub(super) fn found(self) -> Vec<(u64, Hash)> {
-        self.found
+    pub(super) fn found(self, verified: &Segment) -> Result<Vec<(u64, Hash)>> {
+        if verified.edition() == 0 || !verified.has_streams() {
+            return Ok(self.found);
+        }
+        let root = |(size, _)| match verified.root_at(size) {
+            Err(error) if error.removal().is_some() => {
+                let what = format!(
+                    "a checkpoint of {size} records cannot be checked: it ends among expired events; use a later one"
+                );
+                Err(Error::new(Code::Unavailable, what))
+            }
+            root => Ok((size, root?)),
+        };
+        self.found.into_iter().map(root).collect()
     }
 }
 
@@ -56,6 +72,6 @@ mod tests {
         };
         let mut roots = Roots::new(&tree(10).encode(), 30, &[30, 3, 10, 11, 17, 17, 31]);
         leaves[10..30].iter().for_each(|leaf| roots.leaf(leaf));
-        assert_eq!(roots.found(), [11, 17, 30].map(|size| (size as u64, tree(size).root())));
+        assert_eq!(roots.found, [11, 17, 30].map(|size| (size as u64, tree(size).root())));
     }
 }

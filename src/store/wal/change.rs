@@ -24,6 +24,8 @@ pub(super) enum Change {
     /// Cuts behind an id; the number is the epoch it begins.
     Truncate(Option<LogId>, u64),
     Purge(LogId),
+    /// Goes on in a new file, and retires all others.
+    Rotate,
     /// Ends the log with a closing group.
     Close,
 }
@@ -36,7 +38,7 @@ impl Change {
             Self::Vote(vote) => (&[], Some(Record { kind: Kind::Vote, id: None, payload: vote })),
             Self::Truncate(last, _) => (&[], Some(bare(Kind::Truncate, *last))),
             Self::Purge(id) => (&[], Some(bare(Kind::Purge, Some(*id)))),
-            Self::Close => (&[], None),
+            Self::Rotate | Self::Close => (&[], None),
         };
         entries.iter().map(entry_record).chain(other)
     }

@@ -21,6 +21,7 @@ use super::{
 use crate::{
     env::{AlignedBuffer, File, OpenMode},
     planted::{Planted, is_planted},
+    types::LogIndex,
 };
 
 /// The file that groups go to.
@@ -42,6 +43,8 @@ pub(super) struct LogFiles {
     /// Oldest first; the last is the current one.
     pub(super) files: VecDeque<LogFile>,
     pub(super) number_next: u32,
+    /// The files below this number are not used again.
+    pub(super) retired_end: u32,
     pub(super) current: Option<CurrentFile>,
     /// The planted bugs: the same generation for all, and no sync of the directory.
     pub(super) reuse_generation: Planted,
@@ -157,6 +160,7 @@ impl LogFiles {
     /// by now, durably, so nothing else in them is needed either.
     pub(super) fn free_purged(&mut self, purged: Option<u64>) {
         let mut unwanted = Vec::new();
+        let mut has_failed = false;
         // A file without entries (`None`) holds nothing that a later one does not restate.
         while self.files.len() > 1
             && let Some(file) = self.files.front()
@@ -166,7 +170,7 @@ impl LogFiles {
             let spare = self.dir.spare_path();
             let freed = match self.dir.env.io.rename(&file.path, &spare) {
                 Ok(()) => {
-                    if self.pool.wants(file.bytes) {
+                    if file.number >= self.retired_end && self.pool.wants(file.bytes) {
                         self.pool.put(spare)
                     } else {
                         unwanted.push(spare)
@@ -178,16 +182,44 @@ impl LogFiles {
                 Err(error) => Err(error),
             };
             if let Err(error) = freed {
+                has_failed = true;
                 // The file stays until the next start, which finds it purged again.
                 crate::warn!(path = %file.path.display(), %error, "freeing a log file failed");
             }
             self.files.pop_front();
         }
         if let Err(error) = self.dir.remove_spares(&unwanted) {
+            has_failed = true;
             // The next start removes them, or uses them.
             crate::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
         }
+        if self.retired_end > 0 && has_failed {
+            // The retired files count as present until the next rotation.
+            self.retired_end = u32::MAX;
+        } else if self.retired_end > 0
+            && self.files.front().is_some_and(|file| file.number >= self.retired_end)
+            && self.dir.env.io.sync_dir(&self.dir.path).is_ok()
+        {
+            self.retired_end = 0;
+            self.shared.retired.send_replace(None);
+        }
         self.note_disk();
+    }
+
+    /// Deletes every spare, also those that could not be deleted before.
+    pub(super) fn remove_spares(&self) -> io::Result<()> {
+        self.pool.forget_spares();
+        let names = self.dir.env.io.list(&self.dir.path)?;
+        self.dir.remove_spares(&Vec::from_iter(
+            names.iter().filter(|name| super::files::is_spare(name)).map(|name| self.dir.path.join(name)),
+        ))
+    }
+
+    /// Marks all files so far to be deleted when they are freed.
+    pub(super) fn retire_all(&mut self) {
+        self.retired_end = self.number_next;
+        let last = self.files.iter().filter_map(|file| file.last_index).max();
+        self.shared.retired.send_replace(Some(LogIndex(last.unwrap_or(0))));
     }
 
     /// Where the current group goes, for messages.

@@ -70,8 +70,10 @@ mod space;
 mod uring;
 mod writer;
 
-pub use crate::types::LogId;
+use change::{Change, Work};
 pub use driver::Driver;
+use driver::InPlace;
+use index::LogMap;
 pub use metrics::{Disk, DiskFull, WalHealth, WalMetrics};
 pub use open::RecoveredWal;
 #[doc(hidden)]
@@ -79,14 +81,12 @@ pub use options::Sabotage;
 pub use options::WalOptions;
 #[doc(hidden)]
 pub use recover::GroupPlace;
-pub use uring::try_uring;
-
-use change::{Change, Work};
-use driver::InPlace;
-use index::LogMap;
 use shared::{Log, Shared};
 use space::Space;
+pub use uring::try_uring;
 use writer::Round;
+
+pub use crate::types::LogId;
 
 /// A log entry. Its payload means nothing here; at most 4 GiB − 1.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -225,6 +225,21 @@ impl Wal {
             map.purge(up_to)?;
             Ok(Change::Purge(up_to))
         })
+    }
+
+    /// Goes on in a new file. The files so far are deleted once they are purged, instead of being used again, and the spares at
+    /// once: all of them may hold values that retention has removed.
+    ///
+    /// # Errors
+    /// As [`Wal::purge`]. If there is no room for the file, `done` is told, and the log goes on as it was.
+    pub fn rotate(&self, done: Completion) -> io::Result<()> {
+        self.change(done, |_| Ok(Change::Rotate))
+    }
+
+    /// How far the log has to be purged for the files before the last [rotation](Wal::rotate) to go; none once they are gone.
+    #[must_use]
+    pub fn retired(&self) -> tokio::sync::watch::Receiver<Option<LogIndex>> {
+        self.inner.shared.retired.subscribe()
     }
 
     /// Makes the log go on behind `id`, whatever it holds: entries that do not lead there are removed, `id` becomes

@@ -146,6 +146,7 @@ impl RecoveredWal {
             last: state.last,
         };
         let log_files = LogFiles {
+            retired_end: 0,
             dir: log_dir.clone(),
             pool,
             shared: shared.clone(),

@@ -139,6 +139,13 @@ impl FilePool {
         self.filler.spares.lock().ready.push(path);
     }
 
+    /// Gives up all spares. Once this returns, the helper has no file under way.
+    pub(super) fn forget_spares(&self) {
+        let mut spares = self.filler.spares.lock();
+        self.filler.filled.wait_while(&mut spares, |spares| spares.filling);
+        spares.ready.clear();
+    }
+
     /// How many are ready, and their bytes.
     pub(super) fn ready(&self) -> (u64, u64) {
         let count = self.filler.spares.lock().ready.len() as u64;

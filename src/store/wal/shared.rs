@@ -11,7 +11,10 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
 
 use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable};
-use crate::error::{Code, Error, Result};
+use crate::{
+    error::{Code, Error, Result},
+    types::LogIndex,
+};
 
 /// What handles, writer and driver share.
 pub(super) struct Shared {
@@ -21,6 +24,8 @@ pub(super) struct Shared {
     pub(super) sync_us: Mutex<Histogram<u64>>,
     /// Whether there was no room for the next file.
     pub(super) full: watch::Sender<bool>,
+    /// See [`Wal::retired`](super::Wal::retired).
+    pub(super) retired: watch::Sender<Option<LogIndex>>,
     /// Why nothing is written any more. Set under the lock of `log`, and never taken back.
     pub(super) poison: watch::Sender<Option<String>>,
 }
@@ -45,6 +50,7 @@ impl Shared {
             counters: Counters::default(),
             sync_us: Mutex::new(sync_us.map_err(|e| Error::new(Code::Internal, e.to_string()))?),
             full: watch::Sender::new(false),
+            retired: watch::Sender::new(None),
             poison: watch::Sender::new(None),
         })
     }

@@ -183,6 +183,9 @@ impl Writer {
         if is_planted(self.sabotage.ack_before_sync) && self.acknowledge_early() {
             return Round::Worked;
         }
+        if let Some(work) = self.waiting.pop_front_if(|work| matches!(work.change, Change::Rotate)) {
+            return self.rotate(work, sink);
+        }
         let closes = matches!(self.waiting.front(), Some(Work { change: Change::Close, .. }));
         if closes {
             self.group.extend(self.waiting.pop_front());
@@ -190,6 +193,28 @@ impl Writer {
             self.take_group(limit);
         }
         self.commit(sink, if closes { FLAG_CLOSING } else { 0 })
+    }
+
+    fn rotate(&mut self, work: Work, sink: &mut dyn GroupSink) -> Round {
+        let bytes = START_FILE_BYTES_MAX.min(self.config.file_bytes);
+        let taken = match self.files.remove_spares().and_then(|()| self.files.pool.take_small(bytes)) {
+            Ok(taken) => taken,
+            Err(error) => {
+                self.shared.unqueue(&work);
+                if let Some(done) = work.done {
+                    done(Err(error));
+                }
+                return Round::Worked;
+            }
+        };
+        self.group.push_back(work);
+        self.files.retire_all();
+        if let Err(error) = self.files.take_into_use(taken) {
+            self.poison(&format!("beginning a new file of the log failed: {error}"));
+            return self.refuse_all();
+        }
+        self.files.pool.order();
+        self.commit(sink, FLAG_OPENING)
     }
 
     fn try_close_idle(&mut self, sink: &mut dyn GroupSink) -> Round {
@@ -224,8 +249,8 @@ impl Writer {
         let mut room = limit;
         while let Some(work) = self.waiting.pop_front() {
             let bytes = work.change.bytes();
-            // An end mark is a group of its own.
-            let ends = matches!(work.change, Change::Close);
+            // An end mark or a rotation is a group of its own.
+            let ends = matches!(work.change, Change::Close | Change::Rotate);
             if bytes <= room && !ends {
                 room -= bytes;
                 self.group.push_back(work);
@@ -286,7 +311,7 @@ impl Writer {
         self.shared.set_full(false);
         self.owes_closing = flags & FLAG_CLOSING == 0;
         self.stopped = self.group.iter().any(|work| matches!(work.change, Change::Close));
-        let purges = self.group.iter().any(|work| matches!(work.change, Change::Purge(_)));
+        let purges = self.group.iter().any(|work| matches!(work.change, Change::Purge(_) | Change::Rotate));
         (self.last_began, self.last_took) = (started, started.elapsed());
         self.shared.group_written(self.last_took, &self.group);
         while let Some(work) = self.group.pop_front() {

@@ -29,6 +29,7 @@ mod incidents;
 mod leaving;
 mod outgrown;
 mod real;
+mod retention;
 mod rot;
 #[cfg(feature = "s3")]
 mod s3;

@@ -56,6 +56,27 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     ),
     key!(
         Restart,
+        "ledger.retention",
+        retention,
+        Kind::Bool,
+        "Whether a policy may expire events, and requests may erase values; the same on all members. This destroys data: read docs/retention.md first."
+    ),
+    key!(
+        Restart,
+        "ledger.retention_notice_secs",
+        retention_notice_secs,
+        Kind::Int { min: 0, max: 366 * 86_400 },
+        "Seconds that an erasure, a shorter age or the release of a hold waits, so that it can be undone."
+    ),
+    key!(
+        Restart,
+        "ledger.retention_check_secs",
+        retention_check_secs,
+        Kind::Int { min: 1, max: 86_400 },
+        "Seconds between two looks for records that are due for removal."
+    ),
+    key!(
+        Restart,
         "storage.compression",
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },

@@ -8,12 +8,18 @@ use super::{Export, Fetched, bundle::Bundle, invalid, open_checkpoint, witnesses
 use crate::{
     cli::{
         Failure,
-        export::{parse::parse_records, source::positions},
+        export::{
+            parse::{parse_records, split_lines},
+            source::{positions, positions_and_expiry, warn_of_expiry},
+        },
         patience::{until_answered, within_rate_limit},
     },
     client::{Client, ClientError, ProofQuery},
     error::Code,
-    evidence::{Bound, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, write_line_with_sender},
+    evidence::{
+        Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, mark_of_line,
+        write_erased_line, write_line_with_sender,
+    },
     proof::{
         checkpoint::Checkpoint,
         note::Note,
@@ -28,17 +34,19 @@ use crate::{
 struct Proof {
     json: Bytes,
     last: Digest,
-    /// Those of the digests' receipts.
+    /// Those of all receipts; the last digest's is the last.
     checkpoints: Vec<(Note, Checkpoint)>,
 }
 
 impl Proof {
     fn read(json: Bytes) -> Result<Self, Failure> {
-        let StreamProof { digests, .. } = serde_json::from_slice(&json).map_err(invalid)?;
+        let StreamProof { digests, retention, .. } = serde_json::from_slice(&json).map_err(invalid)?;
         let last = digests.last().ok_or_else(|| invalid("a proof without a digest"))?;
         let last = Digest::decode(last.value.as_bytes()).map_err(invalid)?;
-        let checkpoints =
-            digests.iter().map(|digest| open_checkpoint(digest.receipt.parse::<Receipt>()?.checkpoint));
+        let checkpoints = retention
+            .iter()
+            .chain(&digests)
+            .map(|record| open_checkpoint(record.receipt.parse::<Receipt>()?.checkpoint));
         Ok(Self { json, last, checkpoints: checkpoints.collect::<Result<_, _>>().map_err(invalid)? })
     }
 }
@@ -61,7 +69,16 @@ pub(super) async fn fetch(
         under: export.earlier.iter().map(|earlier| earlier.checkpoint.size()).max(),
     };
     // The range and its proof are asked for first, so that an export that is refused writes no digest.
-    positions(args, client).await?;
+    let (range, expired) = positions_and_expiry(args, client).await?;
+    if let Some(end) = expired {
+        if range.end < end {
+            return Err(Failure::Undecided(format!(
+                "the whole range has expired: {stream} is kept from position {end} on"
+            )));
+        }
+        warn_of_expiry(end);
+        query.since = Some(Bound::Seq(end));
+    }
     let is_closed = |proof: &Proof| query.until.is_some_and(|until| closes(&proof.last, until));
     let existing = ask(client, stream, query).await?.filter(is_closed);
     if existing.is_none() {
@@ -82,8 +99,8 @@ pub(super) async fn fetch(
     let Proof { json, last, checkpoints } =
         witnesses.wait(first, closed, |proof| proof.checkpoints.last().map(|(note, _)| note)).await?;
     bundle.add(PROOF_FILE, &json)?;
-    write_events(export, last.size, bundle).await?;
-    Ok(Fetched { manifest: export.manifest(VERSION_DIGESTS).await?, checkpoints })
+    let version = write_events(export, expired.unwrap_or(0)..last.size, bundle).await?;
+    Ok(Fetched { manifest: Manifest { since: query.since, ..export.manifest(version).await? }, checkpoints })
 }
 
 /// None if the stream has no digest yet.
@@ -106,15 +123,23 @@ fn refusal(client: &Client, error: ClientError) -> Failure {
     }
 }
 
-/// Writes the events of the range that lie below `size`.
-async fn write_events(export: &Export<'_>, size: u64, bundle: &mut Bundle<'_>) -> Result<(), Failure> {
+/// Writes the events of the range that lie `within` these positions. Gives the version that the bundle needs.
+async fn write_events(
+    export: &Export<'_>,
+    within: std::ops::Range<u64>,
+    bundle: &mut Bundle<'_>,
+) -> Result<u32, Failure> {
     let (filter, range) = (export.args.filter(), positions(export.args, export.client).await?);
-    let mut transfer = export.client.record_lines(&filter, range.start.min(size)..range.end.min(size));
+    let mut transfer = export
+        .client
+        .record_lines(&filter, range.start.max(within.start).min(within.end)..range.end.min(within.end))
+        .accepting_removed();
+    let mut version = VERSION_DIGESTS;
     let (mut file, mut text) = (bundle.open(RECORDS_FILE)?, Vec::new());
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         let (events, senders) = parse_records(&lines)?;
         text.clear();
-        for event in &events {
+        for (event, line) in events.iter().zip(split_lines(&lines)) {
             let sender = match senders.of(event.seq) {
                 Sender::None => &[],
                 Sender::Name(name) => name,
@@ -126,11 +151,16 @@ async fn write_events(export: &Export<'_>, size: u64, bundle: &mut Bundle<'_>) -
                     )));
                 }
             };
-            write_line_with_sender(event, sender, &mut text);
+            if let Some(mark) = mark_of_line(line) {
+                write_erased_line(event, sender, &mark, &mut text);
+                version = VERSION_ERASED;
+            } else {
+                write_line_with_sender(event, sender, &mut text);
+            }
         }
         file.write(&text)?;
         export.done.fetch_add(events.len() as u64, Ordering::Relaxed);
     }
     bundle.keep(RECORDS_FILE, file);
-    Ok(())
+    Ok(version)
 }

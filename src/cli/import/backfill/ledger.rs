@@ -106,22 +106,32 @@ impl Ledger {
     async fn ends_at(&self, batch: &Batch, last_seq: u64) -> Result<bool, ClientError> {
         let last = batch.content.last;
         let content = Content { events: 1, sum: last, last };
-        Ok(self.search(content, last_seq, last_seq.saturating_add(1)).await?.is_some())
+        Ok(or_if_removed(self.search(content, last_seq, last_seq.saturating_add(1)).await, Some(last_seq))?
+            .is_some())
     }
 
     /// The position of the batch's last event, which is `last_seq` if the batch was acknowledged.
     async fn find(&self, batch: &Batch, last_seq: Option<u64>) -> Result<Option<u64>, ClientError> {
-        match last_seq {
+        let found = match last_seq {
             None => self.search(batch.content, batch.from_seq, u64::MAX).await,
             Some(last) if self.ends_at(batch, last).await? => {
                 self.search(batch.content, (last + 1).saturating_sub(batch.content.events), last + 1).await
             }
             Some(_) => Ok(None),
-        }
+        };
+        or_if_removed(found, last_seq)
     }
 
     /// Looks for these events at consecutive positions in `from..to`, and returns the last position.
     async fn search(&self, content: Content, mut from: u64, to: u64) -> Result<Option<u64>, ClientError> {
+        // A read from position 0 leaves expired events out instead of failing.
+        if from == 0
+            && to < u64::MAX
+            && let Err(error) = self.client.get_json("/api/v1/records/0").await
+            && error.is_removed()
+        {
+            return Err(error);
+        }
         let to = to.min(self.end.unwrap_or_default());
         let (mut window, mut sum, mut next_seq) = (VecDeque::new(), 0u128, from);
         while from < to {
@@ -150,4 +160,12 @@ impl Ledger {
         }
         Ok(None)
     }
+}
+
+/// An acknowledged batch counts as stored where retention has removed its events, or an import would bring them back.
+fn or_if_removed(
+    found: Result<Option<u64>, ClientError>,
+    last_seq: Option<u64>,
+) -> Result<Option<u64>, ClientError> {
+    found.or_else(|error| if error.is_removed() { Ok(last_seq) } else { Err(error) })
 }

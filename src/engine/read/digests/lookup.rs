@@ -46,6 +46,11 @@ impl Reader {
         Ok(if sizes.is_empty() { None } else { self.digests_in(stream, sizes, 1)?.0.pop() })
     }
 
+    /// Whether a digest covers the stream's event at this position.
+    pub(crate) fn has_digest_after(&self, stream: &StreamName, event: Seq) -> Result<bool> {
+        Ok(self.first_digest(stream, event.plus(1)..Seq(u64::MAX))?.is_some())
+    }
+
     /// The newest digest with a size in a range. Keys are only walked forwards, so it is found by bisection.
     pub(super) fn last_digest(&self, stream: &StreamName, mut sizes: Range<Seq>) -> Result<Option<DigestAt>> {
         let (mut newest, mut from) = (None, sizes.start);
@@ -74,16 +79,14 @@ impl Reader {
     }
 
     pub(super) fn digest_unless_lost(&self, at: DigestAt, meter: Meter<'_>) -> Result<Option<Digest>> {
-        Ok(self.state.sealed().unless_lost(self.digest(at, meter))?.map(|(digest, _)| digest))
+        self.state.sealed().unless_lost(self.digest(at, meter))
     }
 
-    /// A digest, and its record's value.
-    pub(super) fn digest(&self, at: DigestAt, meter: Meter<'_>) -> Result<(Digest, String)> {
+    fn digest(&self, at: DigestAt, meter: Meter<'_>) -> Result<Digest> {
         let damaged = |what: String| Error::new(Code::Corrupt, format!("record {}: {what}", at.seq));
         let record = self
             .record_with(at.seq, meter)?
             .ok_or_else(|| damaged("the digest is not on this node".into()))?;
-        let digest = Digest::decode(&record.value).map_err(|error| damaged(error.to_string()))?;
-        Ok((digest, String::from_utf8_lossy(&record.value).into_owned()))
+        Digest::decode(&record.value).map_err(|error| damaged(error.to_string()))
     }
 }

@@ -11,6 +11,7 @@
 mod fold;
 mod lookup;
 mod pieces;
+mod pins;
 mod proof;
 mod round;
 
@@ -25,6 +26,7 @@ use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};
 use crate::{
     error::{Code, Error, Result},
     memory::Meter,
+    pipeline::ingest::Ingest,
     proof::{link::Link, stream::Digest},
     sealed::may_have_keyed_events,
     segment::{SegmentSummary, format::LEVEL_STREAMS},
@@ -119,13 +121,21 @@ impl Reader {
 #[derive(Clone, Debug)]
 pub struct Digests {
     searcher: Searcher,
+    /// With retention, where the checkpoints of proofs are pinned.
+    pins: Option<Ingest>,
 }
 
 impl Digests {
     /// Reads with the searcher's threads and memory.
     #[must_use]
-    pub const fn new(searcher: Searcher) -> Self {
-        Self { searcher }
+    pub fn new(searcher: Searcher) -> Self {
+        Self { searcher: searcher.with_erased(), pins: None }
+    }
+
+    /// Makes proofs use only checkpoints that stay provable when the events around them expire.
+    #[must_use]
+    pub fn pinning(self, pins: Option<Ingest>) -> Self {
+        Self { pins, ..self }
     }
 
     /// Runs a short read that can be repeated.

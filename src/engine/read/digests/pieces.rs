@@ -14,7 +14,6 @@ use crate::{
     error::{Code, Error, Result},
     proof::{
         Hash,
-        leaf::Leaf,
         stream::{Pages, root_of},
     },
     query::{LogQuery, Selector},
@@ -23,9 +22,10 @@ use crate::{
         events::positions,
         search::{Filter, Hit, Order},
     },
+    retention::Removed,
     segment::{Caching, PieceHashes, StreamPart, lost},
     stream_name::StreamName,
-    types::{Record, Seq, TimestampMs},
+    types::{Seq, TimestampMs},
 };
 
 /// Streams that are in memory at a time. More take further passes over the same segments.
@@ -82,11 +82,6 @@ impl Streams {
     }
 }
 
-pub(super) fn leaf_of(hit: &Hit) -> Leaf {
-    let Record { seq, op, timestamp_ms, key, value } = &hit.record;
-    Leaf::of(*op, *seq, *timestamp_ms, key, value)
-}
-
 /// A piece while its events are hashed.
 #[derive(Default)]
 struct Hashing {
@@ -95,13 +90,18 @@ struct Hashing {
     last_ms: TimestampMs,
 }
 
-fn hash_events(pieces: &mut BTreeMap<StreamName, Hashing>, streams: &Streams, hits: &[Hit]) {
+fn hash_events(
+    reader: &Reader,
+    pieces: &mut BTreeMap<StreamName, Hashing>,
+    streams: &Streams,
+    hits: &[Hit],
+) -> Result<()> {
     for run in hits.chunk_by(|a, b| a.event().stream == b.event().stream) {
         let stream = StreamName::of_key(&run[0].record.key).filter(|stream| streams.names().contains(stream));
         let Some(stream) = stream else { continue };
         let piece = pieces.entry(stream).or_default();
         for hit in run {
-            piece.pages.push(&hit.sender, &leaf_of(hit).hash());
+            piece.pages.push(&hit.sender, &reader.leaf_of(&hit.record)?.hash());
             piece.positions.push(hit.record.seq);
             piece.last_ms = hit.record.timestamp_ms;
         }
@@ -109,6 +109,7 @@ fn hash_events(pieces: &mut BTreeMap<StreamName, Hashing>, streams: &Streams, hi
             pieces.pop_last();
         }
     }
+    Ok(())
 }
 
 impl Reader {
@@ -216,15 +217,23 @@ impl Digests {
         let mut search = self.searcher.hits(streams.filter()?, positions.clone(), Order::Ascending);
         let mut pieces = BTreeMap::new();
         while !search.is_done() {
-            let (hits, streams) = (search.next(usize::MAX).await?, streams.clone());
+            let (hits, streams, reader) =
+                (search.next(usize::MAX).await?, streams.clone(), self.searcher.reader().clone());
             pieces = self
                 .searcher
                 .caller()
-                .run(move || {
-                    hash_events(&mut pieces, &streams, &hits);
-                    pieces
-                })
-                .await?;
+                .run(move || hash_events(&reader, &mut pieces, &streams, &hits).map(|()| pieces))
+                .await??;
+        }
+        // A search leaves expired events out. Their stored piece stands in if it is wanted whole.
+        if let Streams::One(stream) = &streams
+            && let Some(part) = self.searcher.reader().expired_part(stream, positions.start)?
+            && part.first < positions.end
+        {
+            if positions.end <= part.last {
+                return Err(Removed::Expired.error(part.first).for_verifiers());
+            }
+            return self.read(move |reader, _| reader.stored_pieces(&positions, &streams)).await;
         }
         let finish = move |(stream, Hashing { pages, positions: events, last_ms })| {
             let (pages, last_seq): (Vec<Hash>, _) =

@@ -9,7 +9,7 @@ use super::{
     Digests, Start,
     fold::Chain,
     lookup::DigestAt,
-    pieces::{StreamPiece, Streams, leaf_of},
+    pieces::{StreamPiece, Streams},
 };
 use crate::{
     error::{Code, Error, Result},
@@ -18,9 +18,14 @@ use crate::{
         Hash,
         checkpoint::Checkpoint,
         note::Note,
+        receipt::Receipt,
         stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof},
     },
-    read::{Proofs, Reader, Scan, Values, search::Order},
+    read::{
+        Proofs, Reader, Scan, Values,
+        search::{Hit, Order},
+    },
+    retention::Removed,
     stream_name::StreamName,
     tree::{CosignedCheckpoint, Signed},
     types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
@@ -336,13 +341,18 @@ impl Digests {
             let positions = range.end.max(piece.positions.start)..piece.positions.end;
             proof.after = self.neighbours(stream, positions, Order::Ascending, given).await?;
         }
+        let first = pieces.first().map(|(_, piece)| piece.positions.start);
         let describe = |(at, (link, piece))| self.describe(stream, link, piece, at <= last_given);
         proof.pieces = stream::iter(pieces.into_iter().enumerate())
             .map(describe)
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
-        Ok(proof)
+        // Last, because the events may have expired while they were read.
+        match first.map(|first| self.searcher.reader().expired_part(stream, first)).transpose()?.flatten() {
+            Some(part) => Err(Removed::Expired.error(part.last).for_verifiers()),
+            None => Ok(proof),
+        }
     }
 
     async fn events_before(&self, stream: &StreamName, piece: &StreamPiece, end: Seq) -> Result<u64> {
@@ -387,34 +397,63 @@ impl Digests {
         let mut neighbours = Vec::new();
         while neighbours.len() < count as usize && !search.is_done() {
             let hits = search.next(count as usize - neighbours.len()).await?;
+            let reader = self.searcher.reader().clone();
             let hash = move || {
-                let neighbour =
-                    |hit: &_| Neighbour::new(leaf_of(hit), String::from_utf8_lossy(&hit.sender).into_owned());
-                hits.iter().map(neighbour).collect::<Vec<_>>()
+                let neighbour = |hit: &Hit| {
+                    Ok(Neighbour::new(
+                        reader.leaf_of(&hit.record)?,
+                        String::from_utf8_lossy(&hit.sender).into_owned(),
+                    ))
+                };
+                hits.iter().map(neighbour).collect::<Result<Vec<_>>>()
             };
-            neighbours.extend(self.searcher.caller().run(hash).await?);
+            neighbours.extend(self.searcher.caller().run(hash).await??);
         }
         Ok(neighbours)
+    }
+
+    /// Proves one of the ledger's own records in the same way as a digest.
+    ///
+    /// # Errors
+    /// As [`prove_stream`].
+    pub async fn proven_record(&self, proofs: &Proofs, seq: Seq) -> Result<ProvenDigest> {
+        let proven = self.proven_digest(proofs, DigestAt { size: seq, seq }).await?;
+        let checkpoint: Checkpoint = proven.receipt.parse::<Receipt>()?.checkpoint.text().parse()?;
+        if Some(checkpoint.origin()) == proofs.origin() {
+            return Ok(proven);
+        }
+        // An auditor need not have the keys from before a restore.
+        self.proven_digest(proofs, DigestAt { size: self.searcher.end(), seq }).await
     }
 
     /// A digest under the checkpoint that witnesses cosigned in its time; else under the best one that there is now.
     async fn proven_digest(&self, proofs: &Proofs, at: DigestAt) -> Result<ProvenDigest> {
         let covering = proofs.cosigned().all().into_iter().filter(|cosigned| at.seq < cosigned.signed.size);
         let current = covering.max_by_key(|cosigned| cosigned.by.len());
+        let unkept = current.as_ref().map(|current| current.signed.size);
         let chosen =
             self.read(move |reader, meter| reader.cosigned_checkpoint(at, current.as_deref(), meter)).await?;
+        if let Some((ingest, chosen)) = self.pins.as_ref().zip(chosen.as_ref())
+            && Some(chosen.size) == unkept
+        {
+            self.searcher.reader().pin(ingest, chosen).await?;
+        }
         // Also for a checkpoint that was chosen: this member's own tree has to reach it.
         let size = chosen.as_ref().map_or(at.seq.plus(1), |checkpoint| checkpoint.size);
         let Some(newest) = proofs.covering(size, CHECKPOINT_TIMEOUT).await else {
             let why = format!("no checkpoint covers the digest at position {} yet: retry", at.seq);
             return Err(Error::new(Code::Unavailable, why));
         };
-        let (proofs, checkpoint) = (proofs.clone(), chosen.map_or(newest, Arc::new));
+        let (proofs, checkpoint) =
+            (proofs.clone(), chosen.map(Arc::new).or(self.pins.is_none().then_some(newest)));
         self.read(move |reader, meter| {
-            Ok(ProvenDigest::new(
-                reader.digest(at, meter)?.1,
-                proofs.receipt(at.seq, &checkpoint, meter)?.to_string(),
-            ))
+            let receipt = checkpoint.as_ref().map(|checkpoint| proofs.receipt(at.seq, checkpoint, meter));
+            // A checkpoint that ends behind a kept record can always be proven.
+            let receipt = receipt
+                .filter(|receipt| !receipt.as_ref().is_err_and(|error| error.removal().is_some()))
+                .unwrap_or_else(|| proofs.receipt(at.seq, &proofs.checkpoint_at(at.seq.plus(1))?, meter))?;
+            let value = reader.record_with(at.seq, meter)?.map(|record| record.value).unwrap_or_default();
+            Ok(ProvenDigest::new(String::from_utf8_lossy(&value).into_owned(), receipt.to_string()))
         })
         .await
     }

@@ -32,8 +32,7 @@ fn listed_labels(
     listed: &Arc<ListedSegment>,
     source: &Source,
 ) -> Result<(Vec<StreamLabels>, bool)> {
-    let outline =
-        sealed.search_filters().head(listed.summary()).and_then(|head| head.outline()).unwrap_or_default();
+    let outline = sealed.search_filters().head(listed).and_then(|head| head.outline()).unwrap_or_default();
     let mut wanted = Vec::new();
     for stream in outline.streams {
         if source.has_stream(format!("{}/", stream.name).as_bytes())? {

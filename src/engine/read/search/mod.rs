@@ -43,6 +43,7 @@ use crate::{
     error::Result,
     memory::Budget,
     query::{Parsed, Selector},
+    read::OnRemoved,
     sealed::ListedSegment,
     segment::{Segment, StreamPart},
     stream_name::StreamName,
@@ -154,12 +155,15 @@ impl Source {
     /// The wanted streams of a version 2 segment.
     fn parts(&self, segment: &Segment) -> Result<Vec<StreamPart>> {
         if let Self::Stream(stream) = self {
-            return Ok(segment.stream(stream.prefix())?.into_iter().collect());
+            return Ok(match segment.stream(stream.prefix())? {
+                Some(part) if !segment.has_expired(&part)? => vec![part],
+                _ => Vec::new(),
+            });
         }
         let mut parts = Vec::new();
         for part in segment.stream_parts() {
             let part = part?;
-            if self.has_stream(&part.prefix)? {
+            if self.has_stream(&part.prefix)? && !segment.has_expired(&part)? {
                 parts.push(part);
             }
         }
@@ -206,7 +210,7 @@ impl Searcher {
         Self {
             end: reader.next_seq(),
             caller: Caller::new(&scope, budget),
-            reader,
+            reader: reader.on_removed(OnRemoved::SEARCH),
             scope,
             repairs,
             purpose: None,
@@ -218,7 +222,7 @@ impl Searcher {
         Self {
             end: reader.next_seq(),
             caller: Caller::digests(),
-            reader,
+            reader: reader.on_removed(OnRemoved::DIGEST),
             scope: Scope::Open,
             repairs,
             purpose: None,
@@ -244,6 +248,11 @@ impl Searcher {
     /// Later searches include what has been applied since, and have these grants.
     pub fn advance(&mut self, scope: Scope) {
         (self.end, self.scope) = (self.reader.next_seq(), scope);
+    }
+
+    /// The same searcher, whose hits include erased events, with empty values.
+    pub(super) fn with_erased(self) -> Self {
+        Self { reader: self.reader.on_removed(OnRemoved::DIGEST), ..self }
     }
 
     /// Waits until there is a record at `position`.

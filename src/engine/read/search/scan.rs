@@ -25,7 +25,7 @@ use crate::{
     error::{Code, Error, Result},
     memory::{Meter, Portion, Share},
     query::{Event, LabelSet, Matcher, Prefilter},
-    read::{Reader, Wanted, detached},
+    read::{OnErased, Reader, Wanted, detached},
     sealed::ListedSegment,
     segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
     stream_name::{is_stream_prefix, own_prefix},
@@ -316,6 +316,7 @@ impl<S: Sink> Scan<S> {
         });
         let Some(any) = wanted.runs.first().map(|run| run.first) else { return Ok(true) };
         let segment = open_at(self.reader.state.sealed(), any)?;
+        segment.drop_removed(wanted, self.reader.on_removed.erased == OnErased::Mark)?;
         let mut skipped = Stats::default();
         let block = match &self.prefilter {
             Some(prefilter) => segment.load_events_if(wanted, |block, runs| {

@@ -102,20 +102,27 @@ impl SegmentPlan {
             let bytes = (summary.raw_bytes / summary.records()).saturating_sub(key_bytes) * events;
             Unit::Count { prefix: prefix.clone(), events, bytes }
         };
-        if self.counts_only && left == (summary.head.first_seq..summary.end_seq) {
+        if self.counts_only
+            && left == (summary.head.first_seq..summary.end_seq)
+            && segment.all_removed()?.erased.is_empty()
+        {
             let units = streams.parts.iter().map(|part| count(&part.prefix, part.events.into()));
             return Ok(Window::new(left, units.collect()));
         }
 
         let positions = overlap(&left, &segment.stripe_around(first)?);
         let keyless = self.candidates.as_ref().map(|candidates| &candidates.keyless[..]);
-        let blocks = segment.blocks_of(&streams.numbers, positions.clone(), keyless)?;
+        let mut blocks = segment.blocks_of(&streams.numbers, positions.clone(), keyless)?;
         let large = &streams.large[streams.large.partition_point(|(seq, _)| *seq < positions.start)..];
         let large = large.iter().take_while(|(seq, _)| *seq < positions.end);
         if self.counts_only {
+            blocks.iter_mut().try_for_each(|block| segment.drop_removed(block, false))?;
             let runs = blocks.iter().flat_map(|block| &block.runs);
             let units = runs.map(|run| count(&streams.prefixes[&run.stream], run.slots.len() as u64));
-            let units = units.chain(large.map(|(_, prefix)| count(prefix, 1))).collect();
+            let mut units = Vec::from_iter(units);
+            for (seq, prefix) in large {
+                units.extend(segment.removed(*seq)?.is_none().then(|| count(prefix, 1)));
+            }
             return Ok(Window::new(positions, units));
         }
 

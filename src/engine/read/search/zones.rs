@@ -112,7 +112,7 @@ fn zones_of(
         return Ok(Vec::new());
     }
     let names = source.names_in(listed)?;
-    let outline = sealed.search_filters().head(summary).and_then(|head| head.outline());
+    let outline = sealed.search_filters().head(listed).and_then(|head| head.outline());
     match outline.and_then(|outline| outline.zones(names.iter().map(String::as_str), settings, wanted)) {
         Some(zones) => Ok(zones),
         None if names

@@ -29,6 +29,9 @@ pub struct StreamProof {
     pub first: u64,
     /// Oldest first. The last one is the first to close the range, or else the newest.
     pub digests: Vec<ProvenDigest>,
+    /// The records of retention that account for expired events before the range, and for erased ones within it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub retention: Vec<ProvenDigest>,
 }
 
 /// A link without its `previous`. It has `pages` if one of its events is given, and else `root`.

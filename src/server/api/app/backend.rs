@@ -16,7 +16,7 @@ use crate::{
     error::{Code, Error, Result},
     membership::admin::Admin,
     memory::{Budget, Meter},
-    node::Node,
+    node::{Node, retention::Retainer},
     pipeline::{
         ingest::{self, Ingest},
         message::Written,
@@ -139,6 +139,8 @@ pub struct Live {
     pub admin: Admin,
     /// What repairs segments that reads find damaged.
     pub repairs: Repairs,
+    /// Policies and erasures.
+    pub retainer: Retainer,
     /// The deadlines of leases.
     pub leases: Arc<LeaseKeeper>,
     /// Who has just asked for a digest.
@@ -158,6 +160,7 @@ impl Live {
             key_proofs: node.key_proofs().clone(),
             admin,
             repairs: node.repairs(),
+            retainer: node.retainer(),
             leases: node.leases(),
             asked_digests: Arc::default(),
             current_at: Arc::default(),

@@ -37,7 +37,12 @@ pub fn events_of(
         answer.taken += 1;
         let replaced =
             if with_prev_kv || record.op == Op::Delete { reader.replaced_by(record)? } else { None };
-        let previous = replaced.filter(|_| with_prev_kv).map_or(Ok(None), |seq| reader.record(seq, meter))?;
+        let previous =
+            match replaced.filter(|_| with_prev_kv).map_or(Ok(None), |seq| reader.record(seq, meter)) {
+                // As etcd does where the previous value is compacted.
+                Err(error) if error.removal().is_some() => None,
+                previous => previous?,
+            };
         let prev_kv = previous.map(|put| key_value(reader, put)).transpose()?;
         let (kind, kv) = match record.op {
             Op::Put => (EventType::Put, key_value(reader, record.clone())?),

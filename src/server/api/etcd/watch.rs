@@ -26,13 +26,14 @@ use crate::{
             messages::{Messages, Room, decode},
             response::{Answer, Sender},
         },
-        ops::watch::stretch,
+        ops::{retention::expired_before, watch::stretch},
         response::problem::Problem,
     },
     error::Code,
     memory::{Reservation, Share},
     read::{Record, Stretch, Subscriber, Subscription},
     types::{Op, Seq},
+    wire::{ERASED, EXPIRED},
 };
 
 /// The id in an answer that is for no watcher, or for all.
@@ -224,9 +225,9 @@ impl WatchStream {
                 },
             },
             Some(RequestUnion::CancelRequest(pb::WatchCancelRequest { watch_id })) => {
-                let Some(watcher) = self.watchers.remove(&watch_id) else { return };
-                self.watchers_bytes -= watcher.bytes();
-                self.watchers_memory = self.watchers_memory.split(self.memory_bytes());
+                if !self.remove(watch_id) {
+                    return;
+                }
                 pb::WatchResponse { canceled: true, ..self.answer(watch_id, end) }
             }
             Some(RequestUnion::ProgressRequest(_)) => {
@@ -299,11 +300,12 @@ impl WatchStream {
         let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
         let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
         // The watchers may be under different grants, so each is checked by itself below.
-        let Stretch { mut records, mut next, .. } =
-            stretch(&self.call.app, &Scope::Open, from, &prefix).await?;
+        let Some(Stretch { mut records, mut next, .. }) = self.stretch(from, &prefix).await? else {
+            return Ok(());
+        };
         self.turn = boundaries(&self.call, next.min(end)).await?.end;
         while next < self.turn {
-            let rest = stretch(&self.call.app, &Scope::Open, next, &prefix).await?;
+            let Some(rest) = self.stretch(next, &prefix).await? else { return Ok(()) };
             if rest.next == next {
                 // There is no memory for the rest of the transaction. The next turn starts again.
                 return Ok(());
@@ -328,6 +330,37 @@ impl WatchStream {
             watcher.next = served.end;
         }
         Ok(())
+    }
+
+    /// False if there is no such watcher.
+    fn remove(&mut self, id: i64) -> bool {
+        let Some(watcher) = self.watchers.remove(&id) else { return false };
+        self.watchers_bytes -= watcher.bytes();
+        self.watchers_memory = self.watchers_memory.split(self.memory_bytes());
+        true
+    }
+
+    /// The next records. At a removed one, the watchers that have not passed it are cancelled as after a compaction.
+    async fn stretch(&mut self, from: Seq, prefix: &Bytes) -> Result<Option<Stretch>> {
+        let kept = match stretch(&self.call.app, &Scope::Open, from, prefix).await {
+            Err(problem) if problem.slug() == EXPIRED => {
+                expired_before(&self.call.app, None).await.max(from.plus(1))
+            }
+            Err(problem) if problem.slug() == ERASED => from.plus(1),
+            read => return Ok(Some(read?)),
+        };
+        let behind = Vec::from_iter(
+            self.watchers.iter().filter(|(_, watcher)| watcher.next <= from).map(|(id, _)| *id),
+        );
+        for id in behind {
+            self.remove(id);
+            let answer = self.answer(id, kept);
+            let compact_revision = answer.header.as_ref().map_or(0, |header| header.revision) + 1;
+            self.client
+                .send_reserved(&self.call, pb::WatchResponse { canceled: true, compact_revision, ..answer })
+                .await;
+        }
+        Ok(None)
     }
 
     async fn send_events(&self, id: i64, watcher: &Watcher, records: Vec<Record>) -> Result<()> {

@@ -9,7 +9,7 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::{page::page_limit, streams::list},
+        ops::{page::page_limit, retention, streams::list},
         request::query::Query,
         response::json,
     },
@@ -24,14 +24,20 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let query = Query::parse(parts.uri.query(), &["after", "limit", "consistency"])?;
     let limit = page_limit(query.number("limit")?)?;
     let (streams, next) = list(&app, scope, query.stream("after")?, limit, query.consistency()?).await?;
+    let retention = retention::state(&app).await;
     let rows = streams.iter().map(|summary| {
-        serde_json::json!({
+        let mut row = serde_json::json!({
             "stream": summary.stream.as_str(),
             "first_seq": summary.first_seq.0,
             "last_seq": summary.last_seq.0,
             "first_time": Iso(summary.first_timestamp_ms).to_string(),
             "last_time": Iso(summary.last_timestamp_ms).to_string(),
-        })
+        });
+        if let Some(state) = &retention {
+            let before = state.expired.of(summary.stream.as_str()).before;
+            row["expired_before"] = if summary.first_seq.0 < before { before } else { 0 }.into();
+        }
+        row
     });
     json::ok(&serde_json::json!({ "streams": rows.collect::<Vec<_>>(), "next": next }))
 }

@@ -6,7 +6,10 @@ use serde_json::json;
 use tonic::{Code, Code as GrpcCode, Status};
 
 use super::status::Failure;
-use crate::api::response::json::reply;
+use crate::{
+    api::response::json::reply,
+    wire::{ERASED, EXPIRED},
+};
 
 pub(crate) const FUTURE_REVISION: &str = "future-revision";
 
@@ -27,6 +30,7 @@ pub fn to_status(failure: &Failure) -> Status {
         FUTURE_REVISION | TTL_TOO_LARGE => (Code::OutOfRange, ours.message()),
         NO_TOKEN => (Code::InvalidArgument, "user name is empty"),
         BAD_PASSWORD => (Code::InvalidArgument, "authentication failed, invalid user ID or password"),
+        EXPIRED | ERASED => (Code::OutOfRange, "mvcc: required revision has been compacted"),
         "unauthorized" => (Code::Unauthenticated, "invalid auth token"),
         "forbidden" => (Code::PermissionDenied, "permission denied"),
         "too-large" => (Code::InvalidArgument, "request is too large"),

@@ -23,7 +23,7 @@ use crate::{
         request::headers::WriteOptions,
     },
     proof::cosignature::WITNESSES_MAX,
-    read::{Consistency, Record, Scan},
+    read::{Consistency, OnErased, Record, Scan},
     state::batch::{Condition, Draft, check_key},
     types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
     wire::grpc::scribe::{self as pb, condition::Kind},
@@ -150,9 +150,16 @@ pub(crate) async fn history(call: &Call, request: pb::HistoryRequest) -> Result<
     // Each version repeats the key.
     let limit = limit(request.limit)?.min(PAGE_BYTES_MAX / key.len());
     let size = PageSize { limit, bytes_max: PAGE_BYTES_MAX };
-    let (versions, next_before) =
-        keys::history(&call.app, call.scope.clone(), key, before, size, consistency(request.consistency)?)
-            .await?;
+    let (versions, next_before) = keys::history(
+        &call.app,
+        call.scope.clone(),
+        key,
+        before,
+        size,
+        OnErased::Fail,
+        consistency(request.consistency)?,
+    )
+    .await?;
     let next_before = next_before.map(|seq| seq.0);
     Ok(pb::HistoryResponse { versions: to_messages(versions, request.keys_only), next_before })
 }

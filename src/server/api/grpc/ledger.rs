@@ -106,10 +106,9 @@ pub(crate) async fn consistency(
 }
 
 pub(crate) async fn segments(call: &Call, _: pb::SegmentsRequest) -> Result<pb::SegmentsResponse> {
-    let segment =
-        |Row { id, first_seq, end_seq, bytes, root, digest, attested, state, object, local_bytes: _ }| {
-            pb::Segment { id, first_seq, end_seq, bytes, root, digest, attested, state: state.into(), object }
-        };
+    let segment = |Row { id, first_seq, end_seq, bytes, root, digest, attested, state, object, .. }| {
+        pb::Segment { id, first_seq, end_seq, bytes, root, digest, attested, state: state.into(), object }
+    };
     Ok(pb::SegmentsResponse {
         segments: rows(call.app.backend.proofs()?, 0, usize::MAX).into_iter().map(segment).collect(),
     })

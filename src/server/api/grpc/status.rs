@@ -51,6 +51,7 @@ impl Failure {
             404 => Code::NotFound,
             408 | 504 => Code::DeadlineExceeded,
             409 | 412 => Code::FailedPrecondition,
+            410 => Code::OutOfRange,
             413 | 429 => Code::ResourceExhausted,
             501 => Code::Unimplemented,
             503 => Code::Unavailable,

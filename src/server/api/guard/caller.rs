@@ -23,12 +23,13 @@ use crate::{
             member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
             origin,
         },
-        response::problem::Problem,
+        response::problem::{Problem, Slug},
         timing::slow::Asked,
     },
     audit::{AuditEvent, Event},
     error::Code,
     pipeline::waiting_room::Patience,
+    wire::{ERASED, EXPIRED},
 };
 
 /// Who has made a request.
@@ -154,7 +155,12 @@ impl Guard {
 
     /// Audits a refusal, and gives an answer the headers that depend on its caller.
     pub(in crate::api) fn finish(&self, caller: &Caller, asked: Asked, response: &mut Response) {
-        self.audit_refusal(caller, asked, response.status());
+        // A removed record is refused with 403, too.
+        if response.status() != StatusCode::FORBIDDEN
+            || !matches!(response.extensions().get(), Some(Slug(EXPIRED | ERASED)))
+        {
+            self.audit_refusal(caller, asked, response.status());
+        }
         let headers = response.headers_mut();
         caller.sharing.add_headers(headers);
         if let Some(allowance) = &caller.allowance {

@@ -163,10 +163,21 @@ pub(crate) async fn read<T>(
     body: Body,
     parse: impl FnOnce(&[u8]) -> Result<T, Problem>,
 ) -> Result<T, Problem> {
+    read_up_to(app, parts, body, BYTES_MAX, parse).await
+}
+
+/// As [`read`], with another limit.
+pub(super) async fn read_up_to<T>(
+    app: &App,
+    parts: &Parts,
+    body: Body,
+    bytes_max: usize,
+    parse: impl FnOnce(&[u8]) -> Result<T, Problem>,
+) -> Result<T, Problem> {
     let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
     let read = async {
         identity_only(&parts.headers)?;
-        let bytes = body.collect(BYTES_MAX, |_| Ok(())).await?;
+        let bytes = body.collect(bytes_max, |_| Ok(())).await?;
         parse(&bytes)
     };
     match read.await {

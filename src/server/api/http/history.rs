@@ -13,6 +13,7 @@ use crate::{
         ops::{
             keys::history,
             page::{PAGE_BYTES_MAX, PageSize, page_limit},
+            retention::{Marks, marks_of},
         },
         request::query::{Query, key_in_path},
         response::{
@@ -32,14 +33,27 @@ use crate::{
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let key = key_in_path(key_part(parts.uri.path(), "/history"))?.into_owned();
-        let query = Query::parse(parts.uri.query(), &["limit", "before", "keys_only", "consistency"])?;
+        let query =
+            Query::parse(parts.uri.query(), &["limit", "before", "keys_only", "erased", "consistency"])?;
         let limit = page_limit(query.number("limit")?)?;
         let before = query.number("before")?.map(Seq);
         let keys_only = query.flag("keys_only")?;
         let size = PageSize { limit, bytes_max: PAGE_BYTES_MAX };
-        let (versions, next_before) =
-            history(&app, scope, key.clone().into(), before, size, query.consistency()?).await?;
-        Ok(document::reply(Page { key, versions, next_before, keys_only, written: 0, open: false }, 1 << 10))
+        let (versions, next_before) = history(
+            &app,
+            scope.clone(),
+            key.clone().into(),
+            before,
+            size,
+            query.on_erased()?,
+            query.consistency()?,
+        )
+        .await?;
+        let marks = marks_of(&app, &scope, &versions, query.on_erased()?).await?;
+        Ok(document::reply(
+            Page { key, versions, marks, next_before, keys_only, written: 0, open: false },
+            1 << 10,
+        ))
     };
     app.timed(Operation::History, read).await
 }
@@ -48,6 +62,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
 struct Page {
     key: Vec<u8>,
     versions: Vec<Record>,
+    marks: Marks,
     next_before: Option<Seq>,
     keys_only: bool,
     /// How many versions are written.
@@ -85,6 +100,11 @@ impl Document for Page {
         out.extend_from_slice(version.op.name().as_bytes());
         out.extend_from_slice(b"\",\"timestamp_ms\":");
         json::write_number(out, version.timestamp_ms);
+        if let Some(mark) = self.marks.get(&version.seq) {
+            out.extend_from_slice(if self.keys_only { b",\"value_bytes\":null" } else { b",\"value\":null" });
+            mark.write_field(out);
+            return Next::More;
+        }
         if self.keys_only {
             json::write_value_bytes(out, version.op, &version.value);
             return Next::More;

@@ -15,6 +15,7 @@ pub mod kv;
 pub mod proofs;
 pub mod records;
 pub mod reload;
+pub mod retention;
 pub mod scan;
 pub mod seal;
 pub mod segment_file;

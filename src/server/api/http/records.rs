@@ -20,6 +20,7 @@ use crate::{
         ops::{
             cursor::{Cursor, Selection},
             page::{PAGE_BYTES_MAX, page_limit},
+            retention::{Marks, expired_before},
         },
         request::query::Query,
         response::{
@@ -35,10 +36,14 @@ use crate::{
     sender::SenderRuns,
     time::Iso,
     types::{Op, Seq},
-    wire::{SCRIBE_END, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS},
+    wire::{
+        SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS,
+        SCRIBE_TIME_OFFSET_MS,
+    },
 };
 
-const PAGE_PARAMETERS: [&str; 6] = ["from", "limit", "prefix", "prefix_b64", "keys_only", "consistency"];
+const PAGE_PARAMETERS: [&str; 7] =
+    ["erased", "from", "limit", "prefix", "prefix_b64", "keys_only", "consistency"];
 /// With any of these, a request without `from` begins at the first record instead of the newest ones.
 const RANGE_PARAMETERS: [&str; 5] = ["to", "since", "until", "stream", "format"];
 
@@ -62,6 +67,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         Some(_) => return Err(Problem::new(Code::Malformed, "format is json, or ndjson without keys_only")),
     };
     let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
+    let (stream, erased) = (query.stream("stream")?, query.on_erased()?);
     let source = if has_any(&search::PARAMETERS) {
         let purpose = claimed.unwrap_or(if page_limit.is_some() { Purpose::Search } else { Purpose::Export });
         Source::Search(Box::new(Search::open(app, scope, &query, purpose).await?))
@@ -71,15 +77,18 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             to: query.number("to")?.map(Seq),
             since: query.time("since")?,
             until: query.time("until")?,
-            stream: query.stream("stream")?,
+            stream: stream.clone(),
             prefix: query.text_or_b64("prefix")?.unwrap_or_default().into(),
             newest: page_limit.filter(|_| !is_range),
             ..Selection::default()
         };
         let mut cursor = Cursor::open(app, scope, selection, query.consistency()?).await?;
+        cursor.on_removed.erased = erased;
         cursor.purpose = claimed.unwrap_or(Purpose::Export);
         Source::Cursor(cursor)
     };
+    let expired_before = expired_before(app, stream.as_ref()).await;
+
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {
         (None, source) => {
@@ -88,7 +97,10 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
         (Some(limit), Source::Cursor(mut cursor)) => {
             let (records, senders) = cursor.page_with_senders(limit, PAGE_BYTES_MAX).await?;
             let (next, end) = (cursor.left.start, is_range.then_some(range.end));
-            document::reply(Page { records, senders, next, end, ..page }, 1 << 10)
+            document::reply(
+                Page { marks: cursor.marks_of(&records).await?, records, senders, next, end, ..page },
+                1 << 10,
+            )
         }
         (Some(limit), Source::Search(mut search)) => {
             let hits = search.page(limit, PAGE_BYTES_MAX).await?;
@@ -104,6 +116,9 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     };
     response.headers_mut().insert(SCRIBE_START, range.start.0.into());
     response.headers_mut().insert(SCRIBE_END, range.end.0.into());
+    if range.start < expired_before {
+        response.headers_mut().insert(SCRIBE_EXPIRED_BEFORE, expired_before.0.into());
+    }
     if let Some(time) = app.node.ledger_time() {
         response.headers_mut().insert(SCRIBE_TIME_MS, time.now_ms.into());
         response.headers_mut().extend(time.offset_ms.map(|offset| (SCRIBE_TIME_OFFSET_MS, offset.into())));
@@ -116,6 +131,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
 struct Page {
     records: Vec<Record>,
     senders: SenderRuns,
+    marks: Marks,
     /// Where the next page begins.
     next: Seq,
     /// Where the last page ends, if a range was asked for.
@@ -145,11 +161,12 @@ impl Document for Page {
                 out.extend_from_slice(format!(r#","time":"{time}","arrived":"{arrived}""#).as_bytes());
             }
             self.senders.of(*seq).write_field(out);
+            self.marks.get(seq).inspect(|mark| mark.write_field(out));
             out.push(b'}');
         } else if self.written == 0 {
             out.extend_from_slice(b"{\"records\":[");
         }
-        let Some(Record { op, key, value, .. }) = self.records.get(self.written) else {
+        let Some(Record { seq, op, key, value, .. }) = self.records.get(self.written) else {
             let end = self.end.map(|end| format!(",\"end\":{end}")).unwrap_or_default();
             let without =
                 self.without_time.map(|count| format!(",\"without_time\":{count}")).unwrap_or_default();
@@ -162,7 +179,8 @@ impl Document for Page {
         self.written += 1;
         self.open = true;
         json::write_key(out, key);
-        match (op, self.keys_only) {
+        // An erased record has no value, like a tombstone.
+        match (if self.marks.contains_key(seq) { &Op::Delete } else { op }, self.keys_only) {
             (Op::Delete, false) => out.extend_from_slice(b",\"value\":null"),
             (op, true) => json::write_value_bytes(out, *op, value),
             (Op::Put, false) => {

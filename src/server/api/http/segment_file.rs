@@ -28,7 +28,10 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::blocking::{blocking, on_thread},
+        ops::{
+            blocking::{blocking, on_thread},
+            retention::is_in_use,
+        },
         request::{
             headers::{Part, range_of},
             query::{Query, no_query, parse_digits},
@@ -48,7 +51,7 @@ const PIECE_BYTES: u64 = 256 << 10;
 /// As many of a segment whose records are in the archive: about what one request there brings.
 const COLD_PIECE_BYTES: u64 = 1 << 20;
 
-/// A sealed segment never changes.
+/// Without retention, a sealed segment never changes.
 const FOR_EVER: HeaderValue = HeaderValue::from_static("public, max-age=31536000, immutable");
 
 /// `GET /api/v1/segments/{id}/file`
@@ -62,6 +65,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
     let proofs = app.backend.proofs()?.clone();
     let segment = proofs.segment(id)?;
     let (digest, bytes) = (json::to_hex(&segment.summary().digest), segment.summary().file_bytes);
+    let digest = if segment.edition() > 0 { format!("{digest}-{}", segment.edition()) } else { digest };
     let len = usize::try_from(bytes).unwrap_or(usize::MAX);
     let (status, at, end) = match range_of(&parts.method, &parts.headers, &digest, len) {
         Part::Whole => (StatusCode::OK, 0, bytes),
@@ -90,6 +94,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
         }
     };
     scope.count_read(ReadKind::Segment);
+    let caching = if is_in_use(&app) { HeaderValue::from_static("no-store") } else { FOR_EVER };
     // A download can outlast its key.
     let pieces = body.into_data_stream().map(move |piece| {
         let _held_by_the_body = &buffers;
@@ -112,7 +117,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
         headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     } else {
         headers.insert(ETAG, tag);
-        headers.insert(CACHE_CONTROL, FOR_EVER);
+        headers.insert(CACHE_CONTROL, caching);
     }
     if status == StatusCode::PARTIAL_CONTENT {
         headers.insert(CONTENT_RANGE, content_range);

@@ -22,5 +22,9 @@ pub async fn get(State(app): State<Arc<App>>, parts: Parts) -> Reply {
         None => usize::MAX,
         limit => page_limit(limit)?,
     };
-    json::ok(&rows(app.backend.proofs()?, query.number("from")?.unwrap_or(0), limit))
+    let mut rows = rows(app.backend.proofs()?, query.number("from")?.unwrap_or(0), limit);
+    if crate::api::ops::retention::is_in_use(&app) {
+        rows.iter_mut().for_each(|row| row.edition = row.edition.or(Some(0)));
+    }
+    json::ok(&rows)
 }

@@ -78,6 +78,7 @@ const FILES: &[File] = files![
     "dashboard/readable.js",
     "dashboard/record.js",
     "dashboard/records.js",
+    "dashboard/retention.js",
     "dashboard/rows.js",
     "dashboard/search-form.js",
     "dashboard/server.js",

@@ -204,6 +204,27 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
             value: time.as_secs_f64(),
         }));
     }
+    if let Some((notice, pending)) = node.retention_times() {
+        let rows = [
+            (
+                "notice_seconds",
+                "Time until the notice of the last policy or erasure is over, in seconds.",
+                notice,
+            ),
+            (
+                "pending_seconds",
+                "Time for which removed records have been waiting to leave all files, in seconds.",
+                pending,
+            ),
+        ];
+        stats.extend(rows.map(|(name, help, time)| Stat {
+            group: "retention",
+            name,
+            help,
+            label: None,
+            value: time.as_secs_f64(),
+        }));
+    }
     for (name, help, value) in ROWS {
         stats.extend(places.iter().filter_map(|(place, report)| {
             let label = Some(("place", (*place).to_owned()));

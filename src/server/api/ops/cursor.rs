@@ -6,6 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use hyper::StatusCode;
 use memchr::memmem::Finder;
 use parking_lot::Mutex;
 
@@ -16,10 +17,14 @@ use super::{
 };
 use crate::{
     access::{Purpose, ReadKind, Scope},
-    api::{app::App, response::problem::Problem},
+    api::{
+        app::App,
+        ops::retention::{Marks, expired_before, marks_of},
+        response::problem::Problem,
+    },
     error::Code,
     memory::{Meter, Share},
-    read::{Caching, Consistency, KeptBlocks, LentRecord, Record, Stretch, Wanted},
+    read::{Caching, Consistency, KeptBlocks, LentRecord, OnRemoved, Record, ScopedReader, Stretch, Wanted},
     sender::SenderRuns,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
@@ -55,6 +60,8 @@ pub struct Cursor {
     pub left: Range<Seq>,
     /// For the audit log.
     pub purpose: Purpose,
+    /// By default an erased value fails the walk.
+    pub on_removed: OnRemoved,
 }
 
 /// Refuses a range that begins beyond the ledger's `end`.
@@ -85,6 +92,9 @@ impl Cursor {
         check_start(start, end)?;
         let contains = (!contains.is_empty()).then(|| Arc::new(Finder::new(&contains).into_owned()));
         let left = start..to.unwrap_or(end).clamp(start, end);
+        // Whoever follows a stream from a position must learn that events are missing.
+        let follows = stream.is_some() && from > Some(Seq(0));
+        let expired_before = if follows { Seq(0) } else { expired_before(app, stream.as_ref()).await };
         let mut cursor = Self {
             app: Arc::clone(app),
             scope,
@@ -94,6 +104,7 @@ impl Cursor {
             kept: Arc::default(),
             left,
             purpose: Purpose::Export,
+            on_removed: OnRemoved { expired_before, ..OnRemoved::default() },
         };
         if let Some(time) = since {
             cursor.left.start = cursor.find_time(time).await?.start;
@@ -104,8 +115,17 @@ impl Cursor {
         Ok(cursor)
     }
 
+    /// The marks of the erased ones among records that this cursor gave.
+    pub async fn marks_of(&self, records: &[Record]) -> Result<Marks, Problem> {
+        Ok(marks_of(&self.app, &self.scope, records, self.on_removed.erased).await?)
+    }
+
+    fn reader(&self) -> Result<ScopedReader, Problem> {
+        Ok(self.app.backend.live()?.reader(&self.scope).on_removed(self.on_removed))
+    }
+
     async fn find_time(&self, time: TimestampMs) -> Result<Range<Seq>, Problem> {
-        let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
+        let (reader, left) = (self.reader()?, self.left.clone());
         Ok(blocking(&self.app, move |meter| reader.find_time(time, left.clone(), meter)).await?)
     }
 
@@ -116,13 +136,23 @@ impl Cursor {
         }
         self.app.guard.renew(&mut self.scope);
         let Stretch { mut records, senders, next } = match self.stream.clone() {
+            None if self.on_removed != OnRemoved::default() => {
+                let (reader, left) = (self.reader()?, self.left.clone());
+                let prefix = self.prefix.clone();
+                let stretch =
+                    blocking(&self.app, move |meter| reader.stretch(&prefix, left.clone(), meter)).await?;
+                if !stretch.records.is_empty() {
+                    self.scope.count_records(ReadKind::Watch, Purpose::Tail, &stretch.records);
+                }
+                stretch
+            }
             None => watch::unreserved_stretch(&self.app, &self.scope, self.left.start, &self.prefix)
                 .await?
                 .before(self.left.end),
             Some(stream) => {
                 self.scope.count_read(ReadKind::Scan);
                 self.scope.note_stream(ReadKind::Scan, self.purpose, stream.as_str());
-                let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
+                let (reader, left) = (self.reader()?, self.left.clone());
                 blocking(&self.app, move |meter| reader.events(&stream, left.clone(), meter)).await?
             }
         };
@@ -142,7 +172,7 @@ impl Cursor {
         take: impl Fn(&mut T, &LentRecord<'_>) -> ControlFlow<()> + Copy + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.app.guard.renew(&mut self.scope);
-        let (reader, left) = (self.app.backend.live()?.reader(&self.scope), self.left.clone());
+        let (reader, left) = (self.reader()?, self.left.clone());
         let (stream, prefix, contains) = (self.stream.clone(), self.prefix.clone(), self.contains.clone());
         let (kept, scope, purpose) = (Arc::clone(&self.kept), self.scope.clone(), self.purpose);
         let kind = if stream.is_some() { ReadKind::Scan } else { ReadKind::Watch };
@@ -191,7 +221,11 @@ impl Cursor {
                 if self.left.is_empty() || records.len() >= limit || bytes >= bytes_max {
                     break;
                 }
-                let (mut more, of_more) = self.read().await.inspect_err(|_| self.left.start = start)?;
+                let (mut more, of_more) = match self.read().await {
+                    // The records before a removed one are served first.
+                    Err(problem) if problem.status() == StatusCode::GONE && !records.is_empty() => break,
+                    read => read.inspect_err(|_| self.left.start = start)?,
+                };
                 if let Some(beyond) = more.get(limit - records.len()) {
                     self.left.start = beyond.seq;
                     more.truncate(limit - records.len());

@@ -3,6 +3,7 @@
 use super::blocking::blocking;
 use crate::{
     api::{app::App, response::problem::Problem},
+    error::Code,
     memory::{Reservation, Share},
     proof::{
         Hash,
@@ -26,6 +27,12 @@ pub(crate) async fn prove_key(
 ) -> Result<(KeyProof, Reservation), Problem> {
     let proofs = &app.backend.live()?.key_proofs;
     proofs.mapping()?;
+    if super::retention::expired_before(app, None).await > Seq(0) {
+        return Err(Problem::new(
+            Code::Conflict,
+            "this ledger gives no key proofs: events have expired, so no monitor can check its key map",
+        ));
+    }
     // What lies before an applied position never changes.
     if to.is_none_or(|to| to > app.backend.next_seq().0) {
         app.backend.barrier(consistency).await?;

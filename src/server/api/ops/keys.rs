@@ -12,9 +12,9 @@ use super::{
 use crate::{
     access::Scope,
     api::{app::App, response::problem::Problem},
-    error::{Code, Error},
+    error::{Code, Error, Gone},
     memory::Meter,
-    read::{Consistency, Record},
+    read::{Consistency, OnErased, Record, ScopedReader, Values},
     sender::SenderRuns,
     types::{Op, Seq},
 };
@@ -58,7 +58,8 @@ pub async fn record_at(
     consistency: Consistency,
 ) -> Result<Record, Problem> {
     app.backend.barrier(consistency).await?;
-    let record = one_record(app, |meter| app.backend.record(scope, seq, meter)).await?;
+    let record =
+        one_record(app, |meter| app.backend.record(scope, seq, meter)).await.map_err(Error::for_verifiers)?;
     record.ok_or_else(|| no_record(seq))
 }
 
@@ -74,8 +75,10 @@ pub async fn sent_record_at(
     };
     app.backend.barrier(consistency).await?;
     let read = |meter: Meter<'_>| {
-        let record =
-            app.backend.record(scope, seq, meter).map_err(|error| reader.with_cold_senders(seq, error))?;
+        let record = app
+            .backend
+            .record(scope, seq, meter)
+            .map_err(|error| reader.with_cold_senders(seq, error).for_verifiers())?;
         let senders = record.as_ref().map(|record| reader.sender_of(record)).transpose()?;
         Ok((record, senders.unwrap_or_default()))
     };
@@ -99,12 +102,25 @@ pub async fn history(
     key: Bytes,
     before: Option<Seq>,
     PageSize { limit, bytes_max }: PageSize,
+    on_erased: OnErased,
     consistency: Consistency,
 ) -> Result<(Vec<Record>, Option<Seq>), Problem> {
     app.backend.barrier(consistency).await?;
     let reading = Arc::clone(app);
     let read = move |meter: Meter<'_>| {
-        let mut versions = reading.backend.history(&scope, &key, before, limit, bytes_max, meter)?;
+        let mut versions = match reading.backend.history(&scope, &key, before, limit, bytes_max, meter) {
+            Err(error) if error.removal().is_some() => {
+                let reader = reading.backend.live()?.reader(&scope);
+                return history_with_removed(
+                    &reader,
+                    (&key, before),
+                    PageSize { limit, bytes_max },
+                    on_erased,
+                    meter,
+                );
+            }
+            versions => versions?,
+        };
         let bytes: usize = versions.iter().map(|version| version.value.len()).sum();
         let is_full = versions.len() == limit || bytes >= bytes_max;
         if bytes > bytes_max && versions.len() > 1 {
@@ -119,6 +135,34 @@ pub async fn history(
     }
     let next_before = versions.last().filter(|_| is_full).map(|last| last.seq);
     Ok((versions, next_before))
+}
+
+/// A page of a history, one version at a time. It ends before a removed version that is not to be marked, and says whether more follow.
+fn history_with_removed(
+    reader: &ScopedReader,
+    (key, before): (&[u8], Option<Seq>),
+    size: PageSize,
+    on_erased: OnErased,
+    meter: Meter<'_>,
+) -> Result<(Vec<Record>, bool), Error> {
+    let (mut versions, mut before, mut bytes) = (Vec::new(), before.unwrap_or(Seq(u64::MAX)), 0);
+    while let Some(at) = before.0.checked_sub(1)
+        && let Some(Record { seq, .. }) = reader.with(Values::Skip).as_of(key, Seq(at), meter)?
+    {
+        if versions.len() == size.limit || bytes >= size.bytes_max {
+            return Ok((versions, true));
+        }
+        let version = match reader.record(seq, meter) {
+            Err(error) if error.removal() == Some(Gone::Erased) && on_erased == OnErased::Mark => {
+                reader.remains_of(seq, meter)?
+            }
+            Err(error) if error.removal().is_some() && !versions.is_empty() => return Ok((versions, true)),
+            version => version?,
+        };
+        (before, bytes) = (seq, bytes + version.as_ref().map_or(0, |version| version.value.len()));
+        versions.extend(version);
+    }
+    Ok((versions, false))
 }
 
 /// Whether a position has been written.

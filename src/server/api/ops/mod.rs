@@ -14,6 +14,7 @@ pub mod page;
 pub mod proofs;
 pub mod receipt;
 pub mod reserve;
+pub mod retention;
 pub mod scan;
 pub mod search;
 pub mod segments;

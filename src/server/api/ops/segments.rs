@@ -32,6 +32,9 @@ pub(crate) struct Row {
     pub state: &'static str,
     /// Its name in the archive, where this node has read the manifest there, as those do that lead.
     pub object: Option<String>,
+    /// 0 as it was sealed, and more after each removal; left out where retention is not in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub edition: Option<u32>,
 }
 
 impl Row {
@@ -53,6 +56,7 @@ impl Row {
         let object = stub.or(object.filter(|_| is_archived));
         Self {
             id: summary.id().0,
+            edition: Some(segment.edition()).filter(|edition| *edition > 0),
             first_seq: summary.head.first_seq.0,
             end_seq: summary.end_seq.0,
             bytes: summary.file_bytes,

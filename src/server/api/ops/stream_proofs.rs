@@ -1,16 +1,16 @@
 //! Writes a stream's digest for a caller, and proves a range of the stream.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 
 use super::search;
 use crate::{
-    access::{Purpose, ReadKind, Scope},
+    access::{Need, Purpose, ReadKind, Scope},
     api::app::App,
-    error::{Code, Error, Result},
+    error::{Code, Error, Gone, Result},
     memory::{Share, attach},
-    node::ask_for_digest,
+    node::{ask_for_digest, retention::Retainer},
     proof::stream::Digest,
     read::{
         Consistency,
@@ -57,7 +57,7 @@ pub async fn prove(
     consistency: Consistency,
 ) -> Result<Bytes> {
     scope.allow_evidence(stream.prefix())?;
-    let searcher = open(app, scope, &stream, consistency).await?;
+    let searcher = open(app, scope.clone(), &stream, consistency).await?;
     let ns = |ms: TimestampMs| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let by_time = searcher.positions(asked.since.map_or(0, ns)..asked.until.map_or(i64::MAX, ns)).await?;
     let start = by_time.start.max(asked.from.unwrap_or_default());
@@ -72,11 +72,36 @@ pub async fn prove(
     // The size of a proof is known only once it is made, so few are made at a time.
     let turn = app.memory().long_page_turns.acquire().await.ok();
     let caller = searcher.caller().clone();
-    let proof = prove_stream(&Digests::new(searcher), app.backend.proofs()?, request).await?;
+    let live = app.backend.live()?;
+    let digests = Digests::new(searcher).pinning(live.retainer.is_in_use().then(|| live.ingest.clone()));
+    let versions = versions_for(&live.retainer, &scope, &request).await?;
+    let mut proof = prove_stream(&digests, &live.proofs, request).await?;
+    for seq in versions {
+        proof.retention.push(digests.proven_record(&live.proofs, Seq(seq)).await?);
+    }
     let json = caller.run(move || serde_json::to_vec(&proof)).await?;
     let json =
         json.map_err(|error| Error::new(Code::Internal, format!("building the answer failed: {error}")))?;
     let reservation = app.memory().reserve(Share::Exports, json.capacity()).await?;
     drop(turn);
     Ok(attach(json.into(), reservation))
+}
+
+/// The retention records that account for what a range lacks. They name other streams, so only a caller with `proofs` gets them.
+async fn versions_for(retainer: &Retainer, scope: &Scope, request: &ProofRequest) -> Result<BTreeSet<u64>> {
+    if !retainer.is_in_use() {
+        return Ok(BTreeSet::new());
+    }
+    let of_erasures = retainer.versions_of_erasures(&request.stream, request.positions.clone()).await?;
+    if scope.admit(Need::Proofs).is_ok() {
+        return Ok(
+            &of_erasures | &retainer.versions_of_expiry(&request.stream, request.positions.start).await?
+        );
+    }
+    let why =
+        "the range has an erased event, and the record of its erasure is shown only with the grant proofs";
+    of_erasures
+        .is_empty()
+        .then_some(of_erasures)
+        .ok_or_else(|| Error::new(Code::Forbidden, why).of_removal(Gone::Erased))
 }

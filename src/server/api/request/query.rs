@@ -10,7 +10,7 @@ use hyper::http::request::Parts;
 use crate::{
     api::response::json,
     error::{Code, Error, Result},
-    read::Consistency,
+    read::{Consistency, OnErased},
     state::batch::check_key,
     stream_name::StreamName,
     time::{parse_time, parse_time_ns},
@@ -194,6 +194,18 @@ impl<'a> Query<'a> {
                 "consistency is linearizable, lease or stale, not {:?}",
                 String::from_utf8_lossy(other)
             ))),
+        }
+    }
+
+    /// What `erased` asks for.
+    ///
+    /// # Errors
+    /// 400 for anything but `mark`.
+    pub fn on_erased(&self) -> Result<OnErased> {
+        match self.bytes("erased") {
+            None => Ok(OnErased::Fail),
+            Some(b"mark") => Ok(OnErased::Mark),
+            Some(_) => Err(malformed("erased can only be mark".to_owned())),
         }
     }
 

@@ -15,8 +15,8 @@ use hyper::{
 };
 
 use crate::{
-    error::{Code, Error},
-    wire::IDEMPOTENCY_REPLAYED,
+    error::{Code, Error, Gone},
+    wire::{ERASED, EXPIRED, IDEMPOTENCY_REPLAYED},
 };
 
 /// A response that is not a success.
@@ -256,7 +256,13 @@ const fn describe(code: Code) -> (StatusCode, &'static str) {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let (status, title) = describe(error.code());
-        let mut problem = Self::http(error.code().slug(), title, status, error.message().to_owned());
+        let gone = if status == StatusCode::FORBIDDEN { status } else { StatusCode::GONE };
+        let (slug, title, status) = match error.removal() {
+            None => (error.code().slug(), title, status),
+            Some(Gone::Expired) => (EXPIRED, "The event has expired", gone),
+            Some(Gone::Erased) => (ERASED, "The value was erased", gone),
+        };
+        let mut problem = Self::http(slug, title, status, error.message().to_owned());
         problem.0.retry_after = error.retry_delay();
         if error.is_replayed() {
             problem.0.headers.push((IDEMPOTENCY_REPLAYED, HeaderValue::from_static("true")));

@@ -34,8 +34,8 @@ use crate::{
         guard::refusal,
         http::{
             access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
-            records, reload, scan, seal, segment_file, segments, status, stream_proofs, stream_settings,
-            tiles, ui, verify, watch,
+            records, reload, retention, scan, seal, segment_file, segments, status, stream_proofs,
+            stream_settings, tiles, ui, verify, watch,
         },
         loki,
         response::problem::Problem,
@@ -90,6 +90,13 @@ pub(crate) fn table() -> Vec<Row> {
             .get(Read, stream_settings::get)
             .put(Administer, stream_settings::put)
             .delete(Administer, stream_settings::delete),
+        row("/api/v1/retention").get(Read, retention::get).put(Administer, retention::put),
+        row("/api/v1/erasures")
+            .get(Read, retention::list_erasures)
+            .post(Administer, retention::request_erasure),
+        row("/api/v1/erasures/{id}")
+            .get(Read, retention::get_erasure)
+            .delete(Administer, retention::cancel_erasure),
         row("/api/v1/records").get(Read, records::get),
         row("/api/v1/records/{seq}").get(Read, kv::record),
         row("/api/v1/watch").get(Read, watch::get),

@@ -51,6 +51,17 @@ impl Manifest {
         own: impl Fn(SegmentId) -> Option<Own>,
         has_file: impl Fn(SegmentId) -> bool,
     ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
+        self.carry_over_editions(own, |id| has_file(id).then_some(u32::MAX)).await
+    }
+
+    /// As [`Manifest::carry_over_for`], with the edition of each file. A later edition is not taken over: this ledger was restored
+    /// from before that removal, and has no record of it.
+    #[doc(hidden)]
+    pub async fn carry_over_editions(
+        &self,
+        own: impl Fn(SegmentId) -> Option<Own>,
+        edition: impl Fn(SegmentId) -> Option<u32>,
+    ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
         if self.epoch == Epoch::FIRST {
             return Ok((0, Vec::new()));
         }
@@ -67,7 +78,7 @@ impl Manifest {
         good.sort_by_key(|fork| std::cmp::Reverse(fork.segments));
         for Fork { epoch, segments, .. } in good {
             let earlier = Self { epoch: *epoch, ..self.deriving() };
-            let entries = earlier.shared(*segments, &has_file).await?;
+            let entries = earlier.shared(*segments, &edition).await?;
             if let Some(last) = entries.last() {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
@@ -84,7 +95,7 @@ impl Manifest {
     }
 
     /// The entries of its first `segments` segments, up to the first whose object is not there and can be made again.
-    async fn shared(&self, segments: u64, has_file: &impl Fn(SegmentId) -> bool) -> Result<Vec<Entry>> {
+    async fn shared(&self, segments: u64, edition: &impl Fn(SegmentId) -> Option<u32>) -> Result<Vec<Entry>> {
         let mut shared = Vec::new();
         let follow = self.follow(Tip::default(), |entry| {
             if entry.object.segment.0 < segments {
@@ -100,11 +111,12 @@ impl Manifest {
                 Err(error) if error.trouble() == Trouble::NotFound => false,
                 Err(error) => return Err(error.into()),
             };
-            if !is_there && has_file(object.segment) {
+            let Some(edition) = edition(object.segment) else { continue };
+            if !is_there || self.edition_of(&object.name()).await? > Some(edition) {
                 crate::warn!(
                     object = %object.name(),
                     archive = self.store.place(),
-                    "the archive has lost an object: its segment, and those behind it, are archived again"
+                    "the archive lacks an object, or some of its records: its segment, and those behind it, are archived again"
                 );
                 shared.truncate(at);
                 break;

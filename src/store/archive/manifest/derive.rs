@@ -112,26 +112,35 @@ impl Manifest {
         Ok(digest_before.map(|digest| self.entry_of(&segment, object, digest)))
     }
 
-    async fn sound_entry(&self, id: SegmentId) -> Result<Option<Entry>> {
+    pub(super) async fn sound_entry(&self, id: SegmentId) -> Result<Option<Entry>> {
         self.entry(id)
             .await
             .or_else(|error| if error.code() == Code::Corrupt { Ok(None) } else { Err(error) })
     }
 
-    /// The object of a segment that `fits`, from the newest epoch that has one.
+    /// The object of a segment that `fits`, from the newest epoch that has one, in its latest edition.
     async fn find_object(
         &self,
         segment: SegmentId,
         fits: impl Fn(&SegmentSummary) -> bool,
     ) -> Result<Option<(ObjectRef, SegmentSummary)>> {
         for epoch in (Epoch::FIRST.0..=self.epoch.0).rev().take(EPOCHS_MAX as usize).map(Epoch) {
+            let mut newest: Option<(ObjectRef, Cold)> = None;
             for (name, hash) in self.object_names(epoch, segment).await? {
                 let object = ObjectRef { epoch, segment, bytes: self.store.head(&name).await?, hash };
                 match Cold::open_any(self.store.clone(), &object).await {
-                    Ok(cold) if fits(cold.summary()) => return Ok(Some((object, cold.summary().clone()))),
+                    Ok(cold)
+                        if fits(cold.summary())
+                            && newest.as_ref().is_none_or(|(_, other)| other.edition < cold.edition) =>
+                    {
+                        newest = Some((object, cold))
+                    }
                     Err(error) if error.code() != Code::Corrupt => return Err(error),
                     _ => {}
                 }
+            }
+            if let Some((object, cold)) = newest {
+                return Ok(Some((object, cold.summary().clone())));
             }
         }
         Ok(None)

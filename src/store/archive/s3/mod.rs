@@ -48,6 +48,7 @@ use crate::config::S3Config;
 mod body;
 mod client;
 mod confirm;
+mod delete;
 mod judge;
 mod list;
 mod options;
@@ -329,6 +330,14 @@ impl Store for S3Store {
 
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
         Box::pin(self.despite_throttling(move || self.in_time("listing", 0, self.page(dir, after))))
+    }
+
+    fn list_with_deleted<'a>(&'a self, dir: &'a str, start: &'a str) -> BoxFuture<'a, Result<Vec<Name>>> {
+        Box::pin(self.in_time("listing versions", 0, self.names_of_versions(dir, start)))
+    }
+
+    fn destroy<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {
+        Box::pin(self.in_time("deleting", 0, self.delete_versions(name)))
     }
 
     fn compare_and_set<'a>(

@@ -141,16 +141,26 @@ impl ColdCache {
 
     /// Empties the file if the disk has less than `free_bytes_min` free, and says how many bytes that has freed. Blocks.
     pub fn give_way(&self, free_bytes_min: u64) -> u64 {
-        let Some(file) = self.kept.lock().file.clone() else { return 0 };
+        if self.kept.lock().file.is_none() {
+            return 0;
+        }
         let dir = self.path.parent().unwrap_or(&self.path);
         if !self.io.free_bytes(dir).is_ok_and(|free| free < free_bytes_min) {
             return 0;
         }
+        self.empty().unwrap_or(0)
+    }
+
+    /// Empties the file, and says how many bytes that has freed. Blocks.
+    pub(crate) fn empty(&self) -> std::io::Result<u64> {
         let mut kept = self.kept.lock();
+        let Some(file) = kept.file.clone() else {
+            return self.clear().map(|()| 0).map_err(std::io::Error::other);
+        };
         kept.ring.clear();
         let bytes = std::mem::take(&mut kept.file_bytes);
         drop(kept);
-        without_blocking_others(bytes as usize, || file.set_len(0)).map_or(0, |()| bytes)
+        without_blocking_others(bytes as usize, || file.set_len(0)).map(|()| bytes)
     }
 
     /// Whether copies outlast the read that fetched them: the file is no smaller than the memory for pins can be.
@@ -272,6 +282,8 @@ impl ColdBlocks for ColdCache {
 
     fn forget(&self, block: ColdBlock) {
         self.kept.lock().ring.forget(block);
+        // A pinned block may be of an earlier edition.
+        self.held.lock().remove(&block);
     }
 }
 

@@ -42,7 +42,7 @@ impl Sealed {
             let file = self.io.open(&being_written, OpenMode::Read);
             let file = file.map_err(|error| Error::io(doing("opening"), &error))?;
             let stub = Segment::from_stub(file, &path, self.cache.clone())?;
-            if stub.summary() != segment.summary() {
+            if stub.summary() != packed.summary() {
                 return Err(Error::new(Code::Corrupt, doing("another segment is in")));
             }
             stub.verify(|_| ())?;

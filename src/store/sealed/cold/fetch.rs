@@ -348,6 +348,15 @@ fn extend(runs: &mut Vec<Run>, sealed: &Sealed, block: ColdBlock, is_cached: boo
 }
 
 impl Inner {
+    /// The blocks of an edition that was replaced during their download must not reach the disk.
+    fn is_cached(&self, run: &Run) -> bool {
+        run.is_cached
+            && self
+                .sealed
+                .segment(run.segment.summary().id())
+                .is_some_and(|now| now.edition() == run.segment.edition())
+    }
+
     /// Why the archive is taken to be away, if it is.
     fn away(&self) -> Option<String> {
         let mut breaker = self.breaker.lock();
@@ -422,7 +431,7 @@ impl Inner {
         let cache = self.sealed.cold();
         let keep = |(&block, bytes): (&ColdBlock, Result<Bytes>)| {
             let pinned = bytes.map(|bytes| {
-                if run.is_cached {
+                if self.is_cached(run) {
                     cache.reserve(block, bytes.len() as u32).inspect(|room| cache.keep(room, &bytes));
                 }
                 cache.hold(block, bytes, memory.clone())
@@ -489,7 +498,7 @@ impl Inner {
     fn keep_gaps(&self, run: &Run, decode: impl Fn(&ColdBlock) -> Result<Bytes, &'static str>) {
         let cache = self.sealed.cold();
         let gaps =
-            run.blocks.windows(2).filter(|_| run.is_cached && cache.is_large()).flat_map(|pair| {
+            run.blocks.windows(2).filter(|_| self.is_cached(run) && cache.is_large()).flat_map(|pair| {
                 (pair[0].block + 1..pair[1].block).map(|block| ColdBlock { block, ..pair[0] })
             });
         for block in gaps.filter(|block| !cache.has(*block)) {

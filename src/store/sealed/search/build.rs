@@ -10,7 +10,7 @@ use crate::{
     error::Result,
     piece_filter::{Builder, Outlined, Outliner},
     sealed::ListedSegment,
-    segment::{Caching, EventLines, RecordWalk, format::LEVEL_STREAMS},
+    segment::{Caching, EventLines, RecordWalk, Segment, format::LEVEL_STREAMS},
     threads::budget,
     types::Seq,
 };
@@ -47,7 +47,7 @@ impl Build {
         if !filters.can_have(summary.id()) {
             return Ok(None);
         }
-        match filters.examine(summary, check) {
+        match filters.examine(&segment, check) {
             Stored::Whole(_) if !is_cold && filters.is_outdated(&segment)? => {}
             Stored::Whole(_) | Stored::NoEvents => return Ok(None),
             Stored::Head(_) if is_cold => return Ok(None),
@@ -55,7 +55,7 @@ impl Build {
             Stored::Head(_) | Stored::Missing => {}
         }
         if let Some(file) = offered {
-            filters.store(summary, &file, free_bytes_min)?;
+            filters.store(&segment, &file, free_bytes_min)?;
             filters.built.fetch_add(1, Relaxed);
             if is_cold || !filters.is_outdated(&segment)? {
                 return Ok(None);
@@ -67,7 +67,7 @@ impl Build {
             filters.set(summary.id(), Stored::NoEvents);
             // An old ledger has many such segments. An empty filter saves each start from reading their key tables.
             if summary.head.feature_level < LEVEL_STREAMS {
-                filters.store(summary, &builder.finish(&summary.digest), free_bytes_min)?;
+                filters.store(&segment, &builder.finish(&segment.filter_digest()), free_bytes_min)?;
             }
             return Ok(None);
         }
@@ -75,9 +75,38 @@ impl Build {
             return Ok(None);
         }
         filters.check_room(free_bytes_min)?;
-        let (outliner, unoutlined) =
-            (Outliner::new(filters.settings().0), summary.head.first_seq..summary.end_seq);
-        Ok(Some(Self { segment, lines, builder, outliner, unoutlined, free_bytes_min }))
+        Ok(Some(Self::with(filters, segment, lines, free_bytes_min)))
+    }
+
+    fn with(
+        filters: &SearchFilters,
+        segment: Arc<ListedSegment>,
+        lines: EventLines,
+        free_bytes_min: u64,
+    ) -> Self {
+        let unoutlined = segment.summary().head.first_seq..segment.summary().end_seq;
+        let (builder, outliner) = (Builder::new(unoutlined.start), Outliner::new(filters.settings().0));
+        Self { segment, lines, builder, outliner, unoutlined, free_bytes_min }
+    }
+
+    /// Builds and stores the filter of a cold segment from its downloaded object.
+    ///
+    /// # Errors
+    /// As [`Build::step`].
+    pub fn from_object(
+        filters: &SearchFilters,
+        segment: Arc<ListedSegment>,
+        object: Arc<Segment>,
+        free_bytes_min: u64,
+    ) -> Result<()> {
+        let lines = EventLines::new(object)?;
+        let mut build = filters
+            .can_have(segment.summary().id())
+            .then(|| Self::with(filters, segment, lines, free_bytes_min));
+        while let Some(unfinished) = build {
+            build = unfinished.step(filters)?;
+        }
+        Ok(())
     }
 
     /// Adds the next events, or stores the file and returns `None`.
@@ -93,7 +122,11 @@ impl Build {
             let summary = self.segment.summary();
             self.builder.outline = self.outliner.finish();
             let replaces = matches!(filters.stored(summary.id()), Some(Stored::Whole(_)));
-            filters.store(summary, &self.builder.finish(&summary.digest), self.free_bytes_min)?;
+            filters.store(
+                &self.segment,
+                &self.builder.finish(&self.segment.filter_digest()),
+                self.free_bytes_min,
+            )?;
             filters.known.lock().replaced.extend(replaces.then_some(summary.id()));
             filters.built.fetch_add(1, Relaxed);
             return Ok(None);
@@ -105,14 +138,17 @@ impl Build {
     }
 
     fn outline_next(&mut self) -> Result<()> {
-        let (segment, first) = (self.segment.open()?, self.unoutlined.start);
+        let (segment, first) = (self.lines.segment(), self.unoutlined.start);
         let end = if segment.has_streams() {
             segment.stripe_around(first)?.end
         } else {
             first.plus(STEP_POSITIONS)
         };
         self.unoutlined.start = end;
-        RecordWalk::new(&segment, Caching::Bypass).visit(first..end, |record| {
+        RecordWalk::new(segment, Caching::Bypass).lend_removed().visit(first..end, |record| {
+            if record.removed.is_some() {
+                return ControlFlow::Continue(());
+            }
             self.outliner.add(
                 Outlined::of(record.op, record.seq, record.timestamp_ms, record.key, record.value).as_slice(),
             );
@@ -124,14 +160,17 @@ impl Build {
 impl SearchFilters {
     /// Whether a segment's file is of version 1, or lacks the times of a stream.
     fn is_outdated(&self, segment: &Arc<ListedSegment>) -> Result<bool> {
-        let Some(outline) = self.head(segment.summary()).and_then(|head| head.outline()) else {
+        let Some(outline) = self.head(segment).and_then(|head| head.outline()) else {
             return Ok(true);
         };
         let (settings, _) = self.settings();
         if settings.has_times() {
-            for part in segment.open()?.stream_parts() {
-                if !outline
-                    .has_times_of(String::from_utf8_lossy(&part?.prefix).trim_end_matches('/'), &settings)
+            let segment = segment.open()?;
+            for part in segment.stream_parts() {
+                let part = part?;
+                if !segment.has_expired(&part)?
+                    && !outline
+                        .has_times_of(String::from_utf8_lossy(&part.prefix).trim_end_matches('/'), &settings)
                 {
                     return Ok(true);
                 }

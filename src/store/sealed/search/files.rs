@@ -15,7 +15,7 @@ use crate::{
     error::{Code, Error, Result},
     piece_filter::Head,
     sealed::{ListedSegment, Sealed},
-    segment::{SegmentSummary, remove},
+    segment::remove,
     types::SegmentId,
 };
 
@@ -86,23 +86,23 @@ impl SearchFilters {
         self.dir.join(file_name(id))
     }
 
-    pub(super) fn open(&self, segment: &SegmentSummary) -> io::Result<Opened> {
-        let file = self.io.open(&self.path(segment.id()), OpenMode::Read)?;
+    pub(super) fn open(&self, segment: &ListedSegment) -> io::Result<Opened> {
+        let file = self.io.open(&self.path(segment.summary().id()), OpenMode::Read)?;
         let bytes = file.len()?;
         let mut start = read(&*file, 0, bytes.min(FIRST_READ_BYTES))?;
         let head_bytes = Head::bytes_of(&start).filter(|head| *head as u64 <= bytes).ok_or_else(damaged)?;
         if head_bytes > start.len() {
             start = read(&*file, 0, head_bytes as u64)?;
         }
-        let head = Head::decode(&start, &segment.digest).ok_or_else(damaged)?;
+        let head = Head::decode(&start, &segment.filter_digest()).ok_or_else(damaged)?;
         let stored = stored_of(&head, bytes).ok_or_else(damaged)?;
         Ok(Opened { file, head, stored })
     }
 
     /// Finds out what the disk has of a segment's filter, and removes a file that is of no use.
-    pub fn examine(&self, segment: &SegmentSummary, check: Check) -> Stored {
-        let (id, _alone) = (segment.id(), self.changing.lock());
-        if self.stored(id) == Some(Stored::NoEvents) {
+    pub fn examine(&self, segment: &ListedSegment, check: Check) -> Stored {
+        let (id, _alone) = (segment.summary().id(), self.changing.lock());
+        if self.stored(id) == Some(Stored::NoEvents) || self.is_replaced(segment) {
             return Stored::NoEvents;
         }
         let found = self.open(segment).and_then(|opened| match (opened.stored, check) {
@@ -119,20 +119,20 @@ impl SearchFilters {
 
     /// A segment's whole file, checked; `None` if it is not here, or damaged, which makes it due.
     #[must_use]
-    pub fn read_whole(&self, segment: &SegmentSummary) -> Option<Bytes> {
+    pub fn read_whole(&self, segment: &ListedSegment) -> Option<Bytes> {
         let file = self.open(segment).and_then(|opened| opened.read_whole());
-        file.inspect_err(|_| self.make_due(segment.id(), Check::Pages)).ok()
+        file.inspect_err(|_| self.make_due(segment.summary().id(), Check::Pages)).ok()
     }
 
     /// The head of a segment's file, if it is here and undamaged.
     #[must_use]
-    pub fn head(&self, segment: &SegmentSummary) -> Option<Head> {
+    pub fn head(&self, segment: &ListedSegment) -> Option<Head> {
         self.open(segment).ok().map(|opened| opened.head)
     }
 
     /// The size of a segment's whole file, by the head that is here.
     #[must_use]
-    pub fn whole_bytes(&self, segment: &SegmentSummary) -> Option<u64> {
+    pub fn whole_bytes(&self, segment: &ListedSegment) -> Option<u64> {
         self.head(segment).map(|head| head.file_bytes())
     }
 
@@ -150,9 +150,9 @@ impl SearchFilters {
     ///
     /// # Errors
     /// [`Code::Corrupt`] if the bytes are neither; [`Code::DiskFull`], [`Code::Io`].
-    pub fn store(&self, segment: &SegmentSummary, bytes: &[u8], free_bytes_min: u64) -> Result<()> {
-        let id = segment.id();
-        let stored = Head::decode(bytes, &segment.digest).and_then(|head| {
+    pub fn store(&self, segment: &ListedSegment, bytes: &[u8], free_bytes_min: u64) -> Result<()> {
+        let id = segment.summary().id();
+        let stored = Head::decode(bytes, &segment.filter_digest()).and_then(|head| {
             stored_of(&head, bytes.len() as u64)
                 .filter(|it| matches!(it, Stored::Head(_)) || head.is_whole(bytes))
         });
@@ -162,6 +162,9 @@ impl SearchFilters {
         self.check_room(free_bytes_min.saturating_add(bytes.len() as u64))?;
         let (path, unfinished, _alone) =
             (self.path(id), self.dir.join(UNFINISHED_FILE), self.changing.lock());
+        if self.is_replaced(segment) {
+            return Ok(());
+        }
         remove(&*self.io, &unfinished)?;
         let write = || {
             self.io.create_dir_all(&self.dir)?;
@@ -183,15 +186,57 @@ impl SearchFilters {
     ///
     /// # Errors
     /// [`Code::Io`].
-    pub fn keep_only_head(&self, segment: &SegmentSummary) -> Result<()> {
-        let (path, _alone) = (self.path(segment.id()), self.changing.lock());
+    pub fn keep_only_head(&self, segment: &ListedSegment) -> Result<()> {
+        let (path, _alone) = (self.path(segment.summary().id()), self.changing.lock());
         let cut = || {
             let bytes = self.open(segment)?.head.head_bytes();
             self.io.open(&path, OpenMode::Buffered)?.set_len(bytes).map(|()| bytes)
         };
         let bytes = cut().map_err(|error| Error::io(format!("truncating {}", path.display()), &error))?;
-        self.set(segment.id(), Stored::Head(bytes));
+        self.set(segment.summary().id(), Stored::Head(bytes));
         Ok(())
+    }
+
+    fn is_replaced(&self, segment: &ListedSegment) -> bool {
+        self.known
+            .lock()
+            .editions
+            .get(&segment.summary().id())
+            .is_some_and(|edition| *edition != segment.edition())
+    }
+
+    /// Drops the filter of a segment's earlier edition, also one that is still being built.
+    pub(in crate::sealed) fn note_edition(&self, segment: &ListedSegment) {
+        let id = segment.summary().id();
+        if !self.can_have(id) {
+            return;
+        }
+        let (alone, mut known) = (self.changing.lock(), self.known.lock());
+        known.editions.insert(id, segment.edition());
+        known.offered.remove(&id);
+        known.replaced.insert(id);
+        drop(known);
+        // `remove_stale` reports a file that cannot be removed.
+        let _ = self.io.remove(&self.path(id));
+        self.set(id, Stored::Missing);
+        drop(alone);
+        self.make_due(id, Check::Head);
+    }
+
+    /// Removes the segment's file if that is of another edition, as after a crash.
+    ///
+    /// # Errors
+    /// [`Code::Io`].
+    pub fn remove_stale(&self, segment: &ListedSegment) -> Result<()> {
+        let _alone = self.changing.lock();
+        self.open(segment).map(drop).or_else(|_| remove(&*self.io, &self.path(segment.summary().id())))
+    }
+
+    pub(in crate::sealed) fn sync_removals(&self) -> Result<()> {
+        let _alone = self.changing.lock();
+        remove(&*self.io, &self.dir.join(UNFINISHED_FILE))?;
+        let synced = self.io.create_dir_all(&self.dir).and_then(|()| self.io.sync_dir(&self.dir));
+        synced.map_err(|error| Error::io(format!("syncing {}", self.dir.display()), &error))
     }
 
     /// Compares the directory with what is known: makes due what has vanished, appeared or could not be built, and removes the

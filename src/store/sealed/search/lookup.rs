@@ -14,7 +14,6 @@ use crate::{
     archive::{layout, store::RANGE_BYTES_MAX},
     piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan, VERSIONS},
     sealed::{ListedSegment, Sealed, cold::fetch::RemoteBlocks},
-    segment::SegmentSummary,
 };
 
 /// Pages that are fetched one by one. They rule out most segments for a whole value or for words; if a query needs more, the
@@ -30,7 +29,7 @@ impl Sealed {
             Some(Stored::NoEvents) => Lookup::Only(Candidates::default()),
             Some(Stored::Missing) => Lookup::Scan,
             None if !filters.can_have(summary.id()) => return Lookup::Scan,
-            _ => filters.open(summary).and_then(|file| look_up(&file, plan)).unwrap_or_else(|_| {
+            _ => filters.open(segment).and_then(|file| look_up(&file, plan)).unwrap_or_else(|_| {
                 filters.make_due(summary.id(), Check::Pages);
                 Lookup::Scan
             }),
@@ -69,7 +68,7 @@ impl SearchFilters {
     pub async fn fetch_candidates(
         &self,
         remote: &RemoteBlocks,
-        segment: &SegmentSummary,
+        segment: &ListedSegment,
         plan: &Plan,
     ) -> Option<Candidates> {
         // The lookup that said `Remote` has just read the head, so this read does not wait for the disk.
@@ -89,11 +88,11 @@ impl SearchFilters {
 
     async fn fetch_in_rounds(
         remote: &RemoteBlocks,
-        segment: &SegmentSummary,
+        segment: &ListedSegment,
         head: Head,
         plan: &Plan,
     ) -> Option<Candidates> {
-        let name = layout::search_filter(segment.id(), &segment.digest, head.version());
+        let name = layout::search_filter(segment.summary().id(), &segment.filter_digest(), head.version());
         let mut pages = BTreeMap::new();
         let first = plan.required_pages(&head, FIRST_PAGES);
         let fetches = first.iter().map(|number| remote.fetch_range(&name, head.page_range(*number)));
@@ -128,12 +127,14 @@ impl SearchFilters {
     }
 }
 
-async fn fetch_head(remote: &RemoteBlocks, segment: &SegmentSummary) -> Option<Head> {
-    for name in VERSIONS.map(|version| layout::search_filter(segment.id(), &segment.digest, version)) {
+async fn fetch_head(remote: &RemoteBlocks, segment: &ListedSegment) -> Option<Head> {
+    for name in VERSIONS
+        .map(|version| layout::search_filter(segment.summary().id(), &segment.filter_digest(), version))
+    {
         if let Some(prefix) = remote.fetch_range(&name, 0..HEAD_PREFIX_BYTES as u64).await {
             return Head::decode(
                 &remote.fetch_range(&name, 0..Head::bytes_of(&prefix)? as u64).await?,
-                &segment.digest,
+                &segment.filter_digest(),
             );
         }
     }

@@ -82,6 +82,8 @@ struct Known {
     offered: BTreeMap<SegmentId, Vec<u8>>,
     /// Files that were built anew, and that the archive may have in their earlier form.
     replaced: BTreeSet<SegmentId>,
+    /// The editions that have taken a segment's place since the start.
+    editions: BTreeMap<SegmentId, u32>,
     bytes: u64,
     changes: u64,
 }

@@ -7,7 +7,7 @@
 //!
 //! A run is events with one time at consecutive positions. Its delta, zigzag-encoded, is to the time of the run before, or to
 //! zero. Its rank is the distance of its first event from the segment's first position of that millisecond. Lengths above
-//! [`INLINE_VALUE_BYTES_MAX`] are refused; 0xFFFE and 0xFFFF are reserved for values that have expired.
+//! [`INLINE_VALUE_BYTES_MAX`] are refused.
 
 use std::{ops::Range, sync::Arc};
 
@@ -182,6 +182,17 @@ impl EventBlock {
         let ends = &self.offsets[slots.start as usize + 1..=slots.end as usize];
         Some(slots.start + ends.partition_point(|end| *end as usize <= at) as u32)
             .filter(|slot| *slot < slots.end)
+    }
+
+    /// The block with empty values in the slots that are `removed`, which has an entry for each slot.
+    pub(in crate::segment) fn without(&self, removed: &[bool]) -> Vec<u8> {
+        let values =
+            || (0..).zip(removed).map(|(slot, is_removed)| self.values(slot..slot + u32::from(!is_removed)));
+        let mut out = self.bytes[..self.offsets[0] as usize - LENGTH_BYTES * removed.len()].to_vec();
+        out.extend(values().map(|value| value.len() as u8));
+        out.extend(values().map(|value| (value.len() >> 8) as u8));
+        values().for_each(|value| out.extend_from_slice(value));
+        out
     }
 
     /// A value of [`EventBlock::event`] without a copy.

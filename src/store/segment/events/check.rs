@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
 use crate::{
     error::Result,
-    segment::{LEAF_HASH_BYTES, Segment, block_index::Block},
+    segment::{LEAF_HASH_BYTES, Segment, block_index::Block, contents::Kind},
     types::{Op, TimestampMs},
 };
 
@@ -38,7 +38,7 @@ impl<'a> EventCheck<'a> {
         Ok(Self {
             segment,
             encoder: EventEncoder::new(segment.summary().head.first_seq, prefixes.into_iter()),
-            expected: entries.iter().filter(|block| block.kind.is_of_streams()).copied().collect(),
+            expected: entries.iter().filter(|block| is_compared(segment, block.kind)).copied().collect(),
             senders: segment.senders(0)?,
         })
     }
@@ -86,11 +86,14 @@ fn compare(
     expected: &mut VecDeque<Block>,
     made: impl Iterator<Item = Encoded>,
 ) -> Result<()> {
-    for (kind, first, content) in made {
+    for (kind, first, content) in made.filter(|(kind, ..)| is_compared(segment, *kind)) {
         let at = expected.pop_front().ok_or_else(|| segment.no_block())?;
         let is_equal = match (&content, kept.get(first)) {
             // A kept block passed its hash when it was loaded.
             (Content::Events(made), Some(loaded)) => made.is(loaded),
+            _ if kind == Kind::Pieces && segment.edition() > 0 => {
+                has_kept_pieces(segment, first, &content.bytes())?
+            }
             _ => at.is(&content.bytes()),
         };
         if (at.kind, at.first) != (kind, first) || !is_equal {
@@ -98,4 +101,19 @@ fn compare(
         }
     }
     Ok(())
+}
+
+/// An edition lacks the sizes by which its stripes and blocks were cut. Its runs and senders are checked through streams and pieces.
+const fn is_compared(segment: &Segment, kind: Kind) -> bool {
+    kind.is_of_streams()
+        && (segment.edition() == 0 || matches!(kind, Kind::Streams | Kind::Pieces | Kind::Tail))
+}
+
+/// Whether an edition has the pieces of a block that was `made` of its records, but for the expired ones.
+fn has_kept_pieces(segment: &Segment, rows_before: u32, mut made: &[u8]) -> Result<bool> {
+    let first = segment.stream_numbered(rows_before + 1)?.ok_or_else(|| segment.no_block())?;
+    let removals = segment.removals()?;
+    Ok(segment.pieces_from(&first)?.into_iter().all(|(part, stored)| {
+        super::pieces::take_row(&mut made, part.events) == Some(stored) || removals.has_stream(part.number)
+    }))
 }

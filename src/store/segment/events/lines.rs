@@ -39,6 +39,12 @@ impl EventLines {
         Ok(Self { segment, next_ordinal: 0, numbers: 0..records, kept: KeptBlocks::default(), block: None })
     }
 
+    /// The segment that is read.
+    #[must_use]
+    pub fn segment(&self) -> &Segment {
+        &self.segment
+    }
+
     /// Whether no event is left.
     #[must_use]
     pub fn is_done(&self) -> bool {

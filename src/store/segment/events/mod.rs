@@ -26,7 +26,7 @@ mod search;
 mod senders;
 mod streams;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod values;
 
 pub(super) use self::{
@@ -35,18 +35,16 @@ pub(super) use self::{
     encoder::{Content, EventEncoder, STRIPE_BYTES},
     read::KeptSenders,
     runs::{Run, Stripe},
-    senders::Senders,
+    senders::{Senders, SendersBuilder},
     streams::{STREAMS_PER_BLOCK, StreamBlock},
 };
 pub use self::{
     block::EventBlock,
-    pieces::PieceHashes,
-    search::{BlockRuns, EventRun, StripeSenders},
-};
-pub use self::{
     keys::{AllKeys, EventKeys, Keys},
     lines::EventLines,
+    pieces::PieceHashes,
     read::KeptBlocks,
+    search::{BlockRuns, EventRun, StripeSenders},
     streams::StreamPart,
 };
 

@@ -20,17 +20,23 @@ use crate::{
 pub struct PieceHashes {
     /// The hash over all pages.
     pub root: Hash,
-    /// Empty for a piece of one page, whose hash is not stored.
+    /// Empty for a piece of one page, whose hash is not stored, and for an expired one.
     pub pages: Vec<Hash>,
 }
 
 /// Appends the row of a piece to a block.
 pub(super) fn put_row(pages: Pages, last_timestamp_ms: TimestampMs, out: &mut Vec<u8>) {
     let pages = pages.finish();
-    out.extend(root_of(&pages).0);
-    out.extend(last_timestamp_ms.to_le_bytes());
-    if pages.len() > 1 {
-        out.extend(pages.iter().flat_map(|page| page.0));
+    PieceHashes { root: root_of(&pages), pages }.put(last_timestamp_ms, out);
+}
+
+impl PieceHashes {
+    pub(in crate::segment) fn put(&self, last_timestamp_ms: TimestampMs, out: &mut Vec<u8>) {
+        out.extend(self.root.0);
+        out.extend(last_timestamp_ms.to_le_bytes());
+        if self.pages.len() > 1 {
+            out.extend(self.pages.iter().flat_map(|page| page.0));
+        }
     }
 }
 

@@ -212,6 +212,16 @@ impl Segment {
         })
     }
 
+    /// All runs, in the order of their positions.
+    pub(in crate::segment) fn all_runs(&self) -> Result<Vec<Run>> {
+        let (mut runs, mut kept, mut left) =
+            (Vec::new(), KeptBlocks::default(), 0..self.summary().records() as u32);
+        while !left.is_empty() {
+            left.start = runs.push_mut(kept.first_run(self, &left)?).end();
+        }
+        Ok(runs)
+    }
+
     /// The number and the ordinals of the block with a keyless event.
     pub(in crate::segment) fn event_block_of(&self, ordinal: u32) -> Result<(u32, Range<u32>)> {
         self.block_before(ByRecord::Events, ordinal)?.ok_or_else(|| self.no_block())
@@ -277,10 +287,11 @@ impl Segment {
         if number >= self.directory.blocks || self.entry(number)?.kind != Kind::Pieces {
             return Err(self.no_block());
         }
-        let block = self.block(number)?;
+        let (block, removals) = (self.block(number)?, self.removals()?);
         let (mut rest, mut pieces) = (&block[..], Vec::new());
         for row in (0..).map_while(|row| streams.part(row)) {
-            let hashes = pieces::take_row(&mut rest, row.events);
+            let hashes =
+                pieces::take_row(&mut rest, if removals.has_stream(row.number) { 0 } else { row.events });
             let hashes =
                 hashes.ok_or_else(|| self.corrupt_block(number, "a block lacks the piece of a stream"))?;
             pieces.extend((row.number >= part.number).then_some((row, hashes)));

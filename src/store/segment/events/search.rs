@@ -57,7 +57,7 @@ impl StripeSenders {
 }
 
 impl Segment {
-    fn seq_of(&self, number: u32) -> Seq {
+    pub(in crate::segment) fn seq_of(&self, number: u32) -> Seq {
         self.summary().head.first_seq.plus(number.into())
     }
 
@@ -109,6 +109,25 @@ impl Segment {
             }
         }
         Ok(blocks)
+    }
+
+    /// Takes the expired events out of the wanted runs of a block, and the erased ones unless it `keeps_erased`.
+    pub fn drop_removed(&self, wanted: &mut BlockRuns, keeps_erased: bool) -> Result<()> {
+        if self.edition() == 0 {
+            return Ok(());
+        }
+        let removals = self.removals()?;
+        for run in std::mem::take(&mut wanted.runs).into_iter().filter(|run| !removals.has_stream(run.stream))
+        {
+            let mut left = run.first..run.first.plus(run.slots.len() as u64);
+            for value in removals.values(self.numbers(left.clone())).filter(|_| !keeps_erased) {
+                wanted.runs.push(run.within(&(left.start..self.seq_of(value.number))));
+                left.start = self.seq_of(value.number + 1);
+            }
+            wanted.runs.push(run.within(&left));
+        }
+        wanted.runs.retain(|run| !run.slots.is_empty());
+        Ok(())
     }
 
     fn block_without_runs(&self, ordinal: u32) -> Result<BlockRuns> {

@@ -15,7 +15,7 @@ use super::{put_varint, take_varint, take_varints};
 
 /// The senders of the stripe that is being written.
 #[derive(Debug, Default)]
-pub(super) struct SendersBuilder {
+pub struct SendersBuilder {
     names: Vec<Bytes>,
     places: HashMap<Bytes, u32>,
     /// The place of each run's name, and its first position's distance from the stripe's.
@@ -24,7 +24,7 @@ pub(super) struct SendersBuilder {
 
 impl SendersBuilder {
     /// Notes the sender of the event at this distance from the stripe's first position, and gives the kept copy of the name.
-    pub(super) fn push(&mut self, distance: u32, sender: &[u8]) -> &Bytes {
+    pub fn push(&mut self, distance: u32, sender: &[u8]) -> &Bytes {
         let place = match self.runs.last() {
             Some((place, _)) if self.names[*place as usize] == sender => *place,
             _ => {
@@ -41,7 +41,7 @@ impl SendersBuilder {
         &self.names[place as usize]
     }
 
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub fn encode(self) -> Vec<u8> {
         let mut out = Vec::new();
         put_varint(&mut out, self.names.len() as u64);
         for name in &self.names {

@@ -20,23 +20,23 @@ use crate::{
     types::{LogId, LogIndex, Op, Record, SegmentId, Seq},
 };
 
-const FIRST: u64 = 65_400;
+pub const FIRST: u64 = 65_400;
 
-fn sender_of(seq: Seq) -> &'static [u8] {
+pub fn sender_of(seq: Seq) -> &'static [u8] {
     [&b""[..], b"ann", b"bob#1"][(seq.0 / 7 % 3) as usize]
 }
 
-fn leaf_of(record: &Record) -> Hash {
+pub fn leaf_of(record: &Record) -> Hash {
     Leaf::of(record.op, record.seq, record.timestamp_ms, &record.key, &record.value).hash()
 }
 
-fn stream_of(record: &Record) -> Option<StreamName> {
+pub fn stream_of(record: &Record) -> Option<StreamName> {
     StreamName::of_key(&record.key)
         .filter(|stream| record.op == Op::Put && stream.has_event(&record.key, record.seq))
 }
 
 /// Events in runs, with keyed records, large events, and writes of events' keys before and after them.
-fn draw(seed: u64, count: u64, streams: u64, value_bytes: u64) -> Vec<Record> {
+pub fn draw(seed: u64, count: u64, streams: u64, value_bytes: u64) -> Vec<Record> {
     let (rng, mut stream, mut time) = (SimRng::new(seed), 0, 1_700_000_000_000);
     let record = |seq: u64| {
         stream = if rng.one_in(4) { rng.below(streams) } else { stream };
@@ -62,7 +62,7 @@ fn draw(seed: u64, count: u64, streams: u64, value_bytes: u64) -> Vec<Record> {
     (FIRST..FIRST + count).map(record).collect()
 }
 
-fn write(records: &[Record], packing: Packing) -> Vec<u8> {
+pub fn write(records: &[Record], packing: Packing) -> Vec<u8> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let head =
@@ -119,7 +119,7 @@ fn filter_from_file(file: &[u8]) -> Builder {
     builder
 }
 
-fn open(bytes: &[u8]) -> crate::Result<Segment> {
+pub fn open(bytes: &[u8]) -> crate::Result<Segment> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let file = io.open(path, OpenMode::Buffered).unwrap();

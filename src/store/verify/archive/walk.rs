@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 
 use super::{Archived, Keeper};
 use crate::{
-    archive::{Entry, layout},
+    archive::{Entry, Manifest, layout},
     error::{Code, Error, Result},
     proof::Hash,
     segment::{Loss, Segment, SegmentSummary},
@@ -102,6 +102,9 @@ impl<K: Keeper> Walk<'_, K> {
             }
         }
         let segment = match self.archived.segment(self.runtime, number) {
+            Err(_) if self.is_replaced(entry) => {
+                return Err(crate::verify::removals::rewritten(entry.object.segment));
+            }
             Err(error) if self.archived.skips_damage && error.code() == Code::Corrupt => {
                 self.runtime.block_on(self.archived.salvage(entry))?
             }
@@ -110,6 +113,14 @@ impl<K: Keeper> Walk<'_, K> {
         let outcome = self.verify(entry, &segment)?;
         self.keeper.keep(entry, &segment)?;
         Ok(outcome)
+    }
+
+    /// Whether the manifest names another object by now.
+    fn is_replaced(&self, entry: &Entry) -> bool {
+        let manifest = Manifest::new(self.archived.store.clone(), entry.ledger, entry.epoch);
+        self.runtime
+            .block_on(manifest.entry_with(entry.object.segment, &entry.digest))
+            .is_ok_and(|now| now.object != entry.object)
     }
 
     fn verify(&self, entry: &Entry, segment: &Segment) -> Result<Verified> {
@@ -142,6 +153,11 @@ impl<K: Keeper> Walk<'_, K> {
         }
         self.progress.add(seen - told);
         let summary = SegmentSummary { high_subtrees: Vec::new(), boundary: Vec::new(), ..summary.clone() };
-        Ok((summary, roots.found(), links::within(segment, &self.archived.path(entry))?, segment.loss()?))
+        Ok((
+            summary,
+            roots.found(segment)?,
+            links::within(segment, &self.archived.path(entry))?,
+            segment.loss()?,
+        ))
     }
 }

@@ -65,7 +65,7 @@ impl Chain {
                 self.count,
                 piece.last_seq,
                 piece.last_ms,
-                piece.root,
+                piece.root.unwrap_or_default(),
                 link_hash(link.as_ref()),
             ));
         }
@@ -112,7 +112,14 @@ impl Chain {
         let (before, Some(previous)) = (self.count, self.hash_at(u64::MAX)) else { return };
         for cut in cuts {
             self.count = before.saturating_add(cut.events);
-            let link = StreamLink::new(self.count, cut.last_seq, cut.last_ms, cut.root, previous);
+            let link = StreamLink::new(
+                self.count,
+                cut.last_seq,
+                cut.last_ms,
+                cut.root.unwrap_or_default(),
+                previous,
+            );
+            let link = if cut.root.is_some() { link } else { without_events(&link) };
             self.push(cut.last_seq + 1, Some(link_hash(Some(&link))), rounds);
         }
     }
@@ -123,4 +130,9 @@ impl Chain {
         self.hashes.pop_if(|(since, _)| !has_mark(rounds, *since) && !has_mark(&self.asked, *since));
         self.hashes.push((from, hash));
     }
+}
+
+/// What can still be checked of a link that cuts an expired piece: its count, its last position and the link before it.
+pub(super) fn without_events(link: &StreamLink) -> StreamLink {
+    StreamLink::new(link.count, link.last_seq, 0, Hash::default(), link.previous)
 }

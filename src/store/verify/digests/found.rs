@@ -9,7 +9,6 @@ use crate::{
     error::Result,
     proof::{
         Hash,
-        leaf::Leaf,
         link::Link,
         stream::{Pages, root_of},
     },
@@ -24,7 +23,8 @@ pub(super) struct Cut {
     pub events: u64,
     pub last_seq: u64,
     pub last_ms: TimestampMs,
-    pub root: Hash,
+    /// None for a part of an expired piece, whose time is not known either.
+    pub root: Option<Hash>,
 }
 
 /// How much of a segment is here.
@@ -104,7 +104,8 @@ impl Found {
                 let Some(stream) = StreamName::of_prefix(&part.prefix) else { continue };
                 let (events, last_seq, last_ms) = (part.events.into(), part.last.0, part.last_timestamp_ms);
                 let mut cuts = cuts.remove(&part.prefix[..]).map_or(Vec::new(), Hashing::finish);
-                cuts.push(Cut { events, last_seq, last_ms, root: hashes.root });
+                cuts.pop_if(|cut| cut.root.is_none() && cut.last_seq == last_seq);
+                cuts.push(Cut { events, last_seq, last_ms, root: Some(hashes.root) });
                 self.pieces.insert(stream, cuts);
             }
         }
@@ -119,10 +120,13 @@ impl Found {
         let has_round = self.marks.iter().any(|(_, stream, _)| stream.is_none());
         let end = self.marks.iter().map(|(seq, ..)| Seq(*seq)).max().unwrap_or_default();
         let (mut walk, mut next) = (RecordWalk::new(segment, Caching::Bypass), Seq(self.positions.start));
-        let mut last_round = 0;
+        walk.lend_removed();
+        let (mut last_round, mut passed) = (0, next.0);
         while next < end {
             let (stripe, senders) = (segment.stripe_around(next)?, segment.stripe_senders(next)?);
             walk.visit(next..stripe.end.min(end), |record| {
+                // A run of expired events is shown once.
+                let events = record.seq.0 + 1 - std::mem::replace(&mut passed, record.seq.0 + 1);
                 if record.key == ROUND_KEY {
                     last_round = record.seq.0;
                 } else if record.key == ASKED_KEY {
@@ -134,7 +138,7 @@ impl Found {
                         pieces.insert(prefix.to_vec(), Hashing::default());
                     }
                     if let Some(piece) = pieces.get_mut(prefix) {
-                        piece.push(record, senders.of(record.seq), last_round);
+                        piece.push(record, events, senders.of(record.seq), last_round);
                     }
                 }
                 ControlFlow::Continue(())
@@ -154,24 +158,32 @@ struct Hashing {
     last_ms: TimestampMs,
     /// Whether a mark for this stream alone follows the last event.
     is_asked: bool,
+    has_expired: bool,
     cuts: Vec<Cut>,
 }
 
 impl Hashing {
-    fn push(&mut self, event: &LentRecord<'_>, sender: &[u8], last_round: u64) {
+    fn push(&mut self, event: &LentRecord<'_>, events: u64, sender: &[u8], last_round: u64) {
         if self.is_asked || self.last_seq < last_round {
             self.cut();
         }
-        let leaf = Leaf::of(event.op, event.seq, event.timestamp_ms, event.key, event.value);
-        self.pages.push(sender, &leaf.hash());
-        self.events += 1;
+        match event.leaf() {
+            Some(leaf) => self.pages.push(sender, &leaf.hash()),
+            None => self.has_expired = true,
+        }
+        self.events += events;
         (self.last_seq, self.last_ms, self.is_asked) = (event.seq.0, event.timestamp_ms, false);
     }
 
     fn cut(&mut self) {
         let Self { events, last_seq, last_ms, .. } = *self;
         if events > 0 {
-            self.cuts.push(Cut { events, last_seq, last_ms, root: root_of(&self.pages.clone().finish()) });
+            self.cuts.push(Cut {
+                events,
+                last_seq,
+                last_ms,
+                root: (!self.has_expired).then(|| root_of(&self.pages.clone().finish())),
+            });
         }
     }
 
@@ -182,7 +194,7 @@ impl Hashing {
 }
 
 /// All records whose keys begin with `prefix`, by position.
-fn records_below(segment: &Segment, prefix: &[u8]) -> Result<Vec<Record>> {
+pub(in crate::verify) fn records_below(segment: &Segment, prefix: &[u8]) -> Result<Vec<Record>> {
     let mut positions = Vec::new();
     for entry in segment.keys_from(prefix)? {
         let key = entry?.key;

@@ -28,7 +28,7 @@ use super::{
 use crate::{
     api::{
         app::{App, Reply},
-        ops::{blocking::on_thread, cursor::Cursor},
+        ops::{blocking::on_thread, cursor::Cursor, retention::Marks},
         response::{
             document::{Document, Next, Pieces},
             json,
@@ -38,6 +38,7 @@ use crate::{
     error::{Code, Error},
     memory::{Budget, Reservation, Share},
     read::{LentRecord, Record, detached},
+    retention::Removed,
     sender::{Sender, SenderRuns},
     time::{Iso, LastIso},
     types::{Op, Seq, TimestampMs},
@@ -93,10 +94,7 @@ pub async fn reply(app: &App, source: Source, limit: u64, request: &HeaderMap) -
     // A failure of the first read still gets a status.
     let began = Instant::now();
     transfer.read().await?;
-    while matches!(transfer.source, Source::Search(_))
-        && transfer.has_to_read()
-        && began.elapsed() < PAGE_TIME_MAX
-    {
+    while transfer.has_to_read() && began.elapsed() < PAGE_TIME_MAX {
         transfer.read().await?;
     }
     let chunks = futures_util::stream::try_unfold(transfer.ahead(), |mut ahead| async move {
@@ -141,11 +139,11 @@ impl Transfer {
         if !self.has_to_read() {
             return Ok(());
         }
-        let mut times = Vec::new();
+        let (mut times, mut marks) = (Vec::new(), Marks::new());
         let (records, senders) = match &mut self.source {
             Source::Cursor(cursor) => {
                 let turn = cursor.fold(Turn { limit: self.limit, ..Turn::default() }, Turn::take).await?;
-                (self.text, self.limit) = (turn.text, turn.limit);
+                (self.text, self.limit, marks) = (turn.text, turn.limit, turn.marks);
                 (turn.kept, turn.senders)
             }
             Source::Search(search) => {
@@ -159,6 +157,7 @@ impl Transfer {
             Pieces::new(Lines {
                 records: records.into_iter(),
                 times: times.into_iter(),
+                marks,
                 senders,
                 ..Lines::default()
             })
@@ -222,6 +221,7 @@ struct Turn {
     kept: Vec<Record>,
     /// The senders of `kept`.
     senders: SenderRuns,
+    marks: Marks,
     /// How many more records may be taken.
     limit: u64,
     time: LastIso,
@@ -236,7 +236,8 @@ impl AsMut<[Record]> for Turn {
 impl Turn {
     fn take(&mut self, record: &LentRecord<'_>) -> ControlFlow<()> {
         let LentRecord { seq, op, timestamp_ms, key, value, sender, ends_block, .. } = *record;
-        if value.len() > INLINE_BYTES_MAX || !self.kept.is_empty() {
+        if value.len() > INLINE_BYTES_MAX || record.removed.is_some() || !self.kept.is_empty() {
+            self.marks.extend(record.removed.and_then(Removed::mark).map(|mark| (seq, mark)));
             self.kept.push(detached(record));
             self.senders.push(seq, sender);
         } else {
@@ -264,6 +265,7 @@ struct Lines {
     /// Their own times, in a search by time.
     times: std::vec::IntoIter<i64>,
     senders: SenderRuns,
+    marks: Marks,
     /// The record whose value was begun, and the fields that follow that value.
     open: Option<(Seq, &'static [u8])>,
     time: LastIso,
@@ -279,7 +281,13 @@ impl Document for Lines {
             return Next::End;
         };
         write_head(out, seq, op, (self.times.next(), timestamp_ms), &key, &mut self.time);
-        if value.len() <= INLINE_BYTES_MAX {
+        if let Some(mark) = self.marks.get(&seq) {
+            write_rest(out, Op::Delete, &[]);
+            self.senders.of(seq).write_field(out);
+            mark.write_field(out);
+            out.extend_from_slice(b"}\n");
+            Next::More
+        } else if value.len() <= INLINE_BYTES_MAX {
             write_rest(out, op, &value);
             end_line(out, self.senders.of(seq));
             Next::More

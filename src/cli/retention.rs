@@ -1,0 +1,221 @@
+//! `scribe retention`: reads the policy, changes one rule or hold, and writes it back unless somebody else was faster.
+
+use std::{io::Write, time::Duration};
+
+use clap::{Args, Subcommand};
+use serde::Deserialize;
+use serde_json::{Value as Json, json};
+
+use super::{
+    Failure,
+    print::{Format, Printer, printable},
+};
+use crate::{
+    client::Client,
+    duration::{format_duration, parse_span},
+    retention::{Hold, Rule, check_pattern},
+};
+
+const DAY_SECS: u64 = 86_400;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum Command {
+    /// Show the policy, what goes next, and what is pending.
+    Show,
+    /// Let the events of streams expire at an age. A shorter age waits for the notice.
+    Set {
+        /// A name, or a prefix such as 'app-*'. A name wins, then the longest prefix.
+        #[arg(value_parser = pattern)]
+        streams: String,
+        /// Such as 12h, 30d or 7y; or forever.
+        #[arg(value_parser = age)]
+        age: Age,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Remove a rule. Its streams fall under the next wider one, or are kept for ever.
+    Unset {
+        /// As it was set.
+        streams: String,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// Put streams on legal hold, at once: nothing of them expires or is erased.
+    Hold {
+        /// Such as case-17.
+        name: String,
+        /// A name, or a prefix and *. '*' also covers keyed records.
+        #[arg(value_parser = pattern)]
+        streams: String,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+    /// End a hold, after the notice.
+    Release {
+        /// As it was set.
+        name: String,
+        #[command(flatten)]
+        change: ChangeArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct ChangeArgs {
+    /// Why. It stays in the ledger for ever, and auditors see it.
+    #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
+    reason: Option<String>,
+    /// Change nothing, and say how many events and bytes would expire.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Seconds; none for ever.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Age(Option<u64>);
+
+fn age(text: &str) -> Result<Age, &'static str> {
+    // A bare 30 could mean days, so it is refused.
+    let secs = parse_span(text).map(|age| age.as_secs()).filter(|secs| *secs > 0);
+    (secs.is_some() || text == "forever")
+        .then_some(Age(secs))
+        .ok_or("expected at least a second, with a unit, such as 30d; or forever")
+}
+
+fn pattern(text: &str) -> Result<String, String> {
+    check_pattern(text).map(|()| text.to_owned()).map_err(|error| error.message().to_owned())
+}
+
+#[derive(Default, Deserialize)]
+struct Policy {
+    seq: u64,
+    rules: Vec<Rule>,
+    holds: Vec<Hold>,
+}
+
+impl Policy {
+    fn of(status: &Json) -> Result<Self, Failure> {
+        let policy = Option::deserialize(&status["policy"])
+            .map_err(|error| Failure::Failed(format!("the policy cannot be read: {error}")))?;
+        Ok(policy.unwrap_or_default())
+    }
+
+    /// None for a command that changes nothing.
+    fn edit<'a>(&mut self, command: &'a Command) -> Result<Option<&'a ChangeArgs>, Failure> {
+        let count = self.rules.len() + self.holds.len();
+        let (change, missing) = match command {
+            Command::Show => return Ok(None),
+            Command::Set { streams, age, change } => {
+                self.rules.retain(|rule| rule.streams != *streams);
+                self.rules.push(Rule { streams: streams.clone(), keep_secs: age.0 });
+                (change, None)
+            }
+            Command::Unset { streams, change } => {
+                self.rules.retain(|rule| rule.streams != *streams);
+                (change, Some(format!("rule for {streams:?}")))
+            }
+            Command::Hold { name, streams, change } => {
+                let hold = Hold { name: name.clone(), streams: streams.clone() };
+                self.holds.retain(|other| *other != hold);
+                self.holds.push(hold);
+                (change, None)
+            }
+            Command::Release { name, change } => {
+                self.holds.retain(|hold| hold.name != *name);
+                (change, Some(format!("hold {name:?}")))
+            }
+        };
+        match missing.filter(|_| count == self.rules.len() + self.holds.len()) {
+            Some(what) => {
+                Err(Failure::Usage(format!("there is no {what}; scribe retention show lists the policy")))
+            }
+            None => Ok(Some(change)),
+        }
+    }
+}
+
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    printer: &mut Printer<W>,
+    command: Command,
+) -> Result<(), Failure> {
+    let (answer, is_dry_run) = loop {
+        let status = client.get_json("/api/v1/retention").await?;
+        let mut policy = Policy::of(&status)?;
+        let Some(change) = policy.edit(&command)? else { break (status, false) };
+        let body = json!({ "rules": policy.rules, "holds": policy.holds, "reason": change.reason.as_deref().unwrap_or("dry run") });
+        match client.put_retention(&body, policy.seq, change.dry_run).await {
+            Err(error) if error.status() == Some(412) => {}
+            answer => break (answer?, change.dry_run),
+        }
+    };
+    Ok(match printer.format() {
+        Format::Json => printer.document(&answer),
+        Format::Table if is_dry_run => {
+            let [events, bytes, time] = ["events", "bytes", "time"].map(|field| text(&answer[field]));
+            printer.text(&format!("with this policy, {events} sealed events of about {bytes} bytes would expire by {time}; nothing was changed\n"))
+        }
+        Format::Table => printer.text(&describe(&answer)?),
+    }?)
+}
+
+/// A value of the server's, safe for a terminal.
+pub(super) fn text(value: &Json) -> String {
+    printable(value.as_str().map_or_else(|| value.to_string(), str::to_owned).as_bytes(), usize::MAX)
+}
+
+/// When a policy or a request was made, by whom, and why.
+pub(super) fn origin(of: &Json) -> String {
+    let by = if of["by"].is_null() { String::new() } else { format!(" by {}", text(&of["by"])) };
+    format!("{}{by}: {}", text(&of["time"]), text(&of["reason"]))
+}
+
+fn describe(status: &Json) -> Result<String, Failure> {
+    let (policy, mut lines) = (Policy::of(status)?, String::new());
+    let mut line = |name: &str, what: String| lines += &format!("{name:<9}{what}\n");
+    let items = |name: &str| status[name].as_array().into_iter().flatten();
+    match &status["policy"] {
+        Json::Null if status["enabled"] == false => {
+            line("policy", "none, and ledger.retention is off: everything is kept".into())
+        }
+        Json::Null => line("policy", "none: everything is kept".into()),
+        set => line("policy", format!("{} of {}", policy.seq, origin(set))),
+    }
+    for Rule { streams, keep_secs } in policy.rules {
+        let age = match keep_secs {
+            None => "ever".to_owned(),
+            Some(secs) if secs.is_multiple_of(DAY_SECS) => format!("{}d", secs / DAY_SECS),
+            Some(secs) => format_duration(Duration::from_secs(secs)),
+        };
+        line("keep", format!("{} for {age}", text(&streams.into())));
+    }
+    for Hold { name, streams } in policy.holds {
+        line("hold", format!("{} on {}", text(&name.into()), text(&streams.into())));
+    }
+    if !status["notice_until"].is_null() {
+        line(
+            "notice",
+            format!("until {}, all that the earlier policy kept stays", text(&status["notice_until"])),
+        );
+    }
+    for (streams, before) in
+        status["expired"].as_object().into_iter().flatten().filter(|(_, before)| **before != 0)
+    {
+        line("expired", format!("{} before position {}", text(&streams.as_str().into()), text(before)));
+    }
+    for next in items("next") {
+        line(
+            "next",
+            format!(
+                "{} events of {} at {}",
+                text(&next["events"]),
+                text(&next["streams"]),
+                text(&next["time"])
+            ),
+        );
+    }
+    items("open_erasures")
+        .for_each(|id| line("erasure", format!("request {} is open: see scribe erase --list", text(id))));
+    line("state", text(&status["state"]));
+    items("waiting_for").for_each(|why| line("waiting", text(why)));
+    Ok(lines)
+}

@@ -1,0 +1,105 @@
+//! The archive, as retention uses it: fetches an object, replaces it by a later edition, and deletes the earlier ones.
+
+use std::{path::Path, sync::Arc};
+
+use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
+use crate::{
+    archive::{Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout, marks},
+    error::{Code, Error, Result},
+    sealed::ListedSegment,
+    segment::{BlockCache, Packing, Segment, SegmentSummary},
+};
+
+/// Every call runs on the archive's executor, and fails as the store does.
+#[derive(Debug)]
+pub struct ArchivedEditions {
+    pub(super) ledger: Ledger,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) claim: Claim,
+    pub(super) executor: Arc<ArchiveExecutor>,
+    pub(super) progress: Arc<Progress>,
+    pub(super) packing: Packing,
+}
+
+/// Checks every byte of an edition, and that it is one of the `listed` segment. Blocks.
+pub(crate) fn check_copy(copy: &Segment, listed: &Arc<ListedSegment>) -> Result<()> {
+    let own = listed.open()?;
+    if (SegmentSummary { file_bytes: own.summary().file_bytes, ..copy.summary().clone() }) != *own.summary() {
+        return Err(Error::new(Code::Corrupt, format!("{} holds another segment", copy.path().display())));
+    }
+    copy.verify(|_| ())
+}
+
+impl ArchivedEditions {
+    fn manifest(&self) -> Result<Manifest> {
+        let unknown = || Error::new(Code::Unavailable, "the ledger's id is not known yet");
+        self.ledger.clone().manifest(&self.store)?.ok_or_else(unknown)
+    }
+
+    /// What tells this store from that of another member; none until the archive has begun.
+    pub(crate) async fn id(&self) -> Result<Option<String>> {
+        let manifest = self.manifest()?;
+        let id = self
+            .executor
+            .run(async move { marks::store_id(&**manifest.store(), manifest.ledger()).await })
+            .await?;
+        Ok(id.map(|id| format!("{:032x}", u128::from_be_bytes(id.0))))
+    }
+
+    /// A segment's entry, and the edition of its object unless that is lost.
+    pub(crate) async fn entry(&self, listed: &ListedSegment) -> Result<(Entry, Option<u32>)> {
+        let (manifest, id, digest) = (self.manifest()?, listed.summary().id(), listed.summary().digest);
+        let read = async move {
+            let entry = manifest.entry_with(id, &digest).await?;
+            manifest.edition_of(&entry.object.name()).await.map(|edition| (entry, edition))
+        };
+        self.executor.run(read).await
+    }
+
+    /// Downloads and verifies an object of a segment.
+    pub(crate) async fn fetch(&self, listed: &Arc<ListedSegment>, object: ObjectRef) -> Result<Arc<Segment>> {
+        let (store, listed) = (self.store.clone(), listed.clone());
+        let fetch = async move {
+            let path = Path::new(store.place()).join(object.name().as_str());
+            let copy =
+                Segment::from_file(fetched::fetch(&*store, &object).await?, &path, BlockCache::scratch())?;
+            check_copy(&copy, &listed).map(|()| Arc::new(copy))
+        };
+        self.executor.run(fetch).await.inspect_err(|error| {
+            if error.code() == Code::Corrupt {
+                self.progress.suspect(object.segment);
+            }
+        })
+    }
+
+    /// Puts a verified edition in the place of the object that `old` names.
+    pub(crate) async fn replace(&self, old: Entry, edition: Arc<Segment>) -> Result<ObjectRef> {
+        let (manifest, claim, packing) = (self.manifest()?, self.claim, self.packing);
+        let replace = async move {
+            let staged = Staged::without_file(edition, packing, manifest.epoch())?;
+            manifest.replace_object(claim, &old, &staged).await.map(|()| *staged.object())
+        };
+        self.executor.run(replace).await.inspect(|object| self.progress.replace_object(*object))
+    }
+
+    /// Deletes what the archive has of a segment's editions before `edition`. No member may still need them.
+    pub(crate) async fn delete_earlier(&self, listed: Arc<ListedSegment>, edition: u32) -> Result<()> {
+        let (manifest, claim) = (self.manifest()?, self.claim);
+        let delete = async move {
+            let entry = manifest.entry_with(listed.summary().id(), &listed.summary().digest).await?;
+            manifest.delete_earlier(claim, &entry, edition, &listed.filter_digest()).await
+        };
+        self.executor.run(delete).await
+    }
+
+    /// Deletes what this member's interrupted uploads have left.
+    pub(crate) async fn remove_unfinished(&self) -> Result<()> {
+        let manifest = self.manifest()?;
+        let remove = async move {
+            check_mounted(&manifest).await?;
+            manifest.store().remove_unfinished(&layout::segments(manifest.epoch()))?;
+            Ok(manifest.store().remove_unfinished(layout::SEARCH_FILTERS)?)
+        };
+        self.executor.run(remove).await
+    }
+}

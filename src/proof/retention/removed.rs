@@ -1,0 +1,117 @@
+//! What is left of a removed record, and what a verdict says of its cause.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use super::Origin;
+use crate::{
+    error::{Code, Error, Gone},
+    proof::Hash,
+    terminal::printable,
+    time::Iso,
+    types::{Seq, TimestampMs},
+};
+
+/// The mark that stands in for an erased value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Erased {
+    /// The position of the request.
+    pub request: u64,
+    /// The hash that the record's leaf commits to.
+    pub value_sha256: Hash,
+}
+
+impl Erased {
+    /// Appends the mark as a field of a JSON object, with the comma before it.
+    pub fn write_field(&self, out: &mut Vec<u8>) {
+        let Self { request, value_sha256 } = self;
+        out.extend_from_slice(
+            format!(r#","erased":{{"request":{request},"value_sha256":"{value_sha256}"}}"#).as_bytes(),
+        );
+    }
+}
+
+/// Why a record has no value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Removed {
+    /// The event was older than its stream's age.
+    Expired,
+    /// Somebody asked for it.
+    Erased(Erased),
+}
+
+impl Removed {
+    /// The mark of an erased value.
+    #[must_use]
+    pub const fn mark(self) -> Option<Erased> {
+        match self {
+            Self::Expired => None,
+            Self::Erased(mark) => Some(mark),
+        }
+    }
+
+    /// The error of a read that needs the record at `seq`.
+    #[must_use]
+    pub fn error(self, seq: Seq) -> Error {
+        let (gone, what) = match self {
+            Self::Expired => {
+                (Gone::Expired, format!("the event at position {seq} has expired under the retention policy"))
+            }
+            Self::Erased(Erased { request, .. }) => {
+                (Gone::Erased, format!("the value at position {seq} was erased by request {request}"))
+            }
+        };
+        Error::new(Code::Conflict, what).of_removal(gone)
+    }
+}
+
+/// A policy or a request under which records were removed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[non_exhaustive]
+pub struct Removal {
+    /// Its position.
+    pub seq: u64,
+    /// `policy` or `erasure`.
+    pub kind: &'static str,
+    /// When it was written, in RFC 3339.
+    pub time: String,
+    /// Who asked; none without authentication.
+    pub by: Option<String>,
+    /// Why.
+    pub reason: String,
+}
+
+impl Removal {
+    pub(super) fn new(kind: &'static str, seq: u64, time_ms: TimestampMs, origin: &Origin) -> Self {
+        Self {
+            seq,
+            kind,
+            time: Iso(time_ms).to_string(),
+            by: origin.by.clone(),
+            reason: origin.reason.clone(),
+        }
+    }
+
+    /// Why a verdict stays open: some of `all` lie behind the position that the verifier's user has `accepted`.
+    #[doc(hidden)]
+    pub fn doubt<'a>(all: impl IntoIterator<Item = &'a Self>, accepted: Option<u64>) -> Option<String> {
+        let open: Vec<_> = all.into_iter().filter(|removal| Some(removal.seq) > accepted).collect();
+        let last = open.iter().map(|removal| removal.seq).max()?;
+        let names = Vec::from_iter(open.iter().map(ToString::to_string)).join("; ");
+        Some(format!(
+            "records were removed under {names}. If that is as intended, give --accept-removals {last}"
+        ))
+    }
+}
+
+impl fmt::Display for Removal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {} of {}", self.kind, self.seq, self.time)?;
+        if let Some(by) = &self.by {
+            write!(f, " by {}", printable(by.as_bytes(), 200))?;
+        }
+        write!(f, " ({})", printable(self.reason.as_bytes(), 200))
+    }
+}

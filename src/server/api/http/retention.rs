@@ -1,0 +1,175 @@
+//! `/api/v1/retention` and `/api/v1/erasures`.
+
+use std::sync::Arc;
+
+use axum::{body::Body, extract::State};
+use hyper::{StatusCode, header::IF_MATCH, http::request::Parts};
+use serde::{Deserialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::{administer::read_up_to, json_body::parse_json};
+use crate::{
+    api::{
+        app::{App, Reply},
+        extensions::Scoped,
+        ops::retention::{change, to_read},
+        request::query::{Query, no_query},
+        response::{json::ok, problem::Problem},
+    },
+    error::{Code, Error, Result},
+    node::retention::{ErasureStatus, Next, Status},
+    options::Consistency,
+    retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule},
+    time::Iso,
+    wire::text::as_utf8,
+};
+
+/// Room for the most rules, holds or positions, with white space.
+const BODY_BYTES_MAX: usize = 512 << 10;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PolicyBody {
+    rules: Vec<Rule>,
+    holds: Vec<Hold>,
+    reason: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ErasureBody {
+    seqs: Vec<u64>,
+    reason: String,
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    parse_json(&as_utf8(body))
+}
+
+fn consistency(parts: &Parts) -> Result<Consistency> {
+    Query::parse(parts.uri.query(), &["consistency"])?.consistency()
+}
+
+/// `GET /api/v1/retention`
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
+    ok(&describe(to_read(&app, &scope, consistency(&parts)?).await?.status().await?))
+}
+
+/// `PUT /api/v1/retention`
+pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
+    let PolicyBody { rules, holds, reason } = read_up_to(&app, &parts, body, BODY_BYTES_MAX, parse).await?;
+    let retainer = &app.backend.live()?.retainer;
+    let policy = Policy { rules, holds, origin: retainer.origin(scope.name(), reason.clone()) };
+    if Query::parse(parts.uri.query(), &["dry_run"])?.flag("dry_run")? {
+        let (amount, time_ms) =
+            to_read(&app, &scope, Consistency::Linearizable).await?.dry_run(policy).await?;
+        return ok(
+            &json!({ "events": amount.events, "bytes": amount.bytes, "time": Iso(time_ms).to_string() }),
+        );
+    }
+    let expected = parts.headers.get(IF_MATCH).map(|tag| {
+        let seq = tag.to_str().ok().and_then(|tag| tag.trim_matches('"').parse().ok());
+        seq.ok_or_else(|| Error::new(Code::Malformed, "If-Match is the seq of the policy, or 0 for none"))
+    });
+    let seq =
+        change(&app, &scope, ("set policy", reason), retainer.set_policy(policy, expected.transpose()?))
+            .await?;
+    let mut answer = describe(retainer.status().await?);
+    answer["seq"] = seq.into();
+    ok(&answer)
+}
+
+/// `GET /api/v1/erasures`
+pub async fn list_erasures(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
+    let all = to_read(&app, &scope, consistency(&parts)?).await?.erasures().await?;
+    ok(&json!({ "erasures": Vec::from_iter(all.iter().map(summarize)) }))
+}
+
+/// `GET /api/v1/erasures/{id}`
+pub async fn get_erasure(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
+    describe_erasure(&to_read(&app, &scope, consistency(&parts)?).await?.erasure(id_in_path(&parts)?).await?)
+}
+
+/// `POST /api/v1/erasures`
+pub async fn request_erasure(
+    State(app): State<Arc<App>>,
+    Scoped(scope): Scoped,
+    parts: Parts,
+    body: Body,
+) -> Reply {
+    let ErasureBody { seqs, reason } = read_up_to(&app, &parts, body, BODY_BYTES_MAX, parse).await?;
+    no_query(&parts)?;
+    if seqs.len() > POSITIONS_MAX {
+        return Err(Error::new(
+            Code::Malformed,
+            format!("a request names at most {POSITIONS_MAX} positions"),
+        )
+        .into());
+    }
+    let retainer = &app.backend.live()?.retainer;
+    let request =
+        retainer.request_erasure(seqs.into_iter().collect(), retainer.origin(scope.name(), reason.clone()));
+    let id = change(&app, &scope, ("request erasure", reason), request).await?;
+    let mut response = describe_erasure(&retainer.erasure(id).await?)?;
+    *response.status_mut() = StatusCode::ACCEPTED;
+    Ok(response)
+}
+
+/// `DELETE /api/v1/erasures/{id}`
+pub async fn cancel_erasure(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
+    no_query(&parts)?;
+    let (retainer, id) = (&app.backend.live()?.retainer, id_in_path(&parts)?);
+    change(&app, &scope, ("cancel erasure", format!("request {id}")), retainer.cancel_erasure(id)).await?;
+    describe_erasure(&retainer.erasure(id).await?)
+}
+
+fn id_in_path(parts: &Parts) -> Result<u64> {
+    let id = parts.uri.path().rsplit('/').next().and_then(|id| id.parse().ok());
+    id.ok_or_else(|| Error::new(Code::Malformed, "the id of a request is its position, a number"))
+}
+
+fn describe(Status { is_on, state, next, waiting_for }: Status) -> Value {
+    let policy =
+        state.policy().map(|Binding { seq, time_ms, policy: Policy { rules, holds, origin }, .. }| {
+            json!({
+                "rules": rules,
+                "holds": holds,
+                "reason": origin.reason,
+                "seq": seq,
+                "time": Iso(*time_ms).to_string(),
+                "by": origin.by,
+                "notice_secs": origin.notice_secs,
+            })
+        });
+    let next = next.iter().map(|Next { streams, time_ms, events }| {
+        json!({ "streams": streams, "time": Iso(*time_ms).to_string(), "events": events })
+    });
+    json!({
+        "enabled": is_on,
+        "policy": policy,
+        "notice_until": state.notice_until_ms().map(|time_ms| Iso(time_ms).to_string()),
+        "expired": Value::from_iter(state.expired.0.iter().map(|(pattern, horizon)| (pattern, horizon.before))),
+        "next": Vec::from_iter(next),
+        "open_erasures": Vec::from_iter(state.requests.keys()),
+        "state": if state.pending_since_ms.is_some() { "pending" } else { "done" },
+        "waiting_for": waiting_for,
+    })
+}
+
+fn summarize(ErasureStatus { id, time_ms, request, state, due_ms }: &ErasureStatus) -> Value {
+    json!({
+        "id": id,
+        "records": request.seqs.len(),
+        "by": request.origin.by,
+        "time": Iso(*time_ms).to_string(),
+        "reason": request.origin.reason,
+        "state": state,
+        "notice_until": due_ms.map(|time_ms| Iso(time_ms).to_string()),
+    })
+}
+
+fn describe_erasure(erasure: &ErasureStatus) -> Reply {
+    let mut document = summarize(erasure);
+    document["seqs"] = json!(erasure.request.seqs);
+    ok(&document)
+}

@@ -1,0 +1,73 @@
+//! Reads and changes the retention policy and requests to erase, and tells other reads what is removed.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tokio::time::timeout;
+
+use super::blocking::in_place;
+use crate::{
+    access::Scope,
+    api::app::App,
+    audit::{AuditEvent, Event},
+    error::{Code, Error, Result},
+    node::retention::Retainer,
+    options::Consistency,
+    read::OnErased,
+    retention::{Erased, Retention},
+    stream_name::StreamName,
+    types::{Record, Seq},
+};
+
+/// A request reads each of its records first, perhaps from the archive.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The marks of erased records, by position.
+pub type Marks = BTreeMap<Seq, Erased>;
+
+pub fn is_in_use(app: &App) -> bool {
+    app.backend.live().is_ok_and(|live| live.retainer.is_in_use())
+}
+
+/// None where retention is not in use, or its state cannot be read. A read then fails if it meets a removed record.
+pub async fn state(app: &App) -> Option<Arc<Retention>> {
+    app.backend.live().ok().filter(|_| is_in_use(app))?.retainer.state().await.ok()
+}
+
+/// The position behind the expired events of one stream, or of all.
+pub async fn expired_before(app: &App, stream: Option<&StreamName>) -> Seq {
+    let Some(state) = state(app).await else { return Seq(0) };
+    Seq(stream.map_or_else(|| state.expired.end(), |stream| state.expired.of(stream.as_str()).before))
+}
+
+/// The marks for records that were read in this way.
+pub async fn marks_of(app: &App, scope: &Scope, records: &[Record], on_erased: OnErased) -> Result<Marks> {
+    if on_erased != OnErased::Mark {
+        return Ok(Marks::new());
+    }
+    let reader = app.backend.live()?.reader(scope);
+    in_place(app, |_| reader.marks_of(records)).await
+}
+
+/// The policy and the requests name all streams, so only a caller who may read all of them sees those.
+pub async fn to_read<'a>(app: &'a App, scope: &Scope, consistency: Consistency) -> Result<&'a Retainer> {
+    scope.allow_below(b"")?;
+    app.backend.barrier(consistency).await?;
+    Ok(&app.backend.live()?.retainer)
+}
+
+/// Makes a change, and records it in the audit log.
+pub async fn change<T>(
+    app: &App,
+    scope: &Scope,
+    (action, details): (&str, String),
+    change: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let event = Event::new(AuditEvent::RetentionChange, action).by(scope.name()).saying(details);
+    let late = |_| {
+        Error::new(
+            Code::OutcomeUnknown,
+            "the change was not committed in time and may still be: look before you repeat it",
+        )
+    };
+    app.guard.audited(event, async { timeout(CHANGE_TIMEOUT, change).await.map_err(late)? }).await
+}

@@ -1,0 +1,103 @@
+//! Putting another [edition](Segment::edition) in the place of a segment, and forgetting what the earlier one held.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Weak},
+};
+
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::{ListedSegment, Sealed};
+use crate::{
+    error::{Error, Result},
+    segment::{Segment, stub_name},
+    types::SegmentId,
+};
+
+#[derive(Debug, Default)]
+pub(super) struct Editions {
+    locks: BTreeMap<SegmentId, Weak<Mutex<()>>>,
+    /// The segments whose file is about to change its edition, or has done so since the start.
+    rewritten: BTreeSet<SegmentId>,
+    /// Those that retention has not looked at since.
+    unchecked: BTreeSet<SegmentId>,
+    unlawful: BTreeSet<(SegmentId, u32)>,
+}
+
+impl Sealed {
+    /// Held by whoever replaces a segment's file or stub: a repair, an eviction or a rewrite.
+    pub async fn lock_file(&self, id: SegmentId) -> OwnedMutexGuard<()> {
+        let lock = {
+            let locks = &mut self.editions.lock().locks;
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let lock = locks.get(&id).and_then(Weak::upgrade).unwrap_or_default();
+            locks.insert(id, Arc::downgrade(&lock));
+            lock
+        };
+        lock.lock_owned().await
+    }
+
+    /// Call this before another edition gets the name of a segment's file or stub. Blocks.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io).
+    pub fn expect_edition(&self, listed: &ListedSegment) -> Result<()> {
+        self.editions.lock().rewritten.insert(listed.summary().id());
+        self.catalog.forget(&listed.row).map_err(|error| Error::io("writing the catalog of segments", &error))
+    }
+
+    /// Whether a read of this segment may have failed only because its file was replaced by another edition.
+    #[must_use]
+    pub fn is_rewritten(&self, id: SegmentId) -> bool {
+        self.editions.lock().rewritten.contains(&id)
+    }
+
+    /// As [`Sealed::replace`], for a stub.
+    ///
+    /// # Errors
+    /// As [`Sealed::replace`].
+    pub fn replace_stub(&self, id: SegmentId) -> Result<()> {
+        self.swap(
+            Segment::open_in(&*self.io, &self.dir, id, Arc::clone(&self.cache))?,
+            &self.dir.join(stub_name(id)),
+        )
+    }
+
+    pub(super) fn note_edition(&self, listed: &ListedSegment) {
+        self.recheck_edition(listed.summary().id());
+        self.search_filters.note_edition(listed);
+        self.hot.clear();
+    }
+
+    /// Has retention look at a segment's file and object again.
+    pub fn recheck_edition(&self, id: SegmentId) {
+        self.editions.lock().unchecked.insert(id);
+    }
+
+    /// The segments whose edition has changed, or was doubted, since the last call.
+    #[must_use]
+    pub fn take_new_editions(&self) -> BTreeSet<SegmentId> {
+        std::mem::take(&mut self.editions.lock().unchecked)
+    }
+
+    /// Makes the scrub and repairs treat this edition as damaged, because it lacks too much.
+    pub fn note_unlawful(&self, id: SegmentId, edition: u32) {
+        self.editions.lock().unlawful.insert((id, edition));
+    }
+
+    pub(super) fn is_unlawful(&self, listed: &ListedSegment) -> bool {
+        self.editions.lock().unlawful.contains(&(listed.summary().id(), listed.edition()))
+    }
+
+    /// Drops hot records and the copies of cold blocks, and makes the removal of filters durable. Blocks.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io).
+    pub fn drop_copies(&self) -> Result<()> {
+        self.hot.clear();
+        self.cold
+            .empty()
+            .map_err(|error| Error::io("emptying the cache of blocks from the archive", &error))?;
+        self.search_filters.sync_removals()
+    }
+}

@@ -1,0 +1,166 @@
+//! Segment version 3: an edition is a sealed segment, written again without the records that retention has removed.
+//!
+//! ```text
+//!  header, with the edition's number │ the same blocks, in the same order │ Removals │ Gaps │ the original's digest, contents │ …
+//! ```
+//!
+//! A removed record has an empty value in its block. `removals` lists those records, so a stub knows them without the archive.
+//! An erased value leaves its hash, and so its leaf. Expired events leave only the few hashes of `gaps`. Keys, times, runs and the
+//! tree do not change.
+//!
+//! An edition is known by the original's digest, which its bytes no longer prove: [`Segment::verify`] ties it to its root.
+//! This module does not own whether a removal was lawful.
+
+mod gaps;
+mod removals;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+pub(super) use self::{gaps::Gaps, removals::Removals};
+use super::{
+    KeptBlocks, Segment, StreamPart,
+    block_index::Block,
+    contents::Kind,
+    format::{self, HEADER_BYTES},
+};
+use crate::{error::Result, retention::Removed, stream_name::StreamName, types::Seq};
+
+/// What the footer of an edition adds.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Edition {
+    pub number: u32,
+    /// That of the segment as it was sealed.
+    pub digest: [u8; 32],
+    /// The numbers of its two blocks.
+    pub removals: u32,
+    pub gaps: u32,
+}
+
+impl Edition {
+    pub(super) fn of(
+        header: &[u8; HEADER_BYTES],
+        digest: Option<[u8; 32]>,
+        blocks: &[Block],
+    ) -> Result<Option<Self>, &'static str> {
+        let own = (0..)
+            .zip(blocks.iter().map(|block| block.kind))
+            .filter(|(_, kind)| matches!(kind, Kind::Removals | Kind::Gaps));
+        match (format::edition(header), digest, &Vec::from_iter(own)[..]) {
+            (0, _, []) => Ok(None),
+            (number @ 1.., Some(digest), &[(removals, Kind::Removals), (gaps, Kind::Gaps)]) => {
+                Ok(Some(Self { number, digest, removals, gaps }))
+            }
+            _ => Err("the blocks are of another version than the header"),
+        }
+    }
+}
+
+/// Records of one segment that are to be removed, or have been.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct ToRemove {
+    /// The streams whose events expire.
+    pub expired: BTreeSet<StreamName>,
+    /// The positions whose values are erased, each with its request.
+    pub erased: BTreeMap<Seq, u64>,
+}
+
+impl Segment {
+    /// Twice its expired records plus its erased ones, so each rewrite raises it. 0 for a segment as it was sealed.
+    #[must_use]
+    pub const fn edition(&self) -> u32 {
+        match &self.directory.edition {
+            Some(edition) => edition.number,
+            None => 0,
+        }
+    }
+
+    pub(super) fn removals(&self) -> Result<Removals> {
+        let Some(Edition { removals, .. }) = self.directory.edition else { return Ok(Removals::default()) };
+        Removals::open(&self.block(removals)?)
+            .ok_or_else(|| self.corrupt_block(removals, "the removals cannot be read"))
+    }
+
+    /// Whether the events of one of the segment's streams have expired. Never needs the archive, like the next three.
+    #[doc(hidden)]
+    pub fn has_expired(&self, part: &StreamPart) -> Result<bool> {
+        Ok(self.removals()?.has_stream(part.number))
+    }
+
+    /// How the record at a position was removed, if it was.
+    #[doc(hidden)]
+    pub fn removed(&self, seq: Seq) -> Result<Option<Removed>> {
+        if self.edition() == 0 {
+            return Ok(None);
+        }
+        let (number, removals) = (self.number_of(seq)?, self.removals()?);
+        if removals.has_stream(KeptBlocks::default().first_run(self, &(number..number + 1))?.stream) {
+            return Ok(Some(Removed::Expired));
+        }
+        Ok(removals.value(number).map(|value| value.removed()))
+    }
+
+    /// All that the segment lacks.
+    #[doc(hidden)]
+    pub fn all_removed(&self) -> Result<ToRemove> {
+        let (removals, mut all) = (self.removals()?, ToRemove::default());
+        for number in removals.streams() {
+            let part = self.stream_numbered(number.max(1))?.ok_or_else(|| self.no_block())?;
+            all.expired.extend(StreamName::of_prefix(&part.prefix));
+        }
+        all.erased.extend(
+            removals
+                .values(0..u32::MAX)
+                .filter_map(|value| Some((self.seq_of(value.number), value.request?))),
+        );
+        Ok(all)
+    }
+
+    /// Whether the segment still holds any of these records.
+    #[doc(hidden)]
+    pub fn holds_any(&self, records: &ToRemove) -> Result<bool> {
+        for seq in records.erased.keys() {
+            if self.removed(*seq)?.is_none() {
+                return Ok(true);
+            }
+        }
+        Ok(!records.expired.is_subset(&self.all_removed()?.expired))
+    }
+
+    pub(super) fn check_kept(&self, seq: Seq) -> Result<()> {
+        self.removed(seq)?.map_or(Ok(()), |removed| Err(removed.error(seq)))
+    }
+
+    /// The number of an edition with these removals.
+    pub(super) fn edition_with(&self, removals: &Removals) -> Result<u64> {
+        let mut number = removals.values(0..u32::MAX).filter(|value| value.request.is_some()).count() as u64;
+        for stream in removals.streams() {
+            number += 2 * u64::from(self.stream_numbered(stream)?.ok_or_else(|| self.no_block())?.events);
+        }
+        Ok(number)
+    }
+
+    /// The bytes of this segment's values of a stream, estimated by its share of each block. Never needs the archive.
+    #[doc(hidden)]
+    pub fn value_bytes_of(&self, parts: &[StreamPart]) -> Result<u64> {
+        let (numbers, mut bytes) = (BTreeSet::from_iter(parts.iter().map(|part| part.number)), 0);
+        for mut left in
+            self.all_runs()?.iter().filter(|run| numbers.contains(&run.stream)).map(|run| run.ordinals())
+        {
+            while !left.is_empty() {
+                let (block, ordinals) = self.event_block_of(left.start)?;
+                let events = u64::from(left.end.min(ordinals.end) - left.start);
+                bytes += u64::from(self.entry(block)?.bytes) * events / ordinals.len() as u64;
+                left.start = ordinals.end;
+            }
+        }
+        let large: u64 = parts.iter().map(|part| u64::from(part.events - part.keyless)).sum();
+        let values =
+            Vec::from_iter(self.entries()?.into_iter().filter(|at| at.kind == Kind::Value && at.bytes > 0));
+        Ok(bytes
+            + large * values.iter().map(|at| u64::from(at.bytes)).sum::<u64>() / values.len().max(1) as u64)
+    }
+}
