@@ -1,4 +1,4 @@
-"""An S3 server with one bucket in memory, which can be slow or absent, and counts requests. It checks no signatures."""
+"""An S3 server with one versioned bucket, which can be slow or absent, and counts requests. It checks no signatures."""
 
 from __future__ import annotations
 
@@ -30,13 +30,16 @@ def error(status: int, code: str) -> Reply:
 
 
 class Bucket(ThreadingTCPServer):
-    """Faults set `delay`, `is_away` and `refuse`, or change `objects`."""
+    """Faults set `delay`, `is_away`, `is_locked` and `refuse`, or change `objects`."""
 
     daemon_threads, request_queue_size = True, 256
 
     def __init__(self, stack: ExitStack, host: str) -> None:
         super().__init__((host, 0), Handler)
         self.objects: dict[str, Object] = {}
+        # Earlier versions, by name and id. A version's id is its ETag.
+        self.versions: dict[tuple[str, str], bytes] = {}
+        self.is_locked = False
         self.delay, self.is_away = 0.0, False
         # Gives the reply to a request for this name, if that is not to be served. A listing has no name.
         self.refuse: Callable[[str], Reply | None] = lambda _: None
@@ -62,7 +65,27 @@ class Bucket(ThreadingTCPServer):
         if old and (if_none_match or if_match not in (None, old.etag)):
             return error(412, "PreconditionFailed")
         self.objects[name] = new = Object(content, f'"{hashlib.md5(content).hexdigest()}"')
+        if old and old != new:
+            self.versions[name, old.etag] = old.content
         return 200, {"ETag": new.etag}, b""
+
+    def delete(self, name: str, version: str | None) -> Reply:
+        """Without a version, the object is only hidden."""
+        if version and self.is_locked:
+            return error(403, "AccessDenied")
+        if name in self.objects and version in (None, self.objects[name].etag):
+            content, etag = self.objects.pop(name)
+            self.versions[name, etag] = content
+        self.versions.pop((name, version or ""), None)
+        return 204, {}, b""
+
+    def all_versions(self) -> dict[tuple[str, str], bytes]:
+        return self.versions | {(name, etag): content for name, (content, etag) in self.objects.items()}
+
+    def version_listing(self, prefix: str) -> Reply:
+        found = sorted(version for version in self.all_versions() if version[0].startswith(prefix))
+        rows = "".join(f"<Version><Key>{name}</Key><VersionId>{etag}</VersionId></Version>" for name, etag in found)
+        return 200, {}, f"<ListVersionsResult><IsTruncated>false</IsTruncated>{rows}</ListVersionsResult>".encode()
 
     def get(self, name: str, byte_range: str | None) -> Reply:
         if name not in self.objects:
@@ -131,6 +154,11 @@ class Handler(BaseHTTPRequestHandler):
             return refusal
         if self.command == "PUT":
             return self.server.put(name, body, self.headers["If-Match"], self.headers["If-None-Match"])
-        return self.server.get(name, self.headers["Range"]) if name else self.server.listing(dict(parse_qsl(url.query)))
+        query = dict(parse_qsl(url.query, keep_blank_values=True))
+        if self.command == "DELETE":
+            return self.server.delete(name, query.get("versionId"))
+        if "versions" in query:
+            return self.server.version_listing(query["prefix"])
+        return self.server.get(name, self.headers["Range"]) if name else self.server.listing(query)
 
-    do_GET = do_HEAD = do_PUT = serve
+    do_GET = do_HEAD = do_PUT = do_DELETE = serve

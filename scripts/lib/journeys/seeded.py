@@ -18,6 +18,7 @@ from journeys.machine import IS_ISOLATED
 from journeys.oracle import Stream, Tenant
 from journeys.protocols import PROTOCOLS
 from journeys.readers import Reader
+from journeys.removals import RETENTION, Operator
 from journeys.report import expect
 from journeys.senders import Sender, store
 
@@ -58,7 +59,7 @@ class Journey:
 
     def __init__(self, run: Run, seed: int) -> None:
         self.run, self.report, self.seed, self.draw = run, run.report, seed, random.Random(seed)
-        self.cluster = cluster = Cluster(run, 3, SETTINGS | damage.SCRUB, DISK_MIB)
+        self.cluster = cluster = Cluster(run, 3, SETTINGS | damage.SCRUB | RETENTION, DISK_MIB)
         self.excuses = Excuses(cluster)
         self.ann, self.bob = self.tenants = [Tenant(name, cluster.create_key(name), []) for name in ("ann", "bob")]
         self.streams = [tenant.add_stream(suffix) for tenant in self.tenants for suffix in ("audit", "app")]
@@ -72,6 +73,7 @@ class Journey:
         for stream in self.streams:
             store(leader, stream, draw_events(run.samples, self.draw, 200))
         store_noise(leader, self.noise, 200)
+        self.operator = Operator(cluster, self.excuses, seed)
         cluster.bucket.delay = BUCKET_DELAY
         self.callers, self.followers = Crew(self.report), Crew(self.report)
         self.connected: list[tails.Connected] = []
@@ -85,6 +87,7 @@ class Journey:
 
     def start_callers(self) -> None:
         pace = 2 if self.run.is_short else 1
+        self.callers.repeat("the operator", self.operator.work, 3 * pace)
         for tenant in self.tenants:
             for stream, is_careful in zip(tenant.streams, [True, False]):
                 sender = Sender(self.run, self.excuses, tenant, stream, self.seed, is_careful)
@@ -173,6 +176,7 @@ class Journey:
             return all(archived >= sealed and state == "ok" and cold for archived, state, cold in archives())
 
         report.within(heal, "all is archived, and each member has cold segments", has_caught_up, archives)
+        self.operator.check()
         damage.check_no_false_alarm(cluster)
         damage.check_repairs(cluster, damage.strike(cluster, self.draw))
         last_readers = Crew(report)

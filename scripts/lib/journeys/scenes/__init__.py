@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from journeys.cluster import Run
-from journeys.scenes import archive, cut_off, losses, queries, scrub, volume
+from journeys.scenes import archive, cut_off, losses, queries, retention, scrub, volume
 
 
 class Scene(NamedTuple):
@@ -30,5 +30,7 @@ SCENES = {
     "C2": Scene(losses.stay_local, "a lost block or object costs no other stream anything", is_in_short=True),
     "C3": Scene(scrub.cannot_tell, "a store that refuses, throttles or hides an object is not called damaged"),
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
+    "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
+    "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each of its steps"),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }
