@@ -71,7 +71,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--as-written", action="store_true")
     as_written = parser.parse_args().as_written
-    expected = ["leader", '{"user":"u17","action":"login"}', "verified "]
+    expected = ["leader", '{"user":"u17","action":"login"}', "verified ", "expired  debug before position"]
     if as_written:
         expected.append('{"user":"u17","action":"export"}')
     with tempfile.TemporaryDirectory() as home:
