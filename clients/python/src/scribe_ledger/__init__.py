@@ -11,16 +11,19 @@ from .asynchronous import AsyncClient
 from .client import Client
 from .counts import Count, Series
 from .errors import (
+    Erased,
+    Expired,
     NoAnswer,
     OpenRangeWarning,
     PreconditionFailed,
+    Removed,
     ScribeError,
     ServerError,
     Undecided,
     VerificationError,
 )
 from .proof import Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey
-from .records import Record, Written
+from .records import Erasure, Record, Written
 from .search import AsyncSearch, Search, quote
 from .streams import StreamInfo
 
@@ -30,12 +33,16 @@ __all__ = [
     "Checkpoint",
     "Client",
     "Count",
+    "Erased",
+    "Erasure",
+    "Expired",
     "NoAnswer",
     "OpenRangeWarning",
     "PreconditionFailed",
     "Quorum",
     "Receipt",
     "Record",
+    "Removed",
     "ScribeError",
     "Search",
     "Series",

@@ -28,7 +28,7 @@ from typing import (
 from .completeness import check_events, check_gaps
 from .counts import Count, Series, read_counts, read_series
 from .digest_reads import read_by_digests
-from .errors import NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
+from .errors import REMOVALS, Erased, NoAnswer, PreconditionFailed, ScribeError, ServerError, VerificationError
 from .key_proofs import ProvenKeys
 from .proof import Checkpoint, Quorum, VerifierKey, WitnessKey
 from .records import (
@@ -39,6 +39,7 @@ from .records import (
     as_bytes,
     frames,
     key_path,
+    may_contain,
     names_key,
     put_body,
     read_json,
@@ -47,6 +48,7 @@ from .records import (
     vouch_for_sender,
     with_query,
 )
+from .removals import with_marks
 from .search import AsyncSearch, Order, Question, View
 from .stream_reads import Options, list_streams, read_events
 from .streaming import AsyncTransport
@@ -239,7 +241,7 @@ class AsyncClient:
                 raise ScribeError("the response has no valid next_cursor")
 
     async def history(self, key: Bytes) -> AsyncGenerator[Record, None]:
-        """All versions of a key, newest first; deletes are among them."""
+        """All versions of a key, newest first; deletes and erased values are among them."""
         versions = (self._proven.history if self._proven else self._history)(as_bytes(key))
         try:
             async for version in versions:
@@ -251,7 +253,8 @@ class AsyncClient:
         before: Optional[int] = None
         while True:
             try:
-                answer = await self._call(Request("GET", with_query(f"{key_path(key)}/history", before=before)))
+                path = with_query(f"{key_path(key)}/history", before=before)
+                answer = await with_marks(lambda path: self._call(Request("GET", path)), path)
             except ServerError as error:
                 if error.type == "not-found":
                     return
@@ -344,7 +347,7 @@ class AsyncClient:
             events = wanted.events_among(records)
             if self._verifier and expected is not None and end is not None:
                 await check_events(self._verifier, wanted, expected, end, events)
-            return [event for event in events if text in (event.value or b"")]
+            return [event for event in events if may_contain(event, text)]
 
         return self._watch_records(f"{stream}/".encode(), start, accept)
 
@@ -408,14 +411,30 @@ class AsyncClient:
             stream = await self._watch(with_query("/api/v1/watch", prefix=prefix or None, **{"from": events.next}))
             events.begin()
             try:
-                while piece := await _read(stream):
+                while not events.removed and (piece := await _read(stream)):
                     expected = events.next
                     records = events.feed(piece)
                     for record in await accept(expected, records, events.next):
                         yield record if self._verifier else vouch_for_sender(record)
             finally:
                 stream.close()
-            await self._turn(_PAUSE_SECONDS)
+            if events.removed is None:
+                await self._turn(_PAUSE_SECONDS)
+                continue
+            expected, erased = events.next, await self._erased_record(prefix, events.next, events.removed)
+            events.next = erased.seq + 1
+            for record in await accept(expected, [erased], events.next):
+                yield record if self._verifier else vouch_for_sender(record)
+
+    async def _erased_record(self, prefix: bytes, start: Optional[int], refusal: ServerError) -> Record:
+        """The erased record at which a watch has ended. A watch has no marks, so the record is read by itself."""
+        if not isinstance(refusal, Erased) or start is None:
+            raise refusal
+        path = with_query("/api/v1/records", prefix=prefix or None, limit=1, erased="mark", **{"from": start})
+        records = [read_record(item, value_is_text=True) for item in _list(read_json(await self._get(path)), "records")]
+        if not (records and records[0].erased and records[0].seq >= start):
+            raise refusal
+        return records[0]
 
     async def checkpoint(self) -> Checkpoint:
         """Checks that the ledger has only grown since the last time, and gives its newest signed checkpoint."""
@@ -611,7 +630,7 @@ def _refusal(answer: Answer) -> ServerError:
     wait = problem.get("retry_after_ms")
     header = answer.headers.get("retry-after", "")
     seconds = wait / 1000 if isinstance(wait, (int, float)) else float(header) if header.isdigit() else None
-    kind = PreconditionFailed if answer.status == 412 else ServerError
+    kind = PreconditionFailed if answer.status == 412 else REMOVALS.get(name, ServerError)
     return kind(answer.status, name, detail, seconds)
 
 

@@ -10,9 +10,9 @@ import warnings
 from hashlib import sha256
 from typing import Optional, Sequence
 
-from .errors import OpenRangeWarning, Undecided
+from .errors import Expired, OpenRangeWarning, Undecided
 from .proof import Leaf
-from .records import Record
+from .records import Record, leaf_of
 from .streams import Selection, event_key
 from .verifying import Verifier
 
@@ -64,8 +64,13 @@ def report_open(wanted: Selection, closed: Optional[bool]) -> None:
         warnings.warn(f"{why}. Pass closed=True to refuse this, or closed=False to accept it", OpenRangeWarning, 2)
 
 
-async def check_events(verifier: Verifier, wanted: Selection, start: int, end: int, events: Sequence[Record]) -> None:
-    """Checks that these are all of the stream's events at positions ``[start, end)``, unchanged and in order."""
+async def check_events(
+    verifier: Verifier, wanted: Selection, start: int, end: int, events: Sequence[Record], expired_before: int = 0
+) -> None:
+    """Checks that these are all of the stream's events at positions ``[start, end)``, unchanged and in order.
+
+    The server has said that it leaves out events before ``expired_before``.
+    """
     seqs = [start - 1, *(event.seq for event in events), end]
     if any(one >= other for one, other in zip(seqs, seqs[1:])) or not all(map(wanted.includes, events)):
         await verifier.reject("the events are out of order, or outside the requested range", {"positions": seqs})
@@ -73,10 +78,18 @@ async def check_events(verifier: Verifier, wanted: Selection, start: int, end: i
 
     def fault(leaf: Leaf) -> Optional[str]:
         if event := given.get(leaf.seq):
-            is_same = leaf == Leaf.of(event.seq, event.timestamp_ms, event.key, event.value)
+            is_same = leaf == leaf_of(event)
             return None if is_same else f"event {leaf.seq} differs from the ledger's record"
         if leaf.value_commit and leaf.key_commit == sha256(event_key(wanted.stream, leaf.seq)).digest():
+            # This client may still have the tile of an event that has expired since.
+            if leaf.seq < expired_before:
+                raise wanted.expired(expired_before)
             return f"event {leaf.seq} of stream {wanted.stream} is omitted"
         return None
 
-    await verifier.check_range(start, end, fault, events)
+    try:
+        await verifier.check_range(start, end, fault, events)
+    except Expired as error:
+        advice = "start after the expired events, or read a kept stream with digests=True"
+        raise Expired(error.status, error.type, f"{error.detail}: {advice}") from error
+    await verifier.check_erasures(events)

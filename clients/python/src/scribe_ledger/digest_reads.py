@@ -11,10 +11,10 @@ from typing import Any, AsyncGenerator, Deque, Dict, Optional, Tuple
 
 from .completeness import report_open
 from .errors import ServerError, Undecided, VerificationError
-from .proof import Leaf
-from .proof.stream import Digest, StreamProof
+from .proof.stream import StreamProof
 from .proof.stream_range import Bounds, StreamRange
-from .records import Record, read_json, vouch_for_sender, with_query
+from .records import Record, leaf_of, may_contain, read_json, vouch_for_sender, with_query
+from .removals import RETENTION_KEY
 from .stream_reads import Call, Options, fetch_page, read_pages
 from .streams import Selection
 from .times import format_ms
@@ -27,7 +27,13 @@ async def read_by_digests(
 ) -> AsyncGenerator[Record, None]:
     """See :meth:`AsyncClient.events`."""
     bounds = Bounds(wanted.start, wanted.end, wanted.since_ms, wanted.until_ms)
-    document, digest, check = await _prove(call, verifier, wanted, bounds, await verifier.fresh_size(options.max_age))
+    document, proof, check = await _prove(call, verifier, wanted, bounds, await verifier.fresh_size(options.max_age))
+    digest = proof.digests[-1]
+    # An API key with a prefix cannot read requests to erase in any other way.
+    versions = {
+        receipt.leaf.seq: Record(receipt.leaf.seq, RETENTION_KEY, value, receipt.leaf.timestamp_ms)
+        for value, receipt in proof.retention
+    }
     if digest.start and not check.before and not bounds.begins_after(digest.start - 1, digest.start_ms - 1):
         raise Undecided(f"digests count events only from position {digest.start} on: read without digests=True")
     if not bounds.ends_by(digest.size, digest.time_ms):
@@ -40,6 +46,9 @@ async def read_by_digests(
         if wanted.start < end:
             first = await fetch_page(call, replace(wanted, end=end), options.page)
             async for page in read_pages(call, wanted.stream, first, options.page):
+                # The events may have expired since the proof was made.
+                if any(link and link.last_seq < page.expired_before for link in proof.links[1:2]):
+                    raise wanted.expired(page.expired_before)
                 for event in wanted.events_among(page.records):
                     yield event
         yield None
@@ -50,15 +59,16 @@ async def read_by_digests(
             try:
                 if event:
                     unproven.append(event)
-                    leaf = Leaf.of(event.seq, event.timestamp_ms, event.key, event.value)
-                    check.push(leaf, event.claimed_sender or "")
+                    check.push(leaf_of(event), event.claimed_sender or "")
                 else:
                     check.finish()
             except VerificationError as error:
                 await verifier.reject_records(error.why, {"stream_proof": document}, unproven)
             while len(unproven) > check.pending:
                 proven = unproven.popleft()
-                if options.contains in (proven.value or b""):
+                if proven.erased:
+                    await verifier.check_erasures([proven], versions)
+                if may_contain(proven, options.contains):
                     yield vouch_for_sender(proven)
     finally:
         await events.aclose()
@@ -66,7 +76,7 @@ async def read_by_digests(
 
 async def _prove(
     call: Call, verifier: Verifier, wanted: Selection, bounds: Bounds, size: int
-) -> Tuple[Dict[str, Any], Digest, StreamRange]:
+) -> Tuple[Dict[str, Any], StreamProof, StreamRange]:
     """A proof whose last digest closes the range or covers ``size`` records. Has one written if there is none."""
     route = f"/api/v1/proofs/streams/{wanted.stream}"
     times = {"since": format_ms(wanted.since_ms), "until": format_ms(wanted.until_ms)}
@@ -92,7 +102,7 @@ async def _prove(
                 # The receipt's own checkpoint may lack the signatures that this client requires.
                 leaf = digest.receipt.leaf
                 await verifier.check_records([Record(leaf.seq, digest.key, digest.value, leaf.timestamp_ms)], True)
-                return document, digest, check
+                return document, proof, check
             if wait and not await wait():
                 why = f"the digest is old: it covers {digest.size} records, and the ledger has {size}"
                 await verifier.reject(why, {path: document})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Optional
+from typing import Dict, Optional, Type
 
 
 class ScribeError(Exception):
@@ -33,6 +33,22 @@ class ServerError(ScribeError):
 
 class PreconditionFailed(ServerError):
     """The condition of a write did not hold: nothing was written."""
+
+
+class Removed(ServerError):
+    """The server says that retention has removed what the call needs. That is no sign of tampering, and not proven."""
+
+
+class Expired(Removed):
+    """An event has expired that the call asks for, or that its proof needs."""
+
+
+class Erased(Removed):
+    """A value was erased, and the call cannot give its mark instead."""
+
+
+#: The errors of the problem types that tell of a removal.
+REMOVALS: Dict[str, Type[ServerError]] = {"expired": Expired, "erased": Erased}
 
 
 class NoAnswer(ScribeError):

@@ -10,9 +10,10 @@ from dataclasses import dataclass
 from hashlib import sha256
 from typing import Any, AsyncGenerator, Awaitable, Callable, Dict, List, Optional, Sequence
 
-from .errors import ServerError
+from .errors import Erased, ServerError
 from .proof import KeyQuery, Leaf
-from .records import Record, key_path, read_json, read_record, with_query
+from .records import Record, key_path, leaf_of, read_json, read_record, with_query
+from .removals import with_marks
 from .verifying import Verifier
 
 #: Versions that are proven at a time: few at first, because a caller may want no more.
@@ -40,6 +41,8 @@ class ProvenKeys:
                 # The leaf says what is right, so the read needs no barrier.
                 document = await self.verifier.fetch(with_query(path, at=leaf.seq, consistency="stale"))
                 record = read_record(document, key)
+                if record.erased:
+                    raise Erased(410, "erased", f"the value at position {leaf.seq} was erased")
                 await self._compare([record], [leaf], document)
                 return record
             return None
@@ -55,7 +58,8 @@ class ProvenKeys:
                 # A page of large values ends early.
                 while leaves:
                     limit = min(len(leaves), _PAGE)
-                    document = await self.verifier.fetch(with_query(path, before=leaves[0].seq + 1, limit=limit))
+                    page = with_query(path, before=leaves[0].seq + 1, limit=limit)
+                    document = await with_marks(self.verifier.fetch, page)
                     items = document.get("versions")
                     versions = [read_record(item, key) for item in items] if isinstance(items, list) else []
                     await self._compare(versions, leaves, document)
@@ -99,10 +103,11 @@ class ProvenKeys:
 
     async def _compare(self, records: Sequence[Record], leaves: Sequence[Leaf], response: Dict[str, Any]) -> None:
         """Checks that the records are those of the first leaves, and of one at least."""
-        given = [Leaf.of(record.seq, record.timestamp_ms, record.key, record.value) for record in records]
+        given = [leaf_of(record) for record in records]
         for at, leaf in enumerate(leaves[: max(len(given), 1)]):
             if given[at : at + 1] != [leaf]:
                 why = f"the key has record {leaf.seq}, and the server omits it or gives another one"
                 await self.verifier.reject(why, {"leaf": leaf.encode().hex(), "response": response})
         if len(given) > len(leaves):
             await self.verifier.reject("the server gives more versions than it was asked for", {"response": response})
+        await self.verifier.check_erasures(records)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode, b64encode
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from struct import Struct
 from typing import Any, Dict, Iterable, Iterator, List, Optional, Tuple, Union
 from urllib.parse import quote_from_bytes
 
-from .errors import ScribeError
+from .errors import REMOVALS, ScribeError, ServerError
+from .proof import Leaf
 
 #: Text stands for its UTF-8 bytes.
 Bytes = Union[str, bytes]
@@ -25,13 +26,27 @@ _VALUE_BYTES_MAX = 64 << 20
 
 
 @dataclass(frozen=True)
+class Erasure:
+    """The mark that stands in for an erased value.
+
+    With ``verify``, the hash is proven, and so is that the ledger has this request and that it names the record. Only
+    ``scribe verify`` and evidence also check its notice and holds.
+    """
+
+    #: The position of the request.
+    request: int
+    #: SHA-256 of the value.
+    value_sha256: bytes
+
+
+@dataclass(frozen=True)
 class Record:
     """One record of the ledger: a version of a key."""
 
     #: Its position in the ledger.
     seq: int
     key: bytes
-    #: None for a delete.
+    #: None for a delete, and for a value that is :attr:`erased`.
     value: Optional[bytes]
     #: The leader's clock when it was written.
     timestamp_ms: int
@@ -47,6 +62,11 @@ class Record:
     def claimed_sender(self) -> Optional[str]:
         """Who the server says sent this event. None for other records, and for events without authentication."""
         return self.__dict__.get("_sender")
+
+    @property
+    def erased(self) -> Optional[Erasure]:
+        """The mark, if the record is a put whose value was erased."""
+        return self.__dict__.get("_erased")
 
     @property
     def key_text(self) -> str:
@@ -170,9 +190,25 @@ def read_record(document: Dict[str, Any], key: Optional[bytes] = None, value_is_
         record = Record(seq, key, None if is_delete else value, timestamp_ms)
         if sender := document.get("sender"):
             record.__dict__["_sender"] = sender.encode().decode()
+        if (mark := document.get("erased")) is not None:
+            erasure = Erasure(read_number(mark, "request"), bytes.fromhex(mark["value_sha256"]))
+            if is_delete or value is not None or len(erasure.value_sha256) != 32:
+                raise ValueError("its mark of an erasure is invalid")
+            record.__dict__["_erased"] = erasure
         return record
     except (KeyError, TypeError, ValueError, AttributeError) as error:
         raise ScribeError(f"the answer has a record that cannot be read: {error!r}") from error
+
+
+def leaf_of(record: Record) -> Leaf:
+    """The leaf that the ledger has to have for a record."""
+    leaf = Leaf.of(record.seq, record.timestamp_ms, record.key, record.value)
+    return replace(leaf, value_commit=record.erased.value_sha256) if record.erased else leaf
+
+
+def may_contain(event: Record, text: bytes) -> bool:
+    """Whether a filter keeps an event. An erased one may have matched."""
+    return event.erased is not None or text in (event.value or b"")
 
 
 def vouch_for_sender(record: Record) -> Record:
@@ -188,11 +224,14 @@ class Events:
     def __init__(self, start: Optional[int]) -> None:
         #: Where to go on; None until that is known.
         self.next = start
+        #: Set if the stream has ended at a removed record. The records before that one still count.
+        self.removed: Optional[ServerError] = None
         self._rest = bytearray()
         self._searched = 0
 
     def begin(self) -> None:
         """A new stream begins: what was left of the one before will come again."""
+        self.removed = None
         self._rest = bytearray()
         self._searched = 0
 
@@ -217,7 +256,11 @@ class Events:
                 raise ScribeError(f"the watch has an invalid position: {comment[:100]!r}")
             self.next = int(comment[5:])
         elif name == b"error":
-            raise ScribeError(f"the watch ended: {read_json(data).get('detail')}")
+            problem = read_json(data)
+            name_of_type, why = str(problem.get("type")), f"the watch ended: {problem.get('detail')}"
+            if name_of_type not in REMOVALS:
+                raise ScribeError(why)
+            self.removed = REMOVALS[name_of_type](410, name_of_type, why)
         elif name in (b"put", b"delete"):
             record = read_record(read_json(data), value_is_text=True)
             self.next = record.seq + 1

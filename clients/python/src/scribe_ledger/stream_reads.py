@@ -7,7 +7,8 @@ from typing import AsyncGenerator, Awaitable, Callable, List, NamedTuple, Option
 
 from .completeness import check_bounds, check_events, report_open
 from .errors import ScribeError
-from .records import Record, read_json, read_record, vouch_for_sender, with_query
+from .records import Record, may_contain, read_json, read_record, vouch_for_sender, with_query
+from .removals import with_marks
 from .streams import Selection, StreamInfo, read_stream_info
 from .transport import Answer, Request
 from .verifying import Verifier
@@ -31,6 +32,8 @@ class _Page(NamedTuple):
     start: int
     next: int
     end: int
+    #: Expired events before this position are left out.
+    expired_before: int
 
 
 async def list_streams(call: Call, page: int) -> AsyncGenerator[StreamInfo, None]:
@@ -63,9 +66,9 @@ async def read_events(
         async for page in pages:
             events = wanted.events_among(page.records)
             if verifier:
-                await check_events(verifier, wanted, page.start, page.next, events)
+                await check_events(verifier, wanted, page.start, page.next, events, page.expired_before)
             for event in events:
-                if options.contains in (event.value or b""):
+                if may_contain(event, options.contains):
                     yield event if verifier else vouch_for_sender(event)
     finally:
         await pages.aclose()
@@ -74,7 +77,7 @@ async def read_events(
 async def fetch_page(call: Call, selection: Selection, limit: int, contains: bytes = b"") -> _Page:
     """The first page of a selection, unverified."""
     path = selection.path(limit=limit, contains_b64=b64encode(contains).decode() or None, consistency="linearizable")
-    return _read_page(await call(Request("GET", path)))
+    return _read_page(await with_marks(lambda path: call(Request("GET", path)), path))
 
 
 async def read_pages(
@@ -108,6 +111,7 @@ async def _first_proven_page(call: Call, verifier: Verifier, wanted: Selection, 
 def _read_page(answer: Answer) -> _Page:
     document = read_json(answer.body)
     positions = [str(each) for each in (answer.headers.get("scribe-start"), document.get("next"), document.get("end"))]
+    positions.append(answer.headers.get("scribe-expired-before", "0"))
     if not (isinstance(document.get("records"), list) and all(each.isdecimal() for each in positions)):
         raise ScribeError("the response lacks records, next, end or the Scribe-Start header")
     return _Page([read_record(item, value_is_text=True) for item in document["records"]], *map(int, positions))

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Iterable, List, Mapping, Optional, Sequence, Union
 
-from .errors import ScribeError
+from .errors import Expired, ScribeError
 from .records import _FRAME, _PUT, _VALUE_BYTES_MAX, Bytes, Record, as_bytes, read_number, with_query
 from .times import format_ms, parse_time
 
@@ -21,15 +21,17 @@ class StreamInfo:
     last_seq: int
     first_time: datetime
     last_time: datetime
+    #: Its events before this position have expired; 0 if none has.
+    expired_before: int = 0
 
 
 def read_stream_info(item: Any) -> StreamInfo:
     """Parses one item of ``GET /api/v1/events``."""
     try:
         first, last = parse_time(item["first_time"]), parse_time(item["last_time"])
-        return StreamInfo(
-            check_name(item["stream"]), read_number(item, "first_seq"), read_number(item, "last_seq"), first, last
-        )
+        seqs = read_number(item, "first_seq"), read_number(item, "last_seq")
+        expired_before = read_number(item, "expired_before") if "expired_before" in item else 0
+        return StreamInfo(check_name(item["stream"]), *seqs, first, last, expired_before)
     except (KeyError, TypeError, ValueError) as error:
         raise ScribeError(f"the response has an invalid stream: {error!r}") from error
 
@@ -72,7 +74,12 @@ class Selection:
 
     def events_among(self, records: Iterable[Record]) -> List[Record]:
         """Drops ordinary writes under the stream's prefix: an event is a put whose key names its own position."""
-        return [each for each in records if each.value is not None and each.key == event_key(self.stream, each.seq)]
+        puts = (each for each in records if each.value is not None or each.erased)
+        return [each for each in puts if each.key == event_key(self.stream, each.seq)]
+
+    def expired(self, before: int) -> Expired:
+        """The error of a verified read whose events the server has left out as expired."""
+        return Expired(410, "expired", f"events of stream {self.stream} before position {before} have expired")
 
 
 def check_name(stream: str) -> str:

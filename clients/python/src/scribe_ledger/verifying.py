@@ -18,9 +18,23 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from time import monotonic, time
-from typing import Any, Awaitable, Callable, Dict, Iterable, Iterator, List, NoReturn, Optional, Sequence, Tuple
+from typing import (
+    Any,
+    Awaitable,
+    Callable,
+    Dict,
+    FrozenSet,
+    Iterable,
+    Iterator,
+    List,
+    Mapping,
+    NoReturn,
+    Optional,
+    Sequence,
+    Tuple,
+)
 
-from .errors import ScribeError, ServerError, Undecided, VerificationError
+from .errors import Erased, Expired, ScribeError, ServerError, Undecided, VerificationError
 from .memory import Memory, Remembered
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
@@ -28,11 +42,13 @@ from .proof.key_map import Claim, KeyQuery, check_key_proof
 from .proof.leaf import LEAF_BYTES, hash_leaves
 from .proof.note import UnknownSigner
 from .proof.tree import leaf_hash
-from .records import Record, read_json, read_record
+from .records import Record, leaf_of, read_json, read_record
+from .removals import requested_positions
 
 #: Leaves that are proven together.
 _TILE = 256
 _TILES_KEPT = 64
+_REQUESTS_KEPT = 16
 
 #: How long a server may not yet have what another one has signed.
 _LAG_SECONDS = 5.0
@@ -73,6 +89,7 @@ class Verifier:
         self._keys: Tuple[VerifierKey, ...] = ()
         self._newest: Optional[Checkpoint] = None
         self._tiles: Dict[int, List[bytes]] = {}
+        self._requests: Dict[int, FrozenSet[int]] = {}
 
     async def known_size(self) -> int:
         """The position below which no new record can be.
@@ -135,9 +152,24 @@ class Verifier:
             leaves = await self._leaves(answers, memory, [record.seq for record in records])
             for record in records:
                 leaf = leaves[record.seq]
-                if leaf != Leaf.of(record.seq, record.timestamp_ms, record.key, record.value):
+                if leaf != leaf_of(record):
                     answers["record"] = _shown(record)
                     raise VerificationError(f"record {record.seq} is another one than what the server gives for it")
+        await self.check_erasures(records)
+
+    async def check_erasures(self, records: Sequence[Record], given: Optional[Mapping[int, Record]] = None) -> None:
+        """Checks that a request in the ledger names each erased record. Else a proxy could withhold any value.
+
+        ``given`` has unproven retention records by position, which need not be fetched.
+        """
+        for record in records:
+            if not record.erased:
+                continue
+            at = record.erased.request
+            named = self._requests.get(at) or await self._request(record.seq, at, (given or {}).get(at))
+            if not (record.seq < at and record.seq in named):
+                why = f"the value of record {record.seq} is withheld: request {at} does not name it"
+                await self.reject(why, {"record": _shown(record)})
 
     async def size(self) -> int:
         """How many records the ledger provably has by now."""
@@ -234,6 +266,26 @@ class Verifier:
         shown = [{**_shown(record), "sender": record.claimed_sender} for record in records]
         await self.reject(why, {**evidence, "records": shown})
 
+    async def _request(self, erased: int, seq: int, request: Optional[Record]) -> FrozenSet[int]:
+        """The positions that the request at ``seq`` provably names."""
+        try:
+            request = request or await self.fetch_record(seq)
+        except ServerError as error:
+            if error.status != 403:
+                raise
+            why = f"the value at position {erased} is said to be erased by request {seq}, which cannot be read"
+            raise Erased(403, "erased", f"{why}: {error.detail}") from error
+        with self._evidence() as answers:
+            answers["request"] = _shown(request)
+            if request.seq != seq:
+                raise VerificationError(f"the server gives record {request.seq} for request {seq}")
+            named = requested_positions(request)
+        await self.check_records([request], True)
+        if len(self._requests) >= _REQUESTS_KEPT:
+            self._requests.clear()
+        self._requests[seq] = named
+        return named
+
     def _size_in(self, memory: Memory) -> int:
         known = memory.newest()
         return max(known.checkpoint.size if known else 0, self._newest.size if self._newest else 0)
@@ -274,12 +326,14 @@ class Verifier:
         tree = await self._cover(answers, memory, max(map(max, wanted.values())) + 1)
         leaves = {}
         for tile, positions in wanted.items():
-            if len(positions) == 1 and tile not in self._tiles:
-                leaf, _ = await self._inclusion(answers, positions[0], tree)
-                bytes_of = {positions[0]: leaf}
-            else:
-                bytes_of = dict(enumerate(await self._tile(answers, tile, tree), tile * _TILE))
+            bytes_of: Dict[int, bytes] = {}
+            if len(positions) > 1 or tile in self._tiles:
+                # A tile with an expired event is gone, but each of its other records has a proof.
+                with suppress(Expired):
+                    bytes_of = dict(enumerate(await self._tile(answers, tile, tree), tile * _TILE))
             for seq in positions:
+                if seq not in bytes_of:
+                    bytes_of[seq], _ = await self._inclusion(answers, seq, tree)
                 leaves[seq] = Leaf.decode(bytes_of[seq])
                 if leaves[seq].seq != seq:
                     raise VerificationError(f"leaf {seq} is that of record {leaves[seq].seq}")
@@ -379,7 +433,12 @@ class Verifier:
         hashes: List[bytes] = []
         if 0 < before.size < now.size:
             path = f"/api/v1/proofs/consistency?from={before.size}&to={now.size}"
-            hashes = _hex(await self._document(answers, path), "hashes")
+            try:
+                hashes = _hex(await self._document(answers, path), "hashes")
+            except Expired as error:
+                why = f"the checkpoint of {before.size} records ends among expired events, so no proof leads on from it"
+                advice = "check the ledger in another way, then use a new state file"
+                raise Expired(error.status, error.type, f"{why}: {advice}") from error
         try:
             verify_consistency(before.size, now.size, before.root, now.root, hashes)
         except VerificationError as error:
@@ -452,7 +511,9 @@ def _base64(data: bytes) -> str:
 def _shown(record: Record) -> Dict[str, Any]:
     """A record as evidence has it."""
     value = None if record.value is None else _base64(record.value)
-    return {"seq": record.seq, "key_b64": _base64(record.key), "value_b64": value, "timestamp_ms": record.timestamp_ms}
+    shown = {"seq": record.seq, "key_b64": _base64(record.key), "value_b64": value, "timestamp_ms": record.timestamp_ms}
+    mark = record.erased
+    return {**shown, "erased": {"request": mark.request, "value_sha256": mark.value_sha256.hex()}} if mark else shown
 
 
 def _text(body: bytes) -> str:

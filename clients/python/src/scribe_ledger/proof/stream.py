@@ -15,7 +15,7 @@ import json
 from dataclasses import dataclass
 from hashlib import sha256
 from struct import Struct
-from typing import Any, Dict, List, NamedTuple, Optional, Tuple
+from typing import Any, Dict, List, NamedTuple, Optional, Sequence, Tuple
 
 from ..errors import VerificationError
 from .leaf import Leaf
@@ -124,6 +124,8 @@ class StreamProof:
     first: int
     #: Oldest first, and at least one.
     digests: List[Digest]
+    #: The value and the receipt of each retention record that accounts for removed events.
+    retention: Sequence[Tuple[bytes, Receipt]] = ()
 
     @staticmethod
     def parse(document: Dict[str, Any]) -> StreamProof:
@@ -144,7 +146,11 @@ class StreamProof:
         digests = [Digest.parse(each) for each in field(document, "digests", list)]
         if not digests:
             raise VerificationError("the proof has no digest")
-        return StreamProof(links, pages, before, after, number(document, "first"), digests)
+        retention = [
+            (_utf8(field(item, "value", str), "a retention record"), Receipt.parse(field(item, "receipt", str)))
+            for item in (field(document, "retention", list) if "retention" in document else [])
+        ]
+        return StreamProof(links, pages, before, after, number(document, "first"), digests, retention)
 
 
 def parse_object(data: bytes) -> Dict[str, Any]:

@@ -16,6 +16,7 @@ from ..proof.stream_range import Place
 from ..streams import check_name
 from .clock import format_time
 from .closing import End
+from .removals import Removals
 
 MANIFEST = "evidence.json"
 CHECKPOINT = "checkpoint"
@@ -100,6 +101,7 @@ class Proven:
     #: In version 2: where digests begin, if not at position 0; and the ends that are claimed and asked for.
     digests_start: Optional[Place] = None
     range_ends: List[End] = field(default_factory=list)
+    removals: Removals = field(default_factory=Removals)
 
     def covers_until(self, until: Bound) -> bool:
         """Whether all records after the range, future ones too, reach ``until``."""
@@ -151,7 +153,7 @@ def read_manifest(directory: Path) -> Manifest:
     """Reads the manifest. A later version, or converted line endings, are no sign of tampering."""
     document = read_object(directory, MANIFEST)
     version = document.get("version")
-    if type(version) is int and version > 2:
+    if type(version) is int and version > 3:
         raise Undecided(f"cannot check evidence of version {version}: try a newer scribe-ledger")
     for name in (CHECKPOINT, RECORDS):
         if _has_crlf(directory / name):

@@ -18,6 +18,7 @@ from ..proof.stream import field, parse_object
 from ..streams import check_name
 from ..times import EPOCH, MILLISECOND, duration_ms, parse_time
 from .bundle import LEAVES, MANIFEST, PROOF, Bound, read_manifest
+from .removals import Removal
 from .verdict import Asked, judge
 
 T = TypeVar("T")
@@ -57,9 +58,11 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
         return _refuse(flags, None, f"cannot read the evidence: {error}")
     if flags.format == "json":
         print(json.dumps(verdict))
-    else:
+    elif verdict["verified"]:
         _say(sys.stdout, list(_sentences(verdict)))
-    return 0
+    if not verdict["verified"]:
+        _say(sys.stderr, [verdict["problem"]])
+    return 0 if verdict["verified"] else 3
 
 
 def _parser() -> ArgumentParser:
@@ -87,6 +90,7 @@ def _parser() -> ArgumentParser:
     flag("--witness", "VKEY", WitnessKey.parse, "the key of a witness whose cosignature is required", repeats=True)
     flag("--quorum", "N", int, "how many cosignatures are required; all by default")
     flag("--within", "DURATION", _duration_ms, "how soon witnesses must have seen each event; 2d by default")
+    flag("--accept-removals", "SEQ", _position, "accept what policies and erasure requests up to this position removed")
     parser.add_argument("--format", choices=("table", "json"), default="table", help="for people, or for scripts")
     return parser
 
@@ -108,6 +112,7 @@ def _asked(flags: Namespace) -> Asked:
         quorum=Quorum(flags.witness, flags.quorum) if flags.witness else None,
         within_ms=_WITHIN_MS if flags.within is None else flags.within,
         now_ms=int(time() * 1000),
+        accept_removals=flags.accept_removals,
     )
 
 
@@ -155,6 +160,12 @@ def _bound(text: str) -> Bound:
     if time_ms < 0:
         raise ValueError("expected a time after 1970")
     return Bound(time_ms, is_time=True)
+
+
+def _position(text: str) -> int:
+    if not (re.fullmatch("[0-9]{1,20}", text) and int(text) < 2**64):
+        raise ValueError("expected the position of a record")
+    return int(text)
 
 
 def _duration_ms(text: str) -> int:
@@ -205,6 +216,7 @@ def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
     yield "times are times of arrival by the ledger's clock, which is trusted never to go back"
     yield f"still trusted: {verdict['trusted']}"
     yield from (f"not covered: {what}" for what in verdict["not_covered"])
+    yield from (f"removed under {Removal(**removal)}" for removal in verdict.get("removals", ()))
 
 
 def _say(out: TextIO, lines: Sequence[str]) -> None:

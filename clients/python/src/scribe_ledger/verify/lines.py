@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode, b64encode
+from dataclasses import replace
 from json.encoder import encode_basestring
 from typing import BinaryIO, NamedTuple, Optional
 
@@ -20,6 +21,8 @@ class Line(NamedTuple):
 
     leaf: Leaf
     sender: str
+    #: The request that its mark names, if its value is erased.
+    erased_by: Optional[int] = None
 
 
 class Lines:
@@ -41,16 +44,16 @@ class Lines:
         """An error about the current line."""
         return VerificationError(f"{self._name}: line {self.number}: {what}")
 
-    def record(self, has_sender: bool) -> Line:
+    def record(self, has_sender: bool, may_be_erased: bool = False) -> Line:
         """The current line as a record."""
         try:
-            return _parse(self.text, has_sender)
+            return _parse(self.text, has_sender, may_be_erased)
         except (ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
             why = f"no field {error}" if isinstance(error, KeyError) else str(error)[:200]
             raise self.wrong(f"added or changed, not a record as it is exported: {why}") from error
 
 
-def _parse(text: bytes, has_sender: bool) -> Line:
+def _parse(text: bytes, has_sender: bool, may_be_erased: bool) -> Line:
     fields = json.loads(text.decode())
     seq, time_ms = fields["seq"], parse_time(fields["time"])
     if type(seq) is not int or not 0 <= seq < 2**64:
@@ -59,12 +62,20 @@ def _parse(text: bytes, has_sender: bool) -> Line:
     value = _bytes(fields["value"], fields["value_b64"]) if fields["op"] == "put" else None
     sender = (fields["sender"] or "") if has_sender else ""
     line = f'{{"seq":{seq},"time":"{format_time(time_ms)}","op":"{"delete" if value is None else "put"}"'
-    line += _fields("key", key) + _fields("value", value)
+    mark = fields.get("erased") if may_be_erased and value is not None else None
+    line += _fields("key", key) + _fields("value", None if mark else value)
     if has_sender:
         line += f',"sender":{encode_basestring(sender) if sender else "null"}'
+    leaf, request = Leaf.of(seq, time_ms, key, value), None
+    if mark:
+        request, commit = mark["request"], bytes.fromhex(mark["value_sha256"])
+        if type(request) is not int or len(commit) != 32:
+            raise ValueError("invalid mark of an erasure")
+        line += f',"erased":{{"request":{request},"value_sha256":"{commit.hex()}"}}'
+        leaf = replace(leaf, value_commit=commit)
     if f"{line}}}\n".encode() != text:
         raise ValueError("its formatting (fields, escapes or line ending) differs")
-    return Line(Leaf.of(seq, time_ms, key, value), sender)
+    return Line(leaf, sender, request)
 
 
 def _bytes(text: Optional[str], base64: Optional[str]) -> bytes:

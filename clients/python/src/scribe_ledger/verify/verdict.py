@@ -38,6 +38,7 @@ class Asked:
     quorum: Optional[Quorum]
     within_ms: int
     now_ms: int
+    accept_removals: Optional[int] = None
 
     @property
     def kept_size(self) -> int:
@@ -46,7 +47,7 @@ class Asked:
 
 
 def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
-    """The JSON verdict on a bundle that holds."""
+    """The JSON verdict on a bundle that holds. Its ``verified`` is None if only removals leave it open."""
     later_origin = _later_origin(directory, asked.keys)
     # The bundle's own keys can show it wrong, but never right.
     keys = asked.keys if asked.keys and not later_origin else manifest.keys
@@ -58,7 +59,11 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
     verdict.check_range()
     if doubts := [*verdict.check_kept(), *verdict.doubts(later_origin)]:
         raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
-    return verdict.document()
+    document = verdict.document()
+    for doubt in verdict.doubts_of_removals():
+        lacks = ", and ".join(proven.removals.gaps(verdict.is_asked_earlier))
+        return {**document, "verified": None, "problem": f"the evidence holds, but lacks {lacks}: {doubt}"}
+    return document
 
 
 def _later_origin(directory: Path, keys: Sequence[VerifierKey]) -> Optional[str]:
@@ -97,19 +102,26 @@ def claim(proven: Proven) -> str:
     return f"{proven.records} {what} from {manifest.since or 'the start of the ledger'} to {until}"
 
 
+def _signers(checkpoint: Checkpoint, keys: Sequence[VerifierKey]) -> List[VerifierKey]:
+    text, signatures = parse_note(checkpoint.note)
+    signers = (
+        key
+        for name, key_id, signature in signatures
+        for key in keys
+        if (key.name, key.id) == (name, key_id) and key.accepts(text, signature)
+    )
+    return list(dict.fromkeys(signers))
+
+
 class _Verdict:
     def __init__(self, directory: Path, proven: Proven, asked: Asked, keys: Sequence[VerifierKey]) -> None:
         self.directory, self.proven, self.asked = directory, proven, asked
         self.checkpoint, self.digest = proven.anchors[-1].checkpoint, proven.anchors[-1].digest
-        text, signatures = parse_note(self.checkpoint.note)
-        signers = (
-            key
-            for name, key_id, signature in signatures
-            for key in keys
-            if (key.name, key.id) == (name, key_id) and key.accepts(text, signature)
-        )
-        self.signers = list(dict.fromkeys(signers))
+        self.keys, self.signers = keys, _signers(self.checkpoint, keys)
         self.cosigners: List[WitnessKey] = []
+        #: For each retention record, by when the quorum had cosigned it.
+        self.versions_witnessed_ms = {seq: self._witnessed_ms(of) for seq, of in proven.removals.checkpoints.items()}
+        self.is_asked_earlier = bool(asked.since and proven.before and asked.since.is_reached_by(proven.before))
         #: For each anchor, by when the quorum had cosigned it.
         self.witnessed_ms = [self._witnessed_ms(anchor.checkpoint) for anchor in proven.anchors]
         self.since_ms = [bound.value for bound in (proven.manifest.since, asked.since) if bound and bound.is_time]
@@ -119,13 +131,13 @@ class _Verdict:
         proven, asked = self.proven, self.asked
         if asked.stream and asked.stream != proven.manifest.stream:
             why = f"is not of stream {asked.stream}"
-        elif asked.since and proven.before and asked.since.is_reached_by(proven.before):
+        elif self.is_asked_earlier and not proven.removals.expiry:
             why = f"begins after {asked.since}"
         elif asked.until and proven.after and not proven.covers_until(asked.until):
             why = f"ends before {asked.until}"
         elif asked.since and self._ends_before(asked.since):
             why = f"ends before {asked.since}"
-        elif asked.after and asked.after != proven.begins:
+        elif asked.after and asked.after != proven.begins and not self.is_asked_earlier:
             why = f"does not continue {asked.after}, but {proven.begins}"
         else:
             return
@@ -134,9 +146,10 @@ class _Verdict:
     def check_kept(self) -> Iterator[str]:
         """Fails if a checkpoint of the auditor's is of another history. Yields where there is no proof."""
         proofs = bundle.read_consistency(self.directory) if self.asked.checkpoints else {}
+        given = [*(anchor.checkpoint for anchor in self.proven.anchors), *self.proven.removals.checkpoints.values()]
         for kept in self.asked.checkpoints:
-            for anchor in self.proven.anchors:
-                old, new = sorted((kept, anchor.checkpoint), key=lambda each: each.size)
+            for checkpoint in given:
+                old, new = sorted((kept, checkpoint), key=lambda each: each.size)
                 hashes = proofs.get((old.size, new.size)) if 0 < old.size < new.size else []
                 if hashes is None:
                     yield (
@@ -167,6 +180,8 @@ class _Verdict:
                 f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
                 "from a source you trust, and pass them with --key or --keys"
             )
+        if asked.after and self.is_asked_earlier:
+            yield f"whether the evidence continues {asked.after}: events in between have expired"
         for until in (asked.until, proven.manifest.until if digest else None, asked.since):
             if until and not proven.covers_until(until):
                 yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
@@ -191,6 +206,28 @@ class _Verdict:
                 yield f"whether the evidence is complete for its range of time: {why}. Use a range of positions"
         if asked.retired and not asked.quorum and all(key in asked.retired for key in self.signers):
             yield "who made this evidence: only retired keys have signed it. Export it again, or pass --witness"
+
+    def doubts_of_removals(self) -> Iterator[str]:
+        """Why the policies and requests that have removed a part of the range do not count yet."""
+        asked, removals = self.asked, self.proven.removals
+        applied = removals.applied(self.is_asked_earlier)
+        if not applied:
+            return
+        for seq, version in removals.versions.items():
+            witnessed_ms = self.versions_witnessed_ms[seq]
+            if asked.quorum and (witnessed_ms is None or witnessed_ms - version.time_ms > asked.within_ms):
+                yield f"witnesses did not cosign retention record {seq} in its time"
+            if (
+                version.time_ms
+                > min(asked.now_ms, asked.now_ms if witnessed_ms is None else witnessed_ms) + _AHEAD_MS_MAX
+            ):
+                yield f"retention record {seq} is dated ahead, at {format_time(version.time_ms)}"
+            signers = _signers(removals.checkpoints[seq], self.keys)
+            if asked.retired and not asked.quorum and all(key in asked.retired for key in signers):
+                yield f"only retired keys signed retention record {seq}: require a cosignature with --witness"
+        if new := [each for each in applied if asked.accept_removals is None or each.seq > asked.accept_removals]:
+            names = "; ".join(map(str, new))
+            yield f"records were removed under {names}. If that is as intended, give --accept-removals {new[-1].seq}"
 
     def document(self) -> Dict[str, Any]:
         """The keys are those of ``scribe verify --format json``."""
@@ -220,7 +257,8 @@ class _Verdict:
             "restored": _time(self._restored_ms()),
             "closed_by_checkpoint": self._is_closed_by_kept(),
             "trusted": self._trusted(),
-            "not_covered": list(self._not_covered()),
+            "not_covered": [*self._not_covered(), *proven.removals.gaps(self.is_asked_earlier)],
+            **proven.removals.fields(self.is_asked_earlier),
         }
 
     def _ends_before(self, since: Bound) -> bool:

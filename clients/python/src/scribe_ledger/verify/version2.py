@@ -1,4 +1,4 @@
-"""Version 2: checkpoints ─► receipts ─► digests ─► links ─► pages ─► each line, with its sender."""
+"""Versions 2 and 3: checkpoints ─► receipts ─► digests ─► links ─► pages ─► each line, with its sender."""
 
 from __future__ import annotations
 
@@ -29,6 +29,7 @@ from .bundle import (
 )
 from .closing import End
 from .lines import Lines
+from .removals import Removals
 
 
 def check(
@@ -48,18 +49,21 @@ def check(
         digests = [*(digest for digest in proof.digests[:-1] if _names_a_key(digest, keys)), last]
         anchors = [Anchor(_open(digest, keys), digest.receipt.leaf, digest) for digest in digests]
         events = StreamRange(replace(proof, digests=digests), stream, _bounds(manifest.since, manifest.until))
+        removals = Removals(proof.retention, keys)
 
-    proven = Proven(manifest, anchors, before=events.before, files=[PROOF])
+    proven = Proven(manifest, anchors, before=events.before, files=[PROOF], removals=removals)
     claimed = manifest.until or Bound(last.size, is_time=False)
     proven.range_ends = [End(bound, digests) for bound in {claimed, until or claimed}]
     senders: Counter[str] = Counter()
     with open_file(directory, RECORDS) as file:
         lines = Lines(file, RECORDS)
         while lines.text:
-            leaf, sender = lines.record(has_sender=True)
+            leaf, sender, erased_by = lines.record(has_sender=True, may_be_erased=manifest.version == 3)
             if not leaf.is_event_of(stream):
                 raise lines.wrong(f"record {leaf.seq} is not an event of stream {stream}")
             try:
+                if erased_by is not None:
+                    removals.add_erased(stream, leaf.seq, erased_by)
                 events.push(leaf, sender)
             except VerificationError as error:
                 raise lines.wrong(error.why) from error
@@ -74,6 +78,7 @@ def check(
     if proven.after:
         for end in proven.range_ends:
             end.push(proven.after)
+    removals.find_expiry(stream, events.before, events.first)
 
     # A false last digest must not hide what the true ones before it say of a late start or a restore.
     start, start_ms = max(digest.start for digest in digests), max(digest.start_ms for digest in digests)
