@@ -7,19 +7,19 @@
 import { checkEvents, checkGaps } from './completeness.js';
 import { readCounts, readSeries } from './counts.js';
 import { readByDigest } from './digest-reads.js';
-import { NoAnswer, PreconditionFailed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
+import { Erased, NoAnswer, PreconditionFailed, REMOVALS, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
 import { inBrowser, UnreadableState } from './memory.js';
 import { Quorum, WitnessKey } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
-import { asBytes, Events, frames, isUnsigned, keyPath, namesKey, readJson, readRecord, withQuery } from './records.js';
+import { asBytes, Events, frames, isUnsigned, keyPath, namesKey, readJson, readRecord, withMarks, withQuery } from './records.js';
 import { Search } from './search.js';
 import { listStreams, readEvents, readVerifiedEvents } from './stream-reads.js';
 import { appendPath, containing, eventKey, eventValues, Selection } from './streams.js';
 import { exchange, open, sleep, wasNotSent } from './transport.js';
 import { Verifier } from './verifying.js';
 
-export { NoAnswer, PreconditionFailed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
+export { Erased, Expired, NoAnswer, PreconditionFailed, Removed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
 export { quote } from './logql.js';
 export { Record } from './records.js';
@@ -232,7 +232,7 @@ export class Client {
   }
 
   /**
-   * All versions of a key, newest first; deletes are among them.
+   * All versions of a key, newest first; deletes and erased values are among them.
    *
    * @param {Bytes} key
    * @returns {AsyncGenerator<Record, void, undefined>}
@@ -245,7 +245,7 @@ export class Client {
   /** @param {Uint8Array} bytes */
   async *#history(bytes) {
     for (let before; ; ) {
-      const answer = await this.#find(withQuery(`${keyPath(bytes)}/history`, { before }));
+      const answer = await withMarks((path) => this.#find(path), withQuery(`${keyPath(bytes)}/history`, { before }));
       if (!answer) return;
       const document = await this.#documentAbout(answer, bytes);
       /** @type {Record[]} */
@@ -423,13 +423,35 @@ export class Client {
           const expected = events.next;
           const records = events.feed(piece);
           yield* await accept(expected, records, events.next);
+          if (events.removed) break;
         }
       } finally {
         signal?.removeEventListener('abort', end);
         end();
       }
-      if (!signal?.aborted) await this.#turn(PAUSE_MS);
+      if (signal?.aborted) return;
+      if (events.removed) {
+        const [expected, erased] = [events.next, await this.#erasedRecord(within, events.next, events.removed)];
+        events.next = erased.seq + 1;
+        yield* await accept(expected, [erased], events.next);
+      } else await this.#turn(PAUSE_MS);
     }
+  }
+
+  /**
+   * The erased record at which a watch has ended. A watch has no marks, so the record is read by itself.
+   *
+   * @param {Uint8Array} within
+   * @param {number | undefined} from
+   * @param {ServerError} refused
+   */
+  async #erasedRecord(within, from, refused) {
+    if (!(refused instanceof Erased) || from === undefined) throw refused;
+    const path = withQuery('/api/v1/records', { prefix: given(within), from, limit: 1, erased: 'mark' });
+    const items = list(readJson((await this.#call({ method: 'GET', path })).body), 'records');
+    const [record] = items.map((item) => readRecord(item, { valueIsText: true }));
+    if (!record?.erased || record.seq < from) throw refused;
+    return record;
   }
 
   /**
@@ -690,7 +712,7 @@ function refusal({ status, headers, body }) {
   const name = String(problem.type ?? `http-${status}`).split('/').at(-1) ?? '';
   const seconds = Number(headers.get('retry-after') ?? Number.NaN);
   const waitMs = problem.retry_after_ms ?? (Number.isNaN(seconds) ? undefined : seconds * 1000);
-  const Kind = status === 412 ? PreconditionFailed : ServerError;
+  const Kind = status === 412 ? PreconditionFailed : (REMOVALS.get(name) ?? ServerError);
   return new Kind(status, name, String(problem.detail ?? problem.title ?? text), waitMs);
 }
 

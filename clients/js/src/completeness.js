@@ -7,7 +7,9 @@
  * @module
  */
 
+import { Expired } from './errors.js';
 import { isSame, sha256 } from './proof/hash.js';
+import { isLeafOf } from './records.js';
 import { eventKey } from './streams.js';
 
 /** @import { Leaf } from './proof/leaf.js' */
@@ -63,8 +65,9 @@ export async function checkBounds(verifier, wanted, start, end, size) {
  * @param {number} start
  * @param {number} end
  * @param {Record[]} events
+ * @param {number} [expiredBefore] The server has said that it leaves out events before this position.
  */
-export async function checkEvents(verifier, wanted, start, end, events) {
+export async function checkEvents(verifier, wanted, start, end, events, expiredBefore = 0) {
   const positions = [start - 1, ...events.map(({ seq }) => seq), end];
   const isOrdered = positions.every((seq, at) => Number.isSafeInteger(seq) && (at === 0 || positions[at - 1] < seq));
   if (!isOrdered || !events.every((event) => wanted.includes(event))) {
@@ -74,11 +77,17 @@ export async function checkEvents(verifier, wanted, start, end, events) {
   const fault = async (/** @type {Leaf} */ leaf) => {
     const event = given.get(leaf.seq);
     if (event) {
-      const isUnchanged = leaf.timestampMs === event.timestampMs && (await leaf.commitsTo(event.key, event.value));
+      const isUnchanged = await isLeafOf(leaf, event);
       return isUnchanged ? undefined : `event ${leaf.seq} differs from the ledger's record`;
     }
     const isEvent = leaf.valueCommit && isSame(leaf.keyCommit, sha256(eventKey(wanted.stream, leaf.seq)));
+    // This client may still have the tile of an event that has expired since.
+    if (isEvent && leaf.seq < expiredBefore) throw wanted.expired(expiredBefore);
     return isEvent ? `event ${leaf.seq} of stream ${wanted.stream} is omitted` : undefined;
   };
-  await verifier.checkRange(start, end, fault, events);
+  await verifier.checkRange(start, end, fault, events).catch((error) => {
+    if (!(error instanceof Expired)) throw error;
+    throw new Expired(error.status, error.type, `${error.detail}: start after the expired events, or read a kept stream with digests: true`);
+  });
+  await verifier.checkErasures(events);
 }

@@ -9,11 +9,10 @@
 
 import { ServerError, Undecided, VerificationError } from './errors.js';
 import { toUtf8 } from './proof/hash.js';
-import { Leaf } from './proof/leaf.js';
 import { Receipt } from './proof/receipt.js';
 import { RangeCheck } from './proof/stream-range.js';
 import { digestKey, parseDigest } from './proof/stream.js';
-import { readJson, Record, withQuery, withSender } from './records.js';
+import { leafOf, readJson, Record, RETENTION_KEY, withQuery, withSender } from './records.js';
 import { readPages } from './stream-reads.js';
 import { containing, digestsPath } from './streams.js';
 
@@ -24,7 +23,8 @@ import { containing, digestsPath } from './streams.js';
 
 /**
  * @typedef {{ get: Get, post: Get }} Requests
- * @typedef {{ proof: unknown, digest: Digest, record: Record }} Offer A server's proof with its last digest, unverified.
+ * @typedef {{ proof: any, digest: Digest, record: Record, versions: Record[] }} Offer A server's proof with its last digest and
+ *   its retention records, unverified. An API key with a prefix cannot read requests to erase in any other way.
  */
 
 /**
@@ -36,7 +36,7 @@ import { containing, digestsPath } from './streams.js';
  * @returns {AsyncGenerator<Record, void, undefined>}
  */
 export async function* readByDigest(requests, verifier, { wanted, contains, limit, maxAgeMs, onOpenRange }) {
-  const { proof, digest, record } = await findDigest(requests, verifier, wanted, await verifier.currentSize(maxAgeMs));
+  const { proof, digest, record, versions } = await findDigest(requests, verifier, wanted, await verifier.currentSize(maxAgeMs));
   await verifier.checkRecords([record], true);
   if (wanted.start < digest.start && wanted.sinceMs < digest.startMs) {
     throw new Undecided(`digests cover the events from record ${digest.start} on: start there, or read without digests: true`);
@@ -53,10 +53,13 @@ export async function* readByDigest(requests, verifier, { wanted, contains, limi
     await withEvidence(verifier, { proof, events: unproven }, step);
     const proven = unproven.splice(0, check.proven - yielded);
     yielded = check.proven;
+    await verifier.checkErasures(proven, versions);
     return proven.filter(matches).map(withSender);
   };
   const to = Math.min(wanted.end, digest.size);
-  for await (const { records } of wanted.start < to ? readPages(requests.get, wanted, { limit, to }) : []) {
+  for await (const { records, expiredBefore } of wanted.start < to ? readPages(requests.get, wanted, { limit, to }) : []) {
+    // The events may have expired since the proof was made.
+    if (proof.pieces[0]?.last_seq < expiredBefore) throw wanted.expired(expiredBefore);
     const events = wanted.eventsAmong(records);
     const entries = await Promise.all(events.map(entryOf));
     for (const event of events) unproven.push(event);
@@ -108,8 +111,17 @@ async function fetchOffer(get, verifier, wanted) {
     const [digest, { leaf }] = [parseDigest(value), Receipt.parse(receipt)];
     if (digest.stream !== wanted.stream) throw new VerificationError('the digest is that of another stream');
     if (digest.size > leaf.seq || digest.timeMs > leaf.timestampMs) throw new VerificationError('the digest covers records that were written after it');
-    return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs) };
+    const versions = Array.isArray(proof.retention) ? proof.retention.map(readVersion) : [];
+    return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs), versions };
   });
+}
+
+/** @param {unknown} item */
+function readVersion(item) {
+  const { value, receipt } = Object(item);
+  if (typeof value !== 'string' || typeof receipt !== 'string') throw new VerificationError('the proof has an invalid retention record');
+  const { leaf } = Receipt.parse(receipt);
+  return new Record(leaf.seq, toUtf8(RETENTION_KEY), toUtf8(value), leaf.timestampMs);
 }
 
 /**
@@ -143,4 +155,4 @@ function refuse(error) {
 const closes = ({ size, timeMs }, { end, untilMs }) => size >= end || timeMs >= untilMs;
 
 /** @param {Record} event */
-const entryOf = async ({ seq, timestampMs, key, value, claimedSender }) => ({ leaf: await Leaf.of(seq, timestampMs, key, value), sender: claimedSender ?? '' });
+const entryOf = async (event) => ({ leaf: await leafOf(event), sender: event.claimedSender ?? '' });

@@ -42,6 +42,24 @@ export class PreconditionFailed extends ServerError {
   name = 'PreconditionFailed';
 }
 
+/** The server says that retention has removed what the call needs. That is no sign of tampering, and not proven. */
+export class Removed extends ServerError {
+  name = 'Removed';
+}
+
+/** An event has expired that the call asks for, or that its proof needs. */
+export class Expired extends Removed {
+  name = 'Expired';
+}
+
+/** A value was erased, and the call cannot give its mark instead. */
+export class Erased extends Removed {
+  name = 'Erased';
+}
+
+/** The errors of the problem types that tell of a removal. */
+export const REMOVALS = new Map([['expired', Expired], ['erased', Erased]]);
+
 /** No server gave a clear answer in time. A write may or may not have happened. */
 export class NoAnswer extends ScribeError {
   name = 'NoAnswer';

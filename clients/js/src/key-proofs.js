@@ -7,9 +7,9 @@
  * @module
  */
 
-import { ServerError } from './errors.js';
+import { Erased, ServerError } from './errors.js';
 import { commit, toHex } from './proof/hash.js';
-import { isUnsigned, keyPath, readJson, readRecord, withQuery } from './records.js';
+import { isLeafOf, isUnsigned, keyPath, readJson, readRecord, withMarks, withQuery } from './records.js';
 
 /** @import { Leaf } from './proof/leaf.js' */
 /** @import { Record } from './records.js' */
@@ -77,6 +77,7 @@ export class ProvenKeys {
     // The leaf says what is right, so the read needs no barrier.
     const document = await this.#verifier.fetch(withQuery(path, { at: leaf.seq, consistency: 'stale' }));
     const record = readRecord(document, { key });
+    if (record.erased) throw new Erased(410, 'erased', `the value at position ${leaf.seq} was erased`);
     await this.#compare([record], [leaf], document);
     return record;
   }
@@ -91,7 +92,8 @@ export class ProvenKeys {
     for await (const { leaves } of this.#pages(key, undefined, [FIRST_PAGE, PAGE])) {
       // A page of large values ends early.
       while (leaves.length > 0) {
-        const document = await this.#verifier.fetch(withQuery(path, { before: leaves[0].seq + 1, limit: Math.min(leaves.length, PAGE) }));
+        const page = withQuery(path, { before: leaves[0].seq + 1, limit: Math.min(leaves.length, PAGE) });
+        const document = await withMarks((marked) => this.#verifier.fetch(marked), page);
         /** @type {unknown[]} */
         const items = Array.isArray(document.versions) ? document.versions : [];
         const versions = items.map((item) => readRecord(item, { key }));
@@ -155,10 +157,11 @@ export class ProvenKeys {
   async #compare(records, leaves, response) {
     for (const [at, leaf] of leaves.slice(0, Math.max(records.length, 1)).entries()) {
       const record = records.at(at);
-      if (record?.seq === leaf.seq && record.timestampMs === leaf.timestampMs && (await leaf.commitsTo(record.key, record.value))) continue;
+      if (record && (await isLeafOf(leaf, record))) continue;
       const why = `the key has record ${leaf.seq}, and the server omits it or gives another one`;
       await this.#verifier.reject(why, { leaf: toHex(leaf.encode()), response });
     }
     if (records.length > leaves.length) await this.#verifier.reject('the server gives more versions than it was asked for', { response });
+    await this.#verifier.checkErasures(records);
   }
 }

@@ -7,8 +7,11 @@
  * @module
  */
 
-import { ScribeError } from './errors.js';
-import { fromBase64, quote, toBase64, toUtf8 } from './proof/hash.js';
+import { Erased, REMOVALS, ScribeError } from './errors.js';
+import { fromBase64, isSame, quote, toBase64, toUtf8 } from './proof/hash.js';
+import { Leaf } from './proof/leaf.js';
+
+/** @import { Removed } from './errors.js' */
 
 const fromUtf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
@@ -16,8 +19,21 @@ const [PUT, DELETE] = [1, 2];
 const KEY_BYTES_MAX = 1024;
 const VALUE_BYTES_MAX = 64 << 20;
 
+/** The key whose versions hold the policies and the requests to erase. */
+export const RETENTION_KEY = '\0scribe\0retention';
+
+/**
+ * The mark that stands in for an erased value. With `verify`, the hash is proven, and so is that the ledger has this request and
+ * that it names the record. Only `scribe verify` and evidence also check its notice and holds.
+ *
+ * @typedef {object} Erasure
+ * @property {number} request The position of the request.
+ * @property {Uint8Array} valueSha256
+ */
+
 /** One record of the ledger: a version of a key. */
 export class Record {
+  #erased;
   #claimedSender;
   #isSenderTrusted;
 
@@ -26,15 +42,16 @@ export class Record {
    * @param {Uint8Array} key
    * @param {Uint8Array | null} value
    * @param {number} timestampMs
-   * @param {{ claimedSender?: string | null, isSenderTrusted?: boolean }} [sender]
+   * @param {{ claimedSender?: string | null, isSenderTrusted?: boolean, erased?: Erasure | null }} [more]
    */
-  constructor(seq, key, value, timestampMs, { claimedSender = null, isSenderTrusted = false } = {}) {
+  constructor(seq, key, value, timestampMs, { claimedSender = null, isSenderTrusted = false, erased = null } = {}) {
+    this.#erased = erased;
     this.#claimedSender = claimedSender;
     this.#isSenderTrusted = isSenderTrusted;
     /** Its position in the ledger. */
     this.seq = seq;
     this.key = key;
-    /** Null for a delete. */
+    /** Null for a delete, and for a value that is `erased`. */
     this.value = value;
     /** The leader's clock when it was written. */
     this.timestampMs = timestampMs;
@@ -53,6 +70,11 @@ export class Record {
     return this.#claimedSender;
   }
 
+  /** The mark, if the record is a put whose value was erased. */
+  get erased() {
+    return this.#erased;
+  }
+
   /** The key as text. */
   get keyText() {
     return fromUtf8.decode(this.key);
@@ -69,8 +91,43 @@ export class Record {
  *
  * @param {Record} event
  */
-export const withSender = ({ seq, key, value, timestampMs, claimedSender }) =>
-  new Record(seq, key, value, timestampMs, { claimedSender, isSenderTrusted: true });
+export const withSender = ({ seq, key, value, timestampMs, claimedSender, erased }) =>
+  new Record(seq, key, value, timestampMs, { claimedSender, isSenderTrusted: true, erased });
+
+/**
+ * The leaf that the ledger has to have for a record.
+ *
+ * @param {Record} record
+ */
+export async function leafOf({ seq, timestampMs, key, value, erased }) {
+  const leaf = await Leaf.of(seq, timestampMs, key, value);
+  return erased ? new Leaf(seq, timestampMs, leaf.keyCommit, erased.valueSha256) : leaf;
+}
+
+/**
+ * Whether a leaf is that of this record.
+ *
+ * @param {Leaf | undefined} leaf
+ * @param {Record} record
+ */
+export const isLeafOf = async (leaf, record) => leaf !== undefined && isSame(leaf.encode(), (await leafOf(record)).encode());
+
+/**
+ * Older servers refuse the parameter `erased`, so marks are asked for only where an erased value was met.
+ *
+ * @template T
+ * @param {(path: string) => Promise<T>} get
+ * @param {string} path
+ * @returns {Promise<T>}
+ */
+export async function withMarks(get, path) {
+  try {
+    return await get(path);
+  } catch (error) {
+    if (!(error instanceof Erased)) throw error;
+    return get(`${path}${path.includes('?') ? '&' : '?'}erased=mark`);
+  }
+}
 
 /**
  * An accepted write.
@@ -208,11 +265,15 @@ export function namesKey(document, key) {
  * @returns {Record}
  */
 export function readRecord(document, { key, valueIsText = false } = {}) {
-  const { seq, op, timestamp_ms: timestampMs, key_b64: keyCoded, value, value_b64: valueCoded, sender = null } = Object(document);
+  const { seq, op, timestamp_ms: timestampMs, key_b64: keyCoded, value, value_b64: valueCoded, sender = null, erased = null } = Object(document);
   try {
     if (!isUnsigned(seq) || !isUnsigned(timestampMs)) throw new TypeError('it has no position or time');
     if (sender !== null && typeof sender !== 'string') throw new TypeError('its sender is not text');
     const ofKey = key ?? (keyCoded === undefined ? asBytes(document.key) : fromBase64(keyCoded));
+    if (erased !== null) {
+      if (op === 'delete' || (value ?? valueCoded ?? null) !== null) throw new TypeError('it is both erased and not');
+      return new Record(seq, ofKey, null, timestampMs, { claimedSender: sender || null, erased: readErasure(erased) });
+    }
     const coded = valueCoded ?? (valueIsText ? undefined : value);
     const ofValue = op === 'delete' ? null : coded === undefined ? asBytes(value) : fromBase64(coded);
     return new Record(seq, ofKey, ofValue, timestampMs, { claimedSender: sender || null });
@@ -221,10 +282,21 @@ export function readRecord(document, { key, valueIsText = false } = {}) {
   }
 }
 
+/**
+ * @param {{ request: number, value_sha256: unknown }} mark
+ * @returns {Erasure}
+ */
+function readErasure({ request, value_sha256: hash }) {
+  if (!isUnsigned(request) || typeof hash !== 'string' || !/^[0-9a-f]{64}$/.test(hash)) throw new TypeError('its mark of an erasure is invalid');
+  return { request, valueSha256: Uint8Array.from(hash.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)) };
+}
+
 /** The records of a watch, from server-sent events, however the stream is cut. */
 export class Events {
   /** @type {string[]} What has come of events whose end has not. */
   #rest = [];
+  /** @type {Removed | undefined} Set if the stream has ended at a removed record. The records before that one still count. */
+  removed;
   #decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
   /** @param {number} [start] */
@@ -235,6 +307,7 @@ export class Events {
 
   /** A new stream begins: what was left of the one before will come again. */
   begin() {
+    this.removed = undefined;
     this.#rest = [];
     this.#decoder = new TextDecoder('utf-8', { ignoreBOM: true });
   }
@@ -267,7 +340,12 @@ export class Events {
       if (!/^next \d{1,15}$/.test(comment)) throw new ScribeError(`the watch has an invalid position: ${quote(comment)}`);
       this.next = Number(comment.slice(5));
     }
-    if (kind === 'error') throw new ScribeError(`the watch ended: ${readJson(data).detail}`);
+    if (kind === 'error') {
+      const { type, detail } = readJson(data);
+      const Kind = REMOVALS.get(type);
+      if (!Kind) throw new ScribeError(`the watch ended: ${detail}`);
+      this.removed = new Kind(410, type, `the watch ended: ${detail}`);
+    }
     if (kind !== 'put' && kind !== 'delete') return [];
     const record = readRecord(readJson(data), { valueIsText: true });
     this.next = record.seq + 1;

@@ -7,7 +7,7 @@
 import { checkBounds, checkEvents } from './completeness.js';
 import { ScribeError } from './errors.js';
 import { toBase64 } from './proof/hash.js';
-import { isUnsigned, readJson, readRecord, withQuery, withSender } from './records.js';
+import { isUnsigned, readJson, readRecord, withMarks, withQuery, withSender } from './records.js';
 import { containing, Selection } from './streams.js';
 
 /** @import { Record } from './records.js' */
@@ -30,6 +30,7 @@ import { containing, Selection } from './streams.js';
  * @property {number} start
  * @property {number} next
  * @property {number} end
+ * @property {number} expiredBefore Expired events before this position are left out.
  *
  * @typedef {object} StreamInfo A stream, with the position and arrival time of its first and last event.
  * @property {string} name
@@ -37,6 +38,7 @@ import { containing, Selection } from './streams.js';
  * @property {number} lastSeq
  * @property {Date} firstTime
  * @property {Date} lastTime
+ * @property {number} expiredBefore Its events before this position have expired; 0 if none has.
  */
 
 /**
@@ -49,11 +51,11 @@ export async function* listStreams(get, limit) {
     const { streams, next = null } = readJson((await get(withQuery('/api/v1/events', { after, limit }))).body);
     if (!Array.isArray(streams) || (next !== null && String(next) === after)) throw new ScribeError('the response is not a page of streams');
     for (const item of streams) {
-      const { stream: name, first_seq: firstSeq, last_seq: lastSeq, first_time: first, last_time: last } = Object(item);
-      if (typeof name !== 'string' || ![firstSeq, lastSeq, Date.parse(first), Date.parse(last)].every(isUnsigned)) {
+      const { stream: name, first_seq: firstSeq, last_seq: lastSeq, first_time: first, last_time: last, expired_before: expiredBefore = 0 } = Object(item);
+      if (typeof name !== 'string' || ![firstSeq, lastSeq, Date.parse(first), Date.parse(last), expiredBefore].every(isUnsigned)) {
         throw new ScribeError('the response has an invalid stream');
       }
-      yield { name, firstSeq, lastSeq, firstTime: new Date(first), lastTime: new Date(last) };
+      yield { name, firstSeq, lastSeq, firstTime: new Date(first), lastTime: new Date(last), expiredBefore };
     }
     after = next === null ? null : String(next);
   }
@@ -93,9 +95,9 @@ export async function* readVerifiedEvents(get, verifier, { wanted, contains, lim
       if (closed && (await wait())) continue;
       onOpenRange();
     }
-    for await (const { records, start, next } of readPages(get, wanted, { limit }, first)) {
+    for await (const { records, start, next, expiredBefore } of readPages(get, wanted, { limit }, first)) {
       const events = wanted.eventsAmong(records);
-      await checkEvents(verifier, wanted, start, next, events);
+      await checkEvents(verifier, wanted, start, next, events, expiredBefore);
       yield* events.filter(matches);
     }
     return;
@@ -125,7 +127,7 @@ export async function* readPages(get, wanted, query, first) {
 }
 
 /** @type {(get: Get, wanted: Selection, query: { [name: string]: string | number | undefined }) => Promise<Page>} */
-const firstPage = async (get, wanted, query) => readPage(await get(wanted.path({ ...query, consistency: 'linearizable' })));
+const firstPage = async (get, wanted, query) => readPage(await withMarks(get, wanted.path({ ...query, consistency: 'linearizable' })));
 
 /**
  * @param {Answer} answer
@@ -134,8 +136,9 @@ const firstPage = async (get, wanted, query) => readPage(await get(wanted.path({
 function readPage({ headers, body }) {
   const { records, next, end } = readJson(body);
   const start = Number(headers.get('scribe-start') ?? Number.NaN);
-  if (!Array.isArray(records) || ![start, next, end].every(isUnsigned)) {
+  const expiredBefore = Number(headers.get('scribe-expired-before') ?? 0);
+  if (!Array.isArray(records) || ![start, next, end, expiredBefore].every(isUnsigned)) {
     throw new ScribeError('the response lacks records, next, end or the Scribe-Start header');
   }
-  return { records: records.map((item) => readRecord(item, { valueIsText: true })), start, next, end };
+  return { records: records.map((item) => readRecord(item, { valueIsText: true })), start, next, end, expiredBefore };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Expired } from './errors.js';
 import { isSame, quote, toUtf8 } from './proof/hash.js';
 import { asBytes, withQuery } from './records.js';
 import { toMs } from './times.js';
@@ -67,7 +68,16 @@ export class Selection {
    * @param {Record[]} records
    */
   eventsAmong(records) {
-    return records.filter(({ seq, key, value }) => value && isSame(key, eventKey(this.stream, seq)));
+    return records.filter(({ seq, key, value, erased }) => (value || erased) && isSame(key, eventKey(this.stream, seq)));
+  }
+
+  /**
+   * The error of a verified read whose events the server has left out as expired.
+   *
+   * @param {number} before
+   */
+  expired(before) {
+    return new Expired(410, 'expired', `events of stream ${this.stream} before position ${before} have expired`);
   }
 }
 
@@ -120,6 +130,7 @@ export function eventValues(events) {
 
 /**
  * A filter for events whose value has these bytes. Knuth-Morris-Pratt, because byte arrays have no built-in search.
+ * It keeps erased events, which may have matched.
  *
  * @param {Uint8Array} wanted
  * @returns {(event: Record) => boolean}
@@ -131,9 +142,9 @@ export function containing(wanted) {
     return wanted[matched] === byte ? matched + 1 : 0;
   };
   for (let at = 1; at < wanted.length; at += 1) fallback[at] = advance(fallback[at - 1], wanted[at]);
-  return ({ value }) => {
+  return ({ value, erased }) => {
     let matched = 0;
     for (let at = 0; value && at < value.length && matched < wanted.length; at += 1) matched = advance(matched, value[at]);
-    return matched === wanted.length;
+    return matched === wanted.length || erased !== null;
   };
 }

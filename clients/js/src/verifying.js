@@ -13,7 +13,7 @@
  * @module
  */
 
-import { ServerError, Undecided, VerificationError } from './errors.js';
+import { Erased, Expired, ServerError, Undecided, VerificationError } from './errors.js';
 import { Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
 import { toBase64, toHex } from './proof/hash.js';
@@ -22,7 +22,7 @@ import { Leaf, LEAF_BYTES } from './proof/leaf.js';
 import { Checkpoint, UnknownSigner, VerifierKey } from './proof/note.js';
 import { Receipt } from './proof/receipt.js';
 import { leafHash, verifyConsistency, verifyInclusion, verifyRun } from './proof/tree.js';
-import { readJson, readRecord } from './records.js';
+import { isLeafOf, readJson, readRecord, RETENTION_KEY } from './records.js';
 
 /** @import { Storage } from './memory.js' */
 /** @import { Quorum } from './proof/cosignature.js' */
@@ -34,6 +34,7 @@ import { readJson, readRecord } from './records.js';
 /** Leaves that are proven together. */
 const TILE = 256;
 const TILES_KEPT = 64;
+const REQUESTS_KEPT = 16;
 
 /** How long a server may not yet have what another one has signed. */
 const LAG_MS = 5_000;
@@ -72,6 +73,8 @@ export class Verifier {
   #isReady = false;
   /** @type {Map<number, Uint8Array[]>} */
   #tiles = new Map();
+  /** @type {Map<number, Set<unknown>>} The positions that proven requests to erase name. */
+  #requests = new Map();
   /** @type {Promise<unknown>} */
   #turn = Promise.resolve();
 
@@ -175,12 +178,48 @@ export class Verifier {
       }
       const leaves = await this.#leaves(answers, memory, records.map((record) => record.seq));
       for (const record of records) {
-        const leaf = leaves.get(record.seq);
-        if (leaf?.timestampMs === record.timestampMs && (await leaf.commitsTo(record.key, record.value))) continue;
+        if (await isLeafOf(leaves.get(record.seq), record)) continue;
         answers.record = shown(record);
         throw new VerificationError(`record ${record.seq} is another one than what the server gives for it`);
       }
     });
+    await this.checkErasures(records);
+  }
+
+  /**
+   * Checks that a request in the ledger names each erased record. Else a proxy could withhold any value.
+   *
+   * @param {Record[]} records
+   * @param {Record[]} [given] Unproven retention records, which need not be fetched.
+   */
+  async checkErasures(records, given = []) {
+    for (const record of records) {
+      if (!record.erased) continue;
+      const at = record.erased.request;
+      const named = this.#requests.get(at) ?? (await this.#request(record.seq, at, given.find(({ seq }) => seq === at)));
+      if (record.seq < at && named.has(record.seq)) continue;
+      await this.reject(`the value of record ${record.seq} is withheld: request ${at} does not name it`, { record: shown(record) });
+    }
+  }
+
+  /**
+   * The positions that the request at `seq` provably names.
+   *
+   * @param {number} erased
+   * @param {number} seq
+   * @param {Record} [given]
+   */
+  async #request(erased, seq, given) {
+    const request = given ?? (await this.fetchRecord(seq).catch((error) => {
+      if (!(error instanceof ServerError && error.status === 403)) throw error;
+      throw new Erased(403, 'erased', `the value at position ${erased} is said to be erased by request ${seq}, which cannot be read: ${error.detail}`);
+    }));
+    const named = request.seq === seq ? requestedPositions(request) : undefined;
+    if (!named) return this.reject(`record ${seq} is no request to erase`, { request: shown(request) });
+    await this.checkRecords([request], true);
+    if (this.#requests.size >= REQUESTS_KEPT) this.#requests.clear();
+    this.#requests.set(seq, named);
+    return named;
   }
 
   /** How many records the ledger provably has by now. */
@@ -346,9 +385,10 @@ export class Verifier {
     const leaves = new Map();
     for (const [tile, positions] of wanted) {
       const isAlone = positions.length === 1 && !this.#tiles.has(tile);
-      const known = isAlone ? [] : await this.#tile(answers, tile, tree);
+      // A tile with an expired event is gone, but each of its other records has a proof.
+      const known = isAlone ? undefined : await this.#tile(answers, tile, tree).catch(unlessExpired);
       for (const seq of positions) {
-        const leaf = Leaf.decode(isAlone ? (await this.#inclusion(answers, seq, tree)).leaf : known[seq % TILE]);
+        const leaf = Leaf.decode(known ? known[seq % TILE] : (await this.#inclusion(answers, seq, tree)).leaf);
         if (leaf.seq !== seq) throw new VerificationError(`leaf ${seq} is that of record ${leaf.seq}`);
         leaves.set(seq, leaf);
       }
@@ -528,7 +568,12 @@ export class Verifier {
     if (before.origin !== now.origin) throw new VerificationError(`this is the log ${now.origin}, and that was ${before.origin}`);
     const needsProof = before.size > 0 && before.size < now.size;
     const path = `/api/v1/proofs/consistency?from=${before.size}&to=${now.size}`;
-    const hashes = needsProof ? fromHex(await this.#document(answers, path), 'hashes') : [];
+    const proof = needsProof ? await this.#document(answers, path).catch(unlessExpired) : { hashes: [] };
+    if (!proof) {
+      const why = `the checkpoint of ${before.size} records ends among expired events, so no proof leads on from it`;
+      throw new Expired(403, 'expired', `${why}: check the ledger in another way, then use a new state`);
+    }
+    const hashes = fromHex(proof, 'hashes');
     try {
       verifyConsistency(before.size, now.size, before.root, now.root, hashes);
     } catch (error) {
@@ -625,6 +670,28 @@ export class Verifier {
 }
 
 /**
+ * @param {unknown} error
+ * @returns {undefined}
+ */
+function unlessExpired(error) {
+  if (!(error instanceof Expired)) throw error;
+}
+
+/**
+ * The positions that a record names, if it is a request to erase.
+ *
+ * @param {Record} record
+ */
+function requestedPositions({ keyText, text }) {
+  try {
+    const { seqs } = JSON.parse(text).change.request;
+    return keyText === RETENTION_KEY && Array.isArray(seqs) ? new Set(seqs) : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+/**
  * Whether others may have signed, or may soon.
  *
  * @param {unknown} error
@@ -646,8 +713,9 @@ const toText = (body) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(bo
  *
  * @param {Record} record
  */
-const shown = ({ seq, key, value, timestampMs, claimedSender }) => {
-  return { seq, key_b64: toBase64(key), value_b64: value && toBase64(value), timestamp_ms: timestampMs, sender: claimedSender ?? undefined };
+const shown = ({ seq, key, value, timestampMs, claimedSender, erased }) => {
+  const mark = erased ? { request: erased.request, value_sha256: toHex(erased.valueSha256) } : undefined;
+  return { seq, key_b64: toBase64(key), value_b64: value && toBase64(value), timestamp_ms: timestampMs, sender: claimedSender ?? undefined, erased: mark };
 };
 
 /**
