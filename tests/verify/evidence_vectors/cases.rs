@@ -2,6 +2,7 @@
 
 mod digests;
 mod promises;
+mod retention;
 
 use scribe_ledger::wire::time::Iso;
 use serde_json::{Value as Json, json};
@@ -146,6 +147,8 @@ pub fn generate() -> Files {
     promises::witnesses(&mut vectors);
     promises::new_beginnings(&mut vectors);
     promises::who_is_trusted(&mut vectors);
+    retention::erasures(&mut vectors);
+    retention::expiries(&mut vectors);
     vectors.files.insert("index.json".into(), pretty(&json!({ "cases": vectors.cases })));
     vectors.files
 }
