@@ -33,7 +33,7 @@ export class Access {
     return [
       ...(this.mayMonitor ? ['overview'] : []),
       ...(this.prefixes.length > 0 ? ['search', 'streams', 'keys', 'record'] : []),
-      ...(this.mayRead('') ? ['records'] : []),
+      ...(this.mayRead('') ? ['records', 'retention'] : []),
     ];
   }
 }

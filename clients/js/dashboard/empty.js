@@ -23,10 +23,18 @@ export async function whyEmpty(get, question, { sinceMs, untilMs }, search) {
   const { query, view, by } = question;
   const selector = selectorOf(query);
   const [verb, rule] = by === 'time' ? ['happened', BY_TIME] : ['arrived', BY_ARRIVAL];
-  const firstMs = await findEdgeMs(get, question, 'asc');
-  if (firstMs === undefined) return `No stream matches ${selector}. Streams lists those that you may read.`;
+  let hasExpired = false;
+  /** @type {Get} */
+  const getAndNote = async (path) => {
+    const answer = await get(path);
+    hasExpired ||= answer.headers.has('scribe-expired-before');
+    return answer;
+  };
+  const firstMs = await findEdgeMs(getAndNote, question, 'asc');
+  const expiry = hasExpired ? ' Older events may have expired.' : '';
+  if (firstMs === undefined) return `No stream matches ${selector}${hasExpired ? ', or its events have expired' : ''}. Streams lists those that you may read.`;
   if (untilMs !== undefined && untilMs <= (sinceMs ?? -1)) return 'The time range ends before it begins.';
-  if (untilMs !== undefined && untilMs <= firstMs) return `The first event ${verb} at ${moment(firstMs)}, after this range. ${rule}`;
+  if (untilMs !== undefined && untilMs <= firstMs) return `The first event ${verb} at ${moment(firstMs)}, after this range.${expiry} ${rule}`;
   const lastMs = sinceMs === undefined ? undefined : await findEdgeMs(get, question, 'desc');
   if (lastMs !== undefined && lastMs < (sinceMs ?? 0)) return `The last event ${verb} at ${moment(lastMs)}, before this range. ${rule}`;
   const hints = [

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { Removed } from '../src/errors.js';
 import { asBytes, withQuery } from '../src/records.js';
 import { element, fill, part, say } from './elements.js';
 import { isOwn } from './own-records.js';
@@ -99,7 +100,9 @@ async function list(server) {
     part('keys-verify').hidden = shown > 0 || cursor !== null || !query.get('prefix') || !server.access.mayVerify;
     say(said, cursor !== null ? `${count(shown)} keys so far` : shown === 0 ? 'No keys found.' : `${count(shown)} in all`);
   } catch (error) {
-    if (question === asked) say(said, String(error instanceof Error ? error.message : error));
+    if (question !== asked) return;
+    if (error instanceof Removed) say(said, `The keys as of this record cannot all be listed: ${error.detail}. Choose another record, or a prefix without that key.`);
+    else say(said, String(error instanceof Error ? error.message : error));
   }
 }
 

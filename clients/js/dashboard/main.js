@@ -15,6 +15,7 @@ import { drawOverview, showOverview, showRefusal } from './overview.js';
 import { here, linkTo, numberOf } from './place.js';
 import { beginRecord, showRecord } from './record.js';
 import { beginRecords, showRecords } from './records.js';
+import { isRetentionInUse, showRetention } from './retention.js';
 import { movedAddress } from './search-form.js';
 import { Server } from './server.js';
 import { showStreams } from './streams.js';
@@ -23,7 +24,7 @@ import { count, duration, UNKNOWN } from './units.js';
 /** @import { Look } from './status.js' */
 
 /** The parts of the page that take turns, by their names in the address. @type {{ [view: string]: string }} */
-const VIEWS = { overview: 'overview', search: 'events', streams: 'streams', keys: 'keys', records: 'records-view', record: 'record' };
+const VIEWS = { overview: 'overview', search: 'events', streams: 'streams', keys: 'keys', records: 'records-view', record: 'record', retention: 'retention' };
 /** The one that is shown; nothing if the key allows none. */
 const view = () => (server.access.views.includes(here().view) ? here().view : server.access.views.at(0));
 const HOUR_PAUSE_MS = 10_000;
@@ -35,6 +36,7 @@ const server = new Server();
 let newest;
 /** Stops the polling of a view that the user leaves. */
 let visit = new AbortController();
+let hasRetention = false;
 
 /** Shows the part of the page that the address names. */
 function turn() {
@@ -43,12 +45,7 @@ function turn() {
   const now = view();
   if (now && now !== here().view) history.replaceState(null, '', linkTo(now));
   for (const [name, id] of Object.entries(VIEWS)) part(id).hidden = name !== now;
-  for (const link of document.querySelectorAll('nav a')) {
-    const name = link.getAttribute('href')?.slice(2) || 'overview';
-    link.toggleAttribute('hidden', !server.access.views.includes(name));
-    if (name === now) link.setAttribute('aria-current', 'page');
-    else link.removeAttribute('aria-current');
-  }
+  showLinks();
   visit.abort();
   visit = new AbortController();
   if (now === 'search') showEvents(server, visit.signal);
@@ -56,6 +53,27 @@ function turn() {
   if (now === 'keys') showKeys(server);
   if (now === 'record') showRecord(server);
   if (now === 'records') showRecords(server, newest?.status.records.applied);
+  if (now === 'retention') showRetention(server, visit.signal);
+}
+
+function showLinks() {
+  const now = view();
+  for (const link of document.querySelectorAll('nav a')) {
+    const name = link.getAttribute('href')?.slice(2) || 'overview';
+    const isUnused = name === 'retention' && !hasRetention && name !== now;
+    link.toggleAttribute('hidden', !server.access.views.includes(name) || isUnused);
+    if (name === now) link.setAttribute('aria-current', 'page');
+    else link.removeAttribute('aria-current');
+  }
+}
+
+/** Adds the link to the retention view where retention is in use. */
+async function offerRetention() {
+  const { name, needsKey, views } = server.access;
+  // A visitor of a public status page would be asked for a key.
+  if (!views.includes('retention') || (needsKey && name === null)) return;
+  hasRetention = await isRetentionInUse(server);
+  showLinks();
 }
 
 /** @param {Look[]} looks */
@@ -144,6 +162,7 @@ async function start() {
     [...part(VIEWS[now]).querySelectorAll('h1')].find((heading) => !heading.closest('[hidden]'))?.focus();
   });
   turn();
+  offerRetention();
   await Promise.all(mayMonitor ? [watch(server, { seen, failed }), watchHour()] : [watchRecords()]);
 }
 

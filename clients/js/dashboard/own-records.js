@@ -16,6 +16,7 @@ const KINDS = [
   [/^witnessed\/(\d{20})$/, (size) => `Cosigned checkpoint for the digests as of ${counted(Number(size), 'record')}`],
   [/^epoch\/(\d{10})$/, (epoch) => `Restore: start of epoch ${Number(epoch)}`],
   [/^keymap\/1$/, () => 'Head of the key map'],
+  [/^retention$/, () => 'Retention: a policy, an erasure request or a removal'],
 ];
 
 /** @param {string} key */

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { Undecided, VerificationError } from '../src/errors.js';
+import { Expired, Undecided, VerificationError } from '../src/errors.js';
 import { NoKeyProofs, ProvenKeys } from '../src/key-proofs.js';
 import { inBrowser } from '../src/memory.js';
 import { Checkpoint, UnknownSigner } from '../src/proof/note.js';
@@ -41,7 +41,11 @@ export function prove(server, record, verdict) {
   return judge(server, verdict, record.seq + 1, async (by) => {
     await by.verifier.checkRecords([record], true);
     return [
-      element('li', {}, `Record ${count(record.seq)} has this key, this value and this time, at this position.`),
+      element('li', {}, `Record ${count(record.seq)} has this key, ${record.erased ? 'a value with this hash' : 'this value'} and this time, at this position.`),
+      ...(record.erased === null ? [] : [
+        element('li', {}, `The ledger has the erasure request ${record.erased.request}, and that request names this record.`),
+        element('li', {}, element('strong', {}, 'Not proven: '), 'that the erasure kept to its notice and to holds. “scribe verify” checks that.'),
+      ]),
       ...(await standing(by, record)),
       ...(record.claimedSender === null ? [] : [
         element('li', {}, element('strong', {}, 'Not proven: '), 'that ', readableText(record.claimedSender), ' sent it. Evidence with stream digests proves senders.'),
@@ -121,11 +125,11 @@ export const isRefuted = (error) => error instanceof VerificationError && ![Unde
  * @param {Checker} by
  * @param {Record} record
  */
-async function standing({ verifier, keys }, { seq, key, value }) {
+async function standing({ verifier, keys }, { seq, key, value, erased }) {
   try {
     const { leaf, size } = await keys.newest(key, { consistency });
     if (!leaf || leaf.seq < seq) return await verifier.reject(`the key map omits record ${seq}`, { seq, size });
-    if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value ? '' : ', so the key is absent'}.`);
+    if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value || erased ? '' : ', so the key is absent'}.`);
     return byKeyMap(size, element('strong', {}, 'It is not the newest version: '), linkOf(leaf), leaf.valueCommit ? ' is.' : ' deletes the key.');
   } catch (error) {
     if (isRefuted(error)) throw error;
@@ -149,6 +153,9 @@ const linkOf = ({ seq }) => element('a', { href: linkTo('record', { seq }) }, `r
 
 /** @param {unknown} error */
 function reason(error) {
+  if (error instanceof Expired) {
+    return 'The proof needs an event that has expired, says the node. If this record is still there after a reload, the checkpoint that this browser saved ends among expired events: check the ledger with “scribe verify”, then clear this site’s data.';
+  }
   if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
   if (error instanceof UnknownSigner) {
     return 'No key that this browser trusts has signed the checkpoint. Either the member is new or it is an impostor: check its key, then clear this site’s data.';

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { VerificationError } from '../src/errors.js';
+import { Expired, Removed, VerificationError } from '../src/errors.js';
 import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
-import { fromBase64, toUtf8 } from '../src/proof/hash.js';
+import { fromBase64, toHex, toUtf8 } from '../src/proof/hash.js';
 import { element, fill, part, save, say, time } from './elements.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
@@ -34,12 +34,12 @@ let asked = 0;
 export function beginRecord(server) {
   part('record-verify').addEventListener('click', async () => {
     if (!shown) return;
-    const { seq, key, timestampMs, isDelete, sender } = shown;
+    const { seq, key, timestampMs, isDelete, sender, erased } = shown;
     const verdict = element('div', {});
     fill(part('record-verdict'), verdict);
     try {
-      const value = isDelete ? null : await wholeValue(server, shown);
-      await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender }), verdict);
+      const value = isDelete || erased ? null : await wholeValue(server, shown);
+      await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender, erased }), verdict);
     } catch (error) {
       showFailure(verdict, error);
     }
@@ -65,14 +65,15 @@ export async function showRecord(server) {
   say(part('record-title'), `Record ${count(seq)}`);
   for (const id of ['record-key', 'record-about', 'record-sender', 'record-value', 'record-verdict', 'record-versions']) fill(part(id));
   part('record-actions').hidden = true;
-  part('record-older-versions').hidden = true;
+  for (const id of ['record-history-title', 'record-history', 'record-older-versions']) part(id).hidden = true;
   try {
     const row = await find(server, seq);
     if (question !== asked) return;
     shown = row;
     fill(part('record-key'), readableKey(row.key), ' ', ownLabel(row.key));
-    const size = row.isDelete ? 'deletes the key' : `puts ${bytes(row.valueBytes ?? 0)}`;
-    fill(part('record-about'), `${size}, written `, time(row.timestampMs), ' · ', element('a', { href: linkTo('keys', { at: seq }) }, 'all keys as of this record'));
+    const size = row.isDelete ? 'deletes the key' : row.erased ? 'value erased' : `puts ${bytes(row.valueBytes ?? 0)}`;
+    fill(part('record-about'), `${size}, written `, time(row.timestampMs));
+    if (!row.erased) part('record-about').append(' · ', element('a', { href: linkTo('keys', { at: seq }) }, 'all keys as of this record'));
     const [, stream, position] = /^([\w.-]+)\/([0-9a-f]{16})$/.exec(textOf(row.key) ?? '') ?? [];
     if (Number.parseInt(position, 16) === seq) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
     if (row.sender !== null) {
@@ -93,11 +94,11 @@ export async function showRecord(server) {
 async function find(server, seq) {
   let listed;
   if (server.access.mayRead('')) {
-    const page = await server.json(withQuery('/api/v1/records', { from: seq, limit: 1, keys_only: 'true', consistency: 'stale' }));
-    if (page.records.length === 0) throw new Error('There is no such record yet.');
-    listed = rowOf(page.records[0]);
+    const page = await server.json(withQuery('/api/v1/records', { from: seq, to: seq + 1, keys_only: 'true', erased: 'mark', consistency: 'stale' }));
+    if (page.next === seq) throw new Error('There is no such record yet.');
+    listed = page.records.length > 0 ? rowOf(page.records[0]) : undefined;
   }
-  // A list skips the ledger's hidden records, and whoever may read only some keys is given records one by one.
+  // A list skips expired events and the ledger's hidden records, and whoever may read only some keys is given records one by one.
   const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq);
   if (row.seq !== seq) throw new VerificationError(`it was asked for record ${count(seq)} and gave record ${count(row.seq)}`);
   return row;
@@ -119,13 +120,22 @@ async function findAlone(server, seq) {
  * @param {number} question
  */
 async function showValue(server, row, question) {
-  const value = row.isDelete ? undefined : await valueOf(server, row, SHOWN_BYTES_MAX);
+  const value = row.isDelete || row.erased ? undefined : await valueOf(server, row, SHOWN_BYTES_MAX);
   if (question !== asked) return;
   if (value) writeValue(value, row);
+  if (row.erased) writeMark(row.erased);
   // Not before, so that what is verified is what one sees.
   part('record-actions').hidden = false;
   part('record-verify').hidden = !server.access.mayVerify;
-  part('record-save').hidden = row.isDelete;
+  part('record-save').hidden = row.isDelete || row.erased !== null;
+}
+
+/** @param {NonNullable<Row['erased']>} mark */
+function writeMark({ request, valueSha256 }) {
+  fill(part('record-value'), element('div', { class: 'verdict' }, element('div', {},
+    element('strong', {}, 'The value was erased'),
+    element('p', {}, 'The node names ', element('a', { href: linkTo('record', { seq: request }) }, `request ${request}`), '. The value’s SHA-256 remains: ', element('code', {}, toHex(valueSha256))),
+  )));
 }
 
 /**
@@ -167,9 +177,10 @@ async function wholeValue(server, row) {
 async function listVersions(server, row, question) {
   const list = part('record-versions');
   const before = list.lastElementChild?.getAttribute('data-seq');
-  const path = withQuery(`${keyPath(row.key)}/history`, { before, limit: VERSIONS, keys_only: 'true', consistency: 'stale' });
+  const path = withQuery(`${keyPath(row.key)}/history`, { before, limit: VERSIONS, keys_only: 'true', erased: 'mark', consistency: 'stale' });
   const page = await server.json(path);
   if (question !== asked) return;
+  for (const id of ['record-history-title', 'record-history']) part(id).hidden = false;
   for (const document of page.versions) {
     const version = rowElement(rowOf(document, row.key), { withKey: false, isHere: document.seq === row.seq });
     version.setAttribute('data-seq', document.seq);
@@ -206,5 +217,11 @@ async function valueOf(server, { key, seq, valueBytes }, bytesMax = Infinity) {
 function complain(into, error) {
   const box = element('div', {}, error instanceof Error ? error.message : String(error));
   if (isRefuted(error)) showFailure(box, error);
+  else if (error instanceof Removed) {
+    fill(box,
+      element('strong', {}, error instanceof Expired ? 'The event has expired' : 'The value was erased'),
+      element('p', {}, `The node says that ${error.detail}. “scribe verify” checks that a policy or a request covers each removal; this page does not.`),
+    );
+  }
   fill(into, box);
 }

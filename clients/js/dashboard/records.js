@@ -4,7 +4,7 @@
  * @module
  */
 
-import { withQuery } from '../src/records.js';
+import { readJson, withQuery } from '../src/records.js';
 import { fill, part, say } from './elements.js';
 import { here, linkTo, numberOf } from './place.js';
 import { rowElement, rowOf } from './rows.js';
@@ -35,16 +35,19 @@ export async function showRecords(server, end) {
   const asked = at === undefined ? `newest of ${end}` : `from ${at}`;
   if (asked === wanted && (at !== undefined || end !== undefined)) return;
   wanted = asked;
-  const range = at === undefined ? { limit: PAGE } : { from: Math.max(at - PAGE + 1, 0), limit: Math.min(at + 1, PAGE) };
+  const range = at === undefined ? { limit: PAGE } : { from: Math.max(at - PAGE + 1, 0), to: at + 1, limit: PAGE };
   try {
-    const page = await server.json(withQuery('/api/v1/records', { ...range, keys_only: 'true', consistency: 'stale' }));
+    const { headers, body } = await server.get(withQuery('/api/v1/records', { ...range, keys_only: 'true', erased: 'mark', consistency: 'stale' }));
+    const page = readJson(body);
     if (wanted !== asked) return;
     /** @type {Row[]} */
     const rows = page.records.toReversed().map((/** @type {any} */ record) => rowOf(record));
     fill(part('records-rows'), ...rows.map((row) => rowElement(row)));
-    const [last, first] = [rows[0]?.seq ?? 0, rows[rows.length - 1]?.seq ?? 0];
-    say(part('records-said'), rows.length === 0 ? 'No records yet.' : `${count(first)} to ${count(last)}${at === undefined ? ', live' : ''}`);
-    link('records-hold', at === undefined && rows.length > 0, last);
+    // A page goes by positions, because all of its records may be left out.
+    const [first, last] = [Number(headers.get('scribe-start')), page.next - 1];
+    const note = headers.has('scribe-expired-before') && rows.length <= last - first ? '; expired events are left out' : '';
+    say(part('records-said'), last < first ? 'No records yet.' : `${count(first)} to ${count(last)}${at === undefined ? ', live' : ''}${note}`);
+    link('records-hold', at === undefined && last >= first, last);
     link('records-newest', at !== undefined, undefined);
     link('records-older', first > 0, first - 1);
   } catch (error) {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { asBytes } from '../src/records.js';
+import { asBytes, readRecord } from '../src/records.js';
 import { fromBase64 } from '../src/proof/hash.js';
 import { element, time } from './elements.js';
 import { describeOwn } from './own-records.js';
@@ -20,6 +20,7 @@ import { bytes, count, UNKNOWN } from './units.js';
  * @property {number} timestampMs
  * @property {number | null} valueBytes
  * @property {string | null} sender The node's word.
+ * @property {import('../src/records.js').Erasure | null} erased Stands in for an erased value.
  */
 
 /**
@@ -27,9 +28,11 @@ import { bytes, count, UNKNOWN } from './units.js';
  * @param {Uint8Array} [key] Where the document does not say it.
  * @returns {Row}
  */
-export function rowOf({ seq, op, key: text, key_b64: coded, timestamp_ms: timestampMs, value_bytes: valueBytes = null, sender: name }, key) {
+export function rowOf(document, key) {
+  const { seq, op, key: text, key_b64: coded, timestamp_ms: timestampMs, value_bytes: valueBytes = null, sender: name } = document;
+  const erased = document.erased ? readRecord(document, { key }).erased : null;
   const sender = typeof name === 'string' && name !== '' ? name : null;
-  return { seq, isDelete: op === 'delete', key: key ?? (coded === undefined ? asBytes(text) : fromBase64(coded)), timestampMs, valueBytes, sender };
+  return { seq, isDelete: op === 'delete', key: key ?? (coded === undefined ? asBytes(text) : fromBase64(coded)), timestampMs, valueBytes, sender, erased };
 }
 
 /**
@@ -38,12 +41,12 @@ export function rowOf({ seq, op, key: text, key_b64: coded, timestamp_ms: timest
  * @param {Row} row
  * @param {{ withKey?: boolean, isHere?: boolean }} [how]
  */
-export function rowElement({ seq, isDelete, key, timestampMs, valueBytes }, { withKey = true, isHere = false } = {}) {
+export function rowElement({ seq, isDelete, key, timestampMs, valueBytes, erased }, { withKey = true, isHere = false } = {}) {
   const name = element('a', { href: linkTo('record', { seq }), 'aria-current': isHere && 'true' }, count(seq));
   return element('tr', {},
     element('td', { class: 'number' }, name),
     withKey && element('td', { class: 'wide' }, element('a', { href: linkTo('record', { seq }), tabindex: '-1' }, ownLabel(key) ?? readableKey(key))),
-    element('td', { class: 'number' }, isDelete ? 'deleted' : valueBytes === null ? UNKNOWN : bytes(valueBytes)),
+    element('td', { class: 'number' }, isDelete ? 'deleted' : erased ? 'erased' : valueBytes === null ? UNKNOWN : bytes(valueBytes)),
     element('td', { class: 'quiet time' }, time(timestampMs)),
   );
 }

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { NoAnswer, ServerError } from '../src/errors.js';
+import { NoAnswer, REMOVALS, ServerError } from '../src/errors.js';
 import { readJson } from '../src/records.js';
 import { Access } from './access.js';
 import { askForKey, keepKey, keptKey, takeKeyOfAddress } from './key.js';
@@ -130,5 +130,6 @@ function refusal({ status, headers, body }) {
     problem = { type: `http-${status}`, detail: text || `HTTP ${status}` };
   }
   const seconds = Number(headers.get('retry-after') ?? Number.NaN);
-  return new ServerError(status, String(problem.type ?? '').split('/').at(-1) ?? '', String(problem.detail ?? problem.title), Number.isNaN(seconds) ? undefined : seconds * 1000);
+  const type = String(problem.type ?? '').split('/').at(-1) ?? '';
+  return new (REMOVALS.get(type) ?? ServerError)(status, type, String(problem.detail ?? problem.title), Number.isNaN(seconds) ? undefined : seconds * 1000);
 }

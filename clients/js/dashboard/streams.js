@@ -47,10 +47,11 @@ export async function showStreams(server, left) {
   }
 }
 
-/** @param {{ stream: string, last_seq: number, first_time: string, last_time: string }} item */
-function row({ stream, last_seq: last, first_time: firstTime, last_time: lastTime }) {
+/** @param {{ stream: string, last_seq: number, first_time: string, last_time: string, expired_before?: number }} item */
+function row({ stream, last_seq: last, first_time: firstTime, last_time: lastTime, expired_before: expiredBefore = 0 }) {
+  const note = expiredBefore > 0 && element('small', {}, expiredBefore > last ? ' all events have expired' : ' older events have expired');
   return element('tr', {},
-    element('td', {}, element('a', { class: 'key', href: linkTo('search', { stream }) }, stream)),
+    element('td', {}, element('a', { class: 'key', href: linkTo('search', { stream }) }, stream), note),
     element('td', { class: 'number' }, element('a', { href: linkTo('record', { seq: last }) }, `record #${count(last)}`)),
     ...[lastTime, firstTime].map((text) => element('td', { class: 'quiet time' }, time(Date.parse(text)))),
   );

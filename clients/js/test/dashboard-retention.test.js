@@ -1,0 +1,72 @@
+// The dashboard beside a policy, expired events and erased values, in a browser against a real node.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+
+import { Client } from '../src/node.js';
+import { startNode } from './nodes.js';
+import { HOSTILE, open, says, skip } from './pages.js';
+
+const [ADMIN, TENANT] = ['a'.repeat(40), 't'.repeat(40)];
+const env = {
+  SCRIBE_LEDGER_DIGEST_SECS: '1',
+  SCRIBE_LEDGER_RETENTION: 'true',
+  SCRIBE_LEDGER_RETENTION_NOTICE_SECS: '0',
+  SCRIBE_LEDGER_RETENTION_CHECK_SECS: '1',
+  SCRIBE_SECURITY_AUTH_ENABLED: 'true',
+  SCRIBE_SECURITY_AUTH_API_KEYS: `ann:admin:${ADMIN},tom:read-only@audit/:${TENANT}`,
+};
+
+test('removed records show as removed, and only a reader of everything sees the policy', { skip, timeout: 90_000 }, async (t) => {
+  const { url } = await startNode(t, { env });
+  const call = async (method, path, body) => {
+    const headers = { authorization: `Bearer ${ADMIN}`, 'content-type': 'application/json' };
+    const answer = await fetch(`${url}/api/v1/${path}`, { method, headers, body: body && JSON.stringify(body) });
+    assert.ok(answer.ok, await answer.clone().text());
+    return answer.json();
+  };
+  const ledger = new Client(url, { apiKey: ADMIN });
+  await ledger.append('logs', Array.from({ length: 40 }, (_, n) => `line ${n}`));
+  const { seq: kept } = await ledger.append('audit', ['kept', 'a secret']);
+  const { seq: old } = await ledger.put('password', 'a secret');
+  await ledger.put('password', 'new');
+  await call('POST', 'seal');
+  await call('PUT', 'retention', { rules: [{ streams: 'logs', keep_secs: 1 }], holds: [{ name: '<b>case</b>', streams: 'billing' }], reason: HOSTILE });
+  const { id } = await call('POST', 'erasures', { seqs: [kept + 1, old], reason: HOSTILE });
+  const isDone = ({ state, expired, open_erasures: requests }) => state === 'done' && expired.logs > 0 && requests.length === 0;
+  while (!isDone(await call('GET', 'retention'))) await sleep(50, undefined, { signal: t.signal });
+
+  const page = await open(t, url, { hash: `#key=${ADMIN}` });
+  const visit = (place) => page.goto(`${url}/ui#/${place}`);
+  await page.getByRole('link', { name: 'Retention' }).click();
+  await says(page, '#retention-body', /by ann.*Reason: <img src=x onerror=alert\(1\)>U\+202E/);
+  await says(page, '#retention-rules', 'logs1 second');
+  await says(page, '#retention-holds', 'billing<b>case</b>');
+  await says(page, '#retention-erasures', `${id}erased2`);
+
+  await visit('streams');
+  await says(page, '#streams-rows', 'logs all events have expired');
+  await visit('search?stream=logs');
+  await says(page, '#events-hint', 'or its events have expired');
+  await visit('records?at=35');
+  await says(page, '#records-said', '6 to 35; expired events are left out');
+  await visit(`records?at=${old}`);
+  await says(page, '#records-rows', 'passworderased');
+  await visit('record?seq=3');
+  await says(page, '#record-verdict', 'The event has expired');
+  for (const [seq, value] of [[kept, 'kept'], [old, `erasedThe node names request ${id}`]]) {
+    await visit(`record?seq=${seq}`);
+    await says(page, '#record-value', value);
+    await page.getByRole('button', { name: 'Verify' }).click();
+    await says(page, '#record-verdict [data-state=well]', `Record ${seq} has this key`);
+  }
+  await says(page, '#record-versions tr:last-child', 'erased');
+
+  const tenant = await open(t, url, { hash: `#/retention?key=${TENANT}` });
+  await says(tenant, '#events-said', 'Live tail: 1 event');
+  assert.equal(await tenant.getByRole('link', { name: 'Retention' }).count(), 0);
+  assert.doesNotMatch(await tenant.evaluate('performance.getEntriesByType("resource").map(({ name }) => name).join()'), /v1\/(?:retention|erasures)/);
+  await tenant.goto(`${url}/ui#/record?seq=${kept + 1}`);
+  await says(tenant, '#record-verdict', `was erased by request ${id}`);
+});
