@@ -26,6 +26,8 @@ tests:
       - {series: 'scribe_wal_sync_duration_seconds_bucket{job="scribe-ledger", instance="a", le="0.002048"}', values: '0+999x180'}
       - {series: 'scribe_wal_sync_duration_seconds_bucket{job="scribe-ledger", instance="a", le="+Inf"}', values: '0+1000x180'}
       - {series: 'scribe_storage_index_works{job="scribe-ledger", instance="a"}', values: '1x180'}
+      - {series: 'scribe_retention_notice_seconds{job="scribe-ledger", instance="a"}', values: '0x180'}
+      - {series: 'scribe_retention_pending_seconds{job="scribe-ledger", instance="a"}', values: '0x50 0+60x20 0x110'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) or vector(0)
         eval_time: 1h
@@ -647,6 +649,31 @@ tests:
         eval_time: 46m
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeMemberWithoutAuthentication", alertstate="firing", member="2", job="scribe-ledger", severity="warning"}', value: 1}
+
+  - name: a removal in its notice is one alert for all members, at once
+    interval: 1m
+    input_series:
+      - {series: 'scribe_retention_notice_seconds{job="scribe-ledger", instance="a"}', values: '0x4 600-60x10 0x5'}
+      - {series: 'scribe_retention_notice_seconds{job="scribe-ledger", instance="b"}', values: '0x4 600-60x10 0x5'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRetentionNotice"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="ScribeRetentionNotice", alertstate="firing"}'
+        eval_time: 5m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRetentionNotice", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeRetentionNotice"}', eval_time: 15m}
+
+  - name: a removal that hangs
+    interval: 1m
+    input_series:
+      - {series: 'scribe_retention_pending_seconds{job="scribe-ledger", instance="a"}', values: '0+60x200 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRetentionPending", alertstate="firing"}', eval_time: 189m}
+      - expr: 'ALERTS{alertname="ScribeRetentionPending", alertstate="firing"}'
+        eval_time: 192m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRetentionPending", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeRetentionPending"}', eval_time: 202m}
 
   - name: the collector is away
     interval: 1m

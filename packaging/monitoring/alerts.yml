@@ -325,6 +325,23 @@ groups:
           summary: "{{ $labels.instance }} has not verified all {{ $labels.place }} segments in time"
           runbook: "`scribe health` says why: docs/integrity.md. Without an error, a pass takes longer than its interval: raise storage.scrub_secs or storage.scrub_bucket_secs."
 
+      - alert: ScribeRetentionNotice
+        expr: max by (job) (scribe_retention_notice_seconds{job="scribe-ledger"}) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A new retention policy or an erasure request may remove data; the last notice ends in {{ $value | humanizeDuration }}"
+          runbook: "`scribe retention show` and `scribe erase --list` say who asked for what, and when each acts. If a change is not intended, undo it or set a hold, and revoke the key: docs/retention.md."
+
+      - alert: ScribeRetentionPending
+        expr: max by (job) (scribe_retention_pending_seconds{job="scribe-ledger"}) > 3 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Expired or erased records have been waiting {{ $value | humanizeDuration }} to leave all files"
+          runbook: "`scribe retention show` says what the removal waits for, such as a member that is away, the archive or Object Lock: docs/retention.md."
+
       - alert: ScribeKeyMapStuck
         expr: scribe_key_map_lag_records{job="scribe-ledger"} >= 256 and changes(scribe_key_map_mapped{job="scribe-ledger"}[5m]) == 0 or increase(scribe_key_map_errors_total{job="scribe-ledger"}[5m]) > 3
         for: 5m

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.server
+import json
 import resource
 import shutil
 import socket
@@ -488,6 +489,37 @@ def no_backup(site: Site, watch: Watch) -> None:
     node.restart("+3d")
     watch.fires()
     node.scribe("backup", "--to", site.dir / "backup")
+
+
+# Retention
+
+
+@causes("ScribeRetentionNotice")
+def erasure_in_notice(site: Site, watch: Watch) -> None:
+    node = site.single({"ledger.retention": True})
+    node.call("POST", "/api/v1/events/audit", b"an event")
+    watch.quiet()
+    request = json.loads(node.scribe("--format", "json", "erase", 0, "--reason", "a mistake"))
+    watch.fires()
+    node.scribe("erase", "--cancel", request["id"])
+
+
+@causes("ScribeRetentionPending")
+def erasure_without_member(site: Site, watch: Watch) -> None:
+    leader, follower, away = site.cluster(
+        3, {"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1}
+    )
+    leader.call("POST", "/api/v1/events/audit", b"an event")
+    watch.quiet()
+    away.stop()
+    leader.scribe("erase", 0, "--reason", "a secret")
+    wait_until("the erasure is pending", lambda: b'"state":"pending"' in leader.call("GET", "/api/v1/retention")[1])
+    for node in (leader, follower):
+        node.stop()
+    for node in (leader, follower):
+        node.launch("+4h")
+    watch.fires()
+    away.launch("+4h")
 
 
 # Witnesses
