@@ -39,11 +39,11 @@ fn a_hold_acts_at_once_and_its_release_waits_for_the_longer_notice() {
     assert!(!expire(state, 109, "a*", 1));
     assert!(expire(state, 110, "a*", 50));
     write(state, 111, Change::Policy(policy(&[("a*", Some(5))], &["ab"], 10)));
-    assert!(!expire(state, 111, "ab", 60));
+    assert!(!expire(state, 111, "ab", 60) && state.notice_until_ms().is_none());
     assert!(expire(state, 111, "a*", 60));
     assert_eq!(["a", "ab", "b"].map(|stream| state.expired.of(stream).before), [60_000, 50_000, 0]);
     write(state, 120, Change::Policy(policy(&[("a*", Some(5))], &[], 0)));
-    assert!(!expire(state, 129, "ab", 60));
+    assert!(!expire(state, 129, "ab", 60) && state.notice_until_ms() == Some(130_000));
     assert!(expire(state, 130, "ab", 60));
     assert!(!expire(state, 130, "a*", 126) && !expire(state, 130, "a*", 55));
 }

@@ -181,10 +181,13 @@ impl Retention {
         Some(after(request.time_ms, request.notice_secs.max(self.notice_secs())).max(self.paused_until_ms))
     }
 
-    /// When the last notice of a policy is over, or the pause; none if none runs.
+    /// When the last notice of a change that removes more is over, or the pause; none if none runs.
     #[must_use]
     pub fn notice_until_ms(&self) -> Option<TimestampMs> {
-        let ends = self.policies.iter().filter_map(|binding| binding.until_ms);
+        let is_relaxed = |earlier: &&Binding| {
+            self.policy().is_some_and(|newest| !newest.policy.is_as_strict_as(&earlier.policy))
+        };
+        let ends = self.policies.iter().filter(is_relaxed).filter_map(|binding| binding.until_ms);
         ends.chain([self.paused_until_ms]).max().filter(|end| self.time_ms < *end)
     }
 
