@@ -26,13 +26,13 @@ pub(crate) async fn prove_key(
     consistency: Consistency,
 ) -> Result<(KeyProof, Reservation), Problem> {
     let proofs = &app.backend.live()?.key_proofs;
-    proofs.mapping()?;
     if super::retention::expired_before(app, None).await > Seq(0) {
         return Err(Problem::new(
             Code::Conflict,
             "this ledger gives no key proofs: events have expired, so no monitor can check its key map",
         ));
     }
+    proofs.mapping()?;
     // What lies before an applied position never changes.
     if to.is_none_or(|to| to > app.backend.next_seq().0) {
         app.backend.barrier(consistency).await?;
