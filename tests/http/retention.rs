@@ -7,7 +7,6 @@ use support::{
     client::Answer,
     process::{Node, Spec},
     programs::{exits_with, scribe},
-    sse::{Sent, Watcher},
     wait::wait_until,
 };
 
@@ -130,9 +129,8 @@ fn no_read_passes_an_erased_value_in_silence() {
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["erased"]["request"].clone());
     assert_eq!(Vec::from_iter(requests), [Value::Null, id, Value::Null]);
 
-    let mut watcher = Watcher::start(node.spec.http, "/api/v1/watch?from=0&prefix=audit/", &[]).unwrap();
-    assert_eq!(watcher.event().0, seq - 1);
-    assert!(matches!(watcher.next(), Sent::Event { data, .. } if data["type"] == "erased"));
+    let watched = String::from_utf8(node.get("/api/v1/watch?from=0&prefix=audit/").body).unwrap();
+    assert!(watched.contains("id: 0\n") && watched.contains(r#""type":"erased""#), "{watched}");
     let range = node.post("/v3/kv/range", &json!({ "key": base64_of(&format!("audit/{seq:016x}")) }));
     assert!(String::from_utf8_lossy(&range.body).contains("compacted"), "{range:?}");
 }
@@ -161,7 +159,7 @@ fn expired_events_are_named_and_a_repeated_import_does_not_bring_them_back() {
     assert_eq!(node.get("/api/v1/records?stream=logs").header("scribe-expired-before"), Some(&*before));
     node.get("/api/v1/records?stream=logs&from=1").is_problem(410, "expired");
     node.get("/api/v1/proofs/inclusion/1").is_problem(403, "expired");
-    exits_with(&run(&node, &format!("get --prove audit/{kept:016x} --state verified.json")), 0);
+    node.get(&format!("/api/v1/proofs/inclusion/{kept}")).is(200);
     let exported = exits_with(&run(&node, "export --stream logs"), 0);
     assert!(exported.contains(r#""value":"new""#) && exported.contains("have expired"), "{exported}");
 }

@@ -249,7 +249,7 @@ fn play(seed: u64, is_buggy: bool) {
 
 #[test]
 fn kept_records_stay_readable_and_provable_and_removed_ones_leave_every_file() {
-    for_each_seed(10, |seed| play(seed, false));
+    for_each_seed(20, |seed| play(seed, false));
 }
 
 #[test]

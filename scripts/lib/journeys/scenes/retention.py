@@ -39,8 +39,15 @@ class Site(Remains):
 
     def send(self, stream: str, word: str, count: int, padding: int = 0) -> int:
         """Return the position of the first event."""
-        lines = [json.dumps({"word": word, "pad": "x" * padding, "real": self.draw.choice(self.run.samples)}) for _ in range(count)]
-        answer = self.cluster.leader().door(self.keys[stream[:3]]).call(f"/api/v1/events/{stream}", "\n".join(lines).encode())
+        lines = [
+            json.dumps({"word": word, "pad": "x" * padding, "real": self.draw.choice(self.run.samples)})
+            for _ in range(count)
+        ]
+        answer = (
+            self.cluster.leader()
+            .door(self.keys[stream[:3]])
+            .call(f"/api/v1/events/{stream}", "\n".join(lines).encode())
+        )
         expect(answer.is_ok, "events are stored", answer)
         return int(answer.json()["first_seq"])
 
@@ -50,7 +57,9 @@ class Site(Remains):
 
     def export(self, name: str, stream: str, *flags: object, key: Key | None = None, exits: int = 0) -> str:
         bundle = self.run.home / name
-        return self.scribe("export", "--evidence", bundle, "--digests", "--stream", stream, *flags, key=key, exits=exits)
+        return self.scribe(
+            "export", "--evidence", bundle, "--digests", "--stream", stream, *flags, key=key, exits=exits
+        )
 
     def verify(self, name: str, *flags: object, exits: int = 0) -> Any:
         trust = ["--keys", self.cluster.keys_file, "--witness", self.cluster.witness]
@@ -132,9 +141,15 @@ def check_reads(member: Member, expired: int, erased: int, old: int, mark: objec
         url("/api/v1/kv/password", at=old): (410, "erased"),
     }.items():
         answer = door.call(path)
-        expect((answer.status, json.loads(answer.body).get("type")) == refusal, f"{path} at {member} gets {refusal}", answer)
+        expect(
+            (answer.status, json.loads(answer.body).get("type")) == refusal,
+            f"{path} at {member} gets {refusal}",
+            answer,
+        )
     for stream, marks in {LOGS: [], HELD: [None] * 9, KEPT: [None] * 15 + [mark]}.items():
-        seen = [row.get("erased") for page in door.pages(stream=stream, erased="mark") for row in page.json()["records"]]
+        seen = [
+            row.get("erased") for page in door.pages(stream=stream, erased="mark") for row in page.json()["records"]
+        ]
         expect(seen == marks, f"{member} has what remains of {stream}", seen)
     history = door.call("/api/v1/kv/password/history?erased=mark").json()["versions"]
     expect(["erased" in version for version in history] == [False, True], "a history shows the erasure", history)
@@ -192,7 +207,9 @@ def kill_at_each_step(run: Run) -> None:
         site.send(LOGS, secret, 300)
         seq = site.send(KEPT, secret, 1)
         cluster.seal()
-        segment = next(row["id"] for row in cluster.leader().door().call("/api/v1/segments").json() if seq < row["end_seq"])
+        segment = next(
+            row["id"] for row in cluster.leader().door().call("/api/v1/segments").json() if seq < row["end_seq"]
+        )
         site.scribe("erase", seq, "--reason", "leak")
         site.wait(f"{step} is reached", partial(is_reached, segment))
         victims = cluster.members if number % 2 else [cluster.leader()]
