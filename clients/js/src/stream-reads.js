@@ -38,7 +38,7 @@ import { containing, Selection } from './streams.js';
  * @property {number} lastSeq
  * @property {Date} firstTime
  * @property {Date} lastTime
- * @property {number} expiredBefore Its events before this position have expired; 0 if none has.
+ * @property {number} [expiredBefore] With retention: its events before this position have expired; 0 if none has.
  */
 
 /**
@@ -51,11 +51,11 @@ export async function* listStreams(get, limit) {
     const { streams, next = null } = readJson((await get(withQuery('/api/v1/events', { after, limit }))).body);
     if (!Array.isArray(streams) || (next !== null && String(next) === after)) throw new ScribeError('the response is not a page of streams');
     for (const item of streams) {
-      const { stream: name, first_seq: firstSeq, last_seq: lastSeq, first_time: first, last_time: last, expired_before: expiredBefore = 0 } = Object(item);
-      if (typeof name !== 'string' || ![firstSeq, lastSeq, Date.parse(first), Date.parse(last), expiredBefore].every(isUnsigned)) {
+      const { stream: name, first_seq: firstSeq, last_seq: lastSeq, first_time: first, last_time: last, expired_before: expiredBefore } = Object(item);
+      if (typeof name !== 'string' || ![firstSeq, lastSeq, Date.parse(first), Date.parse(last), expiredBefore ?? 0].every(isUnsigned)) {
         throw new ScribeError('the response has an invalid stream');
       }
-      yield { name, firstSeq, lastSeq, firstTime: new Date(first), lastTime: new Date(last), expiredBefore };
+      yield { name, firstSeq, lastSeq, firstTime: new Date(first), lastTime: new Date(last), ...(expiredBefore !== undefined && { expiredBefore }) };
     }
     after = next === null ? null : String(next);
   }

@@ -145,6 +145,6 @@ export function containing(wanted) {
   return ({ value, erased }) => {
     let matched = 0;
     for (let at = 0; value && at < value.length && matched < wanted.length; at += 1) matched = advance(matched, value[at]);
-    return matched === wanted.length || erased !== null;
+    return matched === wanted.length || Boolean(erased);
   };
 }
