@@ -342,6 +342,7 @@ fn a_verifier_needs_nothing_of_the_server() {
         "data_dir",
         "env",
         "evidence",
+        "retention",
         "stream_name",
         "time",
         "error",

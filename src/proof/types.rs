@@ -47,6 +47,10 @@ pub fn is_hidden_key(key: &[u8]) -> bool {
     key.first() == Some(&0) && (key.starts_with(ACCESS_KEY_PREFIX) || key.starts_with(AUDIT_KEY_PREFIX))
 }
 
+/// The key whose versions hold the state of retention.
+#[doc(hidden)]
+pub const RETENTION_KEY: &[u8] = b"\0scribe\0retention";
+
 /// For a key that scans and the count of keys leave out, the first key behind all of its kind. Watches leave out only the
 /// [hidden](is_hidden_key) ones: released clients refuse any other gap.
 #[inline]
@@ -58,7 +62,7 @@ pub fn end_of_unlisted(key: &[u8]) -> Option<&'static [u8]> {
         _ if key.starts_with(DIGEST_KEY_PREFIX) => Some(b"\0scribe\0digest0"),
         _ if key.starts_with(WITNESSED_KEY_PREFIX) => Some(b"\0scribe\0witnessed0"),
         ROUND_KEY => Some(b"\0scribe\0round\0"),
-        crate::retention::RETENTION_KEY => Some(b"\0scribe\0retention\0"),
+        RETENTION_KEY => Some(b"\0scribe\0retention\0"),
         _ => None,
     }
 }

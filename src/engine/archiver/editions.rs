@@ -8,6 +8,7 @@ use crate::{
     error::{Code, Error, Result},
     sealed::ListedSegment,
     segment::{BlockCache, Packing, Segment, SegmentSummary},
+    types::SegmentId,
 };
 
 /// Every call runs on the archive's executor, and fails as the store does.
@@ -80,6 +81,29 @@ impl ArchivedEditions {
             manifest.replace_object(claim, &old, &staged).await.map(|()| *staged.object())
         };
         self.executor.run(replace).await.inspect(|object| self.progress.replace_object(*object))
+    }
+
+    /// Fails while an earlier epoch has records that this ledger lacks: restoring that epoch needs the objects as they are.
+    pub(crate) async fn check_no_fork(&self) -> Result<()> {
+        let (manifest, segments) = (self.manifest()?, self.ledger.state.sealed().segments());
+        let own = move |id: SegmentId| {
+            let segment = segments.get(usize::try_from(id.0).ok()?)?;
+            Some((segment.original_digest().ok()?, segment.summary().end_seq))
+        };
+        let forks = self.executor.run(async move { manifest.forks(own).await }).await?;
+        let Some(fork) =
+            forks.into_iter().filter_map(|(_, fork)| fork.ok()).find(|fork| fork.leaves_records())
+        else {
+            return Ok(());
+        };
+        let (epoch, first) = (fork.epoch.0, fork.segments);
+        let why = format!(
+            "epoch {epoch} of the archive has records that this ledger lacks, so old objects are kept. Save what you need with scribe \
+             restore --epoch {epoch}, then delete the names from segment {first} on in {} and {}",
+            layout::entries(fork.epoch),
+            layout::segments(fork.epoch)
+        );
+        Err(Error::new(Code::Conflict, why))
     }
 
     /// Deletes what the archive has of a segment's editions before `edition`. No member may still need them.

@@ -8,7 +8,7 @@
 //! Without a file, the stub still has the footer and the tables.
 //!
 //! Every member mends what it has found itself. An object's name is the hash of its bytes, so writing those bytes over
-//! whatever has the name destroys nothing, whoever does it and in whichever epoch.
+//! whatever has the name destroys nothing, whoever does it.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{executor::ArchiveExecutor, ledger::Ledger};
 use crate::{
-    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fetched, marks, object},
+    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, marks, object},
     error::{Code, Error, Result},
     sealed::ListedSegment,
     segment::Packing,
@@ -161,6 +161,16 @@ pub(super) async fn check_mounted(manifest: &Manifest) -> Result<()> {
     marks::store_id(store, manifest.ledger()).await?.map(drop).ok_or_else(unmounted)
 }
 
+/// The retention of a later epoch may have deleted the object on purpose.
+async fn check_not_taken_over(manifest: &Manifest) -> Result<()> {
+    match fence::holder(&**manifest.store()).await {
+        Ok(Some(holder)) if holder.epoch > manifest.epoch() => {
+            Err(Error::new(Code::Conflict, "a restored cluster has taken the archive over"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Uploads the object again with the parts that its stub has. False where records are damaged, too.
 async fn patch(manifest: Manifest, stub: Arc<ListedSegment>, object: ObjectRef) -> Result<bool> {
     let store = &**manifest.store();
@@ -185,6 +195,7 @@ async fn upload(
         let staged = Staged::without_file(segment.clone(), packing, object.epoch)?;
         if *staged.object() == object {
             check_mounted(&manifest).await?;
+            check_not_taken_over(&manifest).await?;
             return staged.upload_again(&**manifest.store()).await.map(|()| true);
         }
     }

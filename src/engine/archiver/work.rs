@@ -135,9 +135,8 @@ pub(super) async fn read(
     let here = |id: SegmentId| segments.get(usize::try_from(id.0).ok()?);
     let own = |id| Some((here(id)?.original_digest().ok()?, here(id)?.summary().end_seq));
     let edition = |id| {
-        here(id)
-            .filter(|segment| segment.stub().is_none() && !segment.flags().is_salvaged)
-            .map(|file| file.edition())
+        let segment = here(id).filter(|segment| !segment.flags().is_salvaged)?;
+        Some((segment.edition(), segment.stub().map(|stub| ObjectRef::of_stub(id, stub))))
     };
     let (carried, forks) = match tip.next {
         SegmentId(0) => manifest.carry_over_editions(own, edition).await?,

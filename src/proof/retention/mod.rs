@@ -18,9 +18,7 @@ pub use self::{
     removed::{Erased, Removal, Removed},
     version::{Binding, Change, DAY_MS, Done, OpenRequest, POSITIONS_MAX, Request, Retention, Version},
 };
-
-/// The key whose versions hold the state.
-pub const RETENTION_KEY: &[u8] = b"\0scribe\0retention";
+pub use crate::types::RETENTION_KEY;
 
 /// From this feature level on, every member reads and writes editions of segments.
 pub const LEVEL_RETENTION: u32 = 9;

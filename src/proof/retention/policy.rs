@@ -134,8 +134,16 @@ impl Policy {
 
     /// Whether it forbids all that `other` forbids.
     pub(super) fn is_as_strict_as(&self, other: &Self) -> bool {
-        self.keeps_as_long_as(other)
-            && self.origin.notice_secs >= other.origin.notice_secs
-            && other.holds.iter().all(|hold| self.hold_on(&hold.streams).is_some())
+        self.keeps_all_of(other) && self.origin.notice_secs >= other.origin.notice_secs
+    }
+
+    /// Whether it differs from `other` only by more holds or longer ages.
+    #[must_use]
+    pub fn keeps_more_than(&self, other: &Self) -> bool {
+        self.keeps_all_of(other) && !other.keeps_all_of(self)
+    }
+
+    fn keeps_all_of(&self, other: &Self) -> bool {
+        self.keeps_as_long_as(other) && other.holds.iter().all(|hold| self.hold_on(&hold.streams).is_some())
     }
 }

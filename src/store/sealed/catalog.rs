@@ -29,6 +29,8 @@ use crate::{
 };
 
 const HEAD: &[u8; 12] = b"SCRIBCAT\x01\0\0\0";
+/// The head of a file in which a row has been [cancelled](Catalog::forget).
+const HEAD_WITH_CANCELLED: &[u8; 12] = b"SCRIBCAT\x01\0\0\x01";
 
 /// The file is read and written in pieces of this size.
 const PIECE_BYTES: usize = 256 << 10;
@@ -199,10 +201,18 @@ impl Catalog {
         let (mut end, mut bytes) = (self.end.lock(), Vec::new());
         let file = self.io.open(&self.path, OpenMode::Buffered)?;
         encode(&Row { edition: UNKNOWN_EDITION, ..row.clone() }, &mut bytes)?;
+        let write = |end| file.write_at(HEAD_WITH_CANCELLED, 0).and_then(|()| file.write_at(&bytes, end));
         *end = end
-            .filter(|end| file.write_at(&bytes, *end).and_then(|()| file.sync()).is_ok())
+            .filter(|end| write(*end).and_then(|()| file.sync()).is_ok())
             .map(|end| end + bytes.len() as u64);
         if end.is_some() { Ok(()) } else { file.set_len(0).and_then(|()| file.sync()) }
+    }
+
+    /// Whether any row has been cancelled since the file was last written anew.
+    pub(super) fn has_cancelled(&self) -> bool {
+        let mut head = [0; HEAD.len()];
+        self.io.open(&self.path, OpenMode::Read).and_then(|file| file.read_at(&mut head, 0)).is_err()
+            || head != *HEAD
     }
 
     /// Runs `write`, which gets the file's end and gives the new one.
@@ -222,7 +232,7 @@ fn read_rows(file: &dyn File, mut visit: impl FnMut(Row)) -> io::Result<u64> {
     file.read_at(&mut head, 0)?;
     let mut at = HEAD.len() as u64;
     let mut piece = vec![0; PIECE_BYTES];
-    let mut is_readable = head == *HEAD;
+    let mut is_readable = head == *HEAD || head == *HEAD_WITH_CANCELLED;
     while is_readable && at < size {
         let piece = &mut piece[..(size - at).min(PIECE_BYTES as u64) as usize];
         file.read_at(piece, at)?;

@@ -10,8 +10,8 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use super::{ListedSegment, Sealed};
 use crate::{
     error::{Error, Result},
-    segment::{Segment, stub_name},
-    types::SegmentId,
+    segment::{Segment, file_name, remove, stub_name},
+    types::{SegmentId, Seq},
 };
 
 #[derive(Debug, Default)]
@@ -22,6 +22,8 @@ pub(super) struct Editions {
     /// Those that retention has not looked at since.
     unchecked: BTreeSet<SegmentId>,
     unlawful: BTreeSet<(SegmentId, u32)>,
+    /// The position of the newest record of a removal.
+    last_removal: Option<Seq>,
 }
 
 impl Sealed {
@@ -80,6 +82,24 @@ impl Sealed {
         std::mem::take(&mut self.editions.lock().unchecked)
     }
 
+    /// Notes the position of the newest record of a removal.
+    pub fn note_removal(&self, seq: Option<Seq>) {
+        self.editions.lock().last_removal = seq;
+    }
+
+    /// Whether records were removed at or after a position, so that the ledger as it was there cannot be read whole.
+    pub(crate) fn has_removal_from(&self, position: Seq) -> bool {
+        self.editions.lock().last_removal >= Some(position)
+    }
+
+    /// Deletes the damaged file of a segment that a start has set aside.
+    ///
+    /// # Errors
+    /// [`Code::Io`](crate::error::Code::Io).
+    pub fn remove_set_aside(&self, id: SegmentId) -> Result<()> {
+        remove(&*self.io, &self.dir.join(file_name(id)).with_added_extension("damaged"))
+    }
+
     /// Makes the scrub and repairs treat this edition as damaged, because it lacks too much.
     pub fn note_unlawful(&self, id: SegmentId, edition: u32) {
         self.editions.lock().unlawful.insert((id, edition));
@@ -98,6 +118,9 @@ impl Sealed {
         self.cold
             .empty()
             .map_err(|error| Error::io("emptying the cache of blocks from the archive", &error))?;
+        self.io
+            .sync_dir(&self.dir)
+            .map_err(|error| Error::io(format!("syncing {}", self.dir.display()), &error))?;
         self.search_filters.sync_removals()
     }
 }

@@ -249,7 +249,7 @@ fn list_segments(
         }
     });
     // The rows behind a damaged one may have been those of newer editions.
-    if !is_whole {
+    if !is_whole && catalog.has_cancelled() {
         known.fill(None);
     }
     // Tiering adds a second row for each segment.

@@ -143,8 +143,12 @@ impl View {
                     Some(without_value(key, newest.seq, Op::Put))
                 } else {
                     match sealed.record_with(newest.seq, meter) {
-                        // Only an event can be removed while it is its key's newest version. A scan gives what remains.
-                        Err(error) if error.removal().is_some() && own_prefix(key, newest.seq).is_some() => {
+                        // Only an event can be removed while it is its key's newest version. A scan of the present gives what remains.
+                        Err(error)
+                            if error.removal().is_some()
+                                && own_prefix(key, newest.seq).is_some()
+                                && !sealed.has_removal_from(position) =>
+                        {
                             None
                         }
                         record => record?,

@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::digests::found::records_below;
 use crate::{
     error::{Code, Error, Result},
-    memory::Meter,
     proof::stream::Digest,
     retention::{Change, Horizon, Horizons, RETENTION_KEY, Removal, Request, Retention, Version},
     segment::Segment,
@@ -66,8 +65,7 @@ impl Found {
         }
         let is_whole = segment.stub().is_none() && !segment.is_salvaged();
         for (seq, request) in removed.erased {
-            let key =
-                if is_whole { segment.remains_of(seq, Meter::NONE)?.record.key } else { Default::default() };
+            let key = if is_whole { segment.key_of_removed(seq)? } else { Default::default() };
             let stream = StreamName::of_key(&key).filter(|stream| stream.has_event(&key, seq));
             found.erased.push((request, seq, stream.map(|stream| stream.to_string()).unwrap_or_default()));
         }

@@ -33,7 +33,11 @@ impl Retainer {
     pub async fn set_policy(&self, policy: Policy, expected: Option<u64>) -> Result<u64> {
         policy.check()?;
         loop {
-            let state = self.state_to_change().await?;
+            let state = self
+                .state_to_change(|state| {
+                    state.policy().is_some_and(|now| policy.keeps_more_than(&now.policy))
+                })
+                .await?;
             let current = state.policy().cloned().unwrap_or_default();
             if expected.is_some_and(|expected| expected != current.seq.unwrap_or(0)) {
                 return Err(Error::new(Code::PreconditionFailed, "the policy has changed: read it again"));
@@ -57,7 +61,7 @@ impl Retainer {
                 format!("a request names 1 to {POSITIONS_MAX} positions"),
             ));
         }
-        self.state_to_change().await?;
+        self.state_to_change(|_| false).await?;
         let mut streams = BTreeSet::new();
         for seq in &seqs {
             streams.insert(self.read(|| self.stream_to_erase_from(Seq(*seq))).await?);
@@ -65,7 +69,7 @@ impl Retainer {
         self.check_archives_soon().await?;
         let request = Request { seqs, streams, origin };
         loop {
-            let state = self.state_to_change().await?;
+            let state = self.state_to_change(|_| false).await?;
             let now = state.at(self.node.ledger_time().now_ms);
             if let Some(hold) = request.streams.iter().find_map(|stream| now.hold_on(stream)) {
                 let (name, streams) = (&hold.name, &hold.streams);
@@ -82,7 +86,7 @@ impl Retainer {
     /// Cancels a request that is not carried out yet. One that is cancelled already stays so.
     pub async fn cancel_erasure(&self, id: u64) -> Result<()> {
         loop {
-            let state = self.state_to_change().await?;
+            let state = self.state_to_change(|state| state.requests.contains_key(&id)).await?;
             if self.erasure(id).await?.state == "cancelled"
                 || self.write_unless_overtaken(&state, Change::Cancel(id)).await?.is_some()
             {
@@ -91,8 +95,9 @@ impl Retainer {
         }
     }
 
-    async fn state_to_change(&self) -> Result<Arc<Retention>> {
-        if !self.shared().settings.retention {
+    /// While retention is off, a change that only `protects` records is still taken, so that a bad one can be undone in peace.
+    async fn state_to_change(&self, protects: impl FnOnce(&Retention) -> bool) -> Result<Arc<Retention>> {
+        if !self.shared().settings.retention && !protects(&*self.state().await?) {
             return Err(conflict(
                 "retention is off: read docs/retention.md, set ledger.retention = true on all members, and restart them",
             ));

@@ -51,6 +51,10 @@ impl<T: Ord + Copy> Queue<T> {
         };
     }
 
+    fn fail_all(&mut self, error: &Error) {
+        self.failed.extend(std::mem::take(&mut self.todo).into_iter().map(|item| (item, error.clone())));
+    }
+
     fn why(&self, what: &str) -> Option<String> {
         let left = self.failed.len().max(self.todo.len());
         let reason = self.failed.values().next().map(|error| format!(": {error}")).unwrap_or_default();
@@ -208,6 +212,12 @@ impl Member {
         let Some(ArchiveWork { to_delete, .. }) = &mut self.leading else { return Ok(()) };
         let cleared = || retainer.reports().into_iter().map(|(_, report)| report?.cleared).min().flatten();
         to_delete.retry_failed(retainer.check_interval());
+        if to_delete.todo.first().is_some_and(|(removal, ..)| *removal <= cleared())
+            && let Some(archive) = &self.rewriter.archive
+            && let Err(error) = archive.check_no_fork().await
+        {
+            to_delete.fail_all(&error);
+        }
         while let Some(&item @ (removal, id, edition)) = to_delete.todo.first()
             && removal <= cleared()
             && let Some((archive, listed)) =
@@ -223,6 +233,9 @@ impl Member {
             && goal <= cleared()
         {
             retainer.check_archives()?;
+            if retainer.node.archive.is_on() || retainer.node.state.archived().end > 0 {
+                self.rewriter.archive()?;
+            }
             if retainer.write_unless_overtaken(&state, Change::Done(Done { removal, epoch })).await?.is_some()
             {
                 crate::info!(seq = removal, "removed records have left all members and the archive");

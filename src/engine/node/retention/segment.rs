@@ -40,8 +40,8 @@ impl Rewriter {
             .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed here yet")))
     }
 
-    fn archive(&self) -> Result<&ArchivedEditions> {
-        let why = "the records are in an archive that this member does not write to: set storage.tiering.enable_auto_archival";
+    pub fn archive(&self) -> Result<&ArchivedEditions> {
+        let why = "the records are in an archive that this member does not write to: check its credentials and storage.tiering.enable_auto_archival";
         self.archive.as_ref().ok_or_else(|| Error::new(Code::Conflict, why))
     }
 
@@ -67,6 +67,7 @@ impl Rewriter {
         if listed.edition() > 0 {
             self.retainer.node.state.forget_recent(listed.summary().end_seq);
             self.sealed().search_filters().remove_stale(&listed)?;
+            self.sealed().remove_set_aside(id)?;
         }
         if uploads {
             self.upload(&listed).await?;

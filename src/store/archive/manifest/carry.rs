@@ -18,6 +18,7 @@ use bytes::Bytes;
 use super::{Fork, Manifest, Own, Tip, checkpoint_size};
 use crate::{
     archive::{
+        ObjectRef,
         entry::Entry,
         layout::{self, Epoch},
         store::{Put, Trouble},
@@ -51,16 +52,16 @@ impl Manifest {
         own: impl Fn(SegmentId) -> Option<Own>,
         has_file: impl Fn(SegmentId) -> bool,
     ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
-        self.carry_over_editions(own, |id| has_file(id).then_some(u32::MAX)).await
+        self.carry_over_editions(own, |id| has_file(id).then_some((u32::MAX, None))).await
     }
 
-    /// As [`Manifest::carry_over_for`], with the edition of each file. A later edition is not taken over: this ledger was restored
+    /// As [`Manifest::carry_over_for`], with the edition of each segment, and its object if it is a stub. A later edition is not taken over: this ledger was restored
     /// from before that removal, and has no record of it.
     #[doc(hidden)]
     pub async fn carry_over_editions(
         &self,
         own: impl Fn(SegmentId) -> Option<Own>,
-        edition: impl Fn(SegmentId) -> Option<u32>,
+        edition: impl Fn(SegmentId) -> Option<(u32, Option<ObjectRef>)>,
     ) -> Result<(u64, Vec<(Epoch, Result<Fork>)>)> {
         if self.epoch == Epoch::FIRST {
             return Ok((0, Vec::new()));
@@ -95,7 +96,11 @@ impl Manifest {
     }
 
     /// The entries of its first `segments` segments, up to the first whose object is not there and can be made again.
-    async fn shared(&self, segments: u64, edition: &impl Fn(SegmentId) -> Option<u32>) -> Result<Vec<Entry>> {
+    async fn shared(
+        &self,
+        segments: u64,
+        edition: &impl Fn(SegmentId) -> Option<(u32, Option<ObjectRef>)>,
+    ) -> Result<Vec<Entry>> {
         let mut shared = Vec::new();
         let follow = self.follow(Tip::default(), |entry| {
             if entry.object.segment.0 < segments {
@@ -111,8 +116,12 @@ impl Manifest {
                 Err(error) if error.trouble() == Trouble::NotFound => false,
                 Err(error) => return Err(error.into()),
             };
-            let Some(edition) = edition(object.segment) else { continue };
-            if !is_there || self.edition_of(&object.name()).await? > Some(edition) {
+            let Some((edition, of_stub)) = edition(object.segment) else { continue };
+            if let Some(own) = of_stub {
+                if own != *object && self.edition_of(&object.name()).await? > Some(edition) {
+                    shared[at].object = own;
+                }
+            } else if !is_there || self.edition_of(&object.name()).await? > Some(edition) {
                 crate::warn!(
                     object = %object.name(),
                     archive = self.store.place(),

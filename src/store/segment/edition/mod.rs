@@ -19,6 +19,8 @@ mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
+
 pub(super) use self::{gaps::Gaps, removals::Removals};
 use super::{
     KeptBlocks, Segment, StreamPart,
@@ -26,7 +28,7 @@ use super::{
     contents::Kind,
     format::{self, HEADER_BYTES},
 };
-use crate::{error::Result, retention::Removed, stream_name::StreamName, types::Seq};
+use crate::{error::Result, memory::Meter, retention::Removed, stream_name::StreamName, types::Seq};
 
 /// What the footer of an edition adds.
 #[derive(Clone, Copy, Debug)]
@@ -101,6 +103,11 @@ impl Segment {
             return Ok(Some(Removed::Expired));
         }
         Ok(removals.value(number).map(|value| value.removed()))
+    }
+
+    /// The key of a record whose value may be gone.
+    pub(crate) fn key_of_removed(&self, seq: Seq) -> Result<Bytes> {
+        Ok(self.remains_of(seq, Meter::NONE)?.record.key)
     }
 
     /// All that the segment lacks.
