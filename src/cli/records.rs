@@ -13,6 +13,7 @@ use clap::{Args, ValueEnum};
 use futures_util::{StreamExt, stream};
 
 use super::{
+    bar,
     failure::Failure,
     idempotency_key,
     moment::{Moment, under, warn_if_beyond_end},
@@ -26,6 +27,7 @@ use crate::{
     state::batch::Condition,
     terminal,
     types::VALUE_BYTES_MAX,
+    wire::ERASED,
 };
 
 /// Keys that one request of `list` asks for at most: the server's own maximum.
@@ -393,12 +395,27 @@ pub(super) async fn history<W: Write>(
 ) -> Result<(), Failure> {
     let client = args.consistency.of(client);
     warn_if_beyond_end(&client, &under(args.key.as_encoded_bytes()), [args.before]).await;
-    let before = match args.before {
+    let mut before = match args.before {
         None => None,
         Some(moment) => Some(moment.first_from(&client, args.key.as_encoded_bytes()).await?),
     };
     let key = args.key.into_vec();
-    let mut versions = client.history(&key, Some(args.limit), before).await?;
+    let mut versions = Vec::new();
+    // A page ends early before an erased value.
+    while versions.len() < args.limit {
+        match client.history(&key, Some(args.limit - versions.len()), before).await {
+            Ok(page) if page.is_empty() => break,
+            Ok(page) => {
+                before = page.last().map(|version| version.seq);
+                versions.extend(page);
+            }
+            Err(error) if error.slug() == ERASED => {
+                before = Some(client.erased_version(&key, before).await?);
+                bar::say(&format!("warning: {error}"));
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
     versions.truncate(args.limit);
     Ok(printer.history(&key, &versions)?)
 }

@@ -129,10 +129,104 @@ fn no_read_passes_an_erased_value_in_silence() {
         .map(|line| serde_json::from_str::<Value>(line).unwrap()["erased"]["request"].clone());
     assert_eq!(Vec::from_iter(requests), [Value::Null, id, Value::Null]);
 
+    exits_with(&run(&node, "verify --all --state verified.json"), 3);
+    exits_with(&run(&node, "verify --all --state verified.json --accept-removals 99"), 0);
+    assert_eq!(node.get("/api/v1/kv?prefix=audit/").is(200).json()["items"].as_array().unwrap().len(), 2);
+    node.get(&format!("/api/v1/kv?prefix=audit/&at={seq}")).is_problem(410, "erased");
+
     let watched = String::from_utf8(node.get("/api/v1/watch?from=0&prefix=audit/").body).unwrap();
     assert!(watched.contains("id: 0\n") && watched.contains(r#""type":"erased""#), "{watched}");
     let range = node.post("/v3/kv/range", &json!({ "key": base64_of(&format!("audit/{seq:016x}")) }));
     assert!(String::from_utf8_lossy(&range.body).contains("compacted"), "{range:?}");
+}
+
+#[test]
+fn a_history_goes_on_behind_an_erased_value() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start_without_notice(home.path());
+    let [_, secret, _] = ["oldest", "secret", "newest"].map(|value| node.put("key", value));
+    erase(&node, secret).is(202);
+    wait_until_done(&node);
+    let said = exits_with(&run(&node, "history key"), 0);
+    assert!(["newest", "oldest", "position 1 was erased"].iter().all(|part| said.contains(part)), "{said}");
+}
+
+#[test]
+fn a_bad_change_can_be_undone_while_retention_is_off() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start(home.path(), &[]);
+    let id = erase(&node, send(&node, "logs", "one")).is(202).json()["id"].take();
+    exits_with(&run(&node, "retention set logs 2d --reason test"), 0);
+    node.stop();
+    let node = start(home.path(), &[("LEDGER_RETENTION", "false")]);
+    for (change, code) in [("set logs 1d", 1), ("set logs 2d", 1), ("hold case logs", 0), ("release case", 1)]
+    {
+        exits_with(&run(&node, &format!("retention {change} --reason test")), code);
+    }
+    exits_with(&run(&node, &format!("erase --cancel {id}")), 0);
+}
+
+/// Starts a node, and archives a secret at position 0.
+fn with_archived_secret(home: &Path, archive: &str) -> Node {
+    let node = start(home, &[("STORAGE_ARCHIVE_DIR", archive), ("LEDGER_RETENTION_NOTICE_SECS", "0")]);
+    send(&node, "audit", "secret");
+    seal_and_archive(&node);
+    node
+}
+
+fn seal_and_archive(node: &Node) {
+    let sealed = node.post("/api/v1/seal", &json!({})).is(200).json()["sealed"].take();
+    wait_until("all is archived", || {
+        node.status().is_some_and(|status| status["records"]["archived"] == sealed)
+    });
+}
+
+fn wait_until_pending_for(node: &Node, reason: &str) {
+    wait_until(reason, || {
+        let status = node.get("/api/v1/retention").is(200).json();
+        status["state"] == "pending" && status["waiting_for"].to_string().contains(reason)
+    });
+}
+
+#[test]
+fn a_leader_that_does_not_write_to_the_archive_never_says_done() {
+    let home = tempfile::tempdir().unwrap();
+    let archive = home.path().join("archive");
+    with_archived_secret(home.path(), archive.to_str().unwrap()).stop();
+    let settings = [("LEDGER_RETENTION_NOTICE_SECS", "0"), ("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")];
+    let node = start(home.path(), &settings);
+    erase(&node, 0).is(202);
+    wait_until_pending_for(&node, "does not write to");
+}
+
+#[test]
+fn objects_stay_while_an_earlier_epoch_has_records_of_its_own() {
+    let home = tempfile::tempdir().unwrap();
+    let archive = home.path().join("archive");
+    let node = with_archived_secret(home.path(), archive.to_str().unwrap());
+    exits_with(&run(&node, "backup --no-seal --to backup"), 0);
+    send(&node, "audit", "only in the first epoch");
+    seal_and_archive(&node);
+    node.stop();
+    fs::remove_dir_all(&node.spec.dir).unwrap();
+    exits_with(&run(&node, "restore --from backup --data-dir node1"), 0);
+
+    let settings =
+        [("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap()), ("LEDGER_RETENTION_NOTICE_SECS", "0")];
+    let node = start(home.path(), &settings);
+    wait_until("the request is taken", || erase(&node, 0).status == 202);
+    wait_until_pending_for(&node, "from segment 1 on");
+    exits_with(&run(&node, "restore --from archive --epoch 1 --data-dir saved"), 0);
+    for dir in ["manifest", "segments"] {
+        let files = fs::read_dir(archive.join("epoch-0000000001").join(dir)).unwrap().map(Result::unwrap);
+        for file in files.filter(|file| file.file_name().to_str().unwrap().starts_with(&format!("{:020}", 1)))
+        {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    wait_until_done(&node);
+    assert_eq!(fs::read_dir(archive.join("epoch-0000000001/segments")).unwrap().count(), 0);
+    exits_with(&run(&node, "verify --archive archive --accept-removals 99"), 0);
 }
 
 fn base64_of(text: &str) -> String {

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The lines of a batch, each with its newline.
-pub(super) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(in crate::cli) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut start = 0;
     memchr::memchr_iter(b'\n', lines).map(move |end| &lines[mem::replace(&mut start, end + 1)..=end])
 }

@@ -5,12 +5,13 @@ use futures_util::{StreamExt, stream};
 use crate::{
     cli::{
         Failure,
-        export::parse::parse_records,
+        export::parse::{parse_records, split_lines},
         patience::until_answered,
         visitor::{Trouble, get},
     },
     client::{Client, ClientError, RecordFilter},
     error::Code,
+    evidence::mark_of_line,
     proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf},
     types::Record,
     verify::{Distrust, RecordAnswer},
@@ -19,20 +20,27 @@ use crate::{
 /// Single records that are asked for at once.
 const REQUESTS: usize = 16;
 
-pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<(), Trouble> {
+/// Gives the number of erased values, of which only the hashes were checked.
+pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<u64, Trouble> {
     let (filter, size, mut tree) = (RecordFilter::default(), checkpoint.size(), Frontier::default());
-    let mut transfer = client.record_lines(&filter, 0..size);
+    let (mut transfer, mut erased) = (client.record_lines(&filter, 0..size).accepting_removed(), 0);
     while let Some(lines) = until_answered(async || transfer.next().await).await.map_err(unread)? {
-        for Record { seq, op, timestamp_ms, key, value } in parse_records(&lines)?.0 {
+        for (Record { seq, op, timestamp_ms, key, value }, line) in
+            parse_records(&lines)?.0.into_iter().zip(split_lines(&lines))
+        {
             if tree.size() < seq.0 {
                 add_internal(client, &mut tree, seq.0.min(size)).await?;
             }
-            tree.append(Leaf::of(op, seq, timestamp_ms, &key, &value).hash());
+            let mut leaf = Leaf::of(op, seq, timestamp_ms, &key, &value);
+            if let Some(mark) = mark_of_line(line) {
+                (leaf.value_commit, erased) = (mark.value_sha256, erased + 1);
+            }
+            tree.append(leaf.hash());
         }
     }
     add_internal(client, &mut tree, size).await?;
     if tree.root() == *checkpoint.root() {
-        return check_reported_damage(client).await;
+        return check_reported_damage(client).await.map(|()| erased);
     }
     Err(Distrust(format!(
         "its {size} records have the root {}, and it has signed {}",

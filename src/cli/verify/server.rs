@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::{VerifyArgs, all};
 use crate::{
     cli::{
-        Failure,
+        Failure, bar,
         print::{Printer, Visited},
         visitor::{Trouble, Visitor, get, look_for_cosigned},
     },
@@ -27,24 +27,29 @@ pub(super) async fn verify<W: Write>(
     let mut visitor = Visitor::begin(client, url, &args.key, args.state.as_deref(), patience).await?;
     let looked = async {
         let visit = visitor.visit().await?;
-        if args.all {
-            all::check(client, visit.checkpoint()).await?;
-        }
+        let erased = if args.all { all::check(client, visit.checkpoint()).await? } else { 0 };
         let samples = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
-        let removed = check_samples(client, &visit, &samples).await?;
+        let skipped = check_samples(client, &visit, &samples).await?;
         let cosigned = match quorum {
             Some(quorum) => Some(look_for_cosigned(client, &visit, quorum, None, patience).await?),
             None => None,
         };
         visitor.remember(&visit).await?;
-        if removed > 0 && args.expected.accept_removals.is_none() {
+        if erased + skipped > 0 {
             let what = format!(
-                "cannot tell what {removed} of {} sampled records were: the server says that retention has removed them. Its history is unchanged. Check the removals in an archive or a backup, and give --accept-removals",
-                samples.len()
+                "the server says that retention has removed {} of the records that were asked for",
+                erased + skipped
             );
-            return Err(Failure::Undecided(what).into());
+            if args.expected.accept_removals.is_none() {
+                let size = visit.checkpoint().size();
+                return Err(Failure::Undecided(format!(
+                    "cannot tell: {what}. Its history is unchanged. Check the removals in an archive or a backup, or take the \
+                     server's word with --accept-removals {size}"
+                )).into());
+            }
+            bar::say(&format!("warning: {what}; whether that was lawful is not checked"));
         }
-        Ok((visit, samples.len() as u64 - removed, cosigned))
+        Ok((visit, samples.len() as u64 - skipped, cosigned))
     };
     let looked = looked.await;
     let (visit, samples, cosigned) = looked.map_err(|trouble| visitor.verdict(trouble, Json::Null))?;
