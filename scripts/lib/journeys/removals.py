@@ -22,7 +22,6 @@ RETENTION: dict[str, object] = {
     "ledger.retention_notice_secs": 2,
     "ledger.retention_check_secs": 1,
 }
-# A leader keeps its log for 30 s for a member that has gone silent.
 DONE_SECS = 90
 BLOCK_BYTES_MAX = 2 << 20
 LOGS, VAULT = "ops-logs", "ops-vault"

@@ -107,7 +107,7 @@ use crate::{
     planted::is_planted,
     runtime::Tasks,
     state::outcome::Outcome,
-    types::NodeId,
+    types::{LogIndex, NodeId},
     wal::Wal,
 };
 
@@ -142,6 +142,7 @@ pub struct Consensus {
     round_trips: Arc<RoundTrips>,
     leader_changes: Arc<AtomicU64>,
     stall: watch::Sender<Option<Stall>>,
+    retired: watch::Sender<Option<LogIndex>>,
     network: Arc<dyn Network>,
     tasks: Tasks,
     sabotage: Sabotage,
@@ -248,7 +249,9 @@ impl Consensus {
         } else if !founders.is_empty() {
             raft.initialize(founders).await.map_err(|e| stopped(&e))?;
         }
-        env.tasks.let_run("purge", purge_what_is_sealed(raft.clone(), wal, boundaries, keep));
+        let retired = watch::Sender::new(None);
+        env.tasks
+            .let_run("purge", purge_what_is_sealed(raft.clone(), wal, boundaries, retired.subscribe(), keep));
         Ok(Self {
             raft,
             me,
@@ -262,12 +265,18 @@ impl Consensus {
             round_trips,
             leader_changes: Arc::default(),
             stall,
+            retired,
             network: env.network.clone(),
             tasks: env.tasks.clone(),
             lease,
             silence_max: longest_lease,
             sabotage,
         })
+    }
+
+    /// Has the log up to an entry purged as soon as that is sealed, whatever `wal.keep_bytes` says.
+    pub(crate) fn purge_early(&self, up_to: Option<LogIndex>) {
+        self.retired.send_if_modified(|known| std::mem::replace(known, up_to) != up_to);
     }
 
     /// Waits until everything that was committed before the start is applied here.

@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use openraft::{Instant, Raft, RaftMetrics, async_runtime::watch::WatchReceiver, metrics::WaitError};
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 
 use super::{Boundaries, Boundary, StateMachine, TypeConfig};
 use crate::{config::WalConfig, types::LogIndex, wal::Wal};
@@ -39,15 +39,17 @@ impl From<&WalConfig> for Keep {
     }
 }
 
-/// Tells openraft of every new boundary, and gives up the log before it but for what is to be kept.
+/// Tells openraft of every new boundary, and gives up the log before it but for what is to be kept. The log up to `retired`
+/// is not kept.
 pub async fn purge_what_is_sealed(
     raft: Raft<TypeConfig, StateMachine>,
     wal: Wal,
     mut boundaries: Boundaries,
+    mut retired: watch::Receiver<Option<LogIndex>>,
     keep: Keep,
 ) {
     boundaries.mark_changed();
-    let (mut holds_back, mut retired) = (false, wal.retired());
+    let mut holds_back = false;
     loop {
         // Members that come further do not tell; a new boundary does.
         let pause = if retired.borrow().is_some() { ASK_AGAIN } else { LOOK_EVERY };
@@ -64,7 +66,6 @@ pub async fn purge_what_is_sealed(
         let Some(Boundary { log, .. }) = boundaries.borrow_and_update().clone() else { continue };
         let needed = needed_by_others(&raft);
         holds_back = needed.is_some_and(|needed| needed <= log.index);
-        // Retired files hold removed values, so `keep_bytes` does not keep them.
         let retired_end = retired.borrow_and_update().filter(|end| *end <= log.index);
         let forced = retired_end.and_then(|end| purge_point(&wal, end, needed, Keep { always: 0, ..keep }));
         let Some(up_to) = purge_point(&wal, log.index, needed, keep).max(forced) else { continue };

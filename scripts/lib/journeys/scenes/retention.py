@@ -108,6 +108,8 @@ def remove_and_prove(run: Run) -> None:
     cluster.bucket.is_locked = False
     site.wait("all is removed", site.is_done)
     site.check_gone(secret, expiring, label)
+    log = (run.home / f"member{away.id}.log").read_text()
+    expect("too far behind" not in log, "the member that was away catches up from the log", log)
 
     joiner = Member(cluster, 4, None)
     joiner.start([], f"--peers={cluster.leader().raft_address}")

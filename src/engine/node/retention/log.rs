@@ -9,7 +9,9 @@ use tokio::{sync::oneshot, time::Instant};
 
 use crate::{
     error::{Error, Result},
+    node::NodeInfo,
     retention::Retention,
+    types::LogIndex,
     wal::Wal,
 };
 
@@ -41,6 +43,18 @@ impl LogClearing {
         }
         Ok(())
     }
+}
+
+/// Lets the retired files go once every member has their entries. Nothing is done before an absent member returns, and without those
+/// entries it would have to fetch segments and restart.
+pub(super) fn purge_retired_log(node: &NodeInfo) {
+    let is_everywhere = |end: &LogIndex| {
+        let mut others =
+            node.consensus.positions().members.into_keys().filter(|id| *id != node.consensus.id());
+        others.all(|id| node.others.newest(id).is_some_and(|vitals| vitals.applied > end.0))
+    };
+    let retired = *node.wal.retired().borrow();
+    node.consensus.purge_early(retired.filter(is_everywhere));
 }
 
 async fn rotate(wal: &Wal) -> io::Result<()> {

@@ -8,7 +8,12 @@ use std::{
 
 use tokio::time::{Instant, sleep};
 
-use super::{Retainer, log::LogClearing, records::Records, segment::Rewriter};
+use super::{
+    Retainer,
+    log::{LogClearing, purge_retired_log},
+    records::Records,
+    segment::Rewriter,
+};
 use crate::{
     error::{Error, Result},
     retention::{Change, Done, Retention},
@@ -110,6 +115,7 @@ impl Member {
         }
         // A log that cannot be rotated on a full disk must not hold up the rewrites that make room.
         let logged = self.log.step(&retainer.node.wal, &newest.state).await;
+        purge_retired_log(&retainer.node);
         self.follow_leadership(&newest.state).await?;
         if self.next.is_none() && newest.state.last_removal > self.goal.state.last_removal {
             self.next = Some(newest);
