@@ -228,6 +228,8 @@ async fn upload(
     room: Room,
     segment: Arc<ListedSegment>,
 ) -> Result<bool> {
+    // The filter of an earlier edition must not arrive in the archive after retention has deleted it there.
+    let _alone = sealed.lock_file(segment.summary().id()).await;
     let (store, summary) = (&**manifest.store(), segment.summary());
     let Some(file) = sealed.search_filters().read_whole(&segment) else { return Ok(false) };
     let version = Head::decode(&file, &segment.filter_digest()).map_or(VERSION, |head| head.version());
@@ -300,7 +302,8 @@ pub(super) fn oldest_cold_filter(sealed: &Sealed) -> Option<Arc<ListedSegment>> 
     sealed.segment(sealed.search_filters().oldest_whole(is_cold)?)
 }
 
-/// Leaves only the head of a cold segment's filter here, once the archive has the file. False if the file is damaged here.
+/// Leaves only the head of a cold segment's filter here, once the archive has the file. False if the file is damaged here,
+/// or the segment has been rewritten.
 pub(super) async fn evict_pages(
     sealed: Arc<Sealed>,
     manifest: Manifest,
@@ -308,6 +311,10 @@ pub(super) async fn evict_pages(
     segment: Arc<ListedSegment>,
 ) -> Result<bool> {
     if !upload(sealed.clone(), manifest, room, segment.clone()).await? {
+        return Ok(false);
+    }
+    let _alone = sealed.lock_file(segment.summary().id()).await;
+    if sealed.segment(segment.summary().id()).is_none_or(|now| now.edition() != segment.edition()) {
         return Ok(false);
     }
     sealed.search_filters().keep_only_head(&segment).map(|()| true)
