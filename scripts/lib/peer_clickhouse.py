@@ -21,6 +21,12 @@ EVENTS = (
     "(time DateTime64(3), value String) ENGINE = MergeTree ORDER BY time",
     "SELECT now64(3), line FROM file('{}', LineAsString)",
 )
+# The same with the ledger's duties: zstd, a hash and a JSON check for each event, and an index of words.
+EQUAL = (
+    "(time DateTime64(3), value String CODEC(ZSTD(1)), hash FixedString(32) CODEC(NONE), is_json UInt8, "
+    "INDEX words value TYPE text(tokenizer = splitByNonAlpha)) ENGINE = MergeTree ORDER BY time",
+    "SELECT now64(3), line, SHA256(line), isValidJSON(line) FROM file('{}', LineAsString)",
+)
 MERGE_SECS_MAX = 30
 
 
@@ -40,7 +46,12 @@ def measure(plan: dict[str, Any]) -> dict[str, float]:
     def number(query: str) -> int:
         return int(str(senders[0].query(query)))
 
-    table, select = KEYED if plan["keyed"] else EVENTS
+    def await_merges() -> None:
+        deadline = time.monotonic() + MERGE_SECS_MAX
+        while number("SELECT count() FROM system.merges") and time.monotonic() < deadline:
+            time.sleep(0.1)
+
+    table, select = KEYED if plan["keyed"] else EQUAL if plan["equal"] else EVENTS
     senders[0].query(f"CREATE TABLE records {table} {SYNCED}")
     bodies = sorted(Path(plan["bodies"]).iterdir())
 
@@ -51,13 +62,13 @@ def measure(plan: dict[str, Any]) -> dict[str, float]:
     count, before, began = plan["count"], written_bytes(), time.perf_counter()
     with ThreadPoolExecutor(len(senders)) as pool:
         list(pool.map(send, range(len(senders))))
+    if plan["equal"]:
+        await_merges()
     figures = {"in": count / (time.perf_counter() - began)}
     if (found := number("SELECT count() FROM records")) != count:
         sys.exit(f"ClickHouse has {found} of {count} records")
     if plan["out"]:
-        deadline = time.monotonic() + MERGE_SECS_MAX
-        while number("SELECT count() FROM system.merges") and time.monotonic() < deadline:
-            time.sleep(0.1)
+        await_merges()
         figures["kept"] = number("SELECT sum(bytes_on_disk) FROM system.parts WHERE active") / count
         figures["written"] = (written_bytes() - before) / count
         began = time.perf_counter()

@@ -29,7 +29,11 @@ WORKLOADS = {
     "keyed": (True, 4096),
     "events-large": (False, 60_000),
     "keyed-large": (True, 60_000),
+    "equal": (False, 4096),
+    "equal-large": (False, 60_000),
 }
+# ClickHouse also hashes, checks and indexes each event, and the time of both includes the work behind the last answer.
+WITH_EQUAL_DUTIES = ("equal", "equal-large")
 # Bytes on disk and the export hardly depend on the size of a request, and take long to measure.
 WITH_STORAGE = ("events", "keyed")
 FIGURES = {
@@ -101,6 +105,10 @@ class Comparison:
             if report["records"] != self.count:
                 raise RuntimeError(f"{report['records']} of {self.count} records were taken: {report['errors']}")
             figures: Figures = {"in": report["records_per_sec"]}
+            if workload in WITH_EQUAL_DUTIES:
+                began = time.perf_counter()
+                output_of(self.programs / "scribe", "--server", url, "seal")
+                figures["in"] = self.count / (self.count / figures["in"] + time.perf_counter() - began)
             if storage:
                 figures |= report["server"]["bytes_per_record"]
                 out, began = self.scratch / "out.ndjson", time.perf_counter()
@@ -129,6 +137,7 @@ class Comparison:
                 "data": data,
                 "bodies": str(self.scratch / "bodies"),
                 "keyed": WORKLOADS[workload][0],
+                "equal": workload in WITH_EQUAL_DUTIES,
                 "count": self.count,
                 "senders": SENDERS,
                 "out": str(out) if workload in WITH_STORAGE else None,
