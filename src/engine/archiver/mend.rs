@@ -83,6 +83,7 @@ impl Mend {
             Ok(Found::Whole) => {
                 if self.damaged.forget(id) {
                     crate::info!(archive, segment = %id, "an object of the archive is there again");
+                    self.repairs.retry(id);
                 }
                 return true;
             }

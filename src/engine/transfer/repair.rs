@@ -273,6 +273,16 @@ impl Repairs {
         }
     }
 
+    /// Begins a segment's repair again if the last one failed, because a good copy has appeared.
+    pub(crate) fn retry(&self, id: SegmentId) {
+        let mut state = self.inner.state.lock();
+        if state.unrepaired.contains(&id) {
+            state.repairs.retain(|other, (_, failed)| *other != id || failed.is_none());
+            drop(state);
+            begin(&self.inner, id, Damage::OfFile);
+        }
+    }
+
     /// Ends what is under way.
     pub fn stop(&self) {
         let mut state = self.inner.state.lock();

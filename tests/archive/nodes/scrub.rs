@@ -100,6 +100,23 @@ fn damage_in_both_copies_is_reported_until_one_comes_back() {
     wait_says(&node, "all 3 records verified as of");
 }
 
+/// The scrub retries only what it has found itself, so damage that the audit had found waited for the next pass.
+#[test]
+fn damage_that_the_audit_has_found_is_repaired_once_its_object_comes_back() {
+    let home = tempfile::tempdir().unwrap();
+    let node = small_ledger(home.path(), "a value");
+    let object =
+        home.path().join("archive").join(node.get("/api/v1/segments").json()[0]["object"].as_str().unwrap());
+    node.stop();
+    flip(&file_of(&node, 0, "seg"), 70, 1);
+    let away = home.path().join("away");
+    fs::rename(&object, &away).unwrap();
+    let node = node.spec.clone().with(&[("STORAGE_SCRUB_SECS", "0")]).start_ready();
+    node.wait_says("a damaged segment could not be repaired");
+    fs::rename(&away, &object).unwrap();
+    node.wait_says("a damaged segment was repaired");
+}
+
 #[test]
 fn a_whole_segment_of_another_history_is_found() {
     let homes = [(); 2].map(|()| tempfile::tempdir().unwrap());
