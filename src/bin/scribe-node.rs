@@ -37,23 +37,25 @@ mod allocator {
     }
 
     /// The numbers and the defaults of `mi_option_purge_delay` and `mi_option_page_full_retain` in mimalloc 3.
-    const RESERVES: [(c_int, c_long); 2] = [(15, 1_000), (36, 2)];
+    const PURGE_DELAY_MS: (c_int, c_long) = (15, 1_000);
+    const FULL_PAGES_KEPT: (c_int, c_long) = (36, 2);
 
-    /// Keeps no freed memory, neither for a while nor for each thread. An option that an operator has set stays.
-    pub fn keep_no_reserves() {
-        for (option, default) in RESERVES {
-            if mi_option_get(option) == default {
-                mi_option_set(option, 0);
-            }
+    /// An option that an operator has set stays.
+    fn set((option, default): (c_int, c_long), value: c_long) {
+        if mi_option_get(option) == default {
+            mi_option_set(option, value);
         }
     }
 
-    /// Keeps freed memory for an hour, unless [`release`] is called. An option that an operator has set stays.
+    /// Keeps no freed memory for each thread, and the rest just long enough that one block's buffer serves the next.
+    pub fn keep_no_reserves() {
+        set(PURGE_DELAY_MS, 50);
+        set(FULL_PAGES_KEPT, 0);
+    }
+
+    /// Keeps freed memory for an hour, unless [`release`] is called.
     pub fn keep_until_released() {
-        let [(purge_delay, default), _] = RESERVES;
-        if mi_option_get(purge_delay) == default {
-            mi_option_set(purge_delay, 3_600_000);
-        }
+        set(PURGE_DELAY_MS, 3_600_000);
     }
 
     /// Returns freed memory to the system.

@@ -11,7 +11,7 @@
 //! process grows above a mark.
 //!
 //! Under a small memory limit that is not enough, because each of up to a hundred threads has reserves of its own. The process
-//! then takes no huge pages at all, and the program tells its allocator to keep nothing.
+//! then takes no huge pages at all, and the program tells its allocator to keep next to nothing.
 
 use std::{
     fs, io,
