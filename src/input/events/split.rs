@@ -12,7 +12,9 @@ mod state;
 mod text;
 mod values;
 
-use self::{input::Input, state::State};
+use memchr::memchr;
+
+use self::{input::Input, state::State, text::Text};
 use crate::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
@@ -100,7 +102,19 @@ impl Splitter {
     /// # Errors
     /// Those of `emit`; [`Code::TooLarge`] when an event does not end within 128 MiB.
     pub fn push(&mut self, piece: &[u8], emit: &mut Emit<'_>) -> Result<()> {
-        self.hold(piece);
+        let (first_line, rest) = piece.split_at(memchr(b'\n', piece).map_or(piece.len(), |end| end + 1));
+        self.hold(first_line);
+        // The first line ends the event that was held, as a rule. The others are then split where they lie.
+        if !rest.is_empty() && self.held_bytes() <= piece.len() && self.input.takes_pieces_as_they_are() {
+            self.flush(emit)?;
+            if self.held_bytes() == 0 {
+                let text = Text { bytes: rest, is_whole: false, has_cr_ends: false };
+                let used = self.state.split(text, &self.options, emit)?;
+                self.hold(&rest[used..]);
+                return self.wait_for_more();
+            }
+        }
+        self.hold(rest);
         if self.is_due() { self.flush(emit) } else { Ok(()) }
     }
 
@@ -180,6 +194,11 @@ impl Splitter {
         if is_end && self.input.ends_in_another_encoding() {
             self.state.report.mixed_encodings();
         }
+        self.wait_for_more()
+    }
+
+    /// Decides when what is still held is scanned again.
+    fn wait_for_more(&mut self) -> Result<()> {
         let held = self.held_bytes();
         if held >= HELD_BYTES_MAX {
             return Err(self.too_large());

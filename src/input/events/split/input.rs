@@ -58,6 +58,11 @@ impl Input {
         self.held.extend(std::mem::take(&mut self.converter).finish());
     }
 
+    /// Whether the rest of the input is its own text: UTF-8 with LF, past any leading NULs.
+    pub fn takes_pieces_as_they_are(&self) -> bool {
+        self.encoding == Some(Encoding::Utf8) && self.has_text && self.line_ends.has_lf
+    }
+
     pub fn held_bytes(&self) -> usize {
         self.start.len() + self.held.len()
     }

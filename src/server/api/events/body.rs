@@ -28,14 +28,17 @@ use crate::{
     wire::{FRAME_HEAD_BYTES, FRAMES, FrameHead},
 };
 
-/// Bytes that are split before their events are paid for. Lines of one character expand eighty times.
 const STEP_BYTES: usize = 16 << 10;
+/// Bytes that are split before their events are paid for. Lines of one character expand eighty times.
+const UNCOVERED_BYTES_MAX: usize = 2 * STEP_BYTES;
 /// Up to this size, an envelope takes room for the most events that it can have, instead of being measured.
 const ESTIMATED_BYTES_MAX: usize = 2 << 20;
 /// Room that is taken at the first chunk, as a multiple of it: a sender that announces much has to send some of it first.
 const FIRST_ROOM_CHUNKS: usize = 256;
 /// Once this part of an announced body has arrived, all of it is allocated: a buffer that grows is copied into fresh pages.
 const TRUSTED_PART: usize = 16;
+/// The most that is allocated ahead for a body of unknown size.
+const GUESSED_BYTES_MAX: usize = 2 << 20;
 
 /// What a body has told beside its events.
 #[derive(Default)]
@@ -79,7 +82,8 @@ pub async fn read(
         format: Some(format),
         read: Read::default(),
         taken: 0,
-        unallocated: announced,
+        announced,
+        allocated: 0,
     };
     let (mut decoder, mut received, mut decoded) = (Decoder::new(coding)?, 0, 0);
     // Keys and heads come on top of the values.
@@ -116,9 +120,10 @@ pub struct Events<'a, 'r> {
     /// None between two files.
     format: Option<Format>,
     read: Read,
-    /// Bytes of content so far, and the announced size until it is allocated.
+    /// Bytes of content: so far, as announced or 0, and as allocated ahead.
     taken: usize,
-    unallocated: usize,
+    announced: usize,
+    allocated: usize,
 }
 
 impl Events<'_, '_> {
@@ -126,13 +131,12 @@ impl Events<'_, '_> {
         let format = self.format.get_or_insert_with(|| Format::of(self.protocol, self.headers));
         for step in piece.chunks(STEP_BYTES) {
             self.taken += step.len();
-            // The events so far tell how many there will be.
-            if self.taken >= self.unallocated.min(2 * STEP_BYTES).max(self.unallocated / TRUSTED_PART)
-                && self.unallocated > 0
-            {
-                match (&mut *format, std::mem::take(&mut self.unallocated)) {
-                    (Format::Whole(held), bytes) => held.reserve_exact(bytes.saturating_sub(held.len())),
-                    (_, bytes) => self.append.allocate(bytes),
+            if let Some(bytes) = to_allocate(self.taken, self.announced, self.allocated) {
+                self.allocated = bytes;
+                match format {
+                    _ if self.announced == 0 && !self.append.try_expect(bytes) => {}
+                    Format::Whole(held) => held.reserve_exact(bytes.saturating_sub(held.len())),
+                    _ => self.append.allocate(bytes),
                 }
             }
             format.push(step, self.append).await?;
@@ -148,6 +152,17 @@ impl Events<'_, '_> {
             self.read = Read { has_ids: read.has_ids || self.read.has_ids, ..read };
         }
         Ok(())
+    }
+}
+
+/// The size to allocate for now, once the events so far tell how many there will be. A size that is not announced, as that of
+/// a compressed body, is guessed in large steps.
+fn to_allocate(taken: usize, announced: usize, allocated: usize) -> Option<usize> {
+    match announced {
+        0 => (taken >= 2 * STEP_BYTES && taken > allocated && taken < GUESSED_BYTES_MAX / 2)
+            .then(|| (taken * TRUSTED_PART).min(GUESSED_BYTES_MAX)),
+        _ => (allocated == 0 && taken >= announced.min(2 * STEP_BYTES).max(announced / TRUSTED_PART))
+            .then_some(announced),
     }
 }
 
@@ -191,9 +206,13 @@ impl Format {
     async fn push(&mut self, piece: &[u8], append: &mut Append<'_>) -> Result<()> {
         match self {
             Self::Text(splitter, bulk) => {
-                splitter.hold(piece);
-                if splitter.is_due() {
-                    split_held(splitter, bulk, false, append).await?;
+                if splitter.held_bytes() + piece.len() <= UNCOVERED_BYTES_MAX {
+                    splitter.push(piece, &mut documents(bulk, append))?;
+                } else {
+                    splitter.hold(piece);
+                    if splitter.is_due() {
+                        split_held(splitter, bulk, false, append).await?;
+                    }
                 }
                 let item_bytes = bulk.as_ref().map_or(0, |bulk| size_of_val(&bulk.items[..]));
                 append.cover(splitter.held_bytes() + item_bytes).await
@@ -264,18 +283,21 @@ async fn split_held(
     append: &mut Append<'_>,
 ) -> Result<()> {
     let held_bytes = splitter.held_bytes();
-    let is_covered = held_bytes <= 2 * STEP_BYTES
+    let is_covered = held_bytes <= UNCOVERED_BYTES_MAX
         || held_bytes <= ESTIMATED_BYTES_MAX
             && append.try_cover_split(held_bytes, splitter.held_events_max());
     if !is_covered {
         append.cover_measured(held_bytes, |emit| splitter.preview(is_end, emit)).await?;
     }
-    without_blocking_others(held_bytes, || {
-        splitter.split(is_end, &mut |event, is_json| {
-            let is_event = bulk.as_mut().is_none_or(|bulk| bulk.is_document(event, is_json));
-            if is_event { append.push(event, is_json) } else { Ok(()) }
-        })
-    })
+    without_blocking_others(held_bytes, || splitter.split(is_end, &mut documents(bulk, append)))
+}
+
+/// Appends what a splitter gives, except for the action lines of `_bulk`.
+fn documents(bulk: &mut Option<Bulk>, append: &mut Append<'_>) -> impl FnMut(&[u8], bool) -> Result<()> {
+    |event, is_json| {
+        let is_event = bulk.as_mut().is_none_or(|bulk| bulk.is_document(event, is_json));
+        if is_event { append.push(event, is_json) } else { Ok(()) }
+    }
 }
 
 /// Splits a body at `/v1/logs` that is not declared as protobuf. A body that is no OTLP is kept as any other.
@@ -300,5 +322,27 @@ fn first_frame(bytes: &[u8]) -> Result<Option<(&[u8], &[u8])>> {
             Ok(rest.split_at_checked(value_len as usize))
         }
         _ => Err(Error::new(Code::Malformed, "the frame of an event is a put with an empty key")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The sizes that are allocated, each with the bytes that have come by then.
+    fn allocations(bytes: usize, announced: usize) -> Vec<(usize, usize)> {
+        let mut made = Vec::<(usize, usize)>::new();
+        for taken in (STEP_BYTES..=bytes).step_by(STEP_BYTES) {
+            let allocated = made.last().map_or(0, |last| last.1);
+            made.extend(to_allocate(taken, announced, allocated).map(|size| (taken, size)));
+        }
+        made
+    }
+
+    #[test]
+    fn no_more_than_a_multiple_of_what_has_come_is_allocated() {
+        assert_eq!(allocations(64 << 20, 64 << 20), [(4 << 20, 64 << 20)]);
+        assert_eq!(allocations(STEP_BYTES, 0), []);
+        assert_eq!(allocations(64 << 20, 0), [(32 << 10, 512 << 10), (528 << 10, GUESSED_BYTES_MAX)]);
     }
 }

@@ -23,6 +23,9 @@ const RESUBMITTED_BYTES_MAX: usize = 1 << 20;
 /// A body that expands more than so many times is measured first, so that one which is too large takes little memory.
 const UNMEASURED_FACTOR_MAX: usize = 16;
 
+/// Events that have not come yet take at most one part in so many of the pipeline's room.
+const EXPECTED_PARTS: usize = 16;
+
 /// Whether a request without an idempotency key is recognised by its events when it comes again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Dedup {
@@ -91,7 +94,12 @@ impl<'a> Append<'a> {
 
     /// Waits for room for about `bytes` of events.
     pub async fn expect(&mut self, bytes: usize) -> Result<()> {
-        self.seat.cover(bytes.min(self.seat.bytes_max() / 16)).await
+        self.seat.cover(bytes.min(self.seat.bytes_max() / EXPECTED_PARTS)).await
+    }
+
+    /// As [`Append::expect`], if there is room for all of `bytes` at once.
+    pub fn try_expect(&mut self, bytes: usize) -> bool {
+        bytes <= self.seat.bytes_max() / EXPECTED_PARTS && self.seat.try_cover(bytes)
     }
 
     /// Allocates for `value_bytes` in all, which take room only as they come.
