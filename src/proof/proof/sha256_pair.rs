@@ -32,8 +32,8 @@ pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
 #[cfg(target_arch = "x86_64")]
 mod x86 {
     use std::arch::x86_64::{
-        __m128i, _mm_add_epi32, _mm_alignr_epi8, _mm_extract_epi64, _mm_set_epi32, _mm_set_epi64x,
-        _mm_sha256msg1_epu32, _mm_sha256msg2_epu32, _mm_sha256rnds2_epu32, _mm_shuffle_epi8,
+        __m128i, _MM_HINT_T1, _mm_add_epi32, _mm_alignr_epi8, _mm_extract_epi64, _mm_prefetch, _mm_set_epi32,
+        _mm_set_epi64x, _mm_sha256msg1_epu32, _mm_sha256msg2_epu32, _mm_sha256rnds2_epu32, _mm_shuffle_epi8,
         _mm_shuffle_epi32,
     };
 
@@ -104,20 +104,26 @@ mod x86 {
 
     #[target_feature(enable = "sha,sse4.1")]
     pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
-        for group in messages.chunks(GROUP_MESSAGES) {
+        for (number, group) in messages.chunks(GROUP_MESSAGES).enumerate() {
             let mut padded = [Padded::EMPTY; GROUP_MESSAGES];
             padded.iter_mut().zip(group).for_each(|(padded, message)| padded.fill(message.as_ref()));
             let start = out.len();
             out.resize(start + group.len(), Hash::default());
-            hash_group(&padded[..group.len()], &mut out[start..]);
+            let next = &messages[number * GROUP_MESSAGES + group.len()..];
+            hash_group(&padded[..group.len()], next, &mut out[start..]);
         }
     }
 
+    /// Meanwhile loads the `next` messages, which have mostly left the caches since they came.
     #[target_feature(enable = "sha,sse4.1")]
-    fn hash_group(messages: &[Padded<'_>], out: &mut [Hash]) {
+    fn hash_group<M: AsRef<[u8]>>(messages: &[Padded<'_>], next: &[M], out: &mut [Hash]) {
         // By number of blocks: the message that waits for a partner.
         let mut waiting = [None::<usize>; PAIRED_BLOCKS_MAX + 1];
         for (second, message) in messages.iter().enumerate() {
+            let ahead = next.get(second).map_or(&[][..], AsRef::as_ref);
+            for line in ahead.chunks(64).take(PAIRED_BLOCKS_MAX) {
+                _mm_prefetch::<_MM_HINT_T1>(line.as_ptr().cast());
+            }
             let place = &mut waiting[message.blocks.min(PAIRED_BLOCKS_MAX)];
             match place.take() {
                 Some(first) => [out[first], out[second]] = hash_padded(&messages[first], message),

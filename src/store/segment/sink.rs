@@ -110,12 +110,12 @@ impl Sink {
         self.gathered_bytes = 0;
         let wants_pieces = self.search_filter.is_some();
         let packed = parallel::map(&gathered, |(kind, first, block)| {
-            let bytes = block.bytes();
+            // Pieces first: their work hides the wait for values that have left the caches, which a copy does not.
             let pieces = match block {
                 Content::Events(events) if wants_pieces => BlockPieces::of(events.lines()),
                 _ => BlockPieces::default(),
             };
-            (pack(packing, *kind, *first, &bytes), pieces)
+            (pack(packing, *kind, *first, &block.bytes()), pieces)
         });
         let mut blocks = Vec::with_capacity(gathered.len());
         for ((_, first, block), ((sum, packed), pieces)) in gathered.into_iter().zip(packed) {

@@ -9,6 +9,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 
 use super::{ArchivedBatch, OpHead};
+use crate::state::prefetch::prefetch;
 
 /// Room for a request's tables other than its heads. With a longer sender, the entry is copied.
 const SMALL_TABLES_BYTES: usize = 512;
@@ -16,6 +17,9 @@ const ROOT_BYTES: usize = size_of::<ArchivedBatch>();
 
 /// An entry stays in memory until it is sealed, so at most one part in so many of its buffer may be unused.
 const UNUSED_PARTS: usize = 16;
+
+const PREFETCHED_BYTES: usize = 2 << 10;
+const CACHE_LINE_BYTES: usize = 64;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Blob {
@@ -60,6 +64,13 @@ impl Blob {
             self.buffer.extend_from_slice(&shared);
         }
         self.buffer.extend_from_slice(bytes);
+    }
+
+    /// Begins to load as many bytes of the room further ahead, so that later copies do not wait for memory.
+    #[inline]
+    pub(super) fn prefetch_room(&mut self, bytes: usize) {
+        let ahead = self.buffer.spare_capacity_mut().get(PREFETCHED_BYTES..).unwrap_or_default();
+        ahead.iter().take(bytes.min(PREFETCHED_BYTES)).step_by(CACHE_LINE_BYTES).for_each(prefetch);
     }
 
     pub(super) fn reserve_exact(&mut self, bytes: usize) {

@@ -55,6 +55,7 @@ impl EventDraft {
     ///
     /// # Errors
     /// As [`Draft::put`].
+    #[inline]
     pub fn push(&mut self, event: &[u8]) -> Result<()> {
         self.draft.put_event(&self.placeholder_key, event)
     }
@@ -74,6 +75,7 @@ impl EventDraft {
 
 impl Draft {
     fn put_event(&mut self, placeholder_key: &[u8], event: &[u8]) -> Result<()> {
+        self.blob.prefetch_room(placeholder_key.len() + event.len());
         self.put(placeholder_key, event)?;
         if let Some(head) = self.ops.last_mut() {
             head.mark = EVENT;
