@@ -101,9 +101,12 @@ fn health(consensus: &Consensus, wal: &Wal) -> Result<()> {
     if let Some(stall) = consensus.stall() {
         return Err(stall.into());
     }
+    // Every request with events asks, and the positions are a copy of all members.
+    if consensus.is_led() && !consensus.has_stopped() {
+        return Ok(());
+    }
     match consensus.positions() {
         Positions { role: SHUTDOWN, .. } => Err(Error::new(Code::Unavailable, "consensus has stopped")),
-        _ if consensus.is_led() => Ok(()),
         Positions { role: LEADER, .. } => no_quorum("this node leads, and no quorum answers it"),
         Positions { leader_id: Some(leader), .. } => no_quorum(&format!(
             "no leader is known: the last was member {leader}, which is not heard any more"

@@ -74,6 +74,12 @@ impl Consensus {
         }
     }
 
+    /// Whether its role is `shutdown`.
+    #[must_use]
+    pub fn has_stopped(&self) -> bool {
+        self.raft.metrics().borrow_watched().state == ServerState::Shutdown
+    }
+
     /// Whether it leads, by what this member knows.
     #[must_use]
     pub fn is_leader(&self) -> bool {

@@ -16,7 +16,7 @@ pub(crate) mod streams;
 mod unwrapper;
 pub(crate) mod webhook;
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use axum::{
     body::Body,
@@ -54,17 +54,24 @@ pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: R
 pub(crate) async fn append(app: &App, scope: &Scope, request: Request) -> Reply {
     let (parts, body) = request.into_parts();
     let mut body = RequestBody::new(body, &parts.headers, app.limits.read_timeout());
-    let appended = app.timed(Operation::Batch, async {
-        let target = Target::of(parts.uri.path());
-        let stream =
-            if target.is_fixed { fixed::stream(scope, &parts.headers)? } else { target.stream.parse()? };
-        scope.allow(Act::Create, stream.prefix())?;
-        let protocol = target.protocol(&parts.headers).ok_or_else(no_such_suffix)?;
-        receive(app, scope, &stream, protocol, &parts, &mut body).await
-    });
-    match appended.await {
+    let appended = {
+        // Pinned, so that `timed` holds a reference and no second copy.
+        let append = pin!(async {
+            let target = Target::of(parts.uri.path());
+            let stream = if target.is_fixed {
+                fixed::stream(scope, &parts.headers)?
+            } else {
+                target.stream.parse()?
+            };
+            scope.allow(Act::Create, stream.prefix())?;
+            let protocol = target.protocol(&parts.headers).ok_or_else(no_such_suffix)?;
+            receive(app, scope, &stream, protocol, &parts, &mut body).await
+        });
+        app.timed(Operation::Batch, append).await
+    };
+    match appended {
         Ok(response) => Ok(response),
-        Err(problem) => Err(body.refuse(problem).await),
+        Err(problem) => Err(Box::pin(body.refuse(problem)).await),
     }
 }
 
