@@ -5,11 +5,13 @@ mod access;
 mod events;
 mod grpc;
 mod library;
+mod removals;
 mod retention;
 mod senders;
 mod stored;
 mod surface;
 mod types;
 
-/// The commit whose programs wrote the data of release 0.1.1.
+/// The commits whose programs wrote the data of these releases.
 const V0_1_1: &str = "30fef74";
+const V0_1_2: &str = "5490d89";
