@@ -36,6 +36,13 @@ pub struct Outlined<'a> {
 }
 
 impl<'a> Outlined<'a> {
+    /// An event of the stream with this prefix.
+    #[inline]
+    #[must_use]
+    pub const fn event(prefix: &'a [u8], seq: Seq, timestamp_ms: TimestampMs, value: &'a [u8]) -> Self {
+        Self { prefix, seq, timestamp_ms, value }
+    }
+
     /// None for a record that is certainly no event.
     #[inline]
     #[must_use]
@@ -74,10 +81,13 @@ impl Outliner {
 
     /// Adds the next events.
     pub fn add(&mut self, events: &[Outlined<'_>]) {
-        let runs = events.chunk_by(|a, b| a.prefix == b.prefix).filter_map(|run| {
-            let name = Some(run[0].prefix).filter(|prefix| is_stream_prefix(prefix))?.strip_suffix(b"/")?;
-            Some((str::from_utf8(name).ok()?, run))
-        });
+        let runs = events
+            .chunk_by(|a, b| std::ptr::eq(a.prefix, b.prefix) || a.prefix == b.prefix)
+            .filter_map(|run| {
+                let name =
+                    Some(run[0].prefix).filter(|prefix| is_stream_prefix(prefix))?.strip_suffix(b"/")?;
+                Some((str::from_utf8(name).ok()?, run))
+            });
         let parts: Vec<_> =
             runs.flat_map(|(name, run)| run.chunks(PART_EVENTS).map(move |part| (name, part))).collect();
         let found = parallel::map(&parts, |(name, part)| {

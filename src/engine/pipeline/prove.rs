@@ -193,8 +193,9 @@ fn hash_records(span: &Span) -> (Vec<Hash>, Vec<ValueCommitment>) {
 
 /// The same for one part of the records.
 fn hash_part(span: &Span, start: usize) -> (Vec<Hash>, Vec<ValueCommitment>) {
-    let records = span.iter_from(start).take(PART_RECORDS);
-    let records: Vec<_> = records.map(|(seq, time, op)| (op.op, seq, time, op.key, op.value)).collect();
+    let mut records = Vec::with_capacity(PART_RECORDS.min(span.len()));
+    let part = span.iter_from(start).take(PART_RECORDS);
+    part.for_each(|(seq, time, op)| records.push((op.op, seq, time, op.key, op.value)));
     let (leaves, hashes) = leaf::hash_records(&records);
     let large = leaves.iter().zip(records).filter(|(_, (.., value))| value.len() >= COMMITMENT_BYTES_MIN);
     (hashes, large.map(|(leaf, _)| (leaf.seq, leaf.value_commit)).collect())

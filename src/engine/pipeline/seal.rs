@@ -26,12 +26,13 @@ use crate::{
     config::Compression,
     error::{Code, Result},
     piece_filter::{Outlined, Outliner},
+    proof::Hash,
     raft::Boundary,
     sealed::UNINDEXED_MAX,
     segment::{FinishInfo, Packing, RecordRef, SegmentHead, SegmentWriter, file_name},
-    state::{ClosedSegment, State, boundary},
+    state::{ClosedSegment, SpanRun, State, batch::OpView, boundary},
     threads::Priority,
-    tree::{SegmentTree, Tree},
+    tree::{SegmentTree, Tree, ValueCommitment},
     types::Seq,
     wal::Wal,
 };
@@ -97,41 +98,27 @@ impl Seal {
         let SegmentTree { leaves, frontier_before, root_after, subtrees, high_subtrees } =
             self.tree.of_segment(first, end)?;
         let commitments = self.tree.commitments(first, end);
-        let mut commitments = commitments.iter().peekable();
         let mut writer = SegmentWriter::create_with(Arc::clone(sealed.io()), &path, head, &closed.streams())?
             .compressing(self.packing)
             .filtering();
         writer.reserve(leaves.len());
-        let mut leaves = leaves.iter();
         let mut next = first;
         let mut outliner = Outliner::new(sealed.search_filters().settings().0);
         while next < end {
             let count_max = SPAN_RECORDS.min((end.0 - next.0) as usize);
             let span = closed.span(next, count_max);
             let mut events = Vec::with_capacity(span.len());
-            for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
-                if let Some(entry) = span.entry_beginning_at(n) {
-                    writer.share(entry);
-                }
-                let value_commitment = commitments.next_if(|(at, _)| *at == seq).map(|(_, commit)| &commit.0);
-                let record = RecordRef {
-                    seq,
-                    op: op.op,
-                    timestamp_ms,
-                    key: op.key,
-                    value: op.value,
-                    value_commitment,
-                };
-                let leaf = leaves.next().expect("a segment has a leaf for every record");
-                writer.push_sent(&record, &leaf.0, span.sender(n))?;
-                events.extend(Outlined::of(op.op, seq, timestamp_ms, op.key, op.value));
+            for run in span.runs() {
+                let leaves =
+                    &leaves[(run.first_seq.0 - first.0) as usize..(run.end_seq().0 - first.0) as usize];
+                push_run(&mut writer, run, leaves, &commitments, &mut events)?;
             }
             outliner.add(&events);
             next = next.plus(span.len() as u64);
         }
         writer.set_outline(outliner.finish());
         writer.annotate(&closed.notes(), &closed.leases)?;
-        let bytes = |hashes: &[crate::proof::Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
+        let bytes = |hashes: &[Hash]| hashes.iter().map(|hash| hash.0).collect::<Vec<_>>();
         let (_, filter) = writer.finish_with_filter(FinishInfo {
             first_log: closed.first_log,
             last_log: closed.last_log,
@@ -147,6 +134,36 @@ impl Seal {
         }
         Ok(())
     }
+}
+
+/// Appends records to a segment, given their leaf hashes, and adds those that may be events to `events`.
+fn push_run<'a>(
+    writer: &mut SegmentWriter,
+    run: &'a SpanRun,
+    leaves: &[Hash],
+    commitments: &[ValueCommitment],
+    events: &mut Vec<Outlined<'a>>,
+) -> Result<()> {
+    writer.share(run.entry());
+    let mut pushed = 0;
+    if let Some(prefix) = run.event_prefix() {
+        let before = events.len();
+        let values = run.values().zip(leaves).map(|((seq, value), leaf)| {
+            events.push(Outlined::event(prefix, seq, run.timestamp_ms, value));
+            (value, &leaf.0, run.sender(seq))
+        });
+        pushed = writer.push_keyless(prefix, run.first_seq, run.timestamp_ms, values)?;
+        events.truncate(before + pushed);
+    }
+    let rest = run.first_seq.plus(pushed as u64);
+    let mut commitments = commitments[commitments.partition_point(|(at, _)| *at < rest)..].iter().peekable();
+    for ((seq, timestamp_ms, OpView { op, key, value }), leaf) in run.iter_from(rest).zip(&leaves[pushed..]) {
+        let value_commitment = commitments.next_if(|(at, _)| *at == seq).map(|(_, commit)| &commit.0);
+        let record = RecordRef { seq, op, timestamp_ms, key, value, value_commitment };
+        writer.push_sent(&record, &leaf.0, run.sender(seq))?;
+        events.extend(Outlined::of(op, seq, timestamp_ms, key, value));
+    }
+    Ok(())
 }
 
 impl Worker for Seal {

@@ -50,9 +50,8 @@ impl Reader {
 
     /// Who sent the event at a position: empty without authentication, and before feature level 7.
     pub(super) fn sender(&self, event: Seq) -> Result<Bytes> {
-        let span = self.state.span(event, 1);
-        if !span.is_empty() {
-            return Ok(Bytes::copy_from_slice(span.sender(0)));
+        if let [run] = self.state.span(event, 1).runs() {
+            return Ok(Bytes::copy_from_slice(run.sender(event)));
         }
         self.state
             .sealed()

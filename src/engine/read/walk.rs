@@ -127,11 +127,12 @@ impl Reader {
             visit,
         };
         if !span.is_empty() {
-            for (n, (seq, timestamp_ms, op)) in span.iter().enumerate() {
-                let (key, value, share_value) = (op.key, op.value, &|| span.record(n).value);
+            let records = span.runs().iter().flat_map(|run| run.iter().map(move |record| (run, record)));
+            for (run, (seq, timestamp_ms, op)) in records {
+                let (key, value, share_value) = (op.key, op.value, &|| run.entry().slice_ref(op.value));
                 let (op, ends_block) = (op.op, true);
                 // A batch names the sender of all of a request's operations.
-                let sender = Some(span.sender(n)).filter(|name| !name.is_empty() && is_event(op, key, seq));
+                let sender = Some(run.sender(seq)).filter(|name| !name.is_empty() && is_event(op, key, seq));
                 let sender = sender.map_or(Sender::None, Sender::Name);
                 let record = LentRecord {
                     seq,

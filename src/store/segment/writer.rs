@@ -33,8 +33,8 @@ use crate::{
     env::{Appender, Io, OpenMode},
     error::{Code, Error, Result},
     piece_filter::{Builder, Outline},
-    stream_name::{StreamName, is_event},
-    types::{KEY_BYTES_MAX, LogId, Op, TimestampMs, VALUE_BYTES_MAX},
+    stream_name::{SEQ_DIGITS, StreamName, is_event},
+    types::{KEY_BYTES_MAX, LogId, Op, Seq, TimestampMs, VALUE_BYTES_MAX},
 };
 
 /// What the end of a segment adds to its records.
@@ -215,6 +215,44 @@ impl SegmentWriter {
         self.first_timestamp_ms.get_or_insert(record.timestamp_ms);
         self.last_timestamp_ms = record.timestamp_ms;
         Ok(())
+    }
+
+    /// Appends events of one stream and time, each as value, leaf hash and sender. Stops before the first one that needs
+    /// [`SegmentWriter::push_sent`] because it is stored with its key, and returns how many were appended.
+    ///
+    /// # Errors
+    /// As [`SegmentWriter::push`].
+    pub fn push_keyless<'a>(
+        &mut self,
+        prefix: &[u8],
+        first_seq: Seq,
+        timestamp_ms: TimestampMs,
+        events: impl Iterator<Item = (&'a [u8], &'a [u8; LEAF_HASH_BYTES], &'a [u8])>,
+    ) -> Result<usize> {
+        let is_next =
+            self.head.first_seq.plus(self.records()) == first_seq && timestamp_ms >= self.last_timestamp_ms;
+        // `push_sent` says what is wrong with any other event.
+        let Some(encoder) = self.events.as_mut().filter(|_| is_next) else { return Ok(0) };
+        let Ok(place @ Some(_)) = encoder.place_of(prefix) else { return Ok(0) };
+        let (before, key_bytes) = (self.records, prefix.len() + SEQ_DIGITS);
+        for (value, leaf_hash, sender) in events {
+            if value.len() > INLINE_VALUE_BYTES_MAX
+                || sender.len() > u16::MAX.into()
+                || self.records == RECORDS_MAX
+            {
+                break;
+            }
+            encoder.push_placed((place, timestamp_ms, key_bytes), (value.len(), value), leaf_hash, sender);
+            self.records += 1;
+            self.raw_bytes += (key_bytes + value.len()) as u64;
+            self.first_timestamp_ms.get_or_insert(timestamp_ms);
+            self.last_timestamp_ms = timestamp_ms;
+        }
+        encoder
+            .ready
+            .drain(..)
+            .try_for_each(|(kind, first, block)| self.sink.owned_block(kind, first, block))?;
+        Ok((self.records - before) as usize)
     }
 
     fn push_keyed(&mut self, record: &RecordRef<'_>, leaf_hash: &[u8; LEAF_HASH_BYTES]) -> Result<()> {

@@ -94,7 +94,7 @@ impl Ledger {
                 }
                 _ => {
                     let mut events = EventDraft::new(&stream);
-                    for _ in 0..1 + rng.below(5) {
+                    for _ in 0..if rng.one_in(12) { 30 } else { 1 } + rng.below(5) {
                         let value = vec![
                             b'e';
                             if rng.one_in(20) { 16_384 + rng.below(2) } else { rng.below(9) }

@@ -5,7 +5,7 @@
 //! all, and only if there are scans at all. Runs hold positions; the keys themselves stay in their
 //! entries.
 
-use std::sync::Arc;
+use std::{ops::Range, sync::Arc};
 
 use parking_lot::Mutex;
 
@@ -16,7 +16,7 @@ pub type Run = Arc<[u64]>;
 
 #[derive(Debug, Default)]
 struct Inner {
-    unsorted: Vec<u64>,
+    unsorted: Vec<Range<u64>>,
     runs: Vec<Run>,
 }
 
@@ -29,7 +29,7 @@ pub struct KeyOrder {
 
 impl KeyOrder {
     /// Notes keys that were written for the first time, by the positions of those versions.
-    pub fn note(&self, first_versions: &[u64]) {
+    pub fn note(&self, first_versions: &[Range<u64>]) {
         if !first_versions.is_empty() {
             self.inner.lock().unsorted.extend_from_slice(first_versions);
         }
@@ -45,7 +45,12 @@ impl KeyOrder {
         };
         if !unsorted.is_empty() {
             // Keys lie all over the entries: their leads spare most comparisons a wait for memory.
-            let mut keyed: Vec<_> = unsorted.iter().map(|&seq| (lead(key(seq)), key(seq), seq)).collect();
+            let mut keyed =
+                Vec::with_capacity(unsorted.iter().map(|seqs| (seqs.end - seqs.start) as usize).sum());
+            for seq in unsorted.iter().cloned().flatten() {
+                let key = key(seq);
+                keyed.push((lead(key), key, seq));
+            }
             keyed.sort_unstable();
             runs.push(keyed.into_iter().map(|(.., seq)| seq).collect());
         }
@@ -94,9 +99,9 @@ mod tests {
             let mut keys: Vec<Bytes> = Vec::new();
             let mut seen = BTreeSet::new();
             for wave in waves {
-                let fresh: Vec<u64> = wave.into_iter().filter(|k| seen.insert(*k)).map(|k| {
+                let fresh: Vec<_> = wave.into_iter().filter(|k| seen.insert(*k)).map(|k| {
                     keys.push(Bytes::from(k.to_string()));
-                    keys.len() as u64 - 1
+                    keys.len() as u64 - 1..keys.len() as u64
                 }).collect();
                 order.note(&fresh);
                 let runs = order.runs(|seq| &keys[seq as usize][..]);

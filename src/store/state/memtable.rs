@@ -25,7 +25,8 @@ use super::{
     newest::{Newest, NewestWriter},
     notes::Notes,
     record::{Record, Versions},
-    records::{NO_SEQ, Records, Span},
+    records::{NO_SEQ, Records},
+    span::Span,
 };
 use crate::{
     stream_name::seq_in_key,
@@ -196,7 +197,7 @@ impl<'a> Source<'a> {
 pub struct Appending<'a> {
     table: &'a Memtable,
     newest: NewestWriter<'a>,
-    first_versions: Vec<u64>,
+    first_versions: Vec<Range<u64>>,
 }
 
 impl Appending<'_> {
@@ -228,7 +229,11 @@ impl Appending<'_> {
             let prev = prev.or_else(|| self.table.event_of(key));
             let number = records.push(batch, op, prev);
             if prev.is_none() {
-                self.first_versions.push(records.seq(number));
+                let seq = records.seq(number);
+                match self.first_versions.last_mut() {
+                    Some(last) if last.end == seq => last.end += 1,
+                    _ => self.first_versions.push(seq..seq + 1),
+                }
             }
             number
         };
@@ -242,8 +247,9 @@ impl Appending<'_> {
         if self.table.has_early_key.load(Relaxed) {
             return ops.for_each(|op| self.push(source, op, view.op(op as usize).key));
         }
-        let batch = source.keep_in(records);
-        self.first_versions.extend(ops.map(|op| records.seq(records.push(batch, op, None))));
+        let first = records.next_seq();
+        records.push_events(source.keep_in(records), ops);
+        self.first_versions.push(first..records.next_seq());
     }
 
     /// Ends it; gives the position the next record will get.

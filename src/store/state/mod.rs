@@ -49,6 +49,7 @@ pub mod settings;
 pub mod shares;
 pub mod signers;
 mod since;
+mod span;
 pub mod txn;
 mod values;
 mod view;
@@ -89,8 +90,8 @@ use self::{
 };
 pub use self::{
     dispatch::{Subscriber, Subscription},
-    records::Span,
     segment::ClosedSegment,
+    span::{Span, SpanRun},
     values::Values,
 };
 use crate::{

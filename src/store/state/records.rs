@@ -3,22 +3,26 @@
 //! Nothing is ever removed or changed here: older versions are reached by following [`Slot::prev`] from a newer one.
 //! So one writer and any number of readers need no lock. A reader asks only for records that were published to it: by the
 //! applied position, or by a cell of `newest`.
+//!
+//! A record has a slot of its own, except in a long run of events, which has one slot as a whole.
 
-use std::sync::{
-    OnceLock,
-    atomic::{
-        AtomicU32, AtomicU64,
-        Ordering::{Acquire, Relaxed, Release},
+use std::{
+    ops::Range,
+    sync::{
+        OnceLock,
+        atomic::{
+            AtomicU32, AtomicU64,
+            Ordering::{Acquire, Relaxed, Release},
+        },
     },
 };
-
-use bytes::Bytes;
 
 use crate::{
     state::{
         batch::{BatchView, OpView},
         prefetch::prefetch,
         record::Record,
+        span::{Span, SpanRun},
     },
     types::{Seq, TimestampMs},
 };
@@ -28,6 +32,9 @@ pub const NO_SEQ: u64 = u64::MAX;
 
 /// The first chunk holds 2 to the power of this many items; each further one twice as many as the one before.
 const FIRST_CHUNK_BITS: u32 = 6;
+
+/// Fewer events in a row get a slot each: every lookup searches the runs, so there must not be many.
+const RUN_EVENTS_MIN: usize = 32;
 
 /// An array that grows without moving its items.
 #[derive(Debug, Default)]
@@ -67,66 +74,20 @@ struct Applied {
     view: BatchView,
 }
 
-/// Records that follow each other, out of a memtable, sharing their entries' bytes.
-#[derive(Clone, Debug, Default)]
-pub struct Span {
-    first_seq: Seq,
-    batches: Vec<(TimestampMs, BatchView)>,
-    /// Of every record, its batch in here and its operation in that.
-    slots: Vec<(u32, u32)>,
+/// The events with the numbers `first..end`, which share the slot of the first one. Written once, before it is published.
+#[derive(Debug, Default)]
+struct StoredRun {
+    first: AtomicU32,
+    end: AtomicU32,
+    slot: AtomicU32,
 }
 
-impl Span {
-    /// How many records.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.slots.len()
-    }
-
-    /// Whether there are none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.slots.is_empty()
-    }
-
-    /// The whole record at a place below [`Span::len`], sharing its entry's bytes.
-    #[must_use]
-    pub fn record(&self, n: usize) -> Record {
-        let (batch, op) = self.slots[n];
-        let (timestamp_ms, view) = &self.batches[batch as usize];
-        let op = view.op(op as usize);
-        let (key, value) = (view.share_key(op.key), view.share(op.value));
-        Record { seq: self.first_seq.plus(n as u64), op: op.op, timestamp_ms: *timestamp_ms, key, value }
-    }
-
-    /// The bytes of the entry that begins at a place below [`Span::len`], if one does.
-    #[must_use]
-    #[inline]
-    pub fn entry_beginning_at(&self, n: usize) -> Option<&Bytes> {
-        let batch = self.slots[n].0;
-        (n == 0 || self.slots[n - 1].0 != batch).then(|| self.batches[batch as usize].1.buffer())
-    }
-
-    /// Who sent the record at a place below [`Span::len`], if it is an event.
-    #[must_use]
-    #[inline]
-    pub fn sender(&self, n: usize) -> &[u8] {
-        let (batch, op) = self.slots[n];
-        self.batches[batch as usize].1.sender(op)
-    }
-
-    /// The records: position, time, operation.
-    pub fn iter(&self) -> impl Iterator<Item = (Seq, TimestampMs, OpView<'_>)> {
-        self.iter_from(0)
-    }
-
-    /// The same from a place up to [`Span::len`] on.
-    pub fn iter_from(&self, n: usize) -> impl Iterator<Item = (Seq, TimestampMs, OpView<'_>)> {
-        (self.first_seq.0 + n as u64..).zip(&self.slots[n..]).map(|(seq, (batch, op))| {
-            let (timestamp_ms, view) = &self.batches[*batch as usize];
-            (Seq(seq), *timestamp_ms, view.op(*op as usize))
-        })
-    }
+/// Which slot a record has.
+struct Place {
+    slot: u32,
+    /// The records that share the slot: how many come before this one, and how many after it.
+    before: u32,
+    after: u32,
 }
 
 /// What the writer changes with every record, apart from what readers keep in their caches.
@@ -134,6 +95,7 @@ impl Span {
 #[repr(align(64))]
 struct Counts {
     records: AtomicU32,
+    slots: AtomicU32,
     batches: AtomicU32,
     bytes: AtomicU64,
 }
@@ -144,6 +106,8 @@ pub struct Records {
     first_seq: u64,
     batches: Chunks<OnceLock<Applied>>,
     slots: Chunks<StoredSlot>,
+    runs: Chunks<StoredRun>,
+    run_count: AtomicU32,
     counts: Counts,
 }
 
@@ -187,21 +151,80 @@ impl Records {
     #[inline]
     pub fn push(&self, batch: u32, op: u32, prev: Option<u32>) -> u32 {
         let number = self.counts.records.load(Relaxed);
-        let slot = self.slots.at(number);
+        self.push_slot(batch, op, prev);
+        self.counts.records.store(number + 1, Release);
+        number
+    }
+
+    /// Appends operations whose keys have no older versions here. For the one writer.
+    pub fn push_events(&self, batch: u32, ops: Range<u32>) {
+        if ops.len() < RUN_EVENTS_MIN {
+            for op in ops {
+                self.push(batch, op, None);
+            }
+            return;
+        }
+        let (first, runs) = (self.counts.records.load(Relaxed), self.run_count.load(Relaxed));
+        let (run, end) = (self.runs.at(runs), first + ops.len() as u32);
+        run.first.store(first, Relaxed);
+        run.end.store(end, Relaxed);
+        run.slot.store(self.push_slot(batch, ops.start, None), Relaxed);
+        self.run_count.store(runs + 1, Release);
+        self.counts.records.store(end, Release);
+    }
+
+    #[inline]
+    fn push_slot(&self, batch: u32, op: u32, prev: Option<u32>) -> u32 {
+        let at = self.counts.slots.load(Relaxed);
+        let slot = self.slots.at(at);
         slot.batch.store(batch, Relaxed);
         slot.op.store(op, Relaxed);
         slot.prev.store(prev.map_or(0, |prev| prev + 1), Relaxed);
-        self.counts.records.store(number + 1, Release);
-        number
+        self.counts.slots.store(at + 1, Relaxed);
+        at
+    }
+
+    #[inline]
+    fn place(&self, number: u32) -> Place {
+        match self.run_count.load(Acquire) {
+            0 => Place { slot: number, before: 0, after: 0 },
+            runs => self.place_among(runs, number),
+        }
+    }
+
+    fn place_among(&self, runs: u32, number: u32) -> Place {
+        // Finds how many runs begin at or before the record. Apply asks for the newest records, so the last run is tried first.
+        let (mut low, mut high, mut probe) = (0, runs, runs - 1);
+        while low < high {
+            if self.runs.at(probe).first.load(Relaxed) <= number {
+                low = probe + 1
+            } else {
+                high = probe
+            }
+            probe = low.midpoint(high);
+        }
+        let Some(run) = low.checked_sub(1).map(|last| self.runs.at(last)) else {
+            return Place { slot: number, before: 0, after: 0 };
+        };
+        let (first, end, slot) = (run.first.load(Relaxed), run.end.load(Relaxed), run.slot.load(Relaxed));
+        match number.checked_sub(end) {
+            Some(behind) => Place { slot: slot + 1 + behind, before: 0, after: 0 },
+            None => Place { slot, before: number - first, after: end - number - 1 },
+        }
     }
 
     /// The slot at a position that is here: from the first one, below [`Records::next_seq`].
     #[inline]
     pub fn slot(&self, seq: u64) -> Slot {
         debug_assert!(seq < self.next_seq());
-        let slot = self.slots.at((seq - self.first_seq) as u32);
+        self.slot_at(&self.place((seq - self.first_seq) as u32))
+    }
+
+    #[inline]
+    fn slot_at(&self, place: &Place) -> Slot {
+        let slot = self.slots.at(place.slot);
         let prev = slot.prev.load(Relaxed).checked_sub(1).map_or(NO_SEQ, |prev| self.seq(prev));
-        Slot { batch: slot.batch.load(Relaxed), op: slot.op.load(Relaxed), prev }
+        Slot { batch: slot.batch.load(Relaxed), op: slot.op.load(Relaxed) + place.before, prev }
     }
 
     #[inline]
@@ -225,7 +248,7 @@ impl Records {
     /// Begins to load a record's slot, and the bytes that its hint names.
     #[inline]
     pub fn prefetch(&self, number: u32, hint: u64) {
-        prefetch(self.slots.at(number));
+        prefetch(self.slots.at(self.place(number).slot));
         if let Some(applied) = self.batches.at((hint >> 44) as u32).get() {
             applied.view.prefetch((hint >> 26) as usize % (1 << 18), hint as usize % (1 << 26));
         }
@@ -240,18 +263,26 @@ impl Records {
     /// At most `count_max` records from `from` on.
     pub fn span(&self, from: Seq, count_max: usize) -> Span {
         let end = self.next_seq().min(from.0.saturating_add(count_max as u64));
-        let mut span = Span { first_seq: from, ..Span::default() };
-        let mut last_batch = None;
-        for seq in from.0..end {
-            let slot = self.slot(seq);
-            if last_batch != Some(slot.batch) {
-                last_batch = Some(slot.batch);
-                let Applied { timestamp_ms, view } = self.batch(slot);
-                span.batches.push((*timestamp_ms, view.clone()));
+        let (mut runs, mut seq, mut expected) = (Vec::<SpanRun>::new(), from.0, None);
+        while seq < end {
+            let place = self.place((seq - self.first_seq) as u32);
+            let (slot, count) = (self.slot_at(&place), (end - seq).min(u64::from(place.after) + 1));
+            let ops = slot.op..slot.op + count as u32;
+            let goes_on = expected.replace((slot.batch, ops.end)) == Some((slot.batch, ops.start));
+            match runs.last_mut() {
+                Some(run) if goes_on => run.ops.end = ops.end,
+                _ => {
+                    let Applied { timestamp_ms, view } = self.batch(slot);
+                    // With a view of its own, the keys of a long run are freed with the span.
+                    let is_long = place.before + place.after > 0;
+                    let view =
+                        if is_long { view.numbered_events(ops.clone(), Seq(seq)) } else { view.clone() };
+                    runs.push(SpanRun { first_seq: Seq(seq), timestamp_ms: *timestamp_ms, view, ops });
+                }
             }
-            span.slots.push((span.batches.len() as u32 - 1, slot.op));
+            seq += count;
         }
-        span
+        Span { first_seq: from, runs }
     }
 
     /// The whole record at a position, sharing its entry's bytes.

@@ -57,8 +57,7 @@ impl Run<'_> {
                 }
             }
             if self.source.batch.is_event(number) {
-                ops.start = ops.clone().find(|next| !self.source.batch.is_event(*next)).unwrap_or(ops.end);
-                self.append_events(number..ops.start);
+                ops.start = self.append_events(number..ops.end);
                 continue;
             }
             // The ledger's own keys begin with a zero.
@@ -84,15 +83,13 @@ impl Run<'_> {
         })
     }
 
-    /// Appends events, which have no conditions.
-    fn append_events(&mut self, ops: Range<u32>) {
+    /// Appends the events of one stream that `ops` begins with, and returns where they end. Events have no conditions.
+    fn append_events(&mut self, ops: Range<u32>) -> u32 {
+        let (ops, bytes) = self.source.batch.leading_events(ops);
         let events = self.source.batch.numbered_events(ops.clone(), Seq(self.into.next_seq()));
         self.into.push_events(&mut self.source.part(&events), ops.clone());
-        for number in ops {
-            let op = events.op(number as usize);
-
-            self.record_bytes += (op.key.len() + op.value.len()) as u64;
-        }
+        self.record_bytes += bytes;
+        ops.end
     }
 
     /// The key's newest version in the segments before the open one.

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use super::{State, memtable::Memtable, records::Span, settings::Settings};
+use super::{State, memtable::Memtable, settings::Settings, span::Span};
 use crate::{
     segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS},
     stream_name::{StreamName, own_prefix},
@@ -101,15 +101,17 @@ impl ClosedSegment {
     /// The streams that its file lists: those of its events, unless it began before [`LEVEL_STREAMS`].
     #[must_use]
     pub fn streams(&self) -> BTreeSet<StreamName> {
-        let (records, mut prefixes, mut last) = (self.table.records(), BTreeSet::new(), &[][..]);
-        for seq in (records.first_seq()..records.next_seq()).take_while(|_| self.first_level >= LEVEL_STREAMS)
-        {
-            let op = records.op(records.slot(seq));
-            if let Some(prefix) =
-                own_prefix(op.key, Seq(seq)).filter(|prefix| op.op == Op::Put && *prefix != last)
-            {
+        if self.first_level < LEVEL_STREAMS {
+            return BTreeSet::new();
+        }
+        let (span, mut prefixes) = (self.span(self.first_seq(), usize::MAX), BTreeSet::new());
+        for run in span.runs() {
+            if let Some(prefix) = run.event_prefix() {
                 prefixes.insert(prefix);
-                last = prefix;
+            } else {
+                // A plain put is an event, too, if its key names its position.
+                let puts = run.iter().filter(|(.., op)| op.op == Op::Put);
+                prefixes.extend(puts.filter_map(|(seq, _, op)| own_prefix(op.key, seq)));
             }
         }
         prefixes.into_iter().filter_map(StreamName::of_prefix).collect()

@@ -134,6 +134,19 @@ impl EventEncoder {
         if sender.len() > u16::MAX.into() {
             return Err("an event's sender is too long");
         }
+        Ok(self.push_placed((place, timestamp_ms, key.len()), (value_bytes, value), leaf_hash, sender))
+    }
+
+    /// As [`EventEncoder::push`], given [`EventEncoder::place_of`] the record's stream and the size of its key.
+    #[inline]
+    pub(in crate::segment) fn push_placed(
+        &mut self,
+        (place, timestamp_ms, key_bytes): (Option<usize>, TimestampMs, usize),
+        (value_bytes, value): (usize, &[u8]),
+        leaf_hash: &[u8; LEAF_HASH_BYTES],
+        sender: &[u8],
+    ) -> bool {
+        let seq = self.first_seq.plus(self.records.into());
         if self.millisecond.0 != timestamp_ms {
             self.millisecond = (timestamp_ms, self.records);
         }
@@ -159,7 +172,7 @@ impl EventEncoder {
             _ => self.runs.push((stream, 1)),
         }
         self.records += 1;
-        self.stripe_bytes += key.len() + value_bytes;
+        self.stripe_bytes += key_bytes + value_bytes;
         self.tail.push(*leaf_hash);
         if seq.0 % SUBTREE_LEAVES == SUBTREE_LEAVES - 1 {
             self.tail.clear();
@@ -167,11 +180,11 @@ impl EventEncoder {
                 self.close_stripe();
             }
         }
-        Ok(stream != Run::KEYED)
+        stream != Run::KEYED
     }
 
     /// The place in `streams` of the stream with this prefix; `None` if no stream can have it.
-    fn place_of(&mut self, prefix: &[u8]) -> Result<Option<usize>, &'static str> {
+    pub(in crate::segment) fn place_of(&mut self, prefix: &[u8]) -> Result<Option<usize>, &'static str> {
         if self.streams.get(self.last_stream).is_none_or(|part| part.prefix != prefix) {
             match self.streams.binary_search_by(|part| part.prefix[..].cmp(prefix)) {
                 Ok(place) => self.last_stream = place,

@@ -63,6 +63,17 @@ pub fn draw(seed: u64, count: u64, streams: u64, value_bytes: u64) -> Vec<Record
 }
 
 pub fn write(records: &[Record], packing: Packing) -> Vec<u8> {
+    write_with(records, packing, false)
+}
+
+#[test]
+fn runs_of_events_give_the_file_that_single_records_give() {
+    // Two stripes.
+    let records = draw(3, 3_000, 3, 4_000);
+    assert!(write_with(&records, Packing::None, true) == write(&records, Packing::None));
+}
+
+fn write_with(records: &[Record], packing: Packing, in_runs: bool) -> Vec<u8> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let head =
@@ -86,7 +97,23 @@ pub fn write(records: &[Record], packing: Packing) -> Vec<u8> {
             value,
             value_commitment: commitment.as_ref(),
         };
-        writer.push_sent(&view, &leaf_of(record).0, sender_of(*seq)).unwrap();
+        let number = seq.0 - FIRST;
+        if in_runs
+            && writer.records() == number
+            && let Some(stream) = stream_of(record)
+        {
+            let is_in_run =
+                |next: &&Record| next.timestamp_ms == *timestamp_ms && stream_of(next) == stream_of(record);
+            let run = Vec::from_iter(
+                records[number as usize..].iter().take_while(is_in_run).map(|next| (next, leaf_of(next))),
+            );
+            let events = run.iter().map(|(next, leaf)| (&next.value[..], &leaf.0, sender_of(next.seq)));
+            let pushed = writer.push_keyless(stream.prefix(), *seq, *timestamp_ms, events).unwrap();
+            assert_eq!(pushed == 0, value.len() > INLINE_VALUE_BYTES_MAX);
+        }
+        if writer.records() == number {
+            writer.push_sent(&view, &leaf_of(record).0, sender_of(*seq)).unwrap();
+        }
         tree.append(leaf_of(record), |level, root| closed[usize::from(level) - 1].push(root.0));
     }
     let log = LogId { term: 1, index: LogIndex(1) };

@@ -3,7 +3,7 @@
 //! Replays and failed conditions shift positions, so no earlier stage can know them. The idempotency hash covers the
 //! placeholders, so a retry matches at any member. From [`LEVEL_EVENTS`](crate::state::settings::LEVEL_EVENTS) on.
 
-use std::ops::Range;
+use std::{ops::Range, sync::OnceLock};
 
 use bytes::Bytes;
 
@@ -91,43 +91,43 @@ impl Draft {
     }
 }
 
-/// The keys of some events of a batch, with their positions. The entry itself is shared with the log, and stays as it is.
+/// The keys of consecutive events of one stream. The entry is shared with the log and keeps its placeholders, so the keys are
+/// built apart from it, when the first one is asked for.
 #[derive(Debug)]
 pub(super) struct EventKeys {
-    first_op: usize,
-    /// Where each key begins, and where the last one ends.
-    offsets: Vec<u32>,
-    pub(super) bytes: Bytes,
+    pub(super) ops: Range<usize>,
+    first_seq: Seq,
+    bytes: OnceLock<Bytes>,
 }
 
 impl EventKeys {
-    /// The keys of these events, for the positions from `first_seq` on.
-    pub(super) fn of(batch: &BatchView, ops: Range<u32>, first_seq: Seq) -> Self {
-        let first_op = ops.start as usize;
-        let mut offsets = Vec::with_capacity(ops.len() + 1);
-        let mut bytes = Vec::with_capacity(ops.len() * batch.op(first_op).key.len());
-        offsets.push(0);
-        for (seq, number) in (first_seq.0..).zip(ops) {
-            let key = batch.op(number as usize).key;
-            bytes.extend_from_slice(&key[..key.len() - SEQ_DIGITS]);
-            bytes.extend_from_slice(&seq_digits(Seq(seq)));
-            offsets.push(bytes.len() as u32);
-        }
-        Self { first_op, offsets, bytes: bytes.into() }
+    /// For these operations, at the positions from `first_seq` on.
+    pub(super) const fn new(ops: Range<u32>, first_seq: Seq) -> Self {
+        Self { ops: ops.start as usize..ops.end as usize, first_seq, bytes: OnceLock::new() }
     }
 
-    /// The key of one of those operations.
+    /// The key of one of those operations, given its placeholder.
     #[inline]
-    pub(super) fn key(&self, number: usize) -> &[u8] {
-        let at = number - self.first_op;
-        &self.bytes[self.offsets[at] as usize..self.offsets[at + 1] as usize]
+    pub(super) fn key(&self, number: usize, placeholder: &[u8]) -> &[u8] {
+        let keys = self.bytes.get_or_init(|| self.build(placeholder));
+        &keys[(number - self.ops.start) * placeholder.len()..][..placeholder.len()]
     }
 
-    pub(super) fn ops(&self) -> Range<usize> {
-        self.first_op..self.first_op + self.offsets.len() - 1
+    fn build(&self, placeholder: &[u8]) -> Bytes {
+        let mut keys = placeholder.repeat(self.ops.len());
+        for (seq, key) in (self.first_seq.0..).zip(keys.chunks_exact_mut(placeholder.len())) {
+            key[placeholder.len() - SEQ_DIGITS..].copy_from_slice(&seq_digits(Seq(seq)));
+        }
+        keys.into()
     }
 
-    pub(super) fn memory_bytes(&self) -> usize {
-        size_of::<Self>() + self.bytes.len() + size_of_val(&*self.offsets)
+    /// The buffer of the keys, once one was asked for.
+    pub(super) fn built(&self) -> Option<&Bytes> {
+        self.bytes.get()
+    }
+
+    /// The most memory that the keys and their view take.
+    pub(super) fn memory_bytes(&self, key_bytes: usize) -> usize {
+        size_of::<Self>() + size_of::<BatchView>() + self.ops.len() * key_bytes
     }
 }

@@ -20,6 +20,9 @@ use crate::{
 /// What one comparison of keys reads at once.
 const KEY_BYTES_PREFETCHED: usize = 32;
 
+/// How many keys a walk loads ahead: each lies in another cache line.
+const KEYS_AHEAD: usize = 16;
+
 /// A batch read in place, checked once: every access afterwards is in bounds.
 #[derive(Clone, Debug)]
 pub struct BatchView {
@@ -135,6 +138,13 @@ impl BatchView {
     #[must_use]
     #[inline(always)]
     pub fn op(&self, number: usize) -> OpView<'_> {
+        let op = self.stored_op(number);
+        self.event_keys.as_ref().map_or(op, |keys| OpView { key: keys.key(number, op.key), ..op })
+    }
+
+    /// As [`BatchView::op`], but an event has its placeholder as the key.
+    #[inline(always)]
+    pub(in crate::state) fn stored_op(&self, number: usize) -> OpView<'_> {
         let batch = self.archived();
         let head = &batch.ops[number];
         let key_at = u32::from(head.offset) as usize;
@@ -142,10 +152,7 @@ impl BatchView {
         let end = value_at + u32::from(head.value_len) as usize;
         OpView {
             op: if head.op == Op::Delete as u8 { Op::Delete } else { Op::Put },
-            key: self
-                .event_keys
-                .as_ref()
-                .map_or_else(|| &batch.blob[key_at..value_at], |keys| keys.key(number)),
+            key: &batch.blob[key_at..value_at],
             value: &batch.blob[value_at..end],
         }
     }
@@ -156,19 +163,41 @@ impl BatchView {
         self.archived().ops[number as usize].mark == EVENT
     }
 
-    /// A view of just these events, whose keys end in the positions from `first_seq` on. They keep their numbers.
+    /// The events of one stream at the start of `ops`, and the bytes of their keys and values.
+    pub(in crate::state) fn leading_events(&self, ops: Range<u32>) -> (Range<u32>, u64) {
+        let (placeholder, mut bytes) = (self.stored_op(ops.start as usize).key, 0);
+        for number in ops.clone() {
+            if let Some(ahead) = self.archived().ops.get(number as usize + KEYS_AHEAD) {
+                prefetch(&self.bytes[self.blob_at + u32::from(ahead.offset) as usize]);
+            }
+            let op = self.stored_op(number as usize);
+            if !self.is_event(number) || op.key != placeholder {
+                return (ops.start..number, bytes);
+            }
+            bytes += (op.key.len() + op.value.len()) as u64;
+        }
+        (ops, bytes)
+    }
+
+    /// The prefix of the stream, if this is a view of [`BatchView::numbered_events`].
+    pub(in crate::state) fn event_prefix(&self) -> Option<&[u8]> {
+        let placeholder = self.stored_op(self.event_keys.as_ref()?.ops.start).key;
+        Some(&placeholder[..placeholder.len() - SEQ_DIGITS])
+    }
+
+    /// A view of just these events of one stream, whose keys end in the positions from `first_seq` on. They keep their numbers.
     pub(in crate::state) fn numbered_events(&self, ops: Range<u32>, first_seq: Seq) -> Self {
-        Self { event_keys: Some(Arc::new(EventKeys::of(self, ops, first_seq))), ..self.clone() }
+        Self { event_keys: Some(Arc::new(EventKeys::new(ops, first_seq))), ..self.clone() }
     }
 
     /// One past the number of the last operation that this view has.
     pub(in crate::state) fn ops_end(&self) -> usize {
-        self.event_keys.as_ref().map_or(self.len(), |keys| keys.ops().end)
+        self.event_keys.as_ref().map_or(self.len(), |keys| keys.ops.end)
     }
 
     /// The memory that the view takes beside its entry.
     pub(in crate::state) fn own_bytes(&self) -> usize {
-        self.event_keys.as_ref().map_or(0, |keys| keys.memory_bytes())
+        self.event_keys.as_ref().map_or(0, |keys| keys.memory_bytes(self.stored_op(keys.ops.start).key.len()))
     }
 
     /// Who sent an operation that may be an event; empty without authentication.
@@ -199,7 +228,7 @@ impl BatchView {
     /// Shares a key that [`BatchView::op`] showed, without copying it.
     #[must_use]
     pub fn share_key(&self, key: &[u8]) -> Bytes {
-        self.event_keys.as_ref().map_or(&self.bytes, |keys| &keys.bytes).slice_ref(key)
+        self.event_keys.as_ref().and_then(|keys| keys.built()).unwrap_or(&self.bytes).slice_ref(key)
     }
 
     /// Shares a value that [`BatchView::op`] showed, without copying it.
