@@ -12,7 +12,7 @@ use super::{
     encoding::{from_base64, shortened, to_base64},
     error::ProofError,
     sha256::sha256_two_blocks,
-    sha256_pair::sha256_each,
+    sha256_pair::sha256_each_of,
 };
 
 /// Size of a hash, in bytes.
@@ -79,12 +79,11 @@ pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
 
 /// The root of a complete subtree, from a power of two of hashes at one height.
 pub(super) fn subtree_root(hashes: &[Hash]) -> Hash {
-    let (mut hashes, mut nodes) = (hashes.to_vec(), Vec::new());
+    let (mut hashes, mut nodes) = (hashes.to_vec(), Vec::with_capacity(hashes.len() / 2));
     while hashes.len() > 2 {
         nodes.clear();
-        nodes.extend(hashes.as_chunks().0.iter().map(|[left, right]| node_message(left, right)));
-        hashes.clear();
-        sha256_each(&nodes, &mut hashes);
+        sha256_each_of(hashes.as_chunks().0, |[left, right]| node_message(left, right), &mut nodes);
+        std::mem::swap(&mut hashes, &mut nodes);
     }
     hashes.get(1).map_or(hashes[0], |right| node_hash(&hashes[0], right))
 }

@@ -18,7 +18,7 @@ use super::{
     error::ProofError,
     hash::{HASH_BYTES, Hash, LEAF_PREFIX},
     sha256::sha256_two_blocks,
-    sha256_pair::sha256_each,
+    sha256_pair::{sha256_each, sha256_each_of},
 };
 use crate::types::{Op, Seq, TimestampMs};
 
@@ -137,9 +137,8 @@ pub fn hash_records(records: &[RecordParts<'_>]) -> (Vec<Leaf>, Vec<Hash>) {
         Leaf { op, seq, timestamp_ms, key_commit, value_commit: if op == Op::Put { value } else { NO_VALUE } }
     });
     let leaves: Vec<_> = leaves.collect();
-    let messages: Vec<_> = leaves.iter().map(|leaf| leaf_message(&leaf.encode())).collect();
     hashes.clear();
-    sha256_each(&messages, &mut hashes);
+    sha256_each_of(&leaves, |leaf| leaf_message(&leaf.encode()), &mut hashes);
     (leaves, hashes)
 }
 

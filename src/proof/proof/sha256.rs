@@ -16,16 +16,22 @@ use sha2::block_api::compress256;
 pub(super) const INITIAL: [u32; 8] =
     [0x6a09_e667, 0xbb67_ae85, 0x3c6e_f372, 0xa54f_f53a, 0x510e_527f, 0x9b05_688c, 0x1f83_d9ab, 0x5be0_cd19];
 
-/// SHA-256 of a message whose padding ends with the second block: 56 to 119 bytes.
-pub fn sha256_two_blocks<const N: usize>(message: &[u8; N]) -> [u8; 32] {
+/// The blocks of a message whose padding ends with the second block: 56 to 119 bytes.
+#[inline]
+pub(super) fn pad<const N: usize>(message: &[u8; N]) -> [[u8; 64]; 2] {
     const { assert!(N >= 56 && N <= 119, "another length takes another number of blocks") };
     let mut blocks = [[0; 64]; 2];
     let bytes = blocks.as_flattened_mut();
     bytes[..N].copy_from_slice(message);
     bytes[N] = 0x80;
     bytes[120..].copy_from_slice(&(N as u64 * 8).to_be_bytes());
+    blocks
+}
+
+/// SHA-256 of such a message.
+pub fn sha256_two_blocks<const N: usize>(message: &[u8; N]) -> [u8; 32] {
     let mut state = INITIAL;
-    compress256(&mut state, &blocks);
+    compress256(&mut state, &pad(message));
     let mut hash = [0; 32];
     for (bytes, word) in hash.as_chunks_mut::<4>().0.iter_mut().zip(state) {
         *bytes = word.to_be_bytes();

@@ -3,7 +3,7 @@
 //! Each of x86's SHA instructions waits for the one before it, so one message leaves the unit half idle, and a second one is
 //! hashed in the gaps. Only the node's own tree is built this way; verifiers use the `sha2` crate, as other processors do here.
 
-use super::Hash;
+use super::{Hash, sha256::sha256_two_blocks};
 
 /// SHA-256 of each of two messages. Fastest where they are of about the same length.
 #[inline]
@@ -27,6 +27,28 @@ pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
         return unsafe { x86::hash_each(messages, out) };
     }
     out.extend(messages.iter().map(|message| Hash::of(message.as_ref())));
+}
+
+/// As [`sha256_each`], for messages of 56 to 119 bytes, such as leaves and nodes. They all have the same padding.
+pub fn sha256_each_of<T, const N: usize>(items: &[T], message: impl Fn(&T) -> [u8; N], out: &mut Vec<Hash>) {
+    #[cfg(target_arch = "x86_64")]
+    if is_x86_feature_detected!("sha") && is_x86_feature_detected!("sse4.1") {
+        let mut padded = [super::sha256::pad(&[0; N]); x86::SHORT_GROUP_MESSAGES];
+        for group in items.chunks(padded.len()) {
+            for (blocks, item) in padded.iter_mut().zip(group) {
+                blocks.as_flattened_mut()[..N].copy_from_slice(&message(item));
+            }
+            let end = out.len() + group.len();
+            #[allow(unsafe_code)]
+            // SAFETY: the processor has the features that the function is compiled for.
+            unsafe {
+                x86::hash_two_blocks(&padded.as_chunks().0[..group.len().div_ceil(2)], out)
+            };
+            out.truncate(end);
+        }
+        return;
+    }
+    out.extend(items.iter().map(|item| Hash(sha256_two_blocks(&message(item)))));
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -61,6 +83,7 @@ mod x86 {
 
     /// Messages that are padded before any of them is hashed.
     const GROUP_MESSAGES: usize = 64;
+    pub(super) const SHORT_GROUP_MESSAGES: usize = 16;
 
     /// Longer messages count as equally long.
     const PAIRED_BLOCKS_MAX: usize = 47;
@@ -114,6 +137,17 @@ mod x86 {
         }
     }
 
+    #[target_feature(enable = "sha,sse4.1")]
+    pub(super) fn hash_two_blocks(pairs: &[[[[u8; 64]; 2]; 2]], out: &mut Vec<Hash>) {
+        for [first, second] in pairs {
+            let mut states = [initial(); 2];
+            for (first, second) in first.iter().zip(second) {
+                states = compress(states, [first, second]);
+            }
+            out.extend([digest(states[0]), digest(states[1])]);
+        }
+    }
+
     /// Meanwhile loads the `next` messages, which have mostly left the caches since they came.
     #[target_feature(enable = "sha,sse4.1")]
     fn hash_group<M: AsRef<[u8]>>(messages: &[Padded<'_>], next: &[M], out: &mut [Hash]) {
@@ -154,6 +188,9 @@ mod x86 {
         for number in 0..together {
             states = compress(states, [first.block(number), second.block(number)]);
         }
+        if first.blocks == second.blocks {
+            return [digest(states[0]), digest(states[1])];
+        }
         [finish(states[0], first, together), finish(states[1], second, together)]
     }
 
@@ -164,7 +201,12 @@ mod x86 {
         for number in next..message.blocks {
             [state] = compress([state], [message.block(number)]);
         }
-        let [abef, cdgh] = state;
+        digest(state)
+    }
+
+    #[inline]
+    #[target_feature(enable = "sha,sse4.1")]
+    fn digest([abef, cdgh]: State) -> Hash {
         let mut hash = [0; 32];
         hash[..8].copy_from_slice(&_mm_extract_epi64::<1>(abef).to_be_bytes());
         hash[8..16].copy_from_slice(&_mm_extract_epi64::<1>(cdgh).to_be_bytes());
@@ -239,6 +281,13 @@ mod tests {
     }
 
     proptest::proptest! {
+        #[test]
+        fn messages_of_two_blocks_are_hashed_as_the_sha2_crate_does(messages: Vec<[u8; 65]>) {
+            let mut hashes = vec![Hash::EMPTY_ROOT];
+            sha256_each_of(&messages, |message| *message, &mut hashes);
+            assert_eq!(hashes[1..], messages.iter().map(|message| Hash::of(message)).collect::<Vec<_>>());
+        }
+
         #[test]
         fn many_messages_are_hashed_as_the_sha2_crate_does(
             lengths in proptest::collection::vec(proptest::prop_oneof![0usize..200, 0usize..4_000], 0..150),
