@@ -131,11 +131,39 @@ impl Sum {
         self.0.update(bytes);
     }
 
+    /// Adds a record's payload without reading it: the record's header has a sum over the same bytes.
+    pub fn add_payload_of(&mut self, mut header: [u8; RECORD_HEADER_BYTES]) {
+        let (of_record, bytes) = (u32::from_le_bytes(part(&header, 4)), u64::from_le_bytes(part(&header, 8)));
+        header[4..8].fill(0);
+        // crc(a ‖ b) = shift(crc(a), length of b) ^ crc(b), and the shift is linear.
+        let sum = shift(self.finish() ^ crc_fast::crc32_iscsi(&header), bytes) ^ of_record;
+        self.0 = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, (!sum).into());
+    }
+
     /// The sum of all bytes added.
     #[must_use]
     pub fn finish(&self) -> u32 {
         self.0.finalize() as u32
     }
+}
+
+/// Multiplies a CRC-32C by x to the power of `8 * bytes`. `crc_fast::checksum_combine` squares a matrix for each bit of the
+/// length, where this squares one polynomial.
+fn shift(mut crc: u32, mut bytes: u64) -> u32 {
+    // Bits are reflected: the highest one is the constant term.
+    const POLYNOMIAL: u32 = 0x82f6_3b78;
+    const X_TO_THE_8: u32 = 1 << 23;
+    let multiply = |a: u32, b: u32| {
+        (0..32).fold(0, |sum, bit| (sum >> 1) ^ ((sum & 1) * POLYNOMIAL) ^ ((a >> bit & 1) * b))
+    };
+    let mut power = X_TO_THE_8;
+    while bytes > 0 {
+        if bytes & 1 == 1 {
+            crc = multiply(crc, power);
+        }
+        (power, bytes) = (multiply(power, power), bytes >> 1);
+    }
+    crc
 }
 
 /// Writes the sum into a whole group, padded, whose header has zero in its place.

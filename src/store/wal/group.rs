@@ -12,6 +12,9 @@
 
 use super::format::{GROUP_HEADER_BYTES, GroupHeader, RECORD_HEADER_BYTES, Record, Sum};
 
+/// From this size on, deriving a payload's part of the group's sum is faster than summing the payload a second time.
+const DERIVED_BYTES_MIN: usize = 64 << 10;
+
 /// A group on its way to bytes.
 pub(super) struct Group<'a> {
     header: GroupHeader,
@@ -21,6 +24,8 @@ pub(super) struct Group<'a> {
     head: [u8; RECORD_HEADER_BYTES],
     head_given: usize,
     payload: &'a [u8],
+    /// Whether the payload enters the sum by its header.
+    is_derived: bool,
     sum: Sum,
 }
 
@@ -38,6 +43,7 @@ impl<'a> Group<'a> {
             head: [0; RECORD_HEADER_BYTES],
             head_given: RECORD_HEADER_BYTES,
             payload: &[],
+            is_derived: false,
             sum: Sum::of_header(&header),
         }
     }
@@ -49,29 +55,34 @@ impl<'a> Group<'a> {
 
     /// Fills memory with the next bytes behind the header; with zeros once the records are through.
     pub(super) fn fill(&mut self, memory: &mut [u8]) {
-        let mut rest = &mut *memory;
-        while !rest.is_empty() {
+        let (mut filled, mut summed) = (0, 0);
+        while filled < memory.len() {
             if self.head_given < RECORD_HEADER_BYTES {
-                let (now, behind) = split(rest, RECORD_HEADER_BYTES - self.head_given);
-                now.copy_from_slice(&self.head[self.head_given..self.head_given + now.len()]);
-                self.head_given += now.len();
-                rest = behind;
+                let count = copy(&self.head[self.head_given..], &mut memory[filled..]);
+                self.head_given += count;
+                filled += count;
             } else if !self.payload.is_empty() {
-                let (now, behind) = split(rest, self.payload.len());
-                let (given, left) = self.payload.split_at(now.len());
-                now.copy_from_slice(given);
-                self.payload = left;
-                rest = behind;
+                let count = copy(self.payload, &mut memory[filled..]);
+                self.payload = &self.payload[count..];
+                if self.is_derived {
+                    self.sum.add(&memory[summed..filled]);
+                    summed = filled + count;
+                    if self.payload.is_empty() {
+                        self.sum.add_payload_of(self.head);
+                    }
+                }
+                filled += count;
             } else if let Some(record) = self.records.next() {
                 self.head = record.header();
                 self.head_given = 0;
                 self.payload = record.payload;
+                self.is_derived = record.payload.len() >= DERIVED_BYTES_MIN;
             } else {
-                rest.fill(0);
+                memory[filled..].fill(0);
                 break;
             }
         }
-        self.sum.add(memory);
+        self.sum.add(&memory[summed..]);
     }
 
     /// The header, when everything behind it has been filled in.
@@ -80,9 +91,11 @@ impl<'a> Group<'a> {
     }
 }
 
-fn split(memory: &mut [u8], count: usize) -> (&mut [u8], &mut [u8]) {
-    let count = count.min(memory.len());
-    memory.split_at_mut(count)
+/// Copies as many bytes as fit, and returns their number.
+fn copy(from: &[u8], to: &mut [u8]) -> usize {
+    let count = from.len().min(to.len());
+    to[..count].copy_from_slice(&from[..count]);
+    count
 }
 
 #[cfg(test)]
@@ -102,8 +115,12 @@ mod tests {
         /// However it is cut, it is the group that the format describes.
         #[test]
         fn pieces_of_any_size_are_the_same_group(
-            payloads in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..9_000), 0..6),
-            piece in 64usize..20_000,
+            payloads in prop::collection::vec(
+                (prop::collection::vec(any::<u8>(), 0..9_000), prop_oneof![Just(1), 1usize..60])
+                    .prop_map(|(bytes, times)| bytes.repeat(times)),
+                0..6,
+            ),
+            piece in prop_oneof![1usize..20_000, 1usize..1 << 20],
         ) {
             let records: Vec<Record<'_>> = payloads
                 .iter()
