@@ -150,6 +150,12 @@ pub trait File: Debug + Send + Sync {
     }
     /// Cuts or grows (with zeros) the file to this size.
     fn set_len(&self, len: u64) -> io::Result<()>;
+    /// Grows an empty file to `len` zeros and reserves their blocks, durably, without writing them. False, with nothing done,
+    /// where the file system cannot.
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        let _ = len;
+        Ok(false)
+    }
     /// Whether a write is on disk when it returns, so that [`File::sync`] has nothing left to do.
     ///
     /// False for [`OpenMode::Direct`] where the file system refused it: then only `sync` is a promise.

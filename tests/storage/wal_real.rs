@@ -2,17 +2,24 @@
 //!
 //! Where io_uring is forbidden its writer falls back, and the same checks hold for what it falls back to.
 
-use std::{path::Path, sync::mpsc, time::Duration};
+use std::{
+    path::Path,
+    sync::{Arc, mpsc},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use scribe_ledger::{
     config::{WalConfig, WalIo},
-    env::{Env, real::real_env},
+    env::{Env, Io, real::real_env},
     sim::{SimIo, sim_env},
     types::LogIndex,
     wal::{Driver, LogEntry, LogId, Wal, WalHealth, WalOptions},
 };
-use support::wait::wait_until;
+use support::{
+    wait::wait_until,
+    way::{Behind, Call, Way},
+};
 
 const KIB: usize = 1 << 10;
 
@@ -46,6 +53,41 @@ fn append(wal: &Wal, entries: Vec<LogEntry>) {
     let (sender, receiver) = mpsc::channel();
     wal.append(entries, Box::new(move |result| sender.send(result).unwrap())).unwrap();
     receiver.recv().unwrap().unwrap();
+}
+
+/// Reports the writes to spare files, and their allocations.
+#[derive(Debug)]
+struct SpareCalls(SimIo, mpsc::Sender<Call>);
+
+impl Way for SpareCalls {
+    fn disk(&self, _: &Path) -> &dyn Io {
+        &self.0
+    }
+
+    fn pass<T>(
+        &self,
+        call: Call,
+        path: &Path,
+        make: impl FnOnce() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        if matches!(call, Call::Write | Call::SetLen) && path.to_string_lossy().contains("spare-") {
+            let _ = self.1.send(call);
+        }
+        make()
+    }
+}
+
+#[test]
+fn files_are_allocated_for_large_groups_and_filled_for_small_ones() {
+    let (io, (sender, calls)) = (SimIo::new(1), mpsc::channel());
+    let env = Env { io: Arc::new(Behind::new(SpareCalls(io.clone(), sender))), ..sim_env(&io, 1) };
+    // Closing groups would lower the average size.
+    let config = WalConfig { idle_close: Duration::from_secs(3_600), ..config(WalIo::Auto) };
+    let wal = Wal::open(&env, Path::new("/wal"), WalOptions::new(config, Driver::Thread)).unwrap();
+    (0..10).for_each(|index| append(&wal, vec![entry(index, 100 * KIB)]));
+    assert_eq!(calls.try_iter().last(), Some(Call::SetLen));
+    (10..280).for_each(|index| append(&wal, vec![entry(index, 100)]));
+    assert_eq!(calls.try_iter().last(), Some(Call::Write));
 }
 
 /// A lone caller may write for itself: what it wrote is durable when it returns, what others queue meanwhile

@@ -697,6 +697,10 @@ impl File for SimFile {
         disk.leave(verdict)
     }
 
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        self.set_len(len).and_then(|()| self.sync()).map(|()| true)
+    }
+
     fn writes_through(&self) -> bool {
         self.direct
     }

@@ -145,6 +145,10 @@ impl File for WatchedFile {
         self.disk.track("resizing", self.path.clone(), || self.file.set_len(len))
     }
 
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        self.disk.track("allocating", self.path.clone(), || self.file.allocate(len))
+    }
+
     fn writes_through(&self) -> bool {
         self.file.writes_through()
     }

@@ -33,6 +33,7 @@ pub(super) struct CurrentFile {
     /// Where the next group goes.
     pub(super) offset: u64,
     pub(super) bytes: u64,
+    pub(super) groups: u64,
 }
 
 /// The files that the log's writer fills and frees.
@@ -66,6 +67,7 @@ impl LogFiles {
     pub(super) fn advance(&mut self, bytes: u64) {
         if let Some(current) = &mut self.current {
             current.offset += bytes;
+            current.groups += 1;
         }
     }
 
@@ -93,7 +95,7 @@ impl LogFiles {
         self.number_next += 1;
         self.shared.files.add(number, path.clone());
         self.files.push_back(LogFile { number, generation, path: path.clone(), bytes, last_index: None });
-        self.current = Some(CurrentFile { number, generation, file, path, offset: 0, bytes });
+        self.current = Some(CurrentFile { number, generation, file, path, offset: 0, bytes, groups: 0 });
         self.note_disk();
         Ok(())
     }

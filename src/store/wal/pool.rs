@@ -4,6 +4,9 @@
 //! fast as one that makes a file grow, so files are filled ahead, off the commit path where there is a thread for that,
 //! and a freed file becomes a spare instead of being removed. Taking a spare into use gives it a new name with a new
 //! random generation, so that the groups it still holds are dead at once.
+//!
+//! Large groups gain less from that than the zeros cost: a growing log would write every byte twice. So after a file of large
+//! groups, the next one is only allocated.
 
 use std::{
     io,
@@ -31,6 +34,11 @@ const SPARES_MAX: usize = 4;
 /// Zeros are written in pieces of this size.
 const FILL_BYTES: usize = 1 << 20;
 
+/// Groups of this average size are large, and so are those of which a file holds at most [`LARGE_GROUPS_PER_FILE`]. The first
+/// write to allocated blocks costs about as much more as 64 KiB of zeros do.
+const LARGE_GROUP_BYTES: u64 = 128 << 10;
+const LARGE_GROUPS_PER_FILE: u64 = 4;
+
 /// Makes files ready ahead, and keeps the freed ones.
 pub(super) struct FilePool {
     filler: Arc<Filler>,
@@ -44,6 +52,7 @@ struct Filler {
     watermark: Watermark,
     spares: Mutex<Spares>,
     filled: Condvar,
+    has_large_groups: AtomicBool,
 }
 
 /// How much of the disk the pool leaves free: the room below is for what was admitted before.
@@ -71,7 +80,14 @@ impl FilePool {
         with_helper: bool,
     ) -> io::Result<Self> {
         let spares = Mutex::new(Spares { ready: left, filling: false });
-        let filler = Arc::new(Filler { dir, bytes, watermark, spares, filled: Condvar::new() });
+        let filler = Arc::new(Filler {
+            dir,
+            bytes,
+            watermark,
+            spares,
+            filled: Condvar::new(),
+            has_large_groups: AtomicBool::new(false),
+        });
         if !with_helper {
             return Ok(Self { filler, helper: None });
         }
@@ -83,6 +99,12 @@ impl FilePool {
         };
         let thread = std::thread::Builder::new().name("wal-files".into()).spawn(work)?;
         Ok(Self { filler, helper: Some((requests, thread)) })
+    }
+
+    /// Notes the average size of the latest groups, which decides how the next files are made.
+    pub(super) fn expect_groups_of(&self, bytes: u64) {
+        let is_large = bytes >= LARGE_GROUP_BYTES.min(self.filler.bytes / LARGE_GROUPS_PER_FILE);
+        self.filler.has_large_groups.store(is_large, Relaxed);
     }
 
     /// Asks for a spare to be made in the background if there is none.
@@ -191,7 +213,11 @@ impl Filler {
     /// Makes a file of `bytes` zeros. Its name need not be durable yet: taking it into use renames it.
     fn fill(&self, bytes: u64) -> io::Result<PathBuf> {
         let path = self.dir.spare_path();
-        match self.dir.open(&path).and_then(|file| fill(&*file, bytes)) {
+        let made = self.dir.open(&path).and_then(|file| {
+            let is_allocated = self.has_large_groups.load(Relaxed) && file.allocate(bytes)?;
+            if is_allocated { Ok(()) } else { fill(&*file, bytes) }
+        });
+        match made {
             Ok(()) => Ok(path),
             Err(error) => {
                 // Half a file helps nobody, least of all on a full disk. If it cannot be removed either,

@@ -438,6 +438,9 @@ impl Writer {
     fn next_file(&mut self, group_bytes: u64) -> Result<(), WriteError> {
         let judged =
             |error| if is_no_space(&error) { WriteError::NoSpace } else { WriteError::Failed(error) };
+        if let Some(full) = &self.files.current {
+            self.files.pool.expect_groups_of((full.offset + group_bytes) / (full.groups + 1));
+        }
         let taken = self.files.pool.take(group_bytes).map_err(judged)?;
         if is_planted(self.sabotage.free_early) {
             self.opening.purged = self.shared.log.lock().map.purged.or(self.opening.purged);

@@ -161,6 +161,10 @@ impl<W: Way> File for Opened<W> {
         self.way.pass(Call::SetLen, &self.path, || self.file.set_len(len))
     }
 
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        self.way.pass(Call::SetLen, &self.path, || self.file.allocate(len))
+    }
+
     fn writes_through(&self) -> bool {
         self.file.writes_through()
     }

@@ -262,6 +262,20 @@ impl File for RealFile {
         self.file.set_len(len)
     }
 
+    #[cfg(target_os = "linux")]
+    fn allocate(&self, len: u64) -> io::Result<bool> {
+        use rustix::{
+            fs::{FallocateFlags, fallocate},
+            io::{Errno, retry_on_intr},
+        };
+        match retry_on_intr(|| fallocate(&self.file, FallocateFlags::empty(), 0, len)) {
+            // O_DSYNC covers writes only.
+            Ok(()) => self.file.sync_all().map(|()| true),
+            Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL | Errno::PERM) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     fn writes_through(&self) -> bool {
         self.writes_through
     }
