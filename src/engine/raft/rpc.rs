@@ -113,11 +113,15 @@ fn to_pair(id: LogId) -> (u64, u64) {
     (*id.leader_id, id.index)
 }
 
-fn encode<T>(message: &T) -> Result<Bytes>
+/// The most bytes of a usual message, or of one entry in it, without payloads.
+const HEAD_BYTES: usize = 128;
+
+fn encode<T>(message: &T, capacity: usize) -> Result<Bytes>
 where
     T: for<'a> Serialize<HighSerializer<AlignedVec, ArenaHandle<'a>, rancor::Error>>,
 {
-    let bytes = rkyv::to_bytes::<rancor::Error>(message);
+    let bytes =
+        rkyv::api::high::to_bytes_in::<_, rancor::Error>(message, AlignedVec::with_capacity(capacity));
     let failed = |e| Error::new(Code::Internal, format!("building a message failed: {e}"));
     bytes.map(Bytes::from_owner).map_err(failed)
 }
@@ -154,7 +158,7 @@ impl Request {
             vote: codec::encode_vote(&request.vote).into(),
             last: request.last_log_id.map(to_pair),
         };
-        encode(&match self {
+        let message = match self {
             Self::Vote(request) => ask(false, request),
             Self::PreVote(request) => ask(true, request),
             Self::Append(request) => WireRequest::Append {
@@ -181,7 +185,13 @@ impl Request {
                 boundary: (boundary.term, boundary.index.0),
                 address,
             },
-        })
+        };
+        // A buffer that grows would copy the entries again.
+        let entries = if let WireRequest::Append { entries, .. } = &message { &entries[..] } else { &[] };
+        encode(
+            &message,
+            entries.iter().fold(HEAD_BYTES, |bytes, entry| bytes + HEAD_BYTES + entry.payload.len()),
+        )
     }
 
     /// Reads what [`Request::encode`] wrote. Entries share the message's bytes.
@@ -229,7 +239,7 @@ impl Reply {
     /// # Errors
     /// [`Code::Internal`] when memory is short.
     pub fn encode(self) -> Result<Bytes> {
-        encode(&match self {
+        let message = match self {
             Self::Vote(reply) => WireReply::Vote {
                 vote: codec::encode_vote(&reply.vote).into(),
                 granted: reply.vote_granted,
@@ -251,7 +261,8 @@ impl Reply {
             Self::CatchUp(CatchUpAnswer::HigherVote(vote)) => {
                 WireReply::NewerLeader(codec::encode_vote(&vote).into())
             }
-        })
+        };
+        encode(&message, HEAD_BYTES)
     }
 
     /// Reads what [`Reply::encode`] wrote.
