@@ -37,8 +37,10 @@ const LOOK_QUIET: Duration = Duration::from_millis(50);
 /// Growth that is worth another release. A process that needs all it has is left alone.
 const GROWTH_BYTES: u64 = 8 << 20;
 
-/// Growth that is worth a release below the mark.
+/// Growth that is worth a release below the mark: so many bytes, and one part in so many of what is needed. Freed requests leave
+/// gaps in proportion to the load, and the next requests would fault a released gap in again.
 const RESERVE_BYTES: u64 = 48 << 20;
+const RESERVE_PARTS: u64 = 3;
 
 /// Between two releases while writes pause, and the most bytes of log within that time.
 const IDLE_RELEASE_EVERY: Duration = Duration::from_secs(1);
@@ -130,7 +132,8 @@ struct Needed {
 
 impl Needed {
     fn is_exceeded(&self, resident: u64, mark_bytes: u64) -> bool {
-        resident > if resident > mark_bytes { self.least + GROWTH_BYTES } else { self.most + RESERVE_BYTES }
+        let reserve = RESERVE_BYTES.max(self.most / RESERVE_PARTS);
+        resident > if resident > mark_bytes { self.least + GROWTH_BYTES } else { self.most + reserve }
     }
 }
 
@@ -193,6 +196,7 @@ mod tests {
             |resident, least, mark| Needed { least, most: least }.is_exceeded(resident, mark);
         assert!(!Needed { least: 0, most: mark }.is_exceeded(mark, mark));
         assert!(!is_worth_a_release(mark, mark - RESERVE_BYTES, mark));
+        assert_eq!([400, 401].map(|mib| is_worth_a_release(mib << 20, 300 << 20, mark)), [false, true]);
         assert!(is_worth_a_release(RESERVE_BYTES + 1, 0, mark));
         assert!(is_worth_a_release(mark + 1, mark - GROWTH_BYTES, mark));
         assert!(!is_worth_a_release(2 * mark, 2 * mark - GROWTH_BYTES, mark));
