@@ -47,6 +47,7 @@ pub(super) fn parts(container: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
 pub(super) struct Scanner<'a> {
     text: &'a [u8],
     pub at: usize,
+    pub depth_max: usize,
     /// No more text follows, so a number may end with the text.
     is_whole: bool,
     has_bad_string: bool,
@@ -54,7 +55,7 @@ pub(super) struct Scanner<'a> {
 
 impl<'a> Scanner<'a> {
     pub fn new(text: &'a [u8], is_whole: bool) -> Self {
-        Self { text, at: 0, is_whole, has_bad_string: false }
+        Self { text, at: 0, depth_max: DEPTH_MAX, is_whole, has_bad_string: false }
     }
 
     /// Skips white space and looks at the next byte.
@@ -97,7 +98,7 @@ impl<'a> Scanner<'a> {
             }
             match self.token()? {
                 b'"' => self.string()?,
-                opener @ (b'{' | b'[') if closers.len() < DEPTH_MAX => {
+                opener @ (b'{' | b'[') if closers.len() < self.depth_max => {
                     let closer = if opener == b'{' { b'}' } else { b']' };
                     if self.peek()? != closer {
                         closers.push(closer);

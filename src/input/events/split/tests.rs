@@ -334,7 +334,9 @@ fn an_event_that_is_nested_too_deeply_is_kept_as_text() {
 fn the_list_of_kube_apiserver_is_opened_only_if_it_is_whole() {
     let (options, head) = (Options::default(), str::from_utf8(envelope::AUDIT_LIST_HEAD).unwrap());
     check(&options, format!("{head}{{}},1]}}\n{head}2]}}{head}]}}{head}3]}}"), "{}|1|2|3", None);
-    for (mark, end) in [("!", "{},{"), ("!", "{}]} said"), ("", r#"{}],"items":[]}"#)] {
+    for (mark, end) in
+        [("!", "{},{"), ("!", "{},]}"), ("!", "[]}"), ("!", "{}]} said"), ("", r#"{}],"items":[]}"#)]
+    {
         check(&options, format!("{head}{end}\n"), format!("{mark}{head}{end}"), None);
     }
 }

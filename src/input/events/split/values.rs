@@ -16,6 +16,9 @@ use crate::{
 const PREFIX_VALUES_MAX: usize = 8;
 const PREFIX_VALUE_BYTES_MAX: usize = 4096;
 
+/// The most items of an `EventList` that are noted while it is judged. kube-apiserver sends up to 400 by default.
+const AUDIT_ITEMS_MAX: usize = 4096;
+
 impl State {
     /// Takes an object, the opening of an array or envelope, or the end of a line.
     #[inline]
@@ -59,9 +62,16 @@ impl State {
             return Ok(self.open(text, opening, field));
         }
         if text.bytes[at..].starts_with(envelope::AUDIT_LIST_HEAD)
-            && let Some(opening) = audit_list(text, at)?
+            && let Some((items, end)) = audit_list(text, at)?
         {
-            return Ok(self.open(text, opening, Kind::EventList.field()));
+            let opening = Opening::new(Kind::EventList, at + envelope::AUDIT_LIST_HEAD.len() - 1);
+            self.open(text, opening, Kind::EventList.field());
+            self.expected = Expected::Separator;
+            for (item, is_valid) in items {
+                self.report.event(item, Form::Elements, is_valid);
+                emit(item, is_valid)?;
+            }
+            return Ok(end);
         }
         let mut scanner = text.scanner(at);
         let (scanned, end) = (scanner.value(), scanner.at);
@@ -238,17 +248,31 @@ impl State {
     }
 }
 
-/// Judges a request of kube-apiserver by one scan, once its line is complete. Any other object is left to the general rules.
-fn audit_list(text: Text<'_>, at: usize) -> Result<Option<Opening<'static>>, Halt> {
+/// Elements of an array, each with whether it is valid.
+type Items<'a> = Vec<(&'a [u8], bool)>;
+
+/// Judges and splits a request of kube-apiserver by one scan, once its line is complete. Returns the items and the offset of the
+/// bracket behind them. Any other object is left to the general rules.
+fn audit_list(text: Text<'_>, at: usize) -> Result<Option<(Items<'_>, usize)>, Halt> {
     let rest = &text.bytes[at..];
     if !text.is_whole && rest.len() <= envelope::LOOK_AHEAD_BYTES && !spans_lines(rest) {
         return Err(Halt::Cut);
     }
-    let items = at + envelope::AUDIT_LIST_HEAD.len() - 1;
-    let is_list = text.scan(items, Scanner::value).is_ok_and(|(_, end)| {
-        text.bytes[end..].starts_with(b"}\n") || text.is_whole && text.bytes[end..] == *b"}"
-    });
-    Ok(is_list.then(|| Opening::new(Kind::EventList, items)))
+    let (mut scanner, mut items) = (text.scanner(at + envelope::AUDIT_LIST_HEAD.len()), Vec::new());
+    // The items lie within the list and its array.
+    scanner.depth_max -= 2;
+    while items.len() < AUDIT_ITEMS_MAX
+        && let Ok(item) = scanner.value()
+    {
+        items.push(item);
+        if scanner.token() != Ok(b',') {
+            let end = scanner.at - 1;
+            let is_list =
+                text.bytes[end..].starts_with(b"]}\n") || text.is_whole && text.bytes[end..] == *b"]}";
+            return Ok(is_list.then_some((items, end)));
+        }
+    }
+    Ok(None)
 }
 
 /// Whether the first element of an array is an object.

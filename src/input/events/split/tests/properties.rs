@@ -49,6 +49,10 @@ fn wrappings(events: &[String]) -> Vec<(Options, String)> {
     let mut all = vec![
         (Options::default(), format!(r#"{{"Records":{array}}}"#)),
         (Options::default(), format!(r#"{{"kind":"EventList","items":{array}}}"#)),
+        (
+            Options::default(),
+            format!("{}{}}}\n", str::from_utf8(envelope::AUDIT_LIST_HEAD).unwrap(), &array[1..]),
+        ),
         (Options::default(), each("{\"Records\":[", "]}")),
         (Options::default(), each("\u{feff}[", "]\r\n")),
         (envelope("a.b"), format!(r#"{{"n":[{{}}],"a":{{"b":{array},"c":1}}}}"#)),
