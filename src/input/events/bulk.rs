@@ -2,6 +2,8 @@
 
 use super::json::members;
 
+const REMEMBERED_BYTES_MAX: usize = 256;
+
 /// The action of one item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
@@ -43,6 +45,9 @@ pub struct Bulk {
     pub items: Vec<Item>,
     /// The last item's document has not come yet.
     is_open: bool,
+    /// The last short line that was read for an action, and the result. Most senders repeat one line.
+    last_line: Vec<u8>,
+    last_action: Option<Action>,
 }
 
 impl Bulk {
@@ -55,9 +60,20 @@ impl Bulk {
             return item.is_stored;
         }
         let is_object = is_json && line.trim_ascii_start().starts_with(b"{");
-        let action = is_object.then(|| Action::of(line)).flatten();
+        let action = is_object.then(|| self.action_of(line)).flatten();
         self.is_open = action.is_some_and(|action| action != Action::Delete);
         self.items.push(Item { action: action.unwrap_or(Action::Index), is_stored: action.is_none() });
         action.is_none()
+    }
+
+    fn action_of(&mut self, line: &[u8]) -> Option<Action> {
+        if line.len() > REMEMBERED_BYTES_MAX {
+            return Action::of(line);
+        }
+        if line != self.last_line {
+            line.clone_into(&mut self.last_line);
+            self.last_action = Action::of(line);
+        }
+        self.last_action
     }
 }
