@@ -47,9 +47,9 @@ mod allocator {
         }
     }
 
-    /// Keeps no freed memory for each thread, and the rest just long enough that one block's buffer serves the next.
+    /// Keeps no freed memory for each thread. The rest keeps the default delay: with a shorter one, an export faults its buffers
+    /// in again and again.
     pub fn keep_no_reserves() {
-        set(PURGE_DELAY_MS, 50);
         set(FULL_PAGES_KEPT, 0);
     }
 

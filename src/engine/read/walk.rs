@@ -74,7 +74,7 @@ pub(super) struct Step<V> {
 
 impl<V: FnMut(&LentRecord<'_>) -> ControlFlow<()>> Step<V> {
     /// Goes past a record, and shows it to the visitor if it is wanted.
-    #[inline]
+    #[inline(always)]
     pub fn pass(&mut self, record: &LentRecord<'_>, mut is_wanted: bool) -> ControlFlow<()> {
         if let Some(removed) = record.removed.filter(|_| is_wanted) {
             match self.on_removed.shows(record.seq, removed) {

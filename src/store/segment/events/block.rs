@@ -153,7 +153,7 @@ impl EventBlock {
     }
 
     /// The time and value at a slot below the number of its events.
-    #[inline]
+    #[inline(always)]
     pub fn event(&self, slot: u32) -> (TimestampMs, &[u8]) {
         (self.time(slot).0, self.values(slot..slot + 1))
     }

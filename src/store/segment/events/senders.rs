@@ -96,6 +96,7 @@ impl Senders {
     }
 
     /// The sender of the event at this distance from the stripe's first position.
+    #[inline]
     pub fn at(&self, distance: u32) -> &[u8] {
         let run = self.runs.partition_point(|(start, _)| *start <= distance).checked_sub(1);
         run.map_or(&[], |run| &self.names[self.runs[run].1 as usize])
