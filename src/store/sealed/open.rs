@@ -301,7 +301,7 @@ fn open_index(
     let why = match Index::open(path, options) {
         Ok(index) if covers(&index, segments) => {
             if index.position().is_none() && !segments.is_empty() {
-                crate::info!(path = %path.display(), "the index is empty: it is built from the segments");
+                crate::info!(path = %path.display(), "no segment is indexed yet; reads use the segments' own key tables meanwhile");
             }
             return Ok((index, None));
         }
