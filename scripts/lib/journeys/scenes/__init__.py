@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from journeys.cluster import Run
-from journeys.scenes import archive, cut_off, losses, queries, retention, scrub, volume
+from journeys.scenes import archive, bulk, cut_off, losses, queries, retention, scrub, volume
 
 
 class Scene(NamedTuple):
@@ -32,5 +32,6 @@ SCENES = {
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
     "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
     "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each of its steps"),
+    "bulk": Scene(bulk.survive_faults, "bulk loads outlive a full disk and a kill of all", needs_namespaces=True),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }

@@ -1,0 +1,60 @@
+"""Large requests, whose events share a row in memory and go into log files that are only allocated."""
+
+from __future__ import annotations
+
+import json
+import random
+from functools import partial
+
+from journeys.cluster import Cluster, Member, Run
+from journeys.crew import Crew
+from journeys.events import draw_events
+from journeys.oracle import Stream, rows_of
+from journeys.report import expect
+from journeys.senders import store
+
+DISK_MIB = 192
+# Below and above the size from which a request's events share a row.
+REQUEST_EVENTS = [1_500, 1, 31, 1_200, 32, 900]
+
+
+def survive_faults(run: Run) -> None:
+    cluster = Cluster(run, 3, {}, DISK_MIB)
+    streams = [Stream(f"{tenant}-bulk", cluster.create_key(tenant)) for tenant in ("ann", "bob")]
+    draws = {stream.name: random.Random(stream.name) for stream in streams}
+
+    def send(member: Member, stream: Stream) -> None:
+        for count in REQUEST_EVENTS * 2:
+            store(member, stream, draw_events(run.samples, draws[stream.name], count))
+
+    def load(member: Member) -> None:
+        crew = Crew(run.report)
+        for stream in streams:
+            crew.once(stream.name, partial(send, member, stream))
+        crew.finish()
+
+    def check(when: str) -> None:
+        for member in cluster.members:
+            for stream in streams:
+                done = cluster.scribe(stream.key, [member], "export", "--stream", stream.name)
+                expect(done.returncode == 0, f"that {member} exports {stream.name}", done.stderr)
+                stream.check_rows(rows_of(map(json.loads, done.stdout.splitlines())), stream.acknowledged)
+        run.report.note(f"every member has all {sum(len(stream.events) for stream in streams):,} events {when}", "ok")
+
+    leader = cluster.leader()
+    follower = next(member for member in cluster.members if member is not leader)
+    load(follower)
+    check("that a follower took")
+    follower.fill_disk()
+    load(leader)
+    for member in cluster.members:
+        member.kill()
+    follower.free_disk()
+    for member in cluster.members:
+        member.start(cluster.members)
+    for member in cluster.members:
+        member.await_ready()
+    load(follower)
+    check("after a full disk and a kill of all")
+    cluster.check_digests(streams[0].name)
+    cluster.check_memory()
