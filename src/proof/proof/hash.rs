@@ -12,7 +12,7 @@ use super::{
     encoding::{from_base64, shortened, to_base64},
     error::ProofError,
     sha256::sha256_two_blocks,
-    sha256_pair::sha256_each_of,
+    sha256_many::sha256_each_of,
 };
 
 /// Size of a hash, in bytes.

@@ -18,7 +18,7 @@ use super::{
     error::ProofError,
     hash::{HASH_BYTES, Hash, LEAF_PREFIX},
     sha256::sha256_two_blocks,
-    sha256_pair::{sha256_each, sha256_each_of},
+    sha256_many::{sha256_each, sha256_each_of},
 };
 use crate::types::{Op, Seq, TimestampMs};
 

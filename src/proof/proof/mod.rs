@@ -39,7 +39,7 @@ pub mod range;
 pub mod receipt;
 mod sha256;
 #[doc(hidden)]
-pub mod sha256_pair;
+pub mod sha256_many;
 pub mod stream;
 pub mod submission;
 #[cfg(test)]

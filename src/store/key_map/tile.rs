@@ -12,7 +12,7 @@ use crate::proof::{
     hash::leaf_hash,
     key_map::{PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Row},
     memory::MemoryTree,
-    sha256_pair::sha256_pair,
+    sha256_many::sha256_pair,
     tree::root,
 };
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
 use crate::{
     error::Result,
-    proof::{Hash, sha256_pair::sha256_pair},
+    proof::{Hash, sha256_many::sha256_pair},
     stream_name::key_of,
     types::Seq,
 };

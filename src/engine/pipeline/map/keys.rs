@@ -4,7 +4,7 @@ use std::{cmp::min, ops::Range};
 
 use crate::{
     error::{Code, Error, Result},
-    proof::{Hash, sha256_pair::sha256_pair},
+    proof::{Hash, sha256_many::sha256_pair},
     state::State,
     types::Seq,
 };

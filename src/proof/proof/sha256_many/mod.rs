@@ -1,0 +1,98 @@
+//! SHA-256 (FIPS 180-4) of several messages at a time.
+//!
+//! On x86 that is two with the SHA instructions, or else sixteen with AVX-512. Only the node's own tree is built this way;
+//! verifiers use the `sha2` crate, as other processors do here.
+
+#[cfg(target_arch = "x86_64")]
+mod avx512;
+#[cfg(target_arch = "x86_64")]
+mod blocks;
+#[cfg(target_arch = "x86_64")]
+mod sha_ni;
+
+use super::{Hash, sha256::sha256_two_blocks};
+
+/// SHA-256 of each of two messages. Fastest where they are of about the same length.
+#[inline]
+pub fn sha256_pair(messages: [&[u8]; 2]) -> [Hash; 2] {
+    #[cfg(target_arch = "x86_64")]
+    if sha_ni::is_available() {
+        #[allow(unsafe_code)]
+        // SAFETY: the processor has the features that the function is compiled for.
+        return unsafe { sha_ni::hash(messages) };
+    }
+    messages.map(Hash::of)
+}
+
+/// Appends the SHA-256 of each message. Faster than pairs: messages of one length go side by side, and their paddings are
+/// written long before they are read.
+#[allow(unsafe_code)]
+pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
+    #[cfg(target_arch = "x86_64")]
+    if sha_ni::is_available() {
+        // SAFETY: the processor has the features that the function is compiled for.
+        return unsafe { sha_ni::hash_each(messages, out) };
+    } else if avx512::is_available() && messages.len() >= avx512::MESSAGES_MIN {
+        // SAFETY: as above.
+        return unsafe { avx512::hash_each(messages, out) };
+    }
+    out.extend(messages.iter().map(|message| Hash::of(message.as_ref())));
+}
+
+/// As [`sha256_each`], for messages of 56 to 119 bytes, such as leaves and nodes. They all have the same padding.
+pub fn sha256_each_of<T, const N: usize>(items: &[T], message: impl Fn(&T) -> [u8; N], out: &mut Vec<Hash>) {
+    #[cfg(target_arch = "x86_64")]
+    if sha_ni::is_available() || (avx512::is_available() && items.len() >= avx512::MESSAGES_MIN) {
+        let hash = if sha_ni::is_available() { sha_ni::hash_two_blocks } else { avx512::hash_two_blocks };
+        let mut padded: blocks::ShortGroup = [super::sha256::pad(&[0; N]); _];
+        for group in items.chunks(padded.len()) {
+            for (blocks, item) in padded.iter_mut().zip(group) {
+                blocks.as_flattened_mut()[..N].copy_from_slice(&message(item));
+            }
+            #[allow(unsafe_code)]
+            // SAFETY: the processor has the features that the function is compiled for.
+            unsafe {
+                hash(&padded, group.len(), out)
+            };
+        }
+        return;
+    }
+    out.extend(items.iter().map(|item| Hash(sha256_two_blocks(&message(item)))));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_pair_of_lengths_is_hashed_as_the_sha2_crate_does() {
+        let bytes: Vec<u8> = (0..200u8).flat_map(|n| Hash::of(&[n]).0).collect();
+        let lengths = || (0..200).chain([4_095, 4_096, 6_000]);
+        for first in lengths() {
+            for second in lengths() {
+                let messages = [&bytes[..first], &bytes[first % 7..][..second]];
+                assert_eq!(sha256_pair(messages), messages.map(Hash::of), "{first} and {second} bytes");
+            }
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn messages_of_two_blocks_are_hashed_as_the_sha2_crate_does(messages: Vec<[u8; 65]>) {
+            let mut hashes = vec![Hash::EMPTY_ROOT];
+            sha256_each_of(&messages, |message| *message, &mut hashes);
+            assert_eq!(hashes[1..], messages.iter().map(|message| Hash::of(message)).collect::<Vec<_>>());
+        }
+
+        #[test]
+        fn many_messages_are_hashed_as_the_sha2_crate_does(
+            lengths in proptest::collection::vec(proptest::prop_oneof![0usize..200, 0usize..4_000], 0..150),
+        ) {
+            let bytes: Vec<u8> = (0..200u8).flat_map(|n| Hash::of(&[n]).0).collect();
+            let messages: Vec<_> = lengths.iter().enumerate().map(|(at, len)| &bytes[at..][..*len]).collect();
+            let mut hashes = vec![Hash::EMPTY_ROOT];
+            sha256_each(&messages, &mut hashes);
+            assert_eq!(hashes[1..], messages.into_iter().map(Hash::of).collect::<Vec<_>>());
+        }
+    }
+}
