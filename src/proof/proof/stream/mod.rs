@@ -34,6 +34,15 @@ pub const LINK_BYTES: usize = 88;
 /// The longest name of a sender.
 pub const SENDER_BYTES_MAX: usize = u16::MAX as usize;
 
+/// `a == b`, without a call to `memcmp` for the empty name. With AVX-512, glibc's loads from the dangling pointer under a mask,
+/// which costs over 100 ns.
+#[doc(hidden)]
+#[inline]
+#[must_use]
+pub fn is_same_sender(a: &[u8], b: &[u8]) -> bool {
+    a.len() == b.len() && (a.is_empty() || a == b)
+}
+
 /// Hashes the events of one piece into pages.
 #[derive(Clone, Debug, Default)]
 pub struct Pages {
@@ -50,7 +59,7 @@ impl Pages {
         if self.page_events == 0 {
             self.page.update([0x10]);
         }
-        if self.page_events == 0 || self.sender != sender {
+        if self.page_events == 0 || !is_same_sender(&self.sender, sender) {
             self.page.update([0x02]);
             self.page.update((sender.len() as u16).to_be_bytes());
             self.page.update(sender);

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 
 use super::{put_varint, take_varint, take_varints};
+use crate::proof::stream::is_same_sender;
 
 /// The senders of the stripe that is being written.
 #[derive(Debug, Default)]
@@ -26,7 +27,7 @@ impl SendersBuilder {
     /// Notes the sender of the event at this distance from the stripe's first position, and gives the kept copy of the name.
     pub fn push(&mut self, distance: u32, sender: &[u8]) -> &Bytes {
         let place = match self.runs.last() {
-            Some((place, _)) if self.names[*place as usize] == sender => *place,
+            Some((place, _)) if is_same_sender(&self.names[*place as usize], sender) => *place,
             _ => {
                 let place = self.places.get(sender).copied().unwrap_or_else(|| {
                     let (name, place) = (Bytes::copy_from_slice(sender), self.names.len() as u32);
