@@ -41,9 +41,9 @@ def acknowledge(stream: Stream, request: Request, answer: Answer) -> None:
     stream.acknowledge(said.get("first_seq"))
 
 
-def store(member: Member, stream: Stream, events: Sequence[Event]) -> Answer:
+def store(member: Member, stream: Stream, events: Sequence[Event], protocol: Protocol = plain_text) -> Answer:
     """Write events where no fault excuses a refusal."""
-    request = offer(stream, plain_text, events)
+    request = offer(stream, protocol, events)
     answer = request.send(member.door(stream.key), stream.name, uuid.uuid4().hex)
     expect(answer.is_ok, f"that a write to {stream.name} succeeds", answer)
     acknowledge(stream, request, answer)

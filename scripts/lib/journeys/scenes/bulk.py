@@ -1,7 +1,8 @@
-"""Large requests, whose events share a row in memory and go into log files that are only allocated."""
+"""Large requests in every protocol, whose events share a row in memory and go into log files that are only allocated."""
 
 from __future__ import annotations
 
+import itertools
 import json
 import random
 from functools import partial
@@ -10,6 +11,7 @@ from journeys.cluster import Cluster, Member, Run
 from journeys.crew import Crew
 from journeys.events import draw_events
 from journeys.oracle import Stream, rows_of
+from journeys.protocols import PROTOCOLS
 from journeys.report import expect
 from journeys.senders import store
 
@@ -24,8 +26,9 @@ def survive_faults(run: Run) -> None:
     draws = {stream.name: random.Random(stream.name) for stream in streams}
 
     def send(member: Member, stream: Stream) -> None:
-        for count in REQUEST_EVENTS * 2:
-            store(member, stream, draw_events(run.samples, draws[stream.name], count))
+        draw = draws[stream.name]
+        for protocol, count in zip(draw.sample(PROTOCOLS, len(PROTOCOLS)), itertools.cycle(REQUEST_EVENTS)):
+            store(member, stream, draw_events(run.samples, draw, count), protocol)
 
     def load(member: Member) -> None:
         crew = Crew(run.report)
