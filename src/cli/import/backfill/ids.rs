@@ -72,8 +72,8 @@ impl Ids {
     pub(super) fn warn(&self) {
         if self.different > 0 {
             bar::say(&format!(
-                "warning: {} skipped for a known id, but with other content; to store those, name more fields, as in \
-                 --id-field auditID,stage",
+                "warning: {} skipped for a known id, but with other content; to store those, add a field that tells \
+                 them apart to --id-field, after a comma",
                 counted(self.different, "event")
             ));
         }
