@@ -1,6 +1,7 @@
 //! One `scribe-node` process: how it is started, asked, and ended.
 
 use std::{
+    fs,
     io::{self, BufRead, BufReader},
     net::{SocketAddr, TcpListener, TcpStream},
     path::{Path, PathBuf},
@@ -299,7 +300,7 @@ impl Node {
 
     /// Memory that the process holds, in bytes.
     pub fn resident_bytes(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
         line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() << 10
     }
@@ -350,6 +351,12 @@ impl Node {
     /// SIGSTOP: it does nothing any more, and its system takes what is sent to it.
     pub fn pause(&self) {
         self.signal("STOP");
+        // The other threads run on until the one that takes the signal has had a core.
+        wait_until("all threads have stopped", || {
+            let threads = fs::read_dir(format!("/proc/{}/task", self.pid())).into_iter().flatten().flatten();
+            let mut states = threads.filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+            states.all(|stat| stat.contains(") T "))
+        });
     }
 
     /// SIGCONT: it goes on where it was.
