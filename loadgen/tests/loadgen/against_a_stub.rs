@@ -211,7 +211,12 @@ async fn every_workload_counts_what_it_did() {
     // Keys that nobody has written are no failure, unless they were to be written first.
     assert_eq!(missing.status.code(), Some(0));
     assert!(stdout(&missing).contains("5 reads found no value"), "{}", stdout(&missing));
-    assert!(!stdout(&missing).contains("404"), "{}", stdout(&missing));
+    // A port or a pid may contain these digits, too.
+    assert!(
+        !stdout(&missing).split(|c: char| !c.is_ascii_digit()).any(|number| number == "404"),
+        "{}",
+        stdout(&missing)
+    );
 }
 
 #[tokio::test]
