@@ -1,4 +1,4 @@
-"""Large requests in every protocol, whose events share a row in memory and go into log files that are only allocated."""
+"""Large requests in every protocol: their events share a row in memory, and their log files are only allocated."""
 
 from __future__ import annotations
 
