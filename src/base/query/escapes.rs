@@ -1,5 +1,7 @@
 //! JSON escapes in a line, which need not be JSON. Filters, fields and the piece filters all decode them here.
 
+use std::hint::black_box;
+
 use memchr::memchr;
 
 /// How far the search for escapes skips escaped quotes at once.
@@ -54,12 +56,13 @@ fn push_without_backslashes(text: &[u8], out: &mut Vec<u8>) {
 #[inline]
 pub(crate) fn find_pair(text: &[u8], is_match: impl Fn(u8, u8) -> bool) -> Option<usize> {
     const STEP: usize = 32;
-    let mut at = 0;
-    while let Some(chunk) = text[at..].first_chunk::<{ STEP + 1 }>()
-        && !(0..STEP).fold(false, |found, n| found | is_match(chunk[n], chunk[n + 1]))
-    {
-        at += STEP;
-    }
+    // If the compiler sees that the two slices overlap, it loads each byte once and shuffles, which takes three times as long.
+    let seconds = black_box(text.get(1..)?);
+    let has_match = |(firsts, seconds): (&[u8; STEP], &[u8; STEP])| {
+        (0..STEP).fold(false, |found, n| found | is_match(firsts[n], seconds[n]))
+    };
+    let steps = text.as_chunks().0.iter().zip(seconds.as_chunks().0);
+    let at = STEP * steps.take_while(|step| !has_match(*step)).count();
     text[at..].windows(2).position(|pair| is_match(pair[0], pair[1])).map(|found| at + found)
 }
 
@@ -135,5 +138,20 @@ impl Alphabet {
 
     fn has(&self, character: char) -> bool {
         if character.is_ascii() { self.ascii >> u32::from(character) & 1 == 1 } else { self.has_other }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::find_pair;
+
+    proptest! {
+        #[test]
+        fn the_first_pair_is_found_at_any_place(text in prop::collection::vec(0u8..7, 0..200)) {
+            let found = find_pair(&text, |first, second| (first == 1) & (second == 2));
+            prop_assert_eq!(found, text.windows(2).position(|pair| pair == [1, 2]));
+        }
     }
 }
