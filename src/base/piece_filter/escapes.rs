@@ -31,7 +31,7 @@ fn backslash_before_letter(text: &[u8]) -> Option<usize> {
 pub(super) fn push_words_of_pushed_line(event: &[u8], out: &mut Vec<u8>) {
     let has_inner_escape =
         || find_pair(event, |first, second| (first == b'\\') & (second == b'\\')).is_some();
-    if event.starts_with(br#"{"time":""#)
+    if Pushed::may_be(event)
         && backslash_before_letter(event).is_some()
         && has_inner_escape()
         && let Some(pushed) = Pushed::of(event)

@@ -62,8 +62,20 @@ impl<'a> Pushed<'a> {
     #[inline]
     #[must_use]
     pub fn of(event: &'a [u8]) -> Option<Self> {
+        let (time, rest) = Self::split_at_labels(event)?;
+        Self::after_time(time, rest)
+    }
+
+    /// A quick test of the first bytes. Many other events also begin with their time.
+    #[inline]
+    pub(crate) fn may_be(event: &'a [u8]) -> bool {
+        Self::split_at_labels(event).is_some()
+    }
+
+    #[inline]
+    fn split_at_labels(event: &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
         let (time, rest) = event.strip_prefix(br#"{"time":""#)?.split_at_checked(TIME_FORM.len())?;
-        Self::after_time(time, rest.strip_prefix(br#"","labels":"#)?)
+        Some((time, rest.strip_prefix(br#"","labels":"#)?))
     }
 
     fn after_time(time: &'a [u8], mut rest: &'a [u8]) -> Option<Self> {
