@@ -69,19 +69,15 @@ impl Growth {
         self.append_at(0, leaf_hash, closed);
     }
 
-    /// As [`Growth::append`] for each leaf; whole tiles are hashed faster.
+    /// As [`Growth::append`] for each leaf, and faster: the nodes of a complete subtree are hashed side by side.
     #[doc(hidden)]
-    pub fn extend(&mut self, leaves: &[Hash], mut closed: impl FnMut(u8, Hash)) {
-        let to_next_tile = (self.size().wrapping_neg() % WIDTH) as usize;
-        let (before, rest) = leaves.split_at(to_next_tile.min(leaves.len()));
-        let (tiles, after) = rest.as_chunks::<{ WIDTH as usize }>();
-        before.iter().for_each(|leaf| self.append(*leaf, &mut closed));
-        for tile in tiles {
-            let root = subtree_root(tile);
-            closed(1, root);
-            self.append_at(1, root, &mut closed);
+    pub fn extend(&mut self, mut leaves: &[Hash], mut closed: impl FnMut(u8, Hash)) {
+        while let Some(fitting) = leaves.len().checked_ilog2() {
+            let level = TILE_HEIGHT.min(fitting.min(self.size().trailing_zeros()) as u8);
+            let (subtree, rest) = leaves.split_at(1 << level);
+            self.append_subtree(level, subtree_root(subtree), &mut closed);
+            leaves = rest;
         }
-        after.iter().for_each(|leaf| self.append(*leaf, &mut closed));
     }
 
     /// Adds a level-0 tile by its root, in place of the leaves of it that the tree has already.
@@ -160,7 +156,7 @@ mod tests {
     #[test]
     fn leaves_in_runs_make_the_same_tree_as_one_by_one() {
         let (mut by_one, mut by_run) = (Growth::default(), Growth::default());
-        for count in [512, 0, 1, 254, 1, 256, 3, 1_000, 66_000, 255] {
+        for count in [512, 0, 1, 254, 1, 256, 3, 64, 100, 1_000, 66_000, 255] {
             let leaves: Vec<_> = (0..count).map(|n| Hash::of(&(by_one.size() + n).to_be_bytes())).collect();
             let (mut expected, mut closed) = (Vec::new(), Vec::new());
             leaves.iter().for_each(|leaf| by_one.append(*leaf, |level, root| expected.push((level, root))));
