@@ -13,13 +13,17 @@
 #[doc(hidden)]
 pub mod check;
 mod digest;
+mod pages;
 mod proof;
 
 use bytes::{Buf, BufMut};
 use sha2::{Digest as _, Sha256};
 
+#[doc(hidden)]
+pub use self::pages::is_same_sender;
 pub use self::{
     digest::Digest,
+    pages::Pages,
     proof::{Neighbour, Piece, ProvenDigest, StreamProof},
 };
 use super::{Hash, ProofError};
@@ -33,61 +37,6 @@ pub const LINK_BYTES: usize = 88;
 
 /// The longest name of a sender.
 pub const SENDER_BYTES_MAX: usize = u16::MAX as usize;
-
-/// `a == b`, without a call to `memcmp` for the empty name. With AVX-512, glibc's loads from the dangling pointer under a mask,
-/// which costs over 100 ns.
-#[doc(hidden)]
-#[inline]
-#[must_use]
-pub fn is_same_sender(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && (a.is_empty() || a == b)
-}
-
-/// Hashes the events of one piece into pages.
-#[derive(Clone, Debug, Default)]
-pub struct Pages {
-    pages: Vec<Hash>,
-    page: Sha256,
-    page_events: u64,
-    sender: Vec<u8>,
-}
-
-impl Pages {
-    /// Adds the next event. The caller has checked that `sender` has at most [`SENDER_BYTES_MAX`] bytes.
-    #[inline]
-    pub fn push(&mut self, sender: &[u8], leaf_hash: &Hash) {
-        if self.page_events == 0 {
-            self.page.update([0x10]);
-        }
-        if self.page_events == 0 || !is_same_sender(&self.sender, sender) {
-            self.page.update([0x02]);
-            self.page.update((sender.len() as u16).to_be_bytes());
-            self.page.update(sender);
-            sender.clone_into(&mut self.sender);
-        }
-        let mut entry = [0x01; 33];
-        entry[1..].copy_from_slice(&leaf_hash.0);
-        self.page.update(entry);
-        self.page_events += 1;
-        if self.page_events == PAGE_EVENTS {
-            self.close_page();
-        }
-    }
-
-    fn close_page(&mut self) {
-        self.pages.push(Hash(self.page.finalize_reset().into()));
-        self.page_events = 0;
-    }
-
-    /// The hashes of all pages.
-    #[must_use]
-    pub fn finish(mut self) -> Vec<Hash> {
-        if self.page_events > 0 {
-            self.close_page();
-        }
-        self.pages
-    }
-}
 
 /// The root of a piece with these pages.
 #[must_use]

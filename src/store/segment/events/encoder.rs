@@ -23,6 +23,9 @@ use crate::{
     types::{Op, Seq, TimestampMs},
 };
 
+/// With more streams in a segment, batches of their pages would take too much memory.
+const BATCHED_STREAMS_MAX: usize = 16;
+
 /// A stripe ends with the first level-0 tile that brings its keys and values to this size. So a tile lies in one stripe.
 pub const STRIPE_BYTES: usize = 4 << 20;
 
@@ -93,9 +96,10 @@ impl EventEncoder {
     /// For a segment with events of the streams of these prefixes, in ascending order.
     pub fn new(first_seq: Seq, prefixes: impl Iterator<Item = Bytes>) -> Self {
         let streams: Vec<_> = prefixes.map(|prefix| StreamPart { prefix, ..StreamPart::default() }).collect();
+        let pages = if streams.len() <= BATCHED_STREAMS_MAX { Pages::batched() } else { Pages::default() };
         Self {
             first_seq,
-            pieces: streams.iter().map(|_| Pages::default()).collect(),
+            pieces: vec![pages; streams.len()],
             streams,
             last_stream: 0,
             records: 0,
