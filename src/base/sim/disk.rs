@@ -386,11 +386,21 @@ fn apply(names: &mut BTreeMap<PathBuf, u64>, op: &NameOp) {
     }
 }
 
+/// `Vec::resize` writes one byte at a time at the tests' optimization level.
+fn resize_zeroed(bytes: &mut Vec<u8>, len: usize) {
+    static ZEROS: [u8; 4096] = [0; _];
+    bytes.truncate(len);
+    bytes.reserve(len - bytes.len());
+    while bytes.len() < len {
+        bytes.extend_from_slice(&ZEROS[..ZEROS.len().min(len - bytes.len())]);
+    }
+}
+
 impl Inode {
     fn write(&mut self, bytes: &[u8], offset: usize) {
         let end = offset + bytes.len();
         if self.now.len() < end {
-            self.now.resize(end, 0);
+            resize_zeroed(&mut self.now, end);
         }
         self.now[offset..end].copy_from_slice(bytes);
         if !bytes.is_empty() {
@@ -400,7 +410,7 @@ impl Inode {
 
     fn resize(&mut self, len: usize) {
         let old = self.now.len();
-        self.now.resize(len, 0);
+        resize_zeroed(&mut self.now, len);
         self.dirty.extend(old.min(len) / SECTOR_BYTES..old.max(len).div_ceil(SECTOR_BYTES));
     }
 
@@ -409,7 +419,7 @@ impl Inode {
         let to = (from + SECTOR_BYTES).min(self.now.len());
         if from < to {
             if self.durable.len() < to {
-                self.durable.resize(to, 0);
+                resize_zeroed(&mut self.durable, to);
             }
             self.durable[from..to].copy_from_slice(&self.now[from..to]);
         }
@@ -419,7 +429,7 @@ impl Inode {
         for sector in std::mem::take(&mut self.dirty) {
             self.persist(sector);
         }
-        self.durable.resize(self.now.len(), 0);
+        resize_zeroed(&mut self.durable, self.now.len());
     }
 
     fn crash(&mut self, rng: &SimRng) {
@@ -453,7 +463,7 @@ impl Inode {
             return;
         }
         if self.durable.len() < to {
-            self.durable.resize(to, 0);
+            resize_zeroed(&mut self.durable, to);
         }
         let (old, new) = (&mut self.durable[from..to], &self.now[from..to]);
         if old == new {
