@@ -54,7 +54,7 @@ fn after<'a, const N: usize>(mut json: &'a [u8], tokens: [&[u8]; N]) -> Option<&
 /// JSON's white space is less than that of `trim_ascii`.
 #[inline(always)]
 fn trim_start(mut json: &[u8]) -> &[u8] {
-    while let [b' ' | b'\t' | b'\r', rest @ ..] = json {
+    while let [b' ' | b'\t' | b'\r' | b'\n', rest @ ..] = json {
         json = rest;
     }
     json
@@ -62,7 +62,7 @@ fn trim_start(mut json: &[u8]) -> &[u8] {
 
 #[inline(always)]
 fn trim_end(mut json: &[u8]) -> &[u8] {
-    while let [rest @ .., b' ' | b'\t' | b'\r'] = json {
+    while let [rest @ .., b' ' | b'\t' | b'\r' | b'\n'] = json {
         json = rest;
     }
     json
@@ -87,7 +87,7 @@ mod tests {
 
     fn usual_line() -> impl Strategy<Value = Vec<u8>> {
         let text = r#"([a-z]{1,20}|é|(\\["\\]){1,9}|\\[/bfnrt]|\\u00[0-9a-fA-F]{2}|\\ud83d\\ude00){0,9}"#;
-        (text, text, "[ \t\r]?", any::<bool>(), 0..4).prop_map(|(key, text, gap, has_op, shape)| {
+        (text, text, "[ \t\r\n]?", any::<bool>(), 0..4).prop_map(|(key, text, gap, has_op, shape)| {
             let op = if has_op { r#""op"~:~"put"~,~"# } else { "" };
             let value = match shape {
                 0 => format!(r#"{{"a":[1,"{text}"]}}"#),
@@ -95,6 +95,14 @@ mod tests {
             };
             format!(r#"~{{~{op}"key"~:~"{key}"~,~"value"~:~{value}~}}~"#).replace('~', &gap).into_bytes()
         })
+    }
+
+    #[test]
+    fn white_space_behind_a_value_is_not_part_of_it() {
+        for space in [" ", "\t", "\r", "\n"] {
+            let line = format!(r#"{{"key":"k","value":[1]{space}}}"#);
+            assert_eq!(UsualPut::default().read(line.as_bytes()), Some((&b"k"[..], &b"[1]"[..])), "{line:?}");
+        }
     }
 
     proptest! {
