@@ -271,7 +271,7 @@ impl Rounds {
         let damaged =
             |error| Error::new(Code::Corrupt, format!("record {} is not a round's mark: {error}", mark.seq));
         let Mark { from, start, idle_due_ms: due } = serde_json::from_slice(&mark.value).map_err(damaged)?;
-        let digests = Digests::new(self.searcher.clone());
+        let digests = Digests::new(self.searcher.clone()).with_tree(self.node.tree.clone());
         let (template, size) = (digests.template(&mark).await?, mark.seq);
         let (mut round, time_ms) = (Finished::empty(size, mark.timestamp_ms), mark.timestamp_ms);
         if start == template.start {

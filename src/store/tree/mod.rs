@@ -152,6 +152,13 @@ impl Tree {
         })
     }
 
+    /// The leaf hash of a record that is proven and not sealed.
+    #[must_use]
+    pub fn unsealed_leaf(&self, seq: Seq) -> Option<Hash> {
+        let edge = self.edge.read();
+        (edge.first_leaf()..edge.growth.size()).contains(&seq.0).then(|| edge.leaves(seq, seq.plus(1))[0])
+    }
+
     /// The commitments of large values from `first` to before `end`, which are proven and not sealed.
     #[must_use]
     pub fn commitments(&self, first: Seq, end: Seq) -> Vec<ValueCommitment> {

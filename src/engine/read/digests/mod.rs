@@ -15,7 +15,7 @@ mod pins;
 mod proof;
 mod round;
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 pub use self::{
     fold::Chain,
@@ -30,6 +30,7 @@ use crate::{
     proof::{link::Link, stream::Digest},
     sealed::may_have_keyed_events,
     segment::{SegmentSummary, format::LEVEL_STREAMS},
+    tree::Tree,
     types::{Record, Seq, TimestampMs},
 };
 
@@ -123,13 +124,20 @@ pub struct Digests {
     searcher: Searcher,
     /// With retention, where the checkpoints of proofs are pinned.
     pins: Option<Ingest>,
+    tree: Option<Arc<Tree>>,
 }
 
 impl Digests {
     /// Reads with the searcher's threads and memory.
     #[must_use]
     pub fn new(searcher: Searcher) -> Self {
-        Self { searcher: searcher.with_erased(), pins: None }
+        Self { searcher: searcher.with_erased(), pins: None, tree: None }
+    }
+
+    /// Takes the leaf hashes of unsealed events from the tree, instead of hashing the events again.
+    #[must_use]
+    pub fn with_tree(self, tree: Arc<Tree>) -> Self {
+        Self { tree: Some(tree), ..self }
     }
 
     /// Makes proofs use only checkpoints that stay provable when the events around them expire.

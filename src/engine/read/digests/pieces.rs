@@ -25,6 +25,7 @@ use crate::{
     retention::Removed,
     segment::{Caching, PieceHashes, StreamPart, lost},
     stream_name::StreamName,
+    tree::Tree,
     types::{Seq, TimestampMs},
 };
 
@@ -92,6 +93,7 @@ struct Hashing {
 
 fn hash_events(
     reader: &Reader,
+    tree: Option<&Tree>,
     pieces: &mut BTreeMap<StreamName, Hashing>,
     streams: &Streams,
     hits: &[Hit],
@@ -101,7 +103,11 @@ fn hash_events(
         let Some(stream) = stream else { continue };
         let piece = pieces.entry(stream).or_default();
         for hit in run {
-            piece.pages.push(&hit.sender, &reader.leaf_of(&hit.record)?.hash());
+            let leaf_hash = match tree.and_then(|tree| tree.unsealed_leaf(hit.record.seq)) {
+                Some(known) => known,
+                None => reader.leaf_of(&hit.record)?.hash(),
+            };
+            piece.pages.push(&hit.sender, &leaf_hash);
             piece.positions.push(hit.record.seq);
             piece.last_ms = hit.record.timestamp_ms;
         }
@@ -219,10 +225,13 @@ impl Digests {
         while !search.is_done() {
             let (hits, streams, reader) =
                 (search.next(usize::MAX).await?, streams.clone(), self.searcher.reader().clone());
+            let tree = self.tree.clone();
             pieces = self
                 .searcher
                 .caller()
-                .run(move || hash_events(&reader, &mut pieces, &streams, &hits).map(|()| pieces))
+                .run(move || {
+                    hash_events(&reader, tree.as_deref(), &mut pieces, &streams, &hits).map(|()| pieces)
+                })
                 .await??;
         }
         // A search leaves expired events out. Their stored piece stands in if it is wanted whole.
