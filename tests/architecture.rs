@@ -329,6 +329,15 @@ fn formats_and_proofs_do_no_io() {
     }
 }
 
+/// Tests are built with the simulator and releases are not, so the compiler would notice only in a release.
+#[test]
+fn only_tests_use_the_simulator() {
+    for file in source_files(&src()).iter().filter(|file| !is_test(file) && module_of(file) != "sim") {
+        let imports = imports(&fs::read_to_string(file).unwrap());
+        assert!(!imports.contains("sim"), "{} uses crate::sim", file.display());
+    }
+}
+
 /// Whoever verifies trusts these modules, and has to be able to read them; nothing that a server runs is among
 /// them.
 #[test]
