@@ -13,6 +13,10 @@
 #![expect(clippy::print_stdout, reason = "figures are all that it is for")]
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]
 
+#[path = "../tests/system/s3_server.rs"]
+#[expect(dead_code, reason = "the tests use the rest")]
+mod s3_server;
+
 use std::{path::Path, process::Command, time::Instant};
 
 use hdrhistogram::Histogram;
@@ -83,7 +87,7 @@ fn archive(spec: &Spec, what: &str, records: u64) {
 
 fn restore(spec: &Spec, to: &Path, records: u64) {
     let begun = Instant::now();
-    let scribe = Command::new(env!("CARGO_BIN_EXE_scribe"))
+    let scribe = Command::new(support::programs::path("scribe"))
         .args(["restore", "--from"])
         .arg(spec.dir.join("archive"))
         .arg("--data-dir")
@@ -135,7 +139,6 @@ fn cold_reads(spec: Spec, records: u64) {
     node.stop();
 }
 
-#[cfg(feature = "s3")]
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir(to).expect("it can be made");
     for entry in std::fs::read_dir(from).expect("it is there") {
@@ -152,10 +155,9 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-#[cfg(feature = "s3")]
 fn archive_into_s3(spec: Spec, records: u64) {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let server = runtime.block_on(support::s3::Server::start());
+    let server = runtime.block_on(s3_server::Server::start());
     let settings = server.settings();
     let settings: Vec<_> = settings.iter().map(|(name, value)| (*name, &**value)).collect();
     archive(&spec.with(&settings), "archive, S3 over loopback", records);
@@ -172,7 +174,6 @@ fn main() {
     let node = spec.clone().with(&[("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")]).start_ready();
     load(&node, records);
     node.stop();
-    #[cfg(feature = "s3")]
     {
         let mut twin = spec.clone();
         twin.dir = home.path().join("twin");

@@ -13,30 +13,36 @@
 
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
-pub use scribe_ledger_base::sim;
+pub use ::base::sim;
 #[doc(inline)]
-pub use scribe_ledger_base::{access, audit, config, env, tls};
+pub use ::base::{access, audit, config, env, tls};
 #[doc(hidden)]
-pub use scribe_ledger_base::{
-    data_dir, logging, memory, piece_filter, planted, query, runtime, steps, threads, trace, wire,
-};
+pub use ::base::{data_dir, logging, memory, planted, runtime, steps, threads, trace, wire};
 #[doc(hidden)]
-pub use scribe_ledger_cli::cli;
+pub use ::cli::cli;
 #[doc(inline)]
-pub use scribe_ledger_client::client;
+pub use ::client;
 #[doc(inline)]
-pub use scribe_ledger_engine::{Ledger, SimpleScribeLedger, crypto, ledger, raft, read, simple};
+pub use ::engine::{Ledger, SimpleScribeLedger, crypto, ledger, read, simple};
 #[doc(hidden)]
-pub use scribe_ledger_engine::{archiver, cluster, membership, node, pipeline, transfer, witness};
+pub use ::engine::{archiver, membership, node, witness};
 #[doc(inline)]
-pub use scribe_ledger_input::events;
+pub use ::input::events;
 #[doc(hidden)]
-pub use scribe_ledger_proof::retention;
+pub use ::proof::retention;
 #[doc(inline)]
-pub use scribe_ledger_proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
-#[doc(hidden)]
-pub use scribe_ledger_server::{api, metrics, server};
+pub use ::proof::{Error, Result, error, proof, proof::merkle_map::MerkleTree, types};
 #[doc(inline)]
-pub use scribe_ledger_store::{archive, segment, state, verify};
+pub use ::replication::raft;
 #[doc(hidden)]
-pub use scribe_ledger_store::{index, key_map, sealed, tree, wal};
+pub use ::replication::{cluster, pipeline, transfer};
+#[doc(hidden)]
+pub use ::search::{piece_filter, query};
+#[doc(hidden)]
+pub use ::server::{api, metrics, server};
+#[doc(inline)]
+pub use ::store::{archive, segment, state};
+#[doc(hidden)]
+pub use ::store::{index, key_map, sealed, tree, wal};
+#[doc(inline)]
+pub use ::verify;

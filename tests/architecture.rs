@@ -22,29 +22,25 @@ const LAYERS: &[(&str, &[&[&str]])] = &[
             &["witness"],
             // Another crate, which nothing below this line may use.
             &["client"],
-            &["scrub"],
+            &["retention", "scrub"],
             &["read", "archiver"],
-            &["transfer"],
-            &["pipeline", "cluster"],
-            &["raft"],
             &["crypto"],
         ],
     ),
-    ("input", &[&["decode"], &["events"]]),
-    (
-        "store",
-        &[&["state", "tree"], &["sealed", "verify"], &["archive"], &["wal", "segment", "index", "key_map"]],
-    ),
+    ("replication", &[&["transfer"], &["pipeline", "cluster"], &["raft"]]),
+    ("input", &[&["files"], &["decode"], &["events"]]),
+    ("search", &[&["piece_filter"], &["query"]]),
+    ("store", &[&["state", "tree"], &["sealed"], &["archive"], &["wal", "segment", "index", "key_map"]]),
     (
         "base",
         &[
             &["sim"],
             &["logging", "data_dir", "tls"],
-            &["trace", "audit", "piece_filter"],
+            &["trace", "audit"],
             &["env", "config"],
-            &["access", "query"],
+            &["access"],
             &["memory", "sender"],
-            &["runtime", "threads", "steps", "planted", "spelling", "wire"],
+            &["runtime", "threads", "steps", "planted", "progress", "spelling", "wire"],
             &["options", "feature_level", "log_target"],
         ],
     ),
@@ -139,30 +135,45 @@ fn impurities(text: &str) -> Vec<&'static str> {
         ("std::fs", of_std.contains("fs")),
         ("std::net", of_std.contains("net")),
         ("tokio", code.contains("tokio::")),
-        ("crate::env", imports(&code).contains("env")),
+        ("base::env", imports(&code).contains("env")),
         ("SystemTime", code.contains("SystemTime")),
     ];
     found.into_iter().filter_map(|(name, is_used)| is_used.then_some(name)).collect()
 }
 
-/// First segments of every `crate::…` and `scribe_ledger::…` path outside test modules and comments.
+/// The modules of our crates that a file uses outside test modules and comments. A crate that is one module stands for itself.
 fn imports(text: &str) -> BTreeSet<String> {
     let code = code_of(text);
-    ["crate::", "scribe_ledger::"].into_iter().flat_map(|root| paths_from(&code, root)).collect()
+    let roots = LAYERS.iter().map(|(name, _)| *name).chain(["crate", "scribe_ledger"]);
+    let mut found: BTreeSet<_> = roots.flat_map(|root| paths_from_root(&code, root)).collect();
+    let whole = ["client", "verify"].into_iter().filter(|name| !paths_from_root(&code, name).is_empty());
+    found.extend(whole.map(String::from));
+    found
+}
+
+/// As [`paths_from`], for the paths whose first segment is `root`.
+fn paths_from_root(code: &str, root: &str) -> BTreeSet<String> {
+    let is_inner = |before: &str| {
+        let before = before.strip_suffix("::").unwrap_or(before);
+        before.ends_with(|c: char| c.is_alphanumeric() || c == '_')
+    };
+    let root = format!("{root}::");
+    let starts = code.match_indices(&root).filter(|(at, _)| !is_inner(&code[..*at]));
+    starts.flat_map(|(at, _)| first_names(&code[at + root.len()..])).collect()
 }
 
 /// First segments of every path in `code` that begins with `root`.
 fn paths_from(code: &str, root: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for (at, _) in code.match_indices(root) {
-        let rest = &code[at + root.len()..];
-        if let Some(group) = rest.strip_prefix('{') {
-            found.extend(top_level_names(group));
-        } else if !rest[leading_name(rest).len()..].starts_with('!') {
-            found.insert(leading_name(rest));
-        }
+    code.match_indices(root).flat_map(|(at, _)| first_names(&code[at + root.len()..])).collect()
+}
+
+/// The name or the group of names that the rest of a path begins with; none for a macro.
+fn first_names(rest: &str) -> Vec<String> {
+    match rest.strip_prefix('{') {
+        Some(group) => top_level_names(group),
+        None if rest[leading_name(rest).len()..].starts_with('!') => Vec::new(),
+        None => vec![leading_name(rest)],
     }
-    found
 }
 
 fn leading_name(text: &str) -> String {
@@ -203,9 +214,11 @@ fn imports_within_a_crate_point_down() {
             let module = module_of(file);
             let own =
                 layer(&module).unwrap_or_else(|| panic!("`{module}` has no place in LAYERS: give it one"));
-            for import in imports(&fs::read_to_string(file).unwrap()) {
+            let text = fs::read_to_string(file).unwrap();
+            let client = imports(&text).take("client");
+            for import in paths_from_root(&code_of(&text), "crate").into_iter().chain(client) {
                 if import != module && layer(&import).is_some_and(|other| other <= own) {
-                    broken.push(format!("{} uses crate::{import}", file.display()));
+                    broken.push(format!("{} uses {import}", file.display()));
                 }
             }
         }
@@ -220,6 +233,23 @@ fn no_crate_is_too_large() {
         let lines: usize = source_files(&dir).iter().filter(|file| !is_test(file)).map(lines_of).sum();
         assert!(lines <= CRATE_LINES_MAX, "{} has {lines} lines without its tests: split it", dir.display());
     }
+}
+
+/// An import names the crate that a module is in.
+#[test]
+fn no_crate_passes_on_all_names_of_another() {
+    for file in source_files(&src()).iter().filter(|file| file.ends_with("lib.rs")) {
+        let code = code_of(&fs::read_to_string(file).unwrap());
+        assert!(!code.contains("::*"), "{} has a glob import", file.display());
+    }
+}
+
+/// A change to the server or the command line does not rebuild the load generator.
+#[test]
+fn the_load_generator_needs_neither_server_nor_command_line() {
+    let names = dependencies("loadgen");
+    assert!(names.contains("scribe-ledger-engine"), "{names:?}");
+    assert!(!names.contains("scribe-ledger-server") && !names.contains("scribe-ledger-cli"), "{names:?}");
 }
 
 #[test]
@@ -287,7 +317,6 @@ fn formats_and_proofs_do_no_io() {
         "membership/bootstrap.rs",
         "proof",
         "evidence",
-        "retention",
         "query",
         "events",
         "cluster/message.rs",
@@ -321,11 +350,11 @@ fn formats_and_proofs_do_no_io() {
         "index/row.rs",
         "index/merge.rs",
     ];
-    for place in pure {
-        for file in files_of(place).iter().filter(|file| !file.ends_with("evidence/directory.rs")) {
-            let used = impurities(&fs::read_to_string(file).unwrap());
-            assert!(used.is_empty(), "{} uses {used:?}: this module is pure", file.display());
-        }
+    // The engine has a module `retention`, too, which carries out these rules.
+    let files = pure.into_iter().flat_map(files_of).chain(source_files(&src().join("proof/retention")));
+    for file in files.filter(|file| !file.ends_with("evidence/directory.rs")) {
+        let used = impurities(&fs::read_to_string(&file).unwrap());
+        assert!(used.is_empty(), "{} uses {used:?}: this module is pure", file.display());
     }
 }
 
@@ -334,7 +363,7 @@ fn formats_and_proofs_do_no_io() {
 fn only_tests_use_the_simulator() {
     for file in source_files(&src()).iter().filter(|file| !is_test(file) && module_of(file) != "sim") {
         let imports = imports(&fs::read_to_string(file).unwrap());
-        assert!(!imports.contains("sim"), "{} uses crate::sim", file.display());
+        assert!(!imports.contains("sim"), "{} uses base::sim", file.display());
     }
 }
 
@@ -342,32 +371,26 @@ fn only_tests_use_the_simulator() {
 /// them.
 #[test]
 fn a_verifier_needs_nothing_of_the_server() {
-    let trusted = [
-        "verify",
-        "proof",
-        "segment",
-        "key_map",
-        "archive",
-        "data_dir",
-        "env",
-        "evidence",
-        "retention",
-        "stream_name",
-        "time",
-        "error",
-        "types",
-    ];
+    let trusted = ["segment", "key_map", "archive", "data_dir", "env"];
+    let ours: Vec<_> =
+        dependencies("scribe-ledger-verify").into_iter().filter(|name| name.starts_with("scribe")).collect();
+    assert_eq!(
+        ours,
+        ["base", "proof", "search", "store", "verify"].map(|name| format!("scribe-ledger-{name}"))
+    );
     for file in files_of("verify") {
-        for import in imports(&fs::read_to_string(&file).unwrap()) {
-            assert!(trusted.contains(&import.as_str()), "{} uses crate::{import}", file.display());
+        let code = code_of(&fs::read_to_string(&file).unwrap());
+        // All of `proof` is for verifiers.
+        for import in ["base", "search", "store"].into_iter().flat_map(|root| paths_from_root(&code, root)) {
+            assert!(trusted.contains(&import.as_str()), "{} uses {import}", file.display());
         }
     }
 }
 
 #[test]
 fn the_reader_of_imports_sees_groups() {
-    let text = "use crate::{\n    error::{Code, Error},\n    wal,\n};\nlet x = crate::types::Seq(1);\n// crate::node\n";
-    let expected = ["error", "types", "wal"].map(String::from).into();
+    let text = "use crate::{\n    error::{Code, Error},\n    wal,\n};\nlet x = ::proof::types::Seq(1);\n// crate::node\nlog_store::open(a::store::b, client::Client);\n";
+    let expected = ["client", "error", "types", "wal"].map(String::from).into();
     assert_eq!(imports(text), expected);
 }
 
@@ -379,7 +402,7 @@ fn planted_violations_are_found() {
         format!("{text}{line}\n")
     };
     assert_eq!(impurities(&planted("proof/leaf.rs", "use std::{fs, net};")), ["std::fs", "std::net"]);
-    assert_eq!(impurities(&planted("proof/leaf.rs", "use crate::{env::Env, types};")), ["crate::env"]);
+    assert_eq!(impurities(&planted("proof/leaf.rs", "use base::{env::Env, wire};")), ["base::env"]);
     let found = imports(&planted("proof/key_map.rs", "use crate::{api, node};"));
     assert!(found.contains("api") && found.contains("node"), "{found:?}");
     assert!(imports("#[cfg(test)]\nmod tests {\n    use crate::node;\n}\n").is_empty());
@@ -462,16 +485,15 @@ fn the_docker_context_has_every_file_that_is_compiled_in() {
     }
 }
 
-/// An auditor builds and reads all of `scribe-verify`.
-#[test]
-fn the_verifier_has_few_dependencies_and_no_async_runtime() {
+/// A package, and all that a release build of it compiles.
+fn dependencies(package: &str) -> BTreeSet<String> {
     let tree = Command::new(env!("CARGO"))
         .args([
             "tree",
             "--locked",
             "--offline",
             "--package",
-            "scribe-verify",
+            package,
             "--edges",
             "normal",
             "--prefix",
@@ -481,10 +503,16 @@ fn the_verifier_has_few_dependencies_and_no_async_runtime() {
         .unwrap();
     assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
     let tree = String::from_utf8(tree.stdout).unwrap();
-    let names: BTreeSet<_> = tree.lines().filter_map(|line| line.split(' ').next()).collect();
+    tree.lines().filter_map(|line| line.split(' ').next()).map(String::from).collect()
+}
+
+/// An auditor builds and reads all of `scribe-verify`.
+#[test]
+fn the_verifier_has_few_dependencies_and_no_async_runtime() {
+    let names = dependencies("scribe-verify");
     let ours: Vec<_> = names.iter().filter(|name| name.starts_with("scribe")).collect();
     assert_eq!(ours, [&"scribe-ledger-proof", &"scribe-verify"]);
-    let is_async = |name: &&str| {
+    let is_async = |name: &String| {
         ["tokio", "futures", "async", "mio", "glommio"].iter().any(|start| name.starts_with(start))
     };
     assert!(!names.iter().any(is_async) && names.len() <= 60, "{names:?}");

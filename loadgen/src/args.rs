@@ -5,7 +5,7 @@ pub mod text;
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use scribe_ledger::events::StreamName;
+use input::events::StreamName;
 
 use self::text::{key_prefix, rate, ratio, time, time_or_none};
 use crate::{
@@ -27,7 +27,7 @@ pub struct Cli {
     #[arg(long, global = true, value_name = "FILE")]
     pub api_key_file: Option<PathBuf>,
     #[command(flatten)]
-    pub tls: scribe_ledger::client::TlsFiles,
+    pub tls: client::TlsFiles,
     #[command(subcommand)]
     pub command: Command,
 }

@@ -3,7 +3,7 @@
 
 use std::{path::Path, sync::OnceLock};
 
-use scribe_ledger::client::{Client, ClientTls, TlsFiles, find_api_key};
+use client::{Client, ClientTls, TlsFiles, find_api_key};
 
 struct Key {
     text: String,

@@ -11,11 +11,8 @@ use std::{
     thread,
 };
 
-use scribe_ledger::{
-    cli::input,
-    error::{Code, Error},
-    events::split::{Emit, Splitter},
-};
+use input::events::split::{Emit, Splitter};
+use proof::error::{Code, Error};
 
 const PIECE_BYTES: usize = 256 << 10;
 
@@ -27,8 +24,8 @@ pub fn for_each(path: &Path, take: &mut dyn FnMut(&[u8]) -> bool) -> io::Result<
             if memchr::memchr(b'\n', event).is_none() { !take(event) } else { !take(&one_line(event)) };
         if is_stopped { Err(Error::new(Code::TooLarge, "enough events")) } else { Ok(()) }
     };
-    let outcome = input::for_each_member(File::open(path)?, &mut |member, text| {
-        let mut splitter = Splitter::new(input::layout(member.map_or(path, Path::new)));
+    let outcome = input::files::for_each_member(File::open(path)?, &mut |member, text| {
+        let mut splitter = Splitter::new(input::files::layout(member.map_or(path, Path::new)));
         let outcome = split(text, &mut splitter, &mut emit);
         warnings.extend(splitter.take_warnings());
         outcome

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use scribe_ledger::{client::ReadOptions, proof::link::Link};
+use ::client::ReadOptions;
+use proof::proof::link::Link;
 use serde_json::Value as Json;
 use tokio::task::JoinSet;
 
@@ -138,7 +139,7 @@ fn differing(ledgers: &[Ledger], wanted: Option<&str>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use scribe_ledger::proof::Hash;
+    use proof::proof::Hash;
     use serde_json::json;
 
     use super::*;

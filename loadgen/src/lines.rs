@@ -8,10 +8,7 @@ use std::{
     path::Path,
 };
 
-use scribe_ledger::{
-    cli::input,
-    wire::text::{MARK, ToUtf8},
-};
+use base::wire::text::{MARK, ToUtf8};
 
 use crate::event_file;
 
@@ -76,7 +73,7 @@ impl Chunks {
     /// Opens the file; compression is recognised by its first bytes, whatever the name.
     pub fn open(path: &Path, chunk_records: u64) -> Result<Self, String> {
         let name = path.display().to_string();
-        let plain = input::open(path).map_err(|error| format!("opening {name}: {error}"))?;
+        let plain = input::files::open(path).map_err(|error| format!("opening {name}: {error}"))?;
         let text = Utf8 { source: plain, text: Some(ToUtf8::default()), converted: Vec::new() };
         let source = Box::new(BufReader::with_capacity(READ_BYTES, text));
         Ok(Self { source, name, chunk_records, number: 0, line: 0 })

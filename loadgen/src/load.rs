@@ -15,13 +15,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::{
-    api::decode::{lines::LineError, ndjson::Ndjson},
-    client::ClientError,
+use client::ClientError;
+use input::{
+    decode::{lines::LineError, ndjson::Ndjson},
     events::StreamName,
-    state::batch::Draft,
 };
 use serde::Deserialize;
+use store::state::batch::Draft;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::{

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use scribe_ledger::cli::bar::ProgressLine;
+use base::progress::ProgressLine;
 
 use crate::{
     measured::Tick,

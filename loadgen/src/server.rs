@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::client::authority_of;
+use client::authority_of;
 use serde_json::Value as Json;
 
 use crate::{

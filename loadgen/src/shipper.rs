@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use scribe_ledger::events::StreamName;
+use input::events::StreamName;
 
 use crate::{
     corpus::Corpus,

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::client::{Client, ClientError};
+use client::{Client, ClientError};
 use serde_json::Value as Json;
 
 use crate::{credentials, measured::Storage, process::Process, run::Plan};

@@ -12,13 +12,11 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use scribe_ledger::{
-    api::decode::ndjson,
-    client::{ClientError, KeyPath},
-    state::batch::Draft,
-    types::Op,
-};
+use client::{ClientError, KeyPath};
+use input::decode::ndjson;
+use proof::types::Op;
 use serde::Deserialize;
+use store::state::batch::Draft;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::{

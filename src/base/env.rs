@@ -14,11 +14,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use proof::types::{NodeId, TimestampMs};
 
-use crate::{
-    runtime::Tasks,
-    types::{NodeId, TimestampMs},
-};
+use crate::runtime::Tasks;
 
 mod aligned;
 mod appender;

@@ -1,4 +1,4 @@
-//! What several crates of Scribe Ledger stand on: settings, the seams to disk, clock and network, access rules, LogQL,
+//! What several crates of Scribe Ledger stand on: settings, the seams to disk, clock and network, access rules,
 //! TLS, and what clients and servers spell alike.
 //!
 //! An edit here rebuilds nearly everything, so code that only one crate needs belongs in that crate.
@@ -13,19 +13,15 @@ pub mod log_target;
 pub mod logging;
 pub mod memory;
 pub mod options;
-pub mod piece_filter;
 pub mod planted;
-pub mod query;
+pub mod progress;
 pub mod runtime;
 pub mod sender;
 #[cfg(feature = "simulation")]
 pub mod sim;
-mod spelling;
+pub mod spelling;
 pub mod steps;
 pub mod threads;
 pub mod tls;
 pub mod trace;
 pub mod wire;
-
-#[doc(no_inline)]
-pub use scribe_ledger_proof::*;

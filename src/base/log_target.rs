@@ -1,32 +1,57 @@
-//! The macros that log: `crate::warn!` and its siblings, with the arguments of `tracing`'s.
+//! The macros that log: `base::warn!` and its siblings, with the arguments of `tracing`'s.
 //!
 //! `tracing` takes the module's path for the target, and that begins with the name of the crate. Operators' filters and
 //! alerts name targets such as `scribe_ledger::raft`, so these macros give that path in every crate.
 
-const ROOT: &[u8] = b"scribe_ledger";
+const ROOT: &str = "scribe_ledger";
 
-/// Where the name of the crate ends in a module's path.
-const fn crate_end(path: &str) -> usize {
-    let mut end = 0;
-    while end < path.len() && path.as_bytes()[end] != b':' {
-        end += 1;
+/// Modules that have moved since a release, with the targets that they keep.
+const MOVED: [(&str, &str); 3] = [
+    ("scribe_ledger_verify", "scribe_ledger::verify"),
+    ("scribe_ledger_engine::retention", "scribe_ledger::node::retention"),
+    ("scribe_ledger_engine::node::lease_expiry", "scribe_ledger::node::expiry"),
+];
+
+/// Whether `path` is this module or one below it.
+const fn is_within(path: &[u8], module: &[u8]) -> bool {
+    let mut at = 0;
+    while at < path.len() && at < module.len() && path[at] == module[at] {
+        at += 1;
     }
-    end
+    at == module.len() && (at == path.len() || path[at] == b':')
+}
+
+/// The two parts of the target for the module at `path`: a new start, and the rest of the path.
+const fn parts(path: &str) -> (&'static [u8], &[u8]) {
+    let (path, mut row) = (path.as_bytes(), 0);
+    while row < MOVED.len() {
+        let (module, target) = MOVED[row];
+        if is_within(path, module.as_bytes()) {
+            return (target.as_bytes(), path.split_at(module.len()).1);
+        }
+        row += 1;
+    }
+    let mut crate_end = 0;
+    while crate_end < path.len() && path[crate_end] != b':' {
+        crate_end += 1;
+    }
+    (ROOT.as_bytes(), path.split_at(crate_end).1)
 }
 
 /// The length of the target for the module at `path`.
 #[must_use]
 pub const fn len(path: &str) -> usize {
-    ROOT.len() + path.len() - crate_end(path)
+    let (start, rest) = parts(path);
+    start.len() + rest.len()
 }
 
 /// The target for the module at `path`; `N` is its [`len`].
 #[must_use]
 pub const fn bytes<const N: usize>(path: &str) -> [u8; N] {
-    let mut target = [0; N];
-    let (root, modules) = target.split_at_mut(ROOT.len());
-    root.copy_from_slice(ROOT);
-    modules.copy_from_slice(path.as_bytes().split_at(crate_end(path)).1);
+    let (mut target, (start, rest)) = ([0; N], parts(path));
+    let (first, second) = target.split_at_mut(start.len());
+    first.copy_from_slice(start);
+    second.copy_from_slice(rest);
     target
 }
 
@@ -86,5 +111,17 @@ mod tests {
     fn a_target_does_not_name_the_crate() {
         assert_eq!(crate::log_target!(), "scribe_ledger::log_target::tests");
         assert_eq!(&super::bytes("scribe_ledger_engine"), b"scribe_ledger");
+    }
+
+    #[test]
+    fn a_module_that_has_moved_keeps_its_target() {
+        use super::bytes;
+        assert_eq!(&bytes("scribe_ledger_verify::archive::walk"), b"scribe_ledger::verify::archive::walk");
+        assert_eq!(
+            &bytes("scribe_ledger_engine::retention::leader"),
+            b"scribe_ledger::node::retention::leader"
+        );
+        assert_eq!(&bytes("scribe_ledger_engine::node::lease_expiry"), b"scribe_ledger::node::expiry");
+        assert_eq!(&bytes("scribe_ledger_engine::retentions"), b"scribe_ledger::retentions");
     }
 }

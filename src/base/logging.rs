@@ -20,6 +20,7 @@ use std::{
 };
 
 use parking_lot::{Condvar, Mutex};
+use proof::error::{Code, Error, Result};
 use tracing_subscriber::{
     EnvFilter, Registry, fmt::MakeWriter, layer::SubscriberExt, reload, util::SubscriberInitExt,
 };
@@ -28,7 +29,6 @@ pub use crate::audit::{AuditEvent, audit_log};
 use crate::{
     audit,
     config::{LogFormat, LoggingConfig},
-    error::{Code, Error, Result},
 };
 
 /// Bytes of lines that wait for a slow reader.

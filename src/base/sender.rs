@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use crate::{types::Seq, wire::json::write_string};
+use proof::types::Seq;
+
+use crate::wire::json::write_string;
 
 /// Who sent a record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

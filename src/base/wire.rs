@@ -16,9 +16,8 @@ pub mod text;
 pub mod unescape;
 
 use hyper::header::HeaderName;
-
-pub use crate::time;
-use crate::types::Op;
+pub use proof::time;
+use proof::types::Op;
 
 /// Position of the record an answer speaks of.
 pub const SCRIBE_SEQ: HeaderName = HeaderName::from_static("scribe-seq");

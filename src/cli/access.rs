@@ -7,6 +7,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::{
+    access::{
+        Grants, Table,
+        key::{self, KeyId},
+    },
+    config::value::parse_duration,
+    env::real::real_env,
+};
 use chrono::DateTime;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
@@ -15,14 +23,6 @@ use super::{
     Asking, Failure, bar,
     print::{Format, Printer, text_of},
     runtime,
-};
-use crate::{
-    access::{
-        Grants, Table,
-        key::{self, KeyId},
-    },
-    config::value::parse_duration,
-    env::real::real_env,
 };
 
 const KEYS_PATH: &str = "/api/v1/access/keys";

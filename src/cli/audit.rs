@@ -2,8 +2,11 @@
 
 use std::{io::Write, time::Duration};
 
+use base::audit::AuditEvent;
 use clap::Args;
+use client::Client;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use proof::types::{Seq, TimestampMs};
 use serde_json::Value;
 use tokio::time::sleep;
 
@@ -12,11 +15,6 @@ use super::{
     access::time_of,
     moment::{Moment, started_ms},
     print::{Format, Printer, text_of},
-};
-use crate::{
-    audit::AuditEvent,
-    client::Client,
-    types::{Seq, TimestampMs},
 };
 
 /// Nodes write their events once a second.

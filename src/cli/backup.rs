@@ -12,24 +12,28 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    data_dir::files::ARCHIVE_DIR,
+    env::{File, real::real_env},
+};
 use clap::Args;
+use engine::node;
+use proof::{
+    error::{Code, Error},
+    proof::key::VerifierKey,
+    types::Seq,
+};
 use serde_json::json;
+use store::{
+    archive::{Cold, ObjectRef, fetched, layout},
+    segment::Loss,
+};
 
 use super::{
     Asking, Failure, lost, place,
     print::{Format, Printer},
     runtime_beside,
     verify::failure,
-};
-use crate::{
-    archive::{Cold, ObjectRef, fetched, layout},
-    data_dir::files::ARCHIVE_DIR,
-    env::{File, real::real_env},
-    error::{Code, Error},
-    node,
-    proof::key::VerifierKey,
-    segment::Loss,
-    types::Seq,
 };
 
 #[derive(Debug, Args)]

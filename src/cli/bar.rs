@@ -12,43 +12,17 @@ use std::{
     time::Duration,
 };
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use base::progress::ProgressLine;
 use tokio::time::Instant;
+use verify::Progress;
 
 use super::{print::printable, terminal};
-use crate::verify::Progress;
 
 /// Between two looks.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
-/// Resolution of the bar.
-const STEPS: u64 = 1_000;
-
 /// Writes over the line before.
 const LINE_START: &str = "\r\x1b[2K";
-
-/// A progress line on standard error, drawn only on a terminal and erased on drop. The load generator uses it too.
-#[derive(Debug)]
-pub struct ProgressLine(ProgressBar);
-
-impl Default for ProgressLine {
-    fn default() -> Self {
-        Self(ProgressBar::new(STEPS).with_finish(ProgressFinish::AndClear))
-    }
-}
-
-impl ProgressLine {
-    /// Shows `text`, after a bar if the finished share of the work (0 to 1) is known.
-    pub fn show(&self, share: Option<f64>, text: String) {
-        let share = share.filter(|share| share.is_finite());
-        let template = if share.is_some() { "{wide_bar} {percent:>3}%  {msg}" } else { "{msg}" };
-        if let Ok(style) = ProgressStyle::with_template(template) {
-            self.0.set_style(style);
-        }
-        self.0.set_message(text);
-        self.0.set_position((share.unwrap_or(0.0).clamp(0.0, 1.0) * STEPS as f64) as u64);
-    }
-}
 
 /// Runs a check of `total` records on as many threads as there are processors, with a line about it on a terminal.
 pub(super) fn beside<T>(total: u64, check: impl FnOnce(usize, &Progress) -> T) -> T {

@@ -7,7 +7,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::{
+    env::real::real_env,
+    tls::{CertificateInfo, ClientTls, HTTP1, Stream, date, now_secs, pem::PemFile, server_name},
+};
 use clap::{Args, Subcommand};
+use client::{ClientError, authority_of, error::UNREACHABLE, is_https, split_url};
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value as Json, json};
 use tokio::{net::TcpStream, time::timeout};
@@ -17,11 +22,6 @@ use super::{
     Asking, Failure,
     print::{Format, Printer},
     runtime,
-};
-use crate::{
-    client::{ClientError, authority_of, error::UNREACHABLE, is_https, split_url},
-    env::real::real_env,
-    tls::{CertificateInfo, ClientTls, HTTP1, Stream, date, now_secs, pem::PemFile, server_name},
 };
 
 #[derive(Debug, Args)]
@@ -211,6 +211,6 @@ fn describe(der: &[u8]) -> Option<Json> {
 }
 
 /// A file that the user has named cannot be used.
-pub(super) fn unusable(error: crate::error::Error) -> Failure {
+pub(super) fn unusable(error: proof::error::Error) -> Failure {
     Failure::Usage(error.message().to_owned())
 }

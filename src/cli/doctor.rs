@@ -12,6 +12,10 @@ mod tls;
 
 use std::{fmt::Write as _, io::Write, path::PathBuf};
 
+use base::{
+    config::{Config, ExtraConfig, NodeArgs, Settings, process_environment},
+    env::real::{memory_limit, real_env},
+};
 use clap::Args;
 use serde_json::json;
 
@@ -19,10 +23,6 @@ use super::{
     Failure,
     print::{Format, Paint, Printer},
     runtime,
-};
-use crate::{
-    config::{Config, ExtraConfig, NodeArgs, Settings, process_environment},
-    env::real::{memory_limit, real_env},
 };
 
 #[derive(Debug, Args)]

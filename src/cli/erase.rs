@@ -3,6 +3,7 @@
 use std::io::Write;
 
 use clap::{ArgGroup, Args};
+use client::Client;
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     print::{Format, Printer},
     retention::{origin, text},
 };
-use crate::client::Client;
 
 const PATH: &str = "/api/v1/erasures";
 

@@ -27,7 +27,11 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use base::{access::Purpose, config::value::parse_size, wire::SCRIBE_PURPOSE};
 use clap::{ArgGroup, Args};
+use client::{Client, RecordFilter};
+use proof::{stream_name::StreamName, terminal};
+use search::query::{Query, View};
 use serde_json::json;
 
 use self::{
@@ -44,15 +48,6 @@ use super::{
     selection::{Question, Selection},
     streams,
     table::Table,
-};
-use crate::{
-    access::Purpose,
-    client::{Client, RecordFilter},
-    config::value::parse_size,
-    query::{Query, View},
-    stream_name::StreamName,
-    terminal,
-    wire::SCRIBE_PURPOSE,
 };
 
 #[derive(Debug, Args)]

@@ -5,15 +5,12 @@
 
 use std::io;
 
-use serde_json::{Value as Json, json};
-
-use crate::{
-    client::{
-        ClientError,
-        error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
-    },
-    evidence::Rejection,
+use client::{
+    ClientError,
+    error::{BAD_ANSWER, BAD_CALL, OUTCOME_UNKNOWN},
 };
+use proof::evidence::Rejection;
+use serde_json::{Value as Json, json};
 
 /// What scripts go by.
 pub(super) const EXIT_CODES: &str = "\
@@ -177,8 +174,9 @@ fn code_of(error: &ClientError) -> u8 {
 
 #[cfg(test)]
 mod tests {
+    use client::error::{TIMED_OUT, UNREACHABLE};
+
     use super::*;
-    use crate::client::error::{TIMED_OUT, UNREACHABLE};
 
     #[test]
     fn every_answer_has_its_exit_code() {

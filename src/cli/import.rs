@@ -28,6 +28,9 @@ use std::{
     thread,
 };
 
+use base::env::real::real_env;
+use client::Client;
+use proof::{error::Error, types::Seq};
 use serde_json::json;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -46,7 +49,6 @@ use super::{
     print::{Format, Printer},
     runtime,
 };
-use crate::{client::Client, env::real::real_env, error::Error, types::Seq};
 
 /// Chunks that are read ahead.
 const CHUNKS_AHEAD: usize = 2;

@@ -11,8 +11,17 @@ use std::{
     path::PathBuf,
 };
 
+use base::{
+    env::real::real_env,
+    wire::grpc::etcd::{KeyValue, WatchResponse, event::EventType},
+};
 use bytes::Bytes;
 use clap::Args;
+use client::{
+    BatchBody, Client, ClientError, Frames, Item, ScanQuery, TlsFiles,
+    etcd::{ALL_KEYS, Etcd},
+};
+use proof::types::RESERVED_KEY_PREFIX;
 use serde_json::json;
 
 use super::{
@@ -20,15 +29,6 @@ use super::{
     patience::{until_answered, until_written},
     print::{Format, Printer, printable},
     runtime,
-};
-use crate::{
-    client::{
-        BatchBody, Client, ClientError, Frames, Item, ScanQuery, TlsFiles,
-        etcd::{ALL_KEYS, Etcd},
-    },
-    env::real::real_env,
-    types::RESERVED_KEY_PREFIX,
-    wire::grpc::etcd::{KeyValue, WatchResponse, event::EventType},
 };
 
 const PASSWORD_VARIABLE: &str = "ETCDCTL_PASSWORD";

@@ -1,17 +1,15 @@
 //! Tells a cluster member that lags from a log that has lost records. Both serve a smaller checkpoint than the remembered one.
 
 use bytes::Bytes;
+use client::ClientError;
+use proof::proof::{
+    checkpoint::Checkpoint,
+    key::{KeyId, VerifierKey},
+    note::{Note, NoteSignature},
+};
+use verify::Remembered;
 
 use super::Failure;
-use crate::{
-    client::ClientError,
-    proof::{
-        checkpoint::Checkpoint,
-        key::{KeyId, VerifierKey},
-        note::{Note, NoteSignature},
-    },
-    verify::Remembered,
-};
 
 /// The size of the checkpoint in `note`, if that is a validly signed, smaller checkpoint of the remembered log.
 pub(super) fn smaller_size(note: &[u8], keys: &[VerifierKey], remembered: &Remembered) -> Option<u64> {

@@ -1,12 +1,13 @@
 //! Whether a ledger's times can be taken for the time of day, for every command that selects records by time.
 
-use super::{Failure, bar, patience::until_answered};
-use crate::{
-    client::{Client, RecordFilter},
-    env::real::real_env,
+use base::env::real::real_env;
+use client::{Client, RecordFilter};
+use proof::{
     time::{APART_MS_MAX, LedgerTime, ahead_ms, apart_in_words},
     types::TimestampMs,
 };
+
+use super::{Failure, bar, patience::until_answered};
 
 /// Warns if ledger time differs from the server's clock or from this machine's, and returns how.
 ///

@@ -5,8 +5,3 @@
 // The crate is this one module, whose files need no folder of their own.
 #[path = "mod.rs"]
 pub mod cli;
-
-#[doc(no_inline)]
-pub use scribe_ledger_engine::*;
-#[doc(no_inline)]
-pub use scribe_ledger_input::*;

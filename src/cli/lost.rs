@@ -1,9 +1,10 @@
 //! How commands report the records that `--skip-damaged` has left out.
 
+use client::Client;
 use serde_json::{Value, json};
+use store::segment::Loss;
 
 use super::{Failure, bar};
-use crate::{client::Client, segment::Loss};
 
 /// Added to an error about damage.
 pub(super) const ADVICE: &str = "to go on without the records that are lost, add --skip-damaged";

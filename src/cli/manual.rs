@@ -2,12 +2,12 @@
 
 use std::{fs, io::Write, path::PathBuf};
 
+use base::config::NodeArgs;
 use clap::{Args, Command, CommandFactory, ValueEnum};
 use clap_complete::Shell;
 use clap_mangen::Man;
 
 use super::{Cli, Failure, print::Printer};
-use crate::config::NodeArgs;
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Program {

@@ -4,18 +4,16 @@
 
 use std::{io::Write, time::Duration};
 
+use base::config::{kind::NODE_ID_FORM, value::parse_node_id};
 use clap::{Args, Subcommand};
+use client::Client;
+use proof::types::NodeId;
 use serde_json::{Value as Json, json};
 
 use super::{
     Asking, Failure,
     print::{Format, Printer},
     runtime,
-};
-use crate::{
-    client::Client,
-    config::{kind::NODE_ID_FORM, value::parse_node_id},
-    types::NodeId,
 };
 
 /// A server keeps whoever adds a member until that votes, up to a minute.

@@ -15,7 +15,6 @@ mod failure;
 mod home;
 mod import;
 mod import_etcd;
-pub mod input;
 mod lag;
 mod ledger_time;
 mod lost;
@@ -50,16 +49,13 @@ use std::{
 };
 
 use clap::{Parser, Subcommand, ValueEnum};
+use client::{Client, TlsFiles, find_api_key, is_https, split_url};
+use proof::{terminal, types::IDEMPOTENCY_KEY_BYTES_MAX};
 use tokio::runtime::Runtime;
 
 use self::{
     failure::{EXIT_CODES, Failure},
     print::{Format, Looks, Printer},
-};
-use crate::{
-    client::{Client, TlsFiles, find_api_key, is_https, split_url},
-    terminal,
-    types::IDEMPOTENCY_KEY_BYTES_MAX,
 };
 
 /// Command-line client and administration tool for Scribe Ledger.
@@ -336,7 +332,7 @@ async fn ask<W: Write>(client: &Client, printer: &mut Printer<W>, call: Call) ->
 }
 
 fn seconds(text: &str) -> Result<Duration, String> {
-    match crate::config::value::parse_duration_or_seconds(text) {
+    match base::config::value::parse_duration_or_seconds(text) {
         None => Err("expected a number of seconds or a duration, such as 5, 0.5 or 500ms".to_owned()),
         Some(duration) if !duration.is_zero() && duration.as_secs_f64() <= 86_400.0 => Ok(duration),
         _ => Err("expected more than 0 and at most 86400 seconds".to_owned()),

@@ -5,17 +5,17 @@
 
 use std::{fmt, str::FromStr};
 
+use base::env::real::real_env;
+use client::{Client, ClientError, RecordFilter, error::BAD_ANSWER};
+pub(super) use proof::time::Iso;
+use proof::{
+    evidence::Bound,
+    types::{Seq, TimestampMs},
+};
 use scribe_verify::parse_bound;
 pub(super) use scribe_verify::started_ms;
 
 use super::{Failure, bar, ledger_time::warn_if_off, patience::within_rate_limit};
-pub(super) use crate::time::Iso;
-use crate::{
-    client::{Client, ClientError, RecordFilter, error::BAD_ANSWER},
-    env::real::real_env,
-    evidence::Bound,
-    types::{Seq, TimestampMs},
-};
 
 /// A place in the history of a ledger, as somebody has typed it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 //! ```
 //!
 //! What is asked and printed is here, how servers are asked in `source`, `--key-map` in `heads`;
-//! the judgement is `crate::verify`'s.
+//! the judgement is `verify`'s.
 
 mod expired;
 mod heads;
@@ -18,13 +18,28 @@ use std::{
     time::Duration,
 };
 
+use base::env::{Env, real::real_env};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use clap::Args;
+use client::ClientError;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use proof::proof::{
+    Hash, ProofError,
+    bundle::decode_entries,
+    checkpoint::Checkpoint,
+    cosignature::{Quorum, WitnessKey},
+    frontier::Frontier,
+    hash::leaf_hash,
+    key::VerifierKey,
+    leaf::Leaf,
+    note::Note,
+    tile::{TILE_WIDTH, Tile, TilePath},
+};
 use scribe_verify::quorum_of;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use verify::{Distrust, Evidence, Followed, Remembered, Tiles, Visit, Wanting, keep_evidence_of, keys};
 
 use self::{
     heads::Heads,
@@ -35,23 +50,6 @@ use super::{
     Asking, Failure, lag,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
-};
-use crate::{
-    client::ClientError,
-    env::{Env, real::real_env},
-    proof::{
-        Hash, ProofError,
-        bundle::decode_entries,
-        checkpoint::Checkpoint,
-        cosignature::{Quorum, WitnessKey},
-        frontier::Frontier,
-        hash::leaf_hash,
-        key::VerifierKey,
-        leaf::Leaf,
-        note::Note,
-        tile::{TILE_WIDTH, Tile, TilePath},
-    },
-    verify::{Distrust, Evidence, Followed, Remembered, Tiles, Visit, Wanting, keep_evidence_of, keys},
 };
 
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
@@ -158,8 +156,8 @@ impl From<io::Error> for Trouble {
     }
 }
 
-impl From<crate::error::Error> for Trouble {
-    fn from(error: crate::error::Error) -> Self {
+impl From<proof::error::Error> for Trouble {
+    fn from(error: proof::error::Error) -> Self {
         Self::Failure(Failure::Undecided(error.to_string()))
     }
 }

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use client::ClientError;
 use tokio::time::{Instant, sleep};
 
 use super::bar;
-use crate::client::ClientError;
 
 /// How long servers may refuse or be away before the work gives up.
 const PATIENCE: Duration = Duration::from_secs(60);

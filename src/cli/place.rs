@@ -12,21 +12,20 @@ use std::{
     time::Duration,
 };
 
-use clap::Args;
-use serde::de::DeserializeOwned;
-
-use super::Failure;
 #[cfg(feature = "s3")]
-use crate::{
-    archive::s3::{S3Options, S3Store},
-    config::{S3Config, environment::process_environment},
-};
-use crate::{
-    archive::{DirectoryStore, Store},
+use base::config::{S3Config, environment::process_environment};
+use base::{
     config::{environment::CONFIG_FILE, paths::resolve},
     env::real::RealIo,
     wire::text::as_utf8,
 };
+use clap::Args;
+use serde::de::DeserializeOwned;
+#[cfg(feature = "s3")]
+use store::archive::s3::{S3Options, S3Store};
+use store::archive::{DirectoryStore, Store};
+
+use super::Failure;
 
 #[derive(Debug, Args)]
 pub(super) struct ConfigArgs {
@@ -110,7 +109,7 @@ fn options(
     file: Option<&Path>,
     environment: Vec<(String, String)>,
     variable: impl Fn(&str) -> Option<String>,
-) -> crate::error::Result<S3Options> {
+) -> proof::error::Result<S3Options> {
     let (bucket, prefix) = place.split_once('/').unwrap_or((place, ""));
     let settings = S3Config::load_settings(file, environment.into_iter())?;
     let (bucket, prefix) = (bucket.to_owned(), prefix.trim_end_matches('/').to_owned());
@@ -123,7 +122,7 @@ mod tests {
 
     const KEYS: &str = "access_key_id = \"id\"\nsecret_access_key = \"key\"\n";
 
-    fn options_of(text: &str, environment: &[(&str, &str)]) -> crate::error::Result<S3Options> {
+    fn options_of(text: &str, environment: &[(&str, &str)]) -> proof::error::Result<S3Options> {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("node.toml");
         fs::write(&path, text).unwrap();

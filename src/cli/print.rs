@@ -16,6 +16,15 @@ mod monitored;
 mod status;
 mod verdict;
 
+use base::sender::Sender;
+use client::{BatchWritten, Item, Version, Written};
+pub(super) use proof::terminal::printable;
+use proof::{
+    stream_name::{is_stream_prefix, own_prefix},
+    terminal::{self, Guarded},
+    types::{Op, Record, Seq},
+};
+
 pub(super) use self::{
     looks::{Looks, Paint},
     verdict::{Terms, left_behind_json},
@@ -25,14 +34,6 @@ pub use self::{
     verdict::Visited,
 };
 use super::moment::Iso;
-pub(super) use crate::terminal::printable;
-use crate::{
-    client::{BatchWritten, Item, Version, Written},
-    sender::Sender,
-    stream_name::{is_stream_prefix, own_prefix},
-    terminal::{self, Guarded},
-    types::{Op, Record, Seq},
-};
 
 /// Characters of a value that a table shows on a terminal.
 const VALUE_CHARS_MAX: usize = 80;

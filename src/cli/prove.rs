@@ -8,19 +8,19 @@ mod values;
 
 use std::{io::Write, path::PathBuf, time::Duration};
 
+use base::config::value::parse_duration_or_seconds;
 use clap::Args;
+use client::{ClientError, Item, Version};
+use proof::{
+    proof::{cosignature::WitnessKey, key::VerifierKey},
+    types::KEY_BYTES_MAX,
+};
 
 use self::session::{Session, Until};
 use super::{
     Asking, Failure,
     print::{Format, Printer, printable},
     records::{GetArgs, HistoryArgs, show_value},
-};
-use crate::{
-    client::{ClientError, Item, Version},
-    config::value::parse_duration_or_seconds,
-    proof::{cosignature::WitnessKey, key::VerifierKey},
-    types::KEY_BYTES_MAX,
 };
 
 #[derive(Debug, Args)]

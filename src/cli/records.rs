@@ -8,9 +8,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::wire::ERASED;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
+use client::{BatchBody, Client, Frames, ReadOptions, ScanQuery, WriteOptions};
+use engine::read::Consistency;
 use futures_util::{StreamExt, stream};
+use proof::{terminal, types::VALUE_BYTES_MAX};
+use store::state::batch::Condition;
 
 use super::{
     bar,
@@ -20,14 +25,6 @@ use super::{
     positive,
     print::{Format, Printer, printable, printable_lines},
     prove::ProofArgs,
-};
-use crate::{
-    client::{BatchBody, Client, Frames, ReadOptions, ScanQuery, WriteOptions},
-    read::Consistency,
-    state::batch::Condition,
-    terminal,
-    types::VALUE_BYTES_MAX,
-    wire::ERASED,
 };
 
 /// Keys that one request of `list` asks for at most: the server's own maximum.

@@ -2,22 +2,26 @@
 
 use std::{collections::BTreeMap, io::Write, path::PathBuf};
 
+use base::{
+    config::{NodeArgs, Settings, WalConfig, process_environment},
+    env::real::real_env,
+};
 use clap::Args;
+use engine::{
+    membership::roll_call::{Verdict, call_roll},
+    node::{InArchive, Recovered, Recovery, Survey},
+};
+use proof::{
+    error::{Code, Error},
+    types::NodeId,
+};
 use serde_json::json;
+use store::wal::{Driver, WalOptions};
 
 use super::{
     Failure, place,
     print::{Format, Printer},
     runtime_beside,
-};
-use crate::{
-    config::{NodeArgs, Settings, WalConfig, process_environment},
-    env::real::real_env,
-    error::{Code, Error},
-    membership::roll_call::{Verdict, call_roll},
-    node::{InArchive, Recovered, Recovery, Survey},
-    types::NodeId,
-    wal::{Driver, WalOptions},
 };
 
 #[derive(Debug, Args)]

@@ -5,14 +5,16 @@ use std::{
     path::PathBuf,
 };
 
+use base::env::real::real_env;
 use clap::Args;
+use engine::node;
+use proof::error::Code;
 use serde_json::json;
 
 use super::{
     Failure,
     print::{Format, Printer},
 };
-use crate::{env::real::real_env, error::Code, node};
 
 #[derive(Debug, Args)]
 pub(super) struct ReindexArgs {

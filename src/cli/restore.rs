@@ -7,30 +7,34 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::{LedgerConfig, TieringConfig, WalConfig, environment::process_environment, value::parse_size},
+    data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
+    env::{Env, real::real_env},
+};
 use clap::Args;
+use engine::node::{Origin, Restore, Restored};
+use proof::{
+    error::{Code, Error},
+    proof::key::{VerifierKey, check_key_name},
+    types::NodeId,
+};
+use replication::transfer::{from_archive, room::KeyedShare};
 use serde::Deserialize;
 use serde_json::json;
+use store::{
+    archive::{Epoch, LedgerId, layout},
+    segment::{Loss, parse_name},
+    wal::{Driver, WalOptions},
+};
 use tokio::runtime::Runtime;
+use verify::{Archived, Plan, Progress, Report};
 
 use super::{
     Failure, bar, lost, place,
     print::{Format, Printer, Terms, left_behind_json},
     runtime_beside,
     verify::{cannot_tell, failure, keys_named_by, note, notes_within},
-};
-use crate::{
-    archive::{Epoch, LedgerId, layout},
-    config::{LedgerConfig, TieringConfig, WalConfig, environment::process_environment, value::parse_size},
-    data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
-    env::{Env, real::real_env},
-    error::{Code, Error},
-    node::{Origin, Restore, Restored},
-    proof::key::{VerifierKey, check_key_name},
-    segment::{Loss, parse_name},
-    transfer::{from_archive, room::KeyedShare},
-    types::NodeId,
-    verify::{Archived, Plan, Progress, Report},
-    wal::{Driver, WalOptions},
 };
 
 /// A ledger that was written to within this time may be alive.

@@ -3,17 +3,17 @@
 use std::{io::Write, time::Duration};
 
 use clap::{Args, Subcommand};
+use client::Client;
+use proof::{
+    duration::{format_duration, parse_span},
+    retention::{Hold, Rule, check_pattern},
+};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
     Failure,
     print::{Format, Printer, printable},
-};
-use crate::{
-    client::Client,
-    duration::{format_duration, parse_span},
-    retention::{Hold, Rule, check_pattern},
 };
 
 const DAY_SECS: u64 = 86_400;

@@ -5,7 +5,11 @@ mod events;
 
 use std::{io::Write, time::Duration};
 
+use base::{access::Purpose, wire::SCRIBE_PURPOSE};
 use clap::Args;
+use client::{Client, RecordFilter};
+use proof::{duration::parse_span, stream_name::StreamName};
+use search::query::{Query, SettingsTable, View};
 
 use super::{
     Failure,
@@ -14,14 +18,6 @@ use super::{
     positive,
     print::Printer,
     selection::{Question, Selection},
-};
-use crate::{
-    access::Purpose,
-    client::{Client, RecordFilter},
-    duration::parse_span,
-    query::{Query, SettingsTable, View},
-    stream_name::StreamName,
-    wire::SCRIBE_PURPOSE,
 };
 
 const EXAMPLES: &str = r#"Examples:

@@ -2,16 +2,14 @@
 
 use std::sync::LazyLock;
 
+use client::{Client, RecordFilter, SearchQuery};
+use proof::stream_name::StreamName;
 use regex::Regex;
+use search::query::{Query, Selector, View, ignoring_case, quote};
 
 use super::{
     Failure, bar, ledger_time,
     moment::{Moment, warn_if_beyond_end},
-};
-use crate::{
-    client::{Client, RecordFilter, SearchQuery},
-    query::{Query, Selector, View, ignoring_case, quote},
-    stream_name::StreamName,
 };
 
 /// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.
@@ -174,7 +172,7 @@ impl Selection {
 /// Prints the server's advice. Only the first page that has any counts, since later ones repeat it.
 pub(super) fn warn_once(warnings: &[String], has_warned: &mut bool) {
     for warning in warnings.iter().take_while(|_| !*has_warned) {
-        bar::say(&format!("warning: {}", crate::terminal::escape(warning.as_bytes())));
+        bar::say(&format!("warning: {}", proof::terminal::escape(warning.as_bytes())));
     }
     *has_warned |= !warnings.is_empty();
 }

@@ -3,15 +3,13 @@
 use std::io::Write;
 
 use clap::{ArgGroup, Subcommand};
+use client::{Client, SearchQuery, StreamSettings};
+use search::query::SettingsTable;
 use serde_json::json;
 
 use super::{
     Failure, bar,
     print::{Format, Paint, Printer, printable},
-};
-use crate::{
-    client::{Client, SearchQuery, StreamSettings},
-    query::SettingsTable,
 };
 
 #[derive(Debug, Subcommand)]
@@ -87,7 +85,7 @@ async fn warn_of_unreadable_time(client: &Client, stream: &str, settings: &Strea
         (settings.reader().ok()??, SearchQuery::new(format!(r#"{{stream="{stream}"}}"#)));
     query.newest_first = true;
     let event = client.search(query).next(1).await.ok()??.pop()?;
-    let mut unreadable = crate::query::Unreadable::default();
+    let mut unreadable = search::query::Unreadable::default();
     if field.read(&event.value).is_none() {
         unreadable.note_example(event.seq.0, &field);
     }

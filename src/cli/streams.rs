@@ -2,6 +2,9 @@
 
 use std::{io::Write, time::Duration};
 
+use base::config::layers::nearest;
+use client::{Client, RecordFilter, StreamInfo};
+use search::query::Selector;
 use serde_json::json;
 
 use super::{
@@ -9,11 +12,6 @@ use super::{
     moment::{Iso, Moment},
     print::{Format, Paint, Printer},
     selection::Selection,
-};
-use crate::{
-    client::{Client, RecordFilter, StreamInfo},
-    config::layers::nearest,
-    query::Selector,
 };
 
 /// An explanation is not worth a longer wait.

@@ -1,13 +1,11 @@
 //! `--columns` of `search` and `export`.
 
+use base::sender::Sender;
+use proof::types::Record;
+use search::query::{Columns, Event};
 use serde_json::{Map, Value as Json};
 
 use super::{Failure, print::stream_of, selection::Question};
-use crate::{
-    query::{Columns, Event},
-    sender::Sender,
-    types::Record,
-};
 
 /// Reads the columns of events, and notes those that stay empty.
 #[derive(Debug)]

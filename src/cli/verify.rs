@@ -1,6 +1,6 @@
 //! `scribe verify`: arguments → a check of files, of evidence, of a receipt, of an archive or of a server → the verdict.
 //!
-//! This module owns no check: those are `crate::verify`'s, which knows nothing of the server.
+//! This module owns no check: those are `verify`'s, which knows nothing of the server.
 
 mod all;
 mod archive;
@@ -15,7 +15,17 @@ use std::{
 };
 
 use clap::Args;
+use proof::{
+    evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
+    proof::{
+        cosignature::{Quorum, WitnessKey},
+        key::VerifierKey,
+        note::Note,
+    },
+    retention::Removal,
+};
 use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of};
+use verify::removals::Removed;
 
 pub(super) use self::{
     archive::notes_within,
@@ -24,16 +34,6 @@ pub(super) use self::{
 use super::{
     Asking, Failure, bar, place,
     print::{Format, Printer},
-};
-use crate::{
-    evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
-    proof::{
-        cosignature::{Quorum, WitnessKey},
-        key::VerifierKey,
-        note::Note,
-    },
-    retention::Removal,
-    verify::removals::Removed,
 };
 
 /// What scripts go by.

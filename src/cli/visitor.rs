@@ -1,6 +1,6 @@
 //! What the commands that verify a server share: whose signatures count, the remembered checkpoint, witnesses, evidence.
 //!
-//! The calls are here, the judgement is `crate::verify`'s. What cannot be asked (no connection, an overloaded
+//! The calls are here, the judgement is `verify`'s. What cannot be asked (no connection, an overloaded
 //! server) is a failure and no verdict; what is answered and does not hold is, and both notes are kept.
 
 use std::{
@@ -9,20 +9,20 @@ use std::{
     time::Duration,
 };
 
+use base::env::{Env, real::real_env};
 use bytes::Bytes;
-use serde_json::Value as Json;
-use tokio::time::{Instant, sleep};
-
-use super::{Failure, home, lag, patience::within_rate_limit};
-use crate::{
-    client::{Client, ClientError, error::BAD_ANSWER},
-    env::{Env, real::real_env},
+use client::{Client, ClientError, error::BAD_ANSWER};
+use proof::{
     error::Error,
     proof::{ProofError, cosignature::Quorum, key::VerifierKey},
-    verify::{
-        ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
-    },
 };
+use serde_json::Value as Json;
+use tokio::time::{Instant, sleep};
+use verify::{
+    ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
+};
+
+use super::{Failure, home, lag, patience::within_rate_limit};
 
 /// How long a server has, at most, to have its newest checkpoint cosigned.
 const WITNESSES_PATIENCE: Duration = Duration::from_secs(10);
@@ -328,8 +328,9 @@ pub(super) fn no_verdict(error: ClientError) -> Failure {
 
 #[cfg(test)]
 mod tests {
+    use proof::proof::{Hash, checkpoint::Checkpoint};
+
     use super::*;
-    use crate::proof::{Hash, checkpoint::Checkpoint};
 
     #[test]
     fn a_quorum_of_cosignatures_has_to_be_fresh() {

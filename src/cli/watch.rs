@@ -3,6 +3,11 @@
 use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, time::Duration};
 
 use clap::Args;
+use client::{Client, ClientError, Watch};
+use proof::{
+    stream_name::StreamName,
+    types::{Op, Record},
+};
 
 use super::{
     Failure, bar,
@@ -10,11 +15,6 @@ use super::{
     positive,
     print::{Printer, stream_of},
     streams,
-};
-use crate::{
-    client::{Client, ClientError, Watch},
-    stream_name::StreamName,
-    types::{Op, Record},
 };
 
 /// How long a watch waits before it connects again.

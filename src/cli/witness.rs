@@ -6,8 +6,19 @@ mod service;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use base::{
+    config::LoggingConfig,
+    env::real::real_env,
+    logging::{self, LogWriter},
+};
 use clap::Args;
+use client::Client;
+use engine::witness::{Keeper, PinnedLedger};
 use futures_util::future::{Either, join_all, select};
+use proof::{
+    error::{Code, Error},
+    proof::key::VerifierKey,
+};
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
@@ -15,15 +26,6 @@ use tokio::{
 };
 
 use super::{Asking, Failure, print::Printer, runtime_beside};
-use crate::{
-    client::Client,
-    config::LoggingConfig,
-    env::real::real_env,
-    error::{Code, Error},
-    logging::{self, LogWriter},
-    proof::key::VerifierKey,
-    witness::{Keeper, PinnedLedger},
-};
 
 /// How often a ledger is asked for its keys: members come and go.
 const ASK_EVERY: Duration = Duration::from_secs(10);
@@ -143,7 +145,7 @@ async fn follow_keys(keeper: &Keeper, url: &str, mut ledger: PinnedLedger) {
     loop {
         let error = ledger.refresh(keeper).await.err().map(|error| error.to_string());
         if error.is_some() && error != logged {
-            crate::warn!(url, error = error.as_deref(), "no keys are accepted from this node; retrying");
+            base::warn!(url, error = error.as_deref(), "no keys are accepted from this node; retrying");
         }
         logged = error;
         sleep(if logged.is_none() { ASK_EVERY } else { ASK_AGAIN_AFTER }).await;

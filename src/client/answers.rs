@@ -3,16 +3,14 @@
 //! Under `/api/v1/kv` a `value` is base64, elsewhere it is text; `key_b64` and `value_b64` stand where
 //! bytes are not UTF-8 and win over the plain field.
 
+use base::wire;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use proof::types::{Op, Record, Seq, TimestampMs};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::error::{BAD_ANSWER, ClientError};
-use crate::{
-    types::{Op, Record, Seq, TimestampMs},
-    wire,
-};
 
 /// An accepted write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,7 +222,7 @@ pub(super) fn put_body(value: &[u8]) -> Bytes {
     Bytes::from(body)
 }
 
-/// A body of `application/vnd.scribe.batch` while it is being filled; see [`crate::wire`].
+/// A body of `application/vnd.scribe.batch` while it is being filled; see [`base::wire`].
 #[derive(Clone, Debug, Default)]
 pub struct Frames {
     bytes: Vec<u8>,

@@ -2,13 +2,13 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
+use proof::types::TimestampMs;
 use serde::Deserialize;
 
 use super::{
     Client, ClientError, PathWithQuery, View, answers,
     error::{BAD_ANSWER, BAD_CALL},
 };
-use crate::types::TimestampMs;
 
 /// A metric query, with what it sees and the time that it counts by.
 #[derive(Clone, Debug)]

@@ -3,8 +3,9 @@
 
 use std::path::Path;
 
+use base::{access::key, wire::text::as_utf8};
+
 use super::{ClientError, error::BAD_CALL};
-use crate::{access::key, wire::text::as_utf8};
 
 /// The variable that holds a key.
 pub const API_KEY_VARIABLE: &str = "SCRIBE_API_KEY";

@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use hyper::{HeaderMap, Method};
+use proof::{evidence::Bound, proof::stream::Digest, stream_name::StreamName};
 use serde::Deserialize;
 
 use super::{Client, ClientError, PathWithQuery, answers};
-use crate::{evidence::Bound, proof::stream::Digest, stream_name::StreamName};
 
 /// The range of a stream that is to be proven, and which older digests come with the proof.
 #[derive(Clone, Copy, Debug)]
@@ -34,7 +34,7 @@ impl Client {
         Ok(answers::parse::<Written>("a request for a digest", &answer.body)?.digest)
     }
 
-    /// The JSON of a [`StreamProof`](crate::proof::stream::StreamProof), as the server has sent it.
+    /// The JSON of a [`StreamProof`](proof::proof::stream::StreamProof), as the server has sent it.
     #[doc(hidden)]
     pub async fn stream_proof(&self, stream: &StreamName, query: ProofQuery) -> Result<Bytes, ClientError> {
         let mut path = PathWithQuery::new(&path_of(stream));

@@ -1,5 +1,10 @@
 //! etcd's API for `scribe import-etcd`: reads a real etcd, and makes leases in the ledger.
 
+use base::wire::grpc::{
+    Message, SCRIBE_STATUS,
+    etcd::{self as pb, watch_request::RequestUnion},
+    frame, take_message,
+};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, body::Incoming, header::HeaderValue};
@@ -9,11 +14,6 @@ use super::{
     Client, ClientError,
     error::{BAD_ANSWER, BROKEN},
     grpc,
-};
-use crate::wire::grpc::{
-    Message, SCRIBE_STATUS,
-    etcd::{self as pb, watch_request::RequestUnion},
-    frame, take_message,
 };
 
 /// Slug: etcd has refused the call.
@@ -142,7 +142,7 @@ impl Etcd {
             headers.insert("token", token.clone());
         }
         let request = client.request(Method::POST, path, headers, frame(request))?;
-        let answer = client.exchange(client.http.request(request), false).await?;
+        let answer = client.exchange(client.dispatch(request), false).await?;
         let answer = answer.map_err(|error| client.no_answer(&error, false))?;
         check(answer.headers())?;
         Ok(Answers { client, body: answer.into_body(), received: BytesMut::new() })

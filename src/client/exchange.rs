@@ -1,7 +1,11 @@
 //! One request and its answer: the connection pool, the deadline, and what to say when no answer comes.
 
-use std::{error::Error as _, sync::atomic::Ordering::Relaxed};
+use std::{error::Error as _, pin::Pin, sync::atomic::Ordering::Relaxed};
 
+use base::{
+    tls::{ClientTls, HTTP1, HTTP2, explain_to_client},
+    wire::SCRIBE_LOST_RECORDS,
+};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{HeaderMap, Method, Request, Uri, body::Incoming, header};
@@ -15,10 +19,6 @@ use super::{
     ANSWER_BYTES_MAX, Answer, Client, ClientError,
     error::{BAD_CALL, BROKEN, MAYBE_WRITTEN, TIMED_OUT, UNREACHABLE},
     grpc,
-};
-use crate::{
-    tls::{ClientTls, HTTP1, HTTP2, explain_to_client},
-    wire::SCRIBE_LOST_RECORDS,
 };
 
 pub(super) type Pool = legacy::Client<HttpsConnector<HttpConnector>, Full<Bytes>>;
@@ -37,17 +37,25 @@ pub(super) fn pool(tls: &ClientTls, is_http2: bool) -> Result<Pool, ClientError>
 
 impl Client {
     /// Sends, takes the whole answer, and turns everything but 2xx into an error.
-    pub(super) async fn send(
-        &self,
+    ///
+    /// The future is boxed: an `async fn` would be compiled again in each crate that awaits it.
+    pub(super) fn send<'a>(
+        &'a self,
         method: Method,
-        path: &str,
+        path: &'a str,
         headers: HeaderMap,
         body: Bytes,
-    ) -> Result<Answer, ClientError> {
+    ) -> Pin<Box<dyn Future<Output = Result<Answer, ClientError>> + Send + 'a>> {
         match &self.failover {
-            None => self.send_alone(method, path, headers, body).await,
-            Some(servers) => servers.send(method, path, headers, body).await,
+            None => Box::pin(self.send_alone(method, path, headers, body)),
+            Some(servers) => Box::pin(servers.send(method, path, headers, body)),
         }
+    }
+
+    /// Hands a request to the pool. Never inlined, so that hyper's client is compiled in this crate only.
+    #[inline(never)]
+    pub(super) fn dispatch(&self, request: Request<Full<Bytes>>) -> legacy::ResponseFuture {
+        self.http.request(request)
     }
 
     /// How many records the ledger has lost, if they may have changed an answer to this client; else 0. A ledger that was restored
@@ -68,7 +76,7 @@ impl Client {
         let writes = writes_records(&method, path);
         let request = self.request(method, path, headers, body)?;
         let exchange = async {
-            let answer = self.http.request(request).await.map_err(|error| self.no_answer(&error, writes))?;
+            let answer = self.dispatch(request).await.map_err(|error| self.no_answer(&error, writes))?;
             let (parts, body) = answer.into_parts();
             let body = self.whole(body, ANSWER_BYTES_MAX).await;
             Ok((parts, body.map_err(|error| if writes { error.with_advice(MAYBE_WRITTEN) } else { error })?))

@@ -9,11 +9,11 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use base::{env::real::real_env, wire::IDEMPOTENCY_KEY};
 use bytes::Bytes;
 use hyper::{HeaderMap, Method, header::HeaderValue};
 
 use super::{Answer, Client, ClientError};
-use crate::{env::real::real_env, wire::IDEMPOTENCY_KEY};
 
 /// Chooses among several servers.
 #[derive(Clone, Debug)]

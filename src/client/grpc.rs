@@ -2,26 +2,26 @@
 
 use std::collections::VecDeque;
 
+use base::{
+    options::{Condition, Consistency},
+    wire::grpc::{
+        MEDIA_TYPE, Message, PREFIX_BYTES, SCRIBE_PROBLEM, SCRIBE_STATUS, frame,
+        scribe::{self as pb, condition::Kind},
+        take_message,
+    },
+};
 use bytes::{Bytes, BytesMut};
 use hyper::{
     HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER, TE},
 };
+use proof::types::{Op, Record, Seq};
 use serde_json::{Value as Json, json};
 use tonic::{Code, Status};
 
 use super::{
     ANSWER_BYTES_MAX, BatchWritten, Client, ClientError, Item, Page, ReadOptions, ScanQuery, Version,
     WriteOptions, Written, answers, error::BAD_ANSWER, matching,
-};
-use crate::{
-    options::{Condition, Consistency},
-    types::{Op, Record, Seq},
-    wire::grpc::{
-        MEDIA_TYPE, Message, PREFIX_BYTES, SCRIBE_PROBLEM, SCRIBE_STATUS, frame,
-        scribe::{self as pb, condition::Kind},
-        take_message,
-    },
 };
 
 const PUT: &str = "/scribe.v1.Kv/Put";

@@ -1,12 +1,12 @@
 //! The routes of key proofs. Their answers are claims: [`KeyProof::check`] is the first step of verifying one.
 
-use serde::Deserialize;
-
-use super::{Client, ClientError, PathWithQuery, answers};
-use crate::proof::{
+use proof::proof::{
     Hash,
     key_map::{HeadAt, KeyProof},
 };
+use serde::Deserialize;
+
+use super::{Client, ClientError, PathWithQuery, answers};
 
 impl Client {
     /// The proof of which records a key has at the positions `from..to`; `key_hash` is the key's SHA-256. Without `to`, up to

@@ -1,10 +1,811 @@
-//! The Rust client of a Scribe Ledger server, over HTTP or gRPC.
+//! The HTTP client: typed calls over one pool of kept-alive HTTP/1.1 connections.
 //!
-//! It shares only the spelling of requests with the server, and knows nothing of storage.
+//! Takes keys and values as bytes and speaks the public contract, nothing else. Of the server it borrows words only
+//! (positions, conditions, consistencies, the spellings of `wire`), no code that runs there. This module does not
+//! retry: whether a write may be sent twice is the caller's knowledge (see [`ClientError::is_outcome_unknown`] and
+//! [`WriteOptions::idempotency_key`]).
+//!
+//! ```no_run
+//! # mod scribe_ledger { pub use scribe_ledger_client as client; }
+//! # async fn example() -> Result<(), scribe_ledger::client::ClientError> {
+//! use scribe_ledger::client::{Client, ReadOptions, WriteOptions};
+//!
+//! let client = Client::new("http://127.0.0.1:8001")?;
+//! let written = client.put(b"greeting", "hello".into(), &WriteOptions::default()).await?;
+//! let value = client.get(b"greeting", &ReadOptions::default()).await?;
+//! assert_eq!((value.seq, &value.bytes[..]), (written.seq, &b"hello"[..]));
+//! # Ok(()) }
+//! ```
 
-// The crate is this one module, whose files need no folder of their own.
-#[path = "mod.rs"]
-pub mod client;
+mod answers;
+mod count;
+mod credentials;
+mod digests;
+pub mod error;
+#[doc(hidden)]
+pub mod etcd;
+mod exchange;
+mod failover;
+mod grpc;
+mod key_proofs;
+mod matching;
+mod path;
+mod records;
+mod retention;
+mod search;
+mod slow;
+mod stream;
+mod stream_settings;
+mod watch;
 
-#[doc(no_inline)]
-pub use scribe_ledger_base::*;
+use std::{
+    io::Read,
+    ops::Range,
+    sync::{Arc, atomic::AtomicU64},
+    time::Duration,
+};
+
+pub use ::search::query::{StreamSettings, View};
+pub use base::tls::{ClientTls, TlsFiles};
+use base::{
+    options::{Condition, Consistency},
+    wire::{self, IDEMPOTENCY_KEY, IDEMPOTENCY_REPLAYED, SCRIBE_SEQ},
+};
+use bytes::Bytes;
+use flate2::read::GzDecoder;
+use hyper::{
+    HeaderMap, Method, Uri,
+    header::{self, HeaderName, HeaderValue},
+    http::response,
+};
+use proof::types::Seq;
+use serde_json::Value as Json;
+
+pub use self::{
+    answers::{BatchWritten, Frames, Head, Item, Page, Value, Version, Written},
+    count::{CountQuery, Counts, Series},
+    credentials::{API_KEY_VARIABLE, find_api_key},
+    error::ClientError,
+    path::{KeyPath, is_reserved, kv_path},
+    search::{Search, SearchQuery},
+    stream::{EventPage, StreamInfo},
+    watch::Watch,
+};
+#[doc(hidden)]
+pub use self::{
+    digests::ProofQuery,
+    key_proofs::{heads_path, read_heads},
+    records::RecordFilter,
+};
+use self::{
+    error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},
+    exchange::{Pool, pool},
+    failover::Failover,
+};
+
+/// How long one call may take, from connecting to the answer's last byte, unless set otherwise.
+pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
+
+/// The largest answer that is taken into memory: the largest page of a scan in base64, with room.
+const ANSWER_BYTES_MAX: usize = 256 << 20;
+
+/// How a write is made.
+#[derive(Clone, Debug, Default)]
+pub struct WriteOptions {
+    /// What must hold of the key's newest version, or the write fails with 412.
+    pub condition: Option<Condition>,
+    /// 1 to 128 bytes that name the request: sent again with the same content, it gets the first answer.
+    pub idempotency_key: Option<String>,
+}
+
+/// How a read is made.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadOptions {
+    /// How fresh it has to be; the server's default is linearizable.
+    pub consistency: Option<Consistency>,
+    /// The value as of this position, inclusive.
+    pub at: Option<Seq>,
+}
+
+/// Which keys a scan gives. All bounds are bytes; [`Default`] is every key, from the first.
+#[derive(Clone, Debug, Default)]
+pub struct ScanQuery {
+    /// Only keys that begin with this.
+    pub prefix: Vec<u8>,
+    /// From this key on, inclusive.
+    pub start: Option<Vec<u8>>,
+    /// Up to this key, exclusive.
+    pub end: Option<Vec<u8>>,
+    /// At most this many keys in the page (the server's default is 1,000, its maximum 10,000).
+    pub limit: Option<usize>,
+    /// Go on where a page before ended.
+    pub cursor: Option<String>,
+    /// Leave the values out.
+    pub keys_only: bool,
+}
+
+/// The body of a batch.
+#[derive(Clone, Debug)]
+pub enum BatchBody {
+    /// Binary frames; see [`Frames`].
+    Frames(Bytes),
+    /// One JSON object a line.
+    Ndjson(Bytes),
+}
+
+/// A connection pool to one server. Cheap to clone; clones share the pool.
+#[derive(Clone, Debug)]
+pub struct Client {
+    http: Pool,
+    tls: ClientTls,
+    scheme: &'static str,
+    authority: String,
+    timeout: Duration,
+    /// What each request says of who sends it; hidden where it would be shown.
+    authorization: Option<HeaderValue>,
+    /// How fresh a read has to be that does not say so itself.
+    consistency: Option<Consistency>,
+    /// All servers, where there are several.
+    failover: Option<Failover>,
+    /// Whether the calls that `scribe.v1` has are made by gRPC.
+    is_grpc: bool,
+    /// What every request carries.
+    headers: Vec<(header::HeaderName, HeaderValue)>,
+    /// The last `Scribe-Lost-Records` that an answer had.
+    lost_records: Arc<AtomicU64>,
+}
+
+/// The result of [`Client::fetch_or_redirect`].
+#[doc(hidden)]
+pub enum Fetched {
+    Body(Bytes),
+    /// The `Location` header.
+    Redirect(String),
+}
+
+struct Answer {
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Answer {
+    fn header(&self, name: &HeaderName) -> Option<&str> {
+        self.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+
+    fn seq(&self) -> Option<Seq> {
+        self.header(&SCRIBE_SEQ).and_then(|text| text.parse().ok()).map(Seq)
+    }
+
+    fn seq_or_bad(&self) -> Result<Seq, ClientError> {
+        self.seq().ok_or_else(|| {
+            ClientError::local(BAD_ANSWER, "the answer has no Scribe-Seq header: is this a scribe-node?")
+        })
+    }
+
+    fn replayed(&self) -> bool {
+        self.header(&IDEMPOTENCY_REPLAYED) == Some("true")
+    }
+}
+
+impl Client {
+    /// A client of the server at `url`, `http://HOST:PORT` or `https://HOST:PORT`. Connects on the first call, and trusts
+    /// the system's CAs.
+    ///
+    /// # Errors
+    /// [`BAD_CALL`] with what is accepted, when the URL is not such a one.
+    pub fn new(url: &str) -> Result<Self, ClientError> {
+        Ok(Self {
+            http: pool(&ClientTls::default(), false)?,
+            tls: ClientTls::default(),
+            scheme: if is_https(url) { "https" } else { "http" },
+            authority: authority_of(url)?,
+            timeout: TIMEOUT_DEFAULT,
+            authorization: None,
+            consistency: None,
+            failover: None,
+            is_grpc: false,
+            headers: Vec::new(),
+            lost_records: Arc::default(),
+        })
+    }
+
+    /// The same client with other CAs, or a certificate of its own, for https; see [`TlsFiles`].
+    ///
+    /// # Errors
+    /// [`BAD_CALL`] if TLS cannot be set up.
+    pub fn with_tls(mut self, tls: &ClientTls) -> Result<Self, ClientError> {
+        self.http = pool(tls, self.is_grpc)?;
+        self.tls = tls.clone();
+        Ok(self)
+    }
+
+    /// The same client with a key that it shows the server.
+    ///
+    /// # Errors
+    /// [`BAD_CALL`] for text that is no key.
+    pub fn with_api_key(mut self, key: &str) -> Result<Self, ClientError> {
+        let bad = |why: &str| ClientError::local(BAD_CALL, format!("the API key: {why}"));
+        base::access::key::check(key).map_err(bad)?;
+        let mut value =
+            HeaderValue::try_from(format!("Bearer {key}")).map_err(|error| bad(&error.to_string()))?;
+        value.set_sensitive(true);
+        self.authorization = Some(value);
+        Ok(self)
+    }
+
+    /// The same client over HTTP/2. Keys, batches of frames, watches, seal and status go by gRPC, the rest as before.
+    ///
+    /// # Errors
+    /// As [`Client::with_tls`].
+    pub fn with_grpc(mut self) -> Result<Self, ClientError> {
+        self.http = pool(&self.tls, true)?;
+        self.is_grpc = true;
+        Ok(self)
+    }
+
+    /// The same client with another bound on every call's time.
+    #[must_use]
+    pub const fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// The same client whose reads are as fresh as this, where they do not say so themselves; `None` leaves it to the server.
+    #[must_use]
+    pub const fn with_consistency(mut self, consistency: Option<Consistency>) -> Self {
+        self.consistency = consistency;
+        self
+    }
+
+    /// `HOST:PORT` of the server; of several, of the one that is asked first.
+    #[must_use]
+    pub fn authority(&self) -> &str {
+        match &self.failover {
+            None => &self.authority,
+            Some(servers) => &servers.first().1.authority,
+        }
+    }
+
+    /// Writes a value.
+    ///
+    /// # Errors
+    /// Whatever the server answers (412 when the condition fails), or no answer; see [`ClientError`].
+    pub async fn put(
+        &self,
+        key: &[u8],
+        value: Bytes,
+        options: &WriteOptions,
+    ) -> Result<Written, ClientError> {
+        if self.is_grpc {
+            return grpc::write(self, key, Some(value), options).await;
+        }
+        let headers = write_headers(options)?;
+        let path = key_path(key)?;
+        let answer = match &path {
+            KeyPath::Raw(path) => self.send(Method::PUT, path, headers, value).await?,
+            KeyPath::Json(path) => {
+                self.send(Method::PUT, path, as_json(headers), answers::put_body(&value)).await?
+            }
+        };
+        written(&answer, key, options)
+    }
+
+    /// Appends a tombstone. A key that was never written is no error.
+    ///
+    /// # Errors
+    /// As [`Client::put`].
+    pub async fn delete(&self, key: &[u8], options: &WriteOptions) -> Result<Written, ClientError> {
+        if self.is_grpc {
+            return grpc::write(self, key, None, options).await;
+        }
+        let path = key_path(key)?;
+        let answer = self.send(Method::DELETE, path.as_str(), write_headers(options)?, Bytes::new()).await?;
+        written(&answer, key, options)
+    }
+
+    /// Reads a value's bytes.
+    ///
+    /// # Errors
+    /// 404 for a key that was never written or is deleted; otherwise as [`ClientError`] says.
+    pub async fn get(&self, key: &[u8], options: &ReadOptions) -> Result<Value, ClientError> {
+        let path = key_path(key)?;
+        match &path {
+            KeyPath::Raw(path) if !self.is_grpc => {
+                let answer = self.read(Method::GET, path, options).await?;
+                Ok(Value { seq: matching::seq(answer.seq_or_bad()?, options.at)?, bytes: answer.body })
+            }
+            _ => {
+                let item = self.get_item(key, options).await?;
+                Ok(Value { seq: item.seq, bytes: item.value.unwrap_or_default() })
+            }
+        }
+    }
+
+    /// Reads a record with its time, through the JSON API.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn get_item(&self, key: &[u8], options: &ReadOptions) -> Result<Item, ClientError> {
+        if self.is_grpc {
+            return matching::item(grpc::get(self, key, options).await?, key, options.at);
+        }
+        key_path(key)?;
+        let item = answers::read_item(&self.read(Method::GET, &kv_path(key), options).await?.body)?;
+        matching::item(item, key, options.at)
+    }
+
+    /// Asks whether a key has a value, and at which position, without fetching it.
+    ///
+    /// # Errors
+    /// As [`Client::get`].
+    pub async fn head(&self, key: &[u8], options: &ReadOptions) -> Result<Head, ClientError> {
+        match key_path(key)? {
+            KeyPath::Raw(path) => {
+                let answer = self.read(Method::HEAD, &path, options).await?;
+                let value_bytes = answer.header(&header::CONTENT_LENGTH).and_then(|text| text.parse().ok());
+                Ok(Head { seq: matching::seq(answer.seq_or_bad()?, options.at)?, value_bytes })
+            }
+            // The length of a JSON document says nothing about the value: ask for all of it.
+            KeyPath::Json(_) => {
+                let item = self.get_item(key, options).await?;
+                Ok(Head { seq: item.seq, value_bytes: item.value.map(|value| value.len() as u64) })
+            }
+        }
+    }
+
+    /// One page of live keys in key order. Pages of one cursor chain show one position of the ledger.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn scan(&self, query: &ScanQuery) -> Result<Page, ClientError> {
+        self.scan_at(query, None).await
+    }
+
+    /// As [`Client::scan`], of the ledger as it was at a position, inclusive. Further pages are asked for without it: their
+    /// cursor has it.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn scan_at(&self, query: &ScanQuery, at: Option<Seq>) -> Result<Page, ClientError> {
+        if self.is_grpc {
+            return matching::page(grpc::scan(self, query, at).await?, query, at);
+        }
+        let mut path = self.read_of("/api/v1/kv");
+        if let Some(at) = at {
+            path.add("at", at.to_string().as_bytes());
+        }
+        if !query.prefix.is_empty() {
+            path.add("prefix", &query.prefix);
+        }
+        if let Some(start) = &query.start {
+            path.add("start", start);
+        }
+        if let Some(end) = &query.end {
+            path.add("end", end);
+        }
+        if let Some(limit) = query.limit {
+            path.add("limit", limit.to_string().as_bytes());
+        }
+        if let Some(cursor) = &query.cursor {
+            path.add("cursor", cursor.as_bytes());
+        }
+        if query.keys_only {
+            path.add("keys_only", b"true");
+        }
+        matching::page(answers::read_page(&self.get_bytes(&path.text).await?)?, query, at)
+    }
+
+    /// Versions of a key, newest first: at most `limit`, only those before `before`.
+    ///
+    /// # Errors
+    /// 404 for a key that was never written; otherwise as [`ClientError`] says.
+    pub async fn history(
+        &self,
+        key: &[u8],
+        limit: Option<usize>,
+        before: Option<Seq>,
+    ) -> Result<Vec<Version>, ClientError> {
+        if self.is_grpc {
+            return matching::history(grpc::history(self, key, limit, before).await?, before);
+        }
+        key_path(key)?;
+        let mut path = self.read_of(&format!("{}/history", kv_path(key)));
+        if let Some(limit) = limit {
+            path.add("limit", limit.to_string().as_bytes());
+        }
+        if let Some(before) = before {
+            path.add("before", before.to_string().as_bytes());
+        }
+        let body = self.get_bytes(&path.text).await?;
+        matching::named_key(&body, key)?;
+        matching::history(answers::read_history(&body)?, before)
+    }
+
+    /// Commits many operations together, in order, with consecutive positions.
+    ///
+    /// # Errors
+    /// 400 names the line or frame that is malformed (nothing is stored then); 413 says the body is larger
+    /// than the server takes; otherwise as [`ClientError`] says.
+    pub async fn batch(
+        &self,
+        body: BatchBody,
+        idempotency_key: Option<&str>,
+    ) -> Result<BatchWritten, ClientError> {
+        let options = WriteOptions { condition: None, idempotency_key: idempotency_key.map(str::to_owned) };
+        let mut headers = write_headers(&options)?;
+        let (content_type, body) = match body {
+            BatchBody::Frames(bytes) if self.is_grpc => {
+                return grpc::batch(self, bytes, idempotency_key).await;
+            }
+            BatchBody::Frames(bytes) => (wire::FRAMES, bytes),
+            BatchBody::Ndjson(bytes) => (wire::NDJSON, bytes),
+        };
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+        let answer = self.send(Method::POST, "/api/v1/batch", headers, body).await?;
+        answers::read_batch(&answer.body, answer.replayed())
+    }
+
+    /// Ends the open segment and waits until it is a file; one past the last record that is sealed then.
+    ///
+    /// # Errors
+    /// 404 from a server of an older version; otherwise as [`ClientError`] says.
+    pub async fn seal(&self) -> Result<Seq, ClientError> {
+        if self.is_grpc {
+            return grpc::seal(self).await;
+        }
+        let answer = self.send(Method::POST, "/api/v1/seal", HeaderMap::new(), Bytes::new()).await?;
+        let document = answers::read_json(&answer.body)?;
+        document["sealed"].as_u64().map(Seq).ok_or_else(|| {
+            ClientError::local(BAD_ANSWER, format!("{} does not say how far it has sealed", self.authority))
+        })
+    }
+
+    /// Tells the node that a backup of its first `records` records is taken, for its metrics.
+    ///
+    /// # Errors
+    /// As [`Client::seal`].
+    pub async fn note_backup(&self, records: Seq) -> Result<(), ClientError> {
+        let body = format!("{{\"records\":{records}}}");
+        self.send(Method::POST, "/api/v1/backups", HeaderMap::new(), body.into()).await.map(drop)
+    }
+
+    /// The node's status document.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn status(&self) -> Result<Json, ClientError> {
+        if self.is_grpc {
+            return grpc::status(self).await;
+        }
+        self.get_json("/api/v1/status").await
+    }
+
+    /// Whether the node is healthy; the error carries the server's reason when it is not.
+    ///
+    /// # Errors
+    /// 503 when it is not healthy; otherwise as [`ClientError`] says.
+    pub async fn health(&self) -> Result<Json, ClientError> {
+        self.get_json("/api/v1/health").await
+    }
+
+    /// Whether the node serves reads, and takes writes: `{"status":"ok","writes":{"accepted":…,"reason":…}}`.
+    ///
+    /// # Errors
+    /// As [`Client::health`].
+    pub async fn readiness(&self) -> Result<Json, ClientError> {
+        let mut ready = self.get_json("/readyz?verbose").await?;
+        let mut readiness = serde_json::json!({ "status": ready["status"].take() });
+        // An older server has the sentence only.
+        readiness["writes"] = match ready["writes"].take() {
+            Json::Null => ready["checks"]["writes"].take(),
+            writes => writes,
+        };
+        // "ok", or what is wrong and refuses nothing; null from an older server.
+        readiness["clock"] = ready["checks"]["clock"].take();
+        readiness["integrity"] = ready["checks"]["integrity"].take();
+        Ok(readiness)
+    }
+
+    /// The cluster as this node sees it.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn cluster_status(&self) -> Result<Json, ClientError> {
+        self.get_json("/api/v1/cluster/status").await
+    }
+
+    /// Any other JSON document of the server. `path` is encoded already and begins with a slash.
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn get_json(&self, path: &str) -> Result<Json, ClientError> {
+        let mut headers = HeaderMap::new();
+        headers.insert(header::ACCEPT, HeaderValue::from_static("application/json"));
+        answers::read_json(&self.send(Method::GET, path, headers, Bytes::new()).await?.body)
+    }
+
+    /// Any other call that takes a JSON document and gives one. `path` as in [`Client::get_json`].
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn post_json(&self, path: &str, body: &Json) -> Result<Json, ClientError> {
+        let body = Bytes::from(body.to_string());
+        answers::read_json(&self.send(Method::POST, path, as_json(HeaderMap::new()), body).await?.body)
+    }
+
+    /// Removes what a path names, and is no key. `path` as in [`Client::get_json`].
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn delete_json(&self, path: &str) -> Result<Json, ClientError> {
+        answers::read_json(&self.send(Method::DELETE, path, HeaderMap::new(), Bytes::new()).await?.body)
+    }
+
+    /// Any other answer as its bytes, such as `/checkpoint`. `path` as in [`Client::get_json`].
+    ///
+    /// # Errors
+    /// As [`ClientError`] says.
+    pub async fn get_bytes(&self, path: &str) -> Result<Bytes, ClientError> {
+        Ok(self.send(Method::GET, path, HeaderMap::new(), Bytes::new()).await?.body)
+    }
+
+    /// A part of an answer that never changes, such as a segment's file: these bytes of it and no others. `path` as in
+    /// [`Client::get_json`].
+    ///
+    /// # Errors
+    /// [`BAD_ANSWER`] when other bytes come; otherwise as [`ClientError`] says.
+    pub async fn get_part(&self, path: &str, part: Range<u64>) -> Result<Bytes, ClientError> {
+        let mut headers = HeaderMap::new();
+        let bytes = format!("bytes={}-{}", part.start, part.end.saturating_sub(1));
+        headers.extend(HeaderValue::try_from(bytes).ok().map(|bytes| (header::RANGE, bytes)));
+        let answer = self.send(Method::GET, path, headers, Bytes::new()).await?;
+        let begins = format!("bytes {}-", part.start);
+        let is_it = answer.header(&header::CONTENT_RANGE).is_some_and(|range| range.starts_with(&begins));
+        if is_it && answer.body.len() as u64 == part.end - part.start {
+            return Ok(answer.body);
+        }
+        let what = format!("{} sent other bytes of {path} than were asked for", self.authority);
+        Err(ClientError::local(BAD_ANSWER, what))
+    }
+
+    /// Sends something to a server that need not be a ledger's, and gives the status and the bytes of whatever it
+    /// answers. `path` as in [`Client::get_json`].
+    ///
+    /// # Errors
+    /// Only where nothing is answered, or more than `bytes_max`.
+    pub async fn post(&self, path: &str, body: Bytes, bytes_max: usize) -> Result<(u16, Bytes), ClientError> {
+        let (parts, body) = self.post_with(path, HeaderMap::new(), body, bytes_max).await?;
+        Ok((parts.status.as_u16(), body))
+    }
+
+    /// [`Client::post`] with headers.
+    #[doc(hidden)]
+    pub async fn post_with(
+        &self,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<(response::Parts, Bytes), ClientError> {
+        self.ask(Method::POST, path, headers, body, bytes_max).await.map_err(ClientError::without_node_hint)
+    }
+
+    /// A GET with headers; gives whatever the server answers.
+    #[doc(hidden)]
+    pub async fn get_with(
+        &self,
+        path: &str,
+        headers: HeaderMap,
+        bytes_max: usize,
+    ) -> Result<(response::Parts, Bytes), ClientError> {
+        self.ask(Method::GET, path, headers, Bytes::new(), bytes_max).await
+    }
+
+    /// What a server that need not be a ledger's has at a path, without its gzip. `path` as in [`Client::get_json`].
+    ///
+    /// # Errors
+    /// As [`ClientError`] says; [`BAD_ANSWER`] for more than `bytes_max`, and for what is no gzip.
+    pub async fn fetch(&self, path: &str, bytes_max: usize) -> Result<Bytes, ClientError> {
+        let (parts, body) = self.ask(Method::GET, path, HeaderMap::new(), Bytes::new(), bytes_max).await?;
+        self.decoded(path, &parts, body, bytes_max)
+    }
+
+    /// As [`Client::fetch`], but a redirect is no error.
+    #[doc(hidden)]
+    pub async fn fetch_or_redirect(&self, path: &str, bytes_max: usize) -> Result<Fetched, ClientError> {
+        let (parts, body) = self.ask(Method::GET, path, HeaderMap::new(), Bytes::new(), bytes_max).await?;
+        match parts.headers.get(header::LOCATION).and_then(|value| value.to_str().ok()) {
+            Some(location) if parts.status.is_redirection() => Ok(Fetched::Redirect(location.to_owned())),
+            _ => self.decoded(path, &parts, body, bytes_max).map(Fetched::Body),
+        }
+    }
+
+    fn decoded(
+        &self,
+        path: &str,
+        parts: &response::Parts,
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<Bytes, ClientError> {
+        if !parts.status.is_success() {
+            let retry_after = parts.headers.get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+            return Err(ClientError::from_answer(parts.status.as_u16(), retry_after, &body));
+        }
+        if parts.headers.get(header::CONTENT_ENCODING).is_none_or(|coding| coding != "gzip") {
+            return Ok(body);
+        }
+        let mut plain = Vec::new();
+        let read = GzDecoder::new(&body[..]).take(bytes_max as u64 + 1).read_to_end(&mut plain);
+        match read.is_ok() && plain.len() <= bytes_max {
+            true => Ok(plain.into()),
+            false => {
+                Err(ClientError::local(BAD_ANSWER, format!("{} sent bad gzip for {path}", self.authority)))
+            }
+        }
+    }
+
+    /// Whatever a server answers.
+    async fn ask(
+        &self,
+        method: Method,
+        path: &str,
+        headers: HeaderMap,
+        body: Bytes,
+        bytes_max: usize,
+    ) -> Result<(response::Parts, Bytes), ClientError> {
+        let request = self.request(method, path, headers, body)?;
+        let exchange = async {
+            let answer = self.dispatch(request).await.map_err(|error| self.no_answer(&error, false))?;
+            let (parts, body) = answer.into_parts();
+            Ok((parts, self.whole(body, bytes_max).await?))
+        };
+        self.exchange(exchange, false).await?
+    }
+
+    async fn read(&self, method: Method, path: &str, options: &ReadOptions) -> Result<Answer, ClientError> {
+        let mut path = match options.consistency {
+            None => self.read_of(path),
+            consistency => self.clone().with_consistency(consistency).read_of(path),
+        };
+        if let Some(at) = options.at {
+            path.add("at", at.to_string().as_bytes());
+        }
+        self.send(method, &path.text, HeaderMap::new(), Bytes::new()).await
+    }
+
+    /// The path of a read, with what this client says of all of them.
+    fn read_of(&self, path: &str) -> PathWithQuery {
+        let mut path = PathWithQuery::new(path);
+        if let Some(consistency) = self.consistency {
+            path.add("consistency", consistency_name(consistency).as_bytes());
+        }
+        path
+    }
+}
+
+/// Its name in a query.
+#[must_use]
+pub const fn consistency_name(consistency: Consistency) -> &'static str {
+    match consistency {
+        Consistency::Linearizable => "linearizable",
+        Consistency::Lease => "lease",
+        Consistency::Stale => "stale",
+    }
+}
+
+/// A URL as the server that [`Client::new`] takes, and what the paths there begin with: nothing, or `/PATH`.
+#[must_use]
+pub fn split_url(url: &str) -> (String, String) {
+    let begin = url.find("://").map_or(0, |at| at + 3);
+    let (server, path) = url.split_at(url[begin..].find('/').map_or(url.len(), |at| begin + at));
+    (server.to_owned(), path.trim_end_matches('/').to_owned())
+}
+
+/// Whether a URL asks for TLS.
+#[must_use]
+pub fn is_https(url: &str) -> bool {
+    url.trim().split_once("://").is_some_and(|(scheme, _)| scheme.eq_ignore_ascii_case("https"))
+}
+
+/// `HOST:PORT` of `http://HOST:PORT[/]` or `https://HOST:PORT[/]`.
+///
+/// # Errors
+/// [`BAD_CALL`] with what is accepted.
+pub fn authority_of(url: &str) -> Result<String, ClientError> {
+    let bad = |why: &str| {
+        ClientError::local(
+            BAD_CALL,
+            format!(
+                "\"{url}\" is not a server URL: {why}; write it as http://HOST:PORT or https://HOST:PORT"
+            ),
+        )
+    };
+    let uri: Uri = url.trim().parse().map_err(|_| bad("it cannot be parsed"))?;
+    let default_port = match uri.scheme_str() {
+        Some("http") => 80,
+        Some("https") => 443,
+        Some(_) => return Err(bad("its scheme is not http or https")),
+        None => return Err(bad("it has no scheme")),
+    };
+    if !matches!(uri.path(), "" | "/") || uri.query().is_some() {
+        return Err(bad("it has a path"));
+    }
+    let authority = uri.authority().ok_or_else(|| bad("it has no host"))?;
+    if authority.as_str().contains('@') {
+        return Err(bad("user names in URLs are not supported"));
+    }
+    if authority.host().is_empty() {
+        return Err(bad("it has no host"));
+    }
+    // `Uri` takes any digits as a port, and none.
+    match authority.as_str().strip_prefix(authority.host()) {
+        Some("") => Ok(format!("{authority}:{default_port}")),
+        Some(rest) if rest[1..].parse::<u16>().is_ok_and(|port| port > 0) => Ok(authority.to_string()),
+        _ => Err(bad("its port is not a number from 1 to 65535")),
+    }
+}
+
+fn key_path(key: &[u8]) -> Result<KeyPath, ClientError> {
+    // The other rules of keys are the server's to tell; an empty key would ask for another resource.
+    if key.is_empty() {
+        return Err(ClientError::local(BAD_CALL, "a key has at least one byte"));
+    }
+    Ok(KeyPath::of(key))
+}
+
+fn write_headers(options: &WriteOptions) -> Result<HeaderMap, ClientError> {
+    let mut headers = HeaderMap::new();
+    match options.condition {
+        None => None,
+        Some(Condition::Absent) => headers.insert(header::IF_NONE_MATCH, HeaderValue::from_static("*")),
+        Some(Condition::Present) => headers.insert(header::IF_MATCH, HeaderValue::from_static("*")),
+        Some(Condition::At(seq)) => {
+            let tag = HeaderValue::try_from(format!("\"{seq}\""));
+            tag.ok().and_then(|tag| headers.insert(header::IF_MATCH, tag))
+        }
+    };
+    if let Some(key) = &options.idempotency_key {
+        let value = HeaderValue::from_str(key).ok().filter(|_| !key.is_empty()).ok_or_else(|| {
+            ClientError::local(BAD_CALL, "an idempotency key is 1 to 128 bytes of printable text")
+        })?;
+        headers.insert(IDEMPOTENCY_KEY, value);
+    }
+    Ok(headers)
+}
+
+fn as_json(mut headers: HeaderMap) -> HeaderMap {
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers
+}
+
+fn written(answer: &Answer, key: &[u8], options: &WriteOptions) -> Result<Written, ClientError> {
+    matching::named_key(&answer.body, key).map_err(|error| error.with_advice(MAYBE_WRITTEN))?;
+    let seq = match answer.seq() {
+        Some(seq) => seq,
+        None => answers::read_seq(&answer.body)?,
+    };
+    matching::written(Written { seq, replayed: answer.replayed() }, options)
+}
+
+struct PathWithQuery {
+    text: String,
+    separator: char,
+}
+
+impl PathWithQuery {
+    fn new(path: &str) -> Self {
+        Self { text: path.to_owned(), separator: '?' }
+    }
+
+    fn add(&mut self, name: &str, value: &[u8]) {
+        self.text.push(self.separator);
+        self.separator = '&';
+        self.text.push_str(name);
+        self.text.push('=');
+        path::encode_into(&mut self.text, value, false);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,15 +1,13 @@
 //! Checks that an answer belongs to its request. This catches a proxy or cache that mixes answers up; it verifies no proof.
 
+use base::options::Condition;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use proof::types::{Record, Seq};
 use serde::Deserialize;
 
 use super::{
     ClientError, Item, Page, ScanQuery, Version, WriteOptions, Written,
     error::{BAD_ANSWER, MAYBE_WRITTEN},
-};
-use crate::{
-    options::Condition,
-    types::{Record, Seq},
 };
 
 fn require(holds: bool, otherwise: &str) -> Result<(), ClientError> {

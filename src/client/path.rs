@@ -5,7 +5,7 @@
 
 use std::fmt::Write;
 
-use crate::types::is_reserved_segment;
+use proof::types::is_reserved_segment;
 
 /// Where a key is reached.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,23 +2,22 @@
 
 use std::ops::Range;
 
+use base::wire::{
+    ERASED, EXPIRED, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_START, SCRIBE_TIME_MS, SCRIBE_TIME_OFFSET_MS,
+};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, Response, body::Incoming, header};
-
-use super::{
-    ANSWER_BYTES_MAX, Client, PathWithQuery, answers,
-    error::{BAD_ANSWER, BROKEN, ClientError, TIMED_OUT},
-};
-use crate::{
+use proof::{
     evidence::{Bound, LINE_BYTES_MAX},
     stream_name::StreamName,
     time::LedgerTime,
     types::{Seq, TimestampMs},
-    wire::{
-        ERASED, EXPIRED, SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_START, SCRIBE_TIME_MS,
-        SCRIBE_TIME_OFFSET_MS,
-    },
+};
+
+use super::{
+    ANSWER_BYTES_MAX, Client, PathWithQuery, answers,
+    error::{BAD_ANSWER, BROKEN, ClientError, TIMED_OUT},
 };
 
 /// Most positions in one request. A filter that matches nothing keeps the server silent, so only the end of a request
@@ -180,7 +179,7 @@ impl Client {
 
     async fn open(&self, path: &str) -> Result<Response<Incoming>, ClientError> {
         let request = self.request(Method::GET, path, HeaderMap::new(), Bytes::new())?;
-        let response = self.exchange(self.http.request(request), false).await?;
+        let response = self.exchange(self.dispatch(request), false).await?;
         let response = response.map_err(|error| self.no_answer(&error, false))?;
         if response.status().is_success() {
             return Ok(response);

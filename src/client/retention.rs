@@ -1,10 +1,10 @@
 //! The calls of retention that are no plain JSON calls.
 
 use hyper::{HeaderMap, Method, header::IF_MATCH};
+use proof::types::Seq;
 use serde_json::Value as Json;
 
 use super::{Client, ClientError, answers, as_json, error::BAD_ANSWER, kv_path};
-use crate::types::Seq;
 
 impl Client {
     /// The position of the erased version at which a key's history was refused.

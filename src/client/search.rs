@@ -2,18 +2,20 @@
 
 use std::ops::Range;
 
+use base::{
+    sender::{Sender, SenderRuns},
+    wire::SCRIBE_END,
+};
+use proof::{
+    time::{Iso, parse_time},
+    types::{Record, Seq, TimestampMs},
+};
 use serde::Deserialize;
 
 use super::{
     Answer, Client, ClientError, View, answers,
     error::{BAD_ANSWER, BAD_CALL, BROKEN},
     stream::RawPage,
-};
-use crate::{
-    sender::{Sender, SenderRuns},
-    time::{Iso, parse_time},
-    types::{Record, Seq, TimestampMs},
-    wire::SCRIBE_END,
 };
 
 /// The server's own maximum.
@@ -70,7 +72,7 @@ impl SearchQuery {
 /// A search, begun by [`Client::search`]. Its first page fixes where it ends.
 ///
 /// ```no_run
-/// # use scribe_ledger_client as scribe_ledger;
+/// # mod scribe_ledger { pub use scribe_ledger_client as client; }
 /// # async fn example(client: scribe_ledger::client::Client) -> Result<(), scribe_ledger::client::ClientError> {
 /// use scribe_ledger::client::SearchQuery;
 ///

@@ -1,9 +1,15 @@
 //! Appending events to a stream, reading them back page by page, and listing streams. All calls use HTTP, also in a gRPC client.
 
+use base::wire;
 use bytes::Bytes;
 use hyper::{
     HeaderMap, Method,
     header::{CONTENT_TYPE, HeaderValue},
+};
+use proof::{
+    stream_name::StreamName,
+    time::parse_time,
+    types::{Record, Seq, TimestampMs},
 };
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -12,12 +18,6 @@ use super::{
     BatchWritten, Client, ClientError, Frames, WriteOptions, answers,
     error::{BAD_ANSWER, BAD_CALL},
     matching, write_headers,
-};
-use crate::{
-    stream_name::StreamName,
-    time::parse_time,
-    types::{Record, Seq, TimestampMs},
-    wire,
 };
 
 /// One page of a stream.

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use hyper::{HeaderMap, Method};
+use search::query::SettingsTable;
 use serde::Deserialize;
 
 use super::{Client, ClientError, StreamSettings, answers, as_json, error::BAD_CALL};
-use crate::query::SettingsTable;
 
 #[derive(Deserialize)]
 struct RawList {

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{HeaderMap, Method, body::Incoming, header::HeaderValue};
+use proof::types::{Record, Seq, VALUE_BYTES_MAX};
 use tokio::time::timeout;
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
     error::{BAD_ANSWER, BROKEN, ClientError, TIMED_OUT},
     grpc, matching,
 };
-use crate::types::{Record, Seq, VALUE_BYTES_MAX};
 
 /// Longer silence is a break.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
@@ -97,7 +97,7 @@ impl Watch {
             )?,
             false => server.request(Method::GET, &path.text, headers, Bytes::new())?,
         };
-        let answer = server.exchange(server.http.request(request), false).await?;
+        let answer = server.exchange(server.dispatch(request), false).await?;
         let answer = answer.map_err(|error| server.no_answer(&error, false))?;
         if let Some(error) = ClientError::from_trailers(answer.headers()) {
             return Err(error);
@@ -244,10 +244,10 @@ impl Events {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::Op;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::Op;
 
     const STREAM: &str = ": next 4\n\nid: 4\nevent: put\ndata: {\"key\":\"k\",\"value\":\"v\",\"op\":\"put\",\"seq\":4,\"timestamp_ms\":1}\n\nid: 6\nevent: delete\ndata: {\"key_b64\":\"/w==\",\"value\":null,\"op\":\"delete\",\"seq\":6,\"timestamp_ms\":2}\n\n";
 

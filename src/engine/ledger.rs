@@ -29,7 +29,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub use ::proof::proof::merkle_map::MerkleProof;
+use ::proof::{
+    error::{Code, Error, Result},
+    types::{Op, Seq},
+};
+use base::{
+    config::{Config, ExtraConfig},
+    env::real::real_env,
+};
 use bytes::Bytes;
+use replication::pipeline::{ingest::Ingest, message::Written};
+use store::{
+    state::batch::Draft,
+    wal::{Driver, WalHealth, WalOptions},
+};
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
@@ -41,20 +55,10 @@ pub use self::{
     scan::{History, Keys, Scan},
     search::{Matches, Sample},
 };
+pub use crate::read::{Record, StreamSummary};
 use crate::{
-    config::{Config, ExtraConfig},
-    env::real::real_env,
-    error::{Code, Error, Result},
     node::{Bootstrap, Node, NodeInfo, StartOptions},
-    pipeline::{ingest::Ingest, message::Written},
     read::Reader,
-    state::batch::Draft,
-    types::{Op, Seq},
-    wal::{Driver, WalHealth, WalOptions},
-};
-pub use crate::{
-    proof::merkle_map::MerkleProof,
-    read::{Record, StreamSummary},
 };
 
 /// An append-only, durable key–value ledger in this process. Share it between threads by reference or in an
@@ -67,7 +71,7 @@ pub use crate::{
 /// Every call may be made anywhere, also on a thread of somebody's async runtime, which it then blocks.
 ///
 /// ```
-/// # use scribe_ledger_engine as scribe_ledger;
+/// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
 /// use scribe_ledger::Ledger;
 ///
 /// # fn main() -> scribe_ledger::Result<()> {
@@ -124,7 +128,7 @@ impl Ledger {
     }
 
     /// As [`Ledger::open_with`], with the settings that are not in [`Config`]: compression, and
-    /// [key proofs](Ledger::prove_key). [`Settings::load`](crate::config::Settings::load) returns both arguments.
+    /// [key proofs](Ledger::prove_key). [`Settings::load`](base::config::Settings::load) returns both arguments.
     ///
     /// # Errors
     /// As [`Ledger::open`].
@@ -243,7 +247,7 @@ impl Ledger {
     /// The first scan after many new keys sorts them.
     ///
     /// ```
-    /// # use scribe_ledger_engine as scribe_ledger;
+    /// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
     /// # use scribe_ledger::{Ledger, ledger::Keys};
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = Ledger::temp()?;
@@ -354,7 +358,7 @@ const CLEAR_OPS_MAX: usize = 4_096;
 impl Drop for Ledger {
     fn drop(&mut self) {
         if let Err(error) = self.stop() {
-            crate::warn!(%error, path = %self.path.display(), "the ledger did not shut down cleanly");
+            base::warn!(%error, path = %self.path.display(), "the ledger did not shut down cleanly");
         }
     }
 }

@@ -7,18 +7,18 @@ mod backup;
 mod claim;
 mod consistency;
 mod digests;
-mod expiry;
 mod info;
 mod key_map;
 mod key_store;
 mod last_backup;
+mod lease_expiry;
 mod ledger_time;
 mod next_epoch;
 mod options;
 mod recover;
 mod reindex;
 mod restore;
-pub mod retention;
+mod retainer;
 mod scrubs;
 mod stalls;
 mod start;
@@ -28,6 +28,26 @@ mod witnessed;
 mod writes;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+pub use base::data_dir::identity::Identity;
+use base::{
+    config::Config,
+    data_dir::{
+        Lock,
+        identity::{Claim, Fresh},
+    },
+    runtime::{Task, Tasks},
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+use replication::{
+    cluster::{answer::VitalsSource, cosigner::Cosigner, leases::LeaseKeeper},
+    pipeline::{Pipeline, background::Background, ingest::Ingest, worker::Running},
+    raft::Member,
+    transfer::{catch_up::CatchUp, repair::Repairs},
+};
 
 pub use self::{
     backup::{BackedUp, Backup, FromObject, RemainsOf, backup, backup_remains, records_known},
@@ -43,22 +63,9 @@ pub use self::{
     start_note::StartNote,
     writes::{NoWrites, Reason},
 };
-pub use crate::data_dir::identity::Identity;
 use crate::{
     archiver::executor::ArchiveExecutor,
-    cluster::{answer::VitalsSource, cosigner::Cosigner, leases::LeaseKeeper},
-    config::Config,
-    data_dir::{
-        Lock,
-        identity::{Claim, Fresh},
-    },
-    error::{Code, Error, Result},
-    pipeline::{Pipeline, background::Background, ingest::Ingest, worker::Running},
-    raft::Member,
     read::{KeyProofs, Proofs, Reader},
-    runtime::{Task, Tasks},
-    transfer::{catch_up::CatchUp, repair::Repairs},
-    types::NodeId,
 };
 
 /// Where a member without a log gets its ledger from. One that has a log goes on with it.
@@ -217,19 +224,19 @@ impl Node {
         self.info.repairs.stop();
         self.info.remote_blocks.stop();
         self.catch_up.stop().await;
-        crate::debug!("stopping: what was admitted is finished");
+        base::debug!("stopping: what was admitted is finished");
         // What waits for a disk that is full or dead may wait for ever; after this it is answered as unknown.
         let stage = match tokio::time::timeout(self.shutdown_timeout, self.pipeline.stop()).await {
             Ok(stage) => stage,
             Err(_) => {
-                crate::warn!("some writes were not finished within limits.shutdown_timeout");
+                base::warn!("some writes were not finished within limits.shutdown_timeout");
                 None
             }
         };
-        crate::debug!("stopping: leadership goes to another member, if there is one");
+        base::debug!("stopping: leadership goes to another member, if there is one");
         self.info.consensus.hand_over(HAND_OVER_PATIENCE).await;
         self.info.consensus.stop().await;
-        crate::debug!("stopping: what is applied is proven, and the log is closed");
+        base::debug!("stopping: what is applied is proven, and the log is closed");
         let background = self.background.stop().await;
         let (size, root) = self.info.tree.head();
         if size == self.info.applied() {

@@ -5,11 +5,11 @@
 
 use std::{ops::Deref, path::Path};
 
+use proof::error::Result;
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     crypto::{HASH_BYTES, MerkleProof},
-    error::Result,
     ledger::{Batch, Ledger},
 };
 
@@ -85,7 +85,7 @@ impl SimpleScribeLedger {
     #[must_use]
     pub fn len(&self) -> usize {
         let count = self.0.len().unwrap_or_else(|error| {
-            crate::error!(%error, "the keys cannot be counted");
+            base::error!(%error, "the keys cannot be counted");
             0
         });
         usize::try_from(count).unwrap_or(usize::MAX)

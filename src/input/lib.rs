@@ -1,9 +1,7 @@
 //! Parsers for what is sent or imported: senders' protocols, containers, compression and bulk bodies.
 //!
-//! They take bytes and give events or drafts. Routes belong to the server, and reading files to the command line.
+//! They take bytes and give events or drafts. Routes belong to the server, and flags to the command line.
 
 pub mod decode;
 pub mod events;
-
-#[doc(no_inline)]
-pub use scribe_ledger_store::*;
+pub mod files;

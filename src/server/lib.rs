@@ -5,8 +5,3 @@
 pub mod api;
 pub mod metrics;
 pub mod server;
-
-#[doc(no_inline)]
-pub use scribe_ledger_engine::*;
-#[doc(no_inline)]
-pub use scribe_ledger_input::*;

@@ -1,5 +1,4 @@
-//! A ledger's data: the log, segments, the index and the archive, the state that entries are applied to, and the
-//! verification of all these.
+//! A ledger's data: the log, segments, the index and the archive, and the state that entries are applied to.
 //!
 //! Nothing here knows of Raft, other members or requests. The engine decides when a file is written or archived.
 
@@ -10,8 +9,4 @@ pub mod sealed;
 pub mod segment;
 pub mod state;
 pub mod tree;
-pub mod verify;
 pub mod wal;
-
-#[doc(no_inline)]
-pub use scribe_ledger_base::*;

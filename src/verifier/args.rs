@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
-use scribe_ledger_proof::{
+use proof::{
     duration::parse_span,
     evidence::{Bound, Expected},
     proof::Hash,

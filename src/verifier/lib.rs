@@ -15,7 +15,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use scribe_ledger_proof::{
+use proof::{
     evidence::{self, Directory, KeptCheckpoint, MANIFEST_FILE, Rejection, Trust},
     proof::{
         cosignature::{Quorum, WitnessKey},

@@ -7,7 +7,7 @@ use std::{
 };
 
 use clap::{Parser, ValueEnum};
-use scribe_ledger_proof::{
+use proof::{
     evidence::Rejection,
     proof::{cosignature::WitnessKey, key::VerifierKey},
     terminal::{Guarded, escape, printable},

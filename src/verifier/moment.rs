@@ -9,7 +9,7 @@ use std::{
 
 use chrono::{DateTime, NaiveDateTime};
 
-use scribe_ledger_proof::{duration::parse_span, evidence::Bound, types::TimestampMs};
+use proof::{duration::parse_span, evidence::Bound, types::TimestampMs};
 
 /// Parses a position, a time, or a duration for so long ago.
 ///

@@ -6,7 +6,7 @@ use std::{
     path::Path,
 };
 
-use scribe_ledger_proof::evidence::{RECORDS_FILE, Rejection};
+use proof::evidence::{RECORDS_FILE, Rejection};
 
 use crate::{Report, Request, events, page};
 

@@ -1,6 +1,6 @@
 //! The verdict as one printable page of HTML.
 
-use scribe_ledger_proof::{evidence::Rejection, terminal::printable, time::Iso};
+use proof::{evidence::Rejection, terminal::printable, time::Iso};
 use serde_json::Value as Json;
 
 use crate::{Report, Request, started_ms};

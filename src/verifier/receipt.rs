@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use crate::{Report, Request, read};
-use scribe_ledger_proof::{
+use proof::{
     evidence::{Rejection, cosigned},
     proof::{
         ProofError,

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use clap::Parser;
 use scribe_ledger::config::{LogFormat, NodeArgs, render, run_config_command};
 
-use crate::{Start, start};
+use crate::config::{Start, start};
 
 #[test]
 fn the_command_line_is_well_formed() {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use scribe_ledger::config::Config;
 
-use crate::start;
+use crate::config::start;
 
 /// `scribe` reads buckets of other ledgers by the same environment.
 #[test]

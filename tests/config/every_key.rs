@@ -9,7 +9,7 @@ use scribe_ledger::config::{
     schema::{Held, Key, all_keys, environment_name},
 };
 
-use crate::{API_KEYS, Start, start};
+use crate::config::{API_KEYS, Start, start};
 
 const WITNESS: &str =
     "witness.example/a+3cc0854b+BIqI4910CfGV/VLbLTy6XXLKZwm/HZQSG/N0iAG0D29c http://127.0.0.1:1";

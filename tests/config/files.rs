@@ -11,7 +11,7 @@ use scribe_ledger::config::{
     schema::{KEYS, environment_name},
 };
 
-use crate::start;
+use crate::config::start;
 
 #[test]
 fn files_are_read_in_whatever_coding_they_were_saved() {

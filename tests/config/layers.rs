@@ -2,7 +2,7 @@
 
 use scribe_ledger::config::{Config, WalIo, layers::Origin, profile, schema::all_keys};
 
-use crate::{Start, start};
+use crate::config::{Start, start};
 
 #[test]
 fn nothing_said_is_the_defaults() {

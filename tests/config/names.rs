@@ -4,7 +4,7 @@ use std::{path::Path, time::Duration};
 
 use scribe_ledger::config::LogFormat;
 
-use crate::start;
+use crate::config::start;
 
 #[test]
 fn every_published_name_is_known_in_a_file() {

@@ -4,7 +4,7 @@ use std::fs;
 
 use scribe_ledger::config::Config;
 
-use crate::start;
+use crate::config::start;
 
 #[test]
 fn an_archive_that_cannot_be_found_is_refused_by_its_keys() {

@@ -17,7 +17,7 @@ use support::{
 };
 use tempfile::TempDir;
 
-use crate::stored::takes_events;
+use crate::released::stored::takes_events;
 
 /// What `make-access` has written.
 struct Site {

@@ -11,7 +11,7 @@ use support::{
     wait::wait_until,
 };
 
-use crate::{
+use crate::released::{
     V0_1_1,
     stored::{scribe, takes_events, text},
 };

@@ -12,7 +12,7 @@ use support::{
     wait::wait_until,
 };
 
-use crate::{V0_1_2, stored::text};
+use crate::released::{V0_1_2, stored::text};
 
 fn read(dir: &Path, name: &str) -> String {
     fs::read_to_string(dir.join(name)).unwrap()

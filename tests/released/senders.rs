@@ -13,7 +13,7 @@ use support::{
     unpacked::unpack_of,
 };
 
-use crate::stored::text;
+use crate::released::stored::text;
 
 #[test]
 fn events_keep_their_senders_and_digests_go_on() {

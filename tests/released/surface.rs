@@ -9,7 +9,8 @@ use support::{
     unpacked::file_of,
 };
 
-const RELEASES: [&str; 5] = ["0e96a9c", "a0b798a", "7e6f873", crate::V0_1_1, crate::V0_1_2];
+const RELEASES: [&str; 5] =
+    ["0e96a9c", "a0b798a", "7e6f873", crate::released::V0_1_1, crate::released::V0_1_2];
 
 fn text(release: &str, name: &str) -> String {
     std::fs::read_to_string(file_of(release, "surface").join(name)).unwrap()

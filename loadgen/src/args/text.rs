@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use scribe_ledger::config::value::parse_duration_or_seconds;
+use base::config::value::parse_duration_or_seconds;
 
 /// More than no time.
 pub fn time(text: &str) -> Result<Duration, String> {

@@ -12,7 +12,8 @@ use std::{
     time::Instant,
 };
 
-use scribe_ledger::{Ledger, Result, ledger::Batch, types::Seq};
+use engine::{Ledger, ledger::Batch};
+use proof::{Result, types::Seq};
 
 use super::{Plan, count::Handle, truth::Acknowledged};
 use crate::{

@@ -19,7 +19,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use scribe_ledger::Ledger;
+use engine::Ledger;
 use serde_json::{Map, Value as Json};
 
 use self::{

@@ -1,6 +1,7 @@
 //! Whether everything that was acknowledged is there.
 
-use scribe_ledger::{Ledger, types::Seq};
+use engine::Ledger;
+use proof::types::Seq;
 
 use crate::{measured::Truth, workload::Records};
 

@@ -13,11 +13,9 @@ use std::{
     time::Duration,
 };
 
+use base::tls::{HTTP1, Stream, explain_to_client, server_name};
 use bytes::{Buf, BytesMut};
-use scribe_ledger::{
-    client::is_https,
-    tls::{HTTP1, Stream, explain_to_client, server_name},
-};
+use client::is_https;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -91,7 +89,7 @@ pub struct Target {
 impl Target {
     /// Resolves `http://HOST:PORT` or `https://HOST:PORT`.
     pub fn resolve(url: &str) -> Result<Self, String> {
-        let authority = scribe_ledger::client::authority_of(url).map_err(|error| error.to_string())?;
+        let authority = client::authority_of(url).map_err(|error| error.to_string())?;
         let address = authority
             .to_socket_addrs()
             .map_err(|error| format!("{authority} cannot be resolved: {error}"))?

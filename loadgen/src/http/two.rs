@@ -2,10 +2,10 @@
 
 use std::{future::poll_fn, io};
 
+use base::tls::Stream;
 use bytes::Bytes;
 use h2::client::{Connection, ResponseFuture, SendRequest};
 use http::{HeaderMap, Request, response::Parts};
-use scribe_ledger::tls::Stream;
 
 /// What the server may send before we take it: values come as fast as the socket gives them.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

@@ -173,7 +173,7 @@ pub fn reply(ask: Ask, answer: &Answer) -> Reply {
 
 /// How many records there are.
 pub async fn count(target: &Target, records: &Records) -> io::Result<Said> {
-    let (sender, connection) = two::handshake(target.open(scribe_ledger::tls::HTTP2).await?).await?;
+    let (sender, connection) = two::handshake(target.open(base::tls::HTTP2).await?).await?;
     let (request, body) = request(records, Ask::Count, &target.authority).map_err(io::Error::other)?;
     let answer = tokio::select! {
         answer = two::exchange(sender, request, body) => answer,

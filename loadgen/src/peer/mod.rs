@@ -12,8 +12,8 @@ mod redis;
 
 use std::{io, time::Duration};
 
+use base::tls::{HTTP1, Stream};
 use bytes::BytesMut;
-use scribe_ledger::tls::{HTTP1, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{

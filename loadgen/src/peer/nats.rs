@@ -10,9 +10,9 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
+use base::tls::Stream;
 use bytes::{Buf, BytesMut};
 use memchr::{memchr, memmem};
-use scribe_ledger::tls::Stream;
 use serde_json::{Value as Json, json};
 
 use super::{ANSWER_BYTES_MAX, Ask, LINE_BYTES_MAX, PLACE, Reply, Said, Speech, converse, in_short};

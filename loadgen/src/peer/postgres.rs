@@ -5,8 +5,8 @@
 
 use std::io;
 
+use base::tls::Stream;
 use bytes::{Buf, BytesMut};
-use scribe_ledger::tls::Stream;
 
 use super::{ANSWER_BYTES_MAX, Ask, PLACE, Reply, Said, Speech, converse, in_short};
 use crate::{http::Broken, workload::Records};

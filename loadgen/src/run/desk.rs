@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::client::ClientError;
+use client::ClientError;
 use serde::Deserialize;
 
 use super::{

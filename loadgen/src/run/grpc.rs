@@ -1,14 +1,12 @@
 //! `--protocol grpc`: requests as calls of `scribe.v1.Kv`, and their answers in the terms of HTTP's, which the desk judges.
 
-use bytes::Bytes;
-use http::Request;
-use scribe_ledger::{
-    client::ClientError,
-    wire::grpc::{
-        MEDIA_TYPE, Message, PREFIX_BYTES, frame,
-        scribe::{self as pb, condition::Kind},
-    },
+use base::wire::grpc::{
+    MEDIA_TYPE, Message, PREFIX_BYTES, frame,
+    scribe::{self as pb, condition::Kind},
 };
+use bytes::Bytes;
+use client::ClientError;
+use http::Request;
 use serde_json::json;
 
 use super::{Plan, feed::Work};

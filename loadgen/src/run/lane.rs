@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::tls::{HTTP1, Stream};
+use base::tls::{HTTP1, Stream};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use super::{

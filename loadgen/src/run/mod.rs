@@ -31,7 +31,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::events::StreamName;
+use input::events::StreamName;
 
 use self::{
     collect::{Collector, End},

@@ -62,7 +62,7 @@ impl Link {
         }
         if state.live.is_none() {
             let target = state.way.target(&self.desk);
-            let connect = async { two::handshake(target.open(scribe_ledger::tls::HTTP2).await?).await };
+            let connect = async { two::handshake(target.open(base::tls::HTTP2).await?).await };
             let (sender, connection) =
                 match tokio::time::timeout(self.desk.shared.plan.connect_time(), connect).await {
                     Ok(Ok(pair)) => pair,

@@ -8,11 +8,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::{
-    client::{Client, EventPage},
-    events::StreamName,
-    types::Seq,
-};
+use client::{Client, EventPage};
+use input::events::StreamName;
+use proof::types::Seq;
 use serde_json::{Value as Json, json};
 
 use super::{Question, SHOWN_MAX, expected::Writes};

@@ -11,7 +11,7 @@ use std::{
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use scribe_ledger::client::{ClientError, KeyPath, kv_path};
+use client::{ClientError, KeyPath, kv_path};
 use serde::Deserialize;
 
 use super::{

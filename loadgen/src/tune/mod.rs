@@ -17,8 +17,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::config::profile;
 use clap::{Args, builder::PossibleValuesParser};
-use scribe_ledger::config::profile;
 use serde_json::{Value as Json, json};
 
 use self::{
@@ -247,8 +247,8 @@ fn table(goal: Goal, found: &Found) -> String {
 
 #[cfg(test)]
 mod tests {
+    use base::config::{file::bytes_layer, layers::Origin};
     use clap::ValueEnum;
-    use scribe_ledger::config::{file::bytes_layer, layers::Origin};
 
     use super::*;
 

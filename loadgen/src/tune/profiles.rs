@@ -5,8 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
+use base::config::profile;
 use clap::{Args, builder::PossibleValuesParser};
-use scribe_ledger::{client::ClientError, config::profile};
+use client::ClientError;
 use serde_json::{Value as Json, json};
 
 use super::{

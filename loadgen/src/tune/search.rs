@@ -5,7 +5,7 @@
 
 use std::{fmt, str::FromStr};
 
-use scribe_ledger::config::{file::bytes_layer, layers::Origin};
+use base::config::{file::bytes_layer, layers::Origin};
 use serde_json::Value as Json;
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use scribe_ledger::wire::time::Iso;
+use base::wire::time::Iso;
 
 use super::random::Random;
 

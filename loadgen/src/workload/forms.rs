@@ -70,9 +70,7 @@ impl Form {
     /// Refuses an event that the form cannot carry unchanged.
     pub fn check(self, event: &[u8]) -> Result<(), &'static str> {
         match self {
-            Self::EventList
-                if !scribe_ledger::events::json::is_json(event) || event.trim_ascii() != event =>
-            {
+            Self::EventList if !input::events::json::is_json(event) || event.trim_ascii() != event => {
                 Err("an EventList holds only JSON")
             }
             Self::Loki | Self::Otlp | Self::OtlpJson if str::from_utf8(event).is_err() => {

@@ -63,7 +63,7 @@ pub struct Keys {
 impl Keys {
     /// `space` distinct keys of `key_bytes` bytes; `None` means as many as fit.
     pub fn new(key_bytes: usize, space: Option<u64>, order: Order, seed: u64) -> Result<Self, String> {
-        if !(1..=scribe_ledger::types::KEY_BYTES_MAX).contains(&key_bytes) {
+        if !(1..=proof::types::KEY_BYTES_MAX).contains(&key_bytes) {
             return Err(format!("--key-bytes is 1 to 1024, not {key_bytes}"));
         }
         // Below 2^63, so that the permutation has room.

@@ -3,7 +3,8 @@
 
 use std::io::Write;
 
-use scribe_ledger::{events::StreamName, types::Op};
+use input::events::StreamName;
+use proof::types::Op;
 
 use super::Records;
 use crate::credentials::head_line;
@@ -165,8 +166,8 @@ pub fn batch(records: &Records, format: Format, first: u64, count: u64, out: &mu
 
 #[cfg(test)]
 mod tests {
+    use client::Frames;
     use proptest::prelude::*;
-    use scribe_ledger::client::Frames;
 
     use super::*;
     use crate::workload::{

@@ -5,7 +5,8 @@
 
 use std::{fmt, str::FromStr};
 
-use scribe_ledger::{config::value::parse_size, types::VALUE_BYTES_MAX};
+use base::config::value::parse_size;
+use proof::types::VALUE_BYTES_MAX;
 
 use super::random::Random;
 

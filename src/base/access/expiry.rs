@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use proof::types::TimestampMs;
+
 use super::KeyRecord;
-use crate::types::TimestampMs;
 
 /// A key that is made for no longer than this is meant to expire.
 const SHORT_LIFETIME_SECS_MAX: u64 = 86_400;

@@ -7,8 +7,7 @@
 use std::fmt;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
-
-use crate::stream_name::StreamName;
+use proof::stream_name::StreamName;
 
 /// What one word allows. Every right beside [`Right::Monitor`] and [`Right::Proofs`] may be bounded by a prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,11 +1,12 @@
 //! An authenticated client: its name, its grants, and the credentials that they come from.
 
+use proof::types::TimestampMs;
+
 use super::{
     grant::Grants,
     key::{KeyHash, KeyId},
     usage::Usage,
 };
-use crate::types::TimestampMs;
 
 /// Longest name of a key: it stands in log lines.
 const NAME_BYTES_MAX: usize = 64;

@@ -17,6 +17,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use proof::types::{ACCESS_KEY_PREFIX, Seq, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -24,7 +25,6 @@ use super::{
     identity::check_name,
     key::{self, KeyHash, KeyId},
 };
-use crate::types::{ACCESS_KEY_PREFIX, Seq, TimestampMs};
 
 /// The ledger key of the record that revokes all earlier API keys.
 pub const REVOKE_ALL_KEY: &[u8] = b"\0scribe\0access/*";

@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
-use super::{
-    Counts, Identity, PendingWrite, Purpose, ReadKind,
-    grant::{Act, Need},
-};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     stream_name::{is_stream_prefix, own_prefix},
     types::{Op, Record, Seq, is_hidden_key},
+};
+
+use super::{
+    Counts, Identity, PendingWrite, Purpose, ReadKind,
+    grant::{Act, Need},
 };
 
 /// What is shown to everybody although keys are asked for.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
+use proof::types::TimestampMs;
 use quick_cache::sync::Cache;
 use serde_json::Value;
 
@@ -15,7 +16,6 @@ use super::{
     key::{self, KeyHash},
     subjects::{Subjects, is_subject},
 };
-use crate::types::TimestampMs;
 
 /// How far the provider's clock and ours may differ.
 const LEEWAY_MS: u64 = 30_000;

@@ -5,9 +5,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
 };
 
+use proof::types::{NodeId, TimestampMs};
 use serde_json::{Value, json};
-
-use crate::types::{NodeId, TimestampMs};
 
 /// The `tracing` target of audit lines.
 pub const TARGET: &str = "audit";

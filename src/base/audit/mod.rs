@@ -24,13 +24,13 @@ use std::{
 
 use foldhash::quality::RandomState;
 use parking_lot::Mutex;
+use proof::types::{AUDIT_KEY_PREFIX, NodeId, TimestampMs};
 
 pub use self::event::{AuditEvent, Event, TARGET, audit_log};
 use crate::{
     access::{Counts, Identity, ReadKind, Records},
     config::{AuditConfig, Config},
     env::Clock,
-    types::{AUDIT_KEY_PREFIX, NodeId, TimestampMs},
 };
 
 /// Events that wait for the ledger; beyond this the oldest are dropped.

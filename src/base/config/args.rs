@@ -5,12 +5,12 @@
 use std::path::PathBuf;
 
 use clap::Parser;
+use proof::error::Result;
 
 use super::{
     kind::Raw,
     layers::{Layer, Origin},
 };
-use crate::error::Result;
 
 /// What comes after the flags in `--help`.
 const EXIT_CODES: &str = "\

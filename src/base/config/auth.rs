@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use proof::error::Result;
+
 use super::{AuthConfig, Config, layers::invalid, value::is_loopback};
 use crate::{
     access::{Table, TokenRules, TokenVerifier},
-    error::Result,
     wire::text::as_utf8,
 };
 

@@ -8,13 +8,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proof::error::Result;
+
 use super::{
     Config, FREE_BYTES_BESIDE_LOG, RateLimitConfig,
     layers::{Origin, Settings, invalid},
     schema::find,
     value::{format_size, is_loopback, parse_host},
 };
-use crate::error::Result;
 
 /// Puts right what contradicts itself in files that were written after a manual, and notes it.
 pub fn reconcile(settings: &mut Settings) {

@@ -4,6 +4,8 @@
 //! ignored; others are noted. `RUST_LOG` sets the log level unless `SCRIBE_LOGGING_LEVEL` does, and `AWS_REGION` and
 //! `AWS_ENDPOINT_URL` a bucket's region and endpoint unless anything else does.
 
+use proof::error::Result;
+
 use super::{
     foreign,
     kind::Raw,
@@ -12,7 +14,6 @@ use super::{
     schema::{all_keys, environment_name},
     value::within_quotes,
 };
-use crate::error::Result;
 
 /// Names the configuration file, as `--config` does.
 pub const CONFIG_FILE: &str = "SCRIBE_CONFIG";

@@ -3,8 +3,10 @@
 //! Programs build and match `Config` and its sections field by field, so those cannot grow. A new setting is a field of
 //! [`ExtraConfig`] and a row of the table in `schema/extra.rs`; an operator sees no difference.
 
+use proof::error::Result;
+
 use super::layers::invalid;
-use crate::{access::Subjects, error::Result, memory::Limit};
+use crate::{access::Subjects, memory::Limit};
 
 /// Further settings of a node, in [`Settings::extra`](super::Settings::extra).
 #[derive(Clone, Debug, PartialEq, Eq)]

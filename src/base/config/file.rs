@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use proof::error::Result;
 use toml::de::{DeTable, DeValue};
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
     profile,
     schema::is_section,
 };
-use crate::{error::Result, wire::text::as_utf8};
+use crate::wire::text::as_utf8;
 
 /// The layer that a file on disk holds.
 ///

@@ -9,6 +9,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proof::error::{Code, Error, Result};
+
 use super::{
     Config, ExtraConfig, Given,
     foreign::foreign,
@@ -17,12 +19,9 @@ use super::{
     schema::{Held, Key, SECTIONS, all_keys, environment_name, find, find_extra, is_section},
     value::{digits, parse_host, two_readings, within_quotes},
 };
+use crate::spelling::LIKENESS_MIN;
 #[doc(hidden)]
 pub use crate::spelling::nearest;
-use crate::{
-    error::{Code, Error, Result},
-    spelling::LIKENESS_MIN,
-};
 
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,6 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use proof::error::{Error, Result};
+
 use super::{
     Config, Given, S3Config, TieringConfig,
     args::NodeArgs,
@@ -16,7 +18,6 @@ use super::{
     paths, profile, render,
     schema::all_keys,
 };
-use crate::error::{Error, Result};
 
 impl Config {
     /// As [`Settings::load`], but **without the settings of [`ExtraConfig`](super::ExtraConfig)**, such as

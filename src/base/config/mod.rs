@@ -43,14 +43,14 @@ pub use self::{
     witnesses::WitnessAddress,
 };
 
+use proof::types::NodeId;
+
 use std::{
     fmt,
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     time::Duration,
 };
-
-use crate::types::NodeId;
 
 /// The whole configuration of one node, checked.
 #[derive(Clone, Debug, PartialEq)]

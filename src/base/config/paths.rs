@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use proof::error::Result;
+
 use super::layers::invalid;
-use crate::error::Result;
 
 /// The directories that a bare name is looked for in, first match wins.
 pub const SEARCH_PATHS: [&str; 3] = [".", "configs/", "/etc/scribe/"];

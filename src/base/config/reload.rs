@@ -1,5 +1,6 @@
 //! What a configuration that was read again changes in a running node.
 
+use proof::error::Result;
 use serde::Serialize;
 
 use super::{
@@ -8,7 +9,6 @@ use super::{
     layers::{Origin, invalid},
     schema::{Effect, all_keys},
 };
-use crate::error::Result;
 
 /// Settings whose default lets more clients in. A file that is emptied or half written must not open a running node.
 const PROTECTIONS: [&str; 3] =

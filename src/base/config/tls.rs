@@ -1,11 +1,12 @@
 //! How the settings of TLS and of the cluster's secrets have to fit together. Their files are read by `tls`.
 
+use proof::error::Result;
+
 use super::{
     check::said,
     layers::{Settings, invalid},
     value::parse_host,
 };
-use crate::error::Result;
 
 /// Notes settings that protect less than they seem to.
 pub(super) fn note(settings: &mut Settings) {

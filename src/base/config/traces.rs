@@ -5,9 +5,9 @@ use hyper::{
     header::{HeaderName, HeaderValue},
 };
 use percent_encoding::percent_decode_str;
+use proof::error::Result;
 
 use super::{Secrets, layers::invalid};
-use crate::error::Result;
 
 /// `[tracing]`
 #[derive(Clone, Debug, PartialEq)]

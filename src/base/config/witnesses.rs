@@ -1,12 +1,12 @@
 //! The witnesses that a configuration names: whose key, and where.
 
 use hyper::Uri;
-
-use super::{LedgerConfig, layers::invalid};
-use crate::{
+use proof::{
     error::Result,
     proof::cosignature::{Quorum, WITNESSES_MAX, WitnessKey},
 };
+
+use super::{LedgerConfig, layers::invalid};
 
 /// A witness that is asked to cosign checkpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,8 +57,9 @@ impl LedgerConfig {
 
 #[cfg(test)]
 mod tests {
+    use proof::proof::cosignature::WitnessSigner;
+
     use super::*;
-    use crate::proof::cosignature::WitnessSigner;
 
     #[test]
     fn witnesses_are_a_key_and_a_url() {

@@ -15,6 +15,10 @@
 
 use std::path::Path;
 
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -22,11 +26,7 @@ use super::{
     files::{IDENTITY_FILE, INCARNATION_FILE, SEGMENTS_DIR, WAL_DIR},
     refuse_unfinished_recovery, refuse_unfinished_restore,
 };
-use crate::{
-    env::Env,
-    error::{Code, Error, Result},
-    types::NodeId,
-};
+use crate::env::Env;
 
 /// Version of the directory's layout that this build writes.
 pub const DIRECTORY_FORMAT: u32 = 1;

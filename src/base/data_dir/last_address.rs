@@ -4,8 +4,10 @@
 
 use std::path::Path;
 
+use proof::error::Result;
+
 use super::{SmallFile, files::LAST_ADDRESS_FILE};
-use crate::{env::Env, error::Result};
+use crate::env::Env;
 
 /// The address, if one was noted.
 #[must_use]
@@ -17,7 +19,7 @@ pub fn last_address(env: &Env, data_dir: &Path) -> Option<String> {
 /// Notes it for the next start.
 ///
 /// # Errors
-/// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull).
+/// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull).
 pub fn note_address(env: &Env, data_dir: &Path, address: &str) -> Result<()> {
     SmallFile::new(&*env.io, data_dir, LAST_ADDRESS_FILE).replace(address.as_bytes())
 }

@@ -10,12 +10,11 @@ mod small_file;
 
 use std::{io::ErrorKind, path::Path};
 
+use proof::error::{Code, Error, Result};
+
 use self::files::{LOCK_FILE, RECOVERING_FILE, RESTORING_FILE};
 pub use self::small_file::{SmallFile, with_checksum};
-use crate::{
-    env::Io,
-    error::{Code, Error, Result},
-};
+use crate::env::Io;
 
 /// Keeps other processes out of a directory until it is dropped.
 pub type Lock = Box<dyn Send + Sync>;

@@ -10,13 +10,13 @@
 use std::path::Path;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-
-use super::{SmallFile, files::SIGNING_KEY_FILE};
-use crate::{
-    env::Env,
+use proof::{
     error::{Code, Error, Result},
     proof::key::Signer,
 };
+
+use super::{SmallFile, files::SIGNING_KEY_FILE};
+use crate::env::Env;
 
 const HEADER: &str = "scribe signing key 1\n";
 

@@ -13,10 +13,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    env::{File, Io, OpenMode, keep_mode, make_private, read_small},
-    error::{Error, Result},
-};
+use proof::error::{Error, Result};
+
+use crate::env::{File, Io, OpenMode, keep_mode, make_private, read_small};
 
 /// No such file is larger, unless it is damaged.
 const BYTES_MAX: u64 = 64 << 10;

@@ -6,12 +6,10 @@ use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use proof::types::{NodeId, TimestampMs};
 
 use super::{Clock, Env, Lane, Network, PeerHandler, Rng};
-use crate::{
-    runtime::Tasks,
-    types::{NodeId, TimestampMs},
-};
+use crate::runtime::Tasks;
 
 mod descriptors;
 mod disk;

@@ -8,8 +8,9 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
+use proof::error::Result;
+
 use super::{Budget, Limit, Usage, overloaded};
-use crate::error::Result;
 
 /// Name, full size and least size: for connections that have shown no valid credentials, and for the others.
 const SHARES: [(&str, usize, usize); 2] =

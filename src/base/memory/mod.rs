@@ -19,6 +19,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::VALUE_BYTES_MAX,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
@@ -31,11 +35,7 @@ pub use self::{
     portion::Portion,
     values::{LARGE_VALUE_BYTES, Meter, metered, with_credit},
 };
-use crate::{
-    error::{Code, Error, Result},
-    steps::waiting,
-    types::VALUE_BYTES_MAX,
-};
+use crate::steps::waiting;
 
 /// Up to this size nothing is reserved: the limits on connections and streams bound the sum.
 pub const FREE_BYTES: usize = 16 << 10;

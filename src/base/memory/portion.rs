@@ -6,13 +6,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use proof::error::Result;
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 
 use super::{Budget, FREE_BYTES, Reservation, Share, WAIT_MAX};
-use crate::{error::Result, steps::waiting};
+use crate::steps::waiting;
 
 /// What is left of each tenant's half of a share, while the tenant has a [`Portion`] of it.
 pub(super) type Tenants = Mutex<BTreeMap<(usize, String), Weak<Semaphore>>>;
@@ -68,7 +69,7 @@ impl Portion {
     /// As [`Reservation::cover`].
     ///
     /// # Errors
-    /// [`Overloaded`](crate::error::Code::Overloaded).
+    /// [`Overloaded`](proof::error::Code::Overloaded).
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
         match self.try_cover(bytes) {
             true => Ok(()),
@@ -80,7 +81,7 @@ impl Portion {
     /// As [`Reservation::wait_for`]. A tenant's requests queue among themselves first, so few of them stand before another's.
     ///
     /// # Errors
-    /// [`Overloaded`](crate::error::Code::Overloaded) after a few seconds.
+    /// [`Overloaded`](proof::error::Code::Overloaded) after a few seconds.
     pub async fn wait_for(&mut self, bytes: usize) -> Result<()> {
         self.release();
         let (bytes, mut of_half) = (bytes.min(self.bytes_max), None);
@@ -99,7 +100,7 @@ impl Portion {
 
     /// As [`Reservation::refuse`].
     #[must_use]
-    pub fn refuse(&self) -> crate::error::Error {
+    pub fn refuse(&self) -> proof::error::Error {
         self.reservation.refuse()
     }
 }

@@ -10,13 +10,13 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-
-use super::{Budget, Reservation, attach, overloaded};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
-    runtime::without_blocking_others,
     types::Seq,
 };
+
+use super::{Budget, Reservation, attach, overloaded};
+use crate::runtime::without_blocking_others;
 
 /// From this size on a value has a reservation of its own.
 pub const LARGE_VALUE_BYTES: usize = 1 << 20;

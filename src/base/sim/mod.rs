@@ -12,10 +12,11 @@ use std::{
     time::Duration,
 };
 
+use proof::types::TimestampMs;
+
 use crate::{
     env::{Clock, Env, Rng, real::NoPeers},
     runtime::Tasks,
-    types::TimestampMs,
 };
 
 pub mod disk;

@@ -23,6 +23,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use proof::types::NodeId;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, sleep_until},
@@ -32,7 +33,6 @@ use super::SimRng;
 use crate::{
     env::{ANYBODY, Lane, Network, PeerHandler},
     feature_level::FEATURE_LEVEL,
-    types::NodeId,
 };
 
 /// Longest time a message takes one way, in microseconds, unless it is told otherwise.

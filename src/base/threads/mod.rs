@@ -6,13 +6,13 @@ mod write_behind;
 
 use std::time::Duration;
 
+use proof::error::{Code, Error, Result};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
 };
 
 pub use self::write_behind::{Behind, write_behind};
-use crate::error::{Code, Error, Result};
 
 /// Runs work on a low-priority thread: for long work that nobody waits for. A simulation has one thread, which does it
 /// at once.

@@ -7,6 +7,7 @@ use std::{
 };
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
+use proof::error::Result;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
     client::{
@@ -20,7 +21,6 @@ use rustls::{
 };
 
 use super::{CertificateInfo, invalid, pem::PemFile, provider};
-use crate::error::Result;
 
 /// The PEM files of a client; also the flags of every program that is one.
 #[derive(Clone, Debug, Default, clap::Args)]

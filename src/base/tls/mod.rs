@@ -17,6 +17,7 @@ mod stream;
 
 use std::sync::{Arc, LazyLock};
 
+use proof::error::{Code, Error};
 use rustls::{CipherSuite, crypto::CryptoProvider, pki_types::UnixTime};
 
 pub use self::{
@@ -28,7 +29,6 @@ pub use self::{
     server::{Expiry, ServerTls},
     stream::{HANDSHAKE_RECORD, Stream},
 };
-use crate::error::{Code, Error};
 
 /// ALPN name of HTTP/1.1.
 pub const HTTP1: &[u8] = b"http/1.1";

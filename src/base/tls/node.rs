@@ -15,6 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use proof::error::Result;
 use rustls::pki_types::CertificateDer;
 use tokio::{
     sync::watch,
@@ -22,7 +23,7 @@ use tokio::{
 };
 
 use super::{ClusterSecrets, ServerTls, date, explain::explain_to_server, invalid, now_secs, weak_secret};
-use crate::{config::Config, error::Result, threads::behind_others};
+use crate::{config::Config, threads::behind_others};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 const WARN_EVERY: Duration = Duration::from_secs(86_400);

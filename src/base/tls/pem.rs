@@ -2,6 +2,7 @@
 
 use std::{fs::File, io::Read, path::Path};
 
+use proof::error::{Error, Result};
 use rustls::{
     RootCertStore,
     pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer, pem::PemObject},
@@ -9,10 +10,7 @@ use rustls::{
 };
 
 use super::{explain::certificate_fault, invalid, provider};
-use crate::{
-    error::{Error, Result},
-    wire::text::{as_utf8, without_mark},
-};
+use crate::wire::text::{as_utf8, without_mark};
 
 /// Largest file that is read; the revocation list of a large CA fits.
 const FILE_BYTES_MAX: u64 = 16 << 20;

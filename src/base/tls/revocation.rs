@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
+use proof::error::Result;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, RootCertStore, SignatureScheme,
     client::danger::HandshakeSignatureValid,
@@ -20,7 +21,6 @@ use x509_parser::{
 };
 
 use super::{now_secs, pem::PemFile, provider};
-use crate::error::Result;
 
 /// Longest chain that is searched for the issuer of a listed serial number: each candidate costs a signature check.
 const CHAIN_MAX: usize = 8;

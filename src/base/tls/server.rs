@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proof::error::Result;
 use rustls::{
     ServerConfig,
     crypto::ring::Ticketer,
@@ -17,7 +18,7 @@ use super::{
     revocation::{RevocationVerifier, Revocations},
     server_name,
 };
-use crate::{config::TlsConfig, error::Result};
+use crate::config::TlsConfig;
 
 /// Certificates are warned about from this long before they expire, but only in the last fifth of their lifetime:
 /// short-lived ones are usually renewed with a third left.

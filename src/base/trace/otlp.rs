@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use proof::types::{NodeId, Seq};
 use serde_json::{Value, json};
 
 use super::{Answered, Interval, Timings, Trace};
-use crate::types::{NodeId, Seq};
 
 const KIND_INTERNAL: u8 = 1;
 const KIND_SERVER: u8 = 2;

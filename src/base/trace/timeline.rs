@@ -3,9 +3,10 @@
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use parking_lot::Mutex;
+use proof::types::Seq;
 use serde::{Deserialize, Serialize};
 
-use crate::{env::Clock, types::Seq};
+use crate::env::Clock;
 
 /// Events kept for each stage: more than a second of the fastest log, in 1.5 MiB.
 const EVENTS_MAX: usize = 1 << 15;

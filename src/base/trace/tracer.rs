@@ -10,6 +10,7 @@ use std::{
 
 use hyper::HeaderMap;
 use parking_lot::Mutex;
+use proof::types::Seq;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -17,7 +18,6 @@ use super::{Context, Interval};
 use crate::{
     env::{Clock, Env},
     steps::Steps,
-    types::Seq,
 };
 
 /// Traces that may wait for the next export; more are dropped.

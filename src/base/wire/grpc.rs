@@ -6,11 +6,11 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use hyper::header::HeaderName;
+use proof::types::{Op, Record, Seq};
 pub use prost::Message;
 
 // Generated code refers to the package by its own name.
 use self::etcd as etcdserverpb;
-use crate::types::{Op, Record, Seq};
 
 /// The messages of `scribe.v1`; `proto/scribe/v1/scribe.proto` documents them.
 #[allow(missing_docs, reason = "generated")]

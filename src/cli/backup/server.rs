@@ -10,21 +10,21 @@
 
 use std::{future::Future, sync::Arc, time::Duration};
 
+use base::env::{Io, real::RealIo};
+use client::{Client, ClientError, error::TIMED_OUT};
+use engine::node::{BackedUp, Backup};
+use proof::{
+    error::{Code, Error},
+    proof::{Hash, checkpoint::Checkpoint, note::Note},
+    types::{SegmentId, Seq},
+};
 use serde::Deserialize;
+use store::segment::Loss;
 use tokio::time::sleep;
+use verify::Plan;
 
 use super::{BackupArgs, failed};
-use crate::{
-    cli::{Failure, lost, patience::within_rate_limit, verify::keys_named_by},
-    client::{Client, ClientError, error::TIMED_OUT},
-    env::{Io, real::RealIo},
-    error::{Code, Error},
-    node::{BackedUp, Backup},
-    proof::{Hash, checkpoint::Checkpoint, note::Note},
-    segment::Loss,
-    types::{SegmentId, Seq},
-    verify::Plan,
-};
+use crate::cli::{Failure, lost, patience::within_rate_limit, verify::keys_named_by};
 
 /// Bytes that one request brings.
 const PART_BYTES: u64 = 4 << 20;

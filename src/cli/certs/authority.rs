@@ -9,6 +9,10 @@ use std::{
     path::Path,
 };
 
+use base::{
+    env::real::real_env,
+    tls::{CertificateInfo, now_secs, pem::PemFile},
+};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose,
     IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber,
@@ -16,10 +20,6 @@ use rcgen::{
 use time::{Duration, OffsetDateTime};
 
 use super::{Failure, unusable};
-use crate::{
-    env::real::real_env,
-    tls::{CertificateInfo, now_secs, pem::PemFile},
-};
 
 /// How long the CA and its revocation lists are valid.
 pub(super) const CA_DAYS: i64 = 3_650;

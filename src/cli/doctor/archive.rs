@@ -2,14 +2,15 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::Finding;
-#[cfg(feature = "s3")]
-use crate::archive::s3::{S3Options, S3Store};
-use crate::{
-    archive::{DirectoryStore, Marker, Store, StoreError, Trouble, layout},
+use base::{
     config::{Config, ExtraConfig},
     env::real::real_env,
 };
+#[cfg(feature = "s3")]
+use store::archive::s3::{S3Options, S3Store};
+use store::archive::{DirectoryStore, Marker, Store, StoreError, Trouble, layout};
+
+use super::Finding;
 
 const WHAT: &str = "archive";
 

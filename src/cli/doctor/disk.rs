@@ -8,15 +8,15 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
-
-use super::{Finding, size};
-use crate::{
+use base::{
     config::{Config, WalIo},
     data_dir::files::LOCK_FILE,
     env::{AlignedBuffer, BLOCK_BYTES, real::is_in_memory},
-    wal,
 };
+use store::wal;
+use tokio::time::Instant;
+
+use super::{Finding, size};
 
 /// How long writes are timed.
 const TIMED_FOR: Duration = Duration::from_millis(500);

@@ -1,13 +1,14 @@
 //! The machine: its clock, and how many files and sockets a process may have.
 
-use super::Finding;
-use crate::{
+use base::{
     config::Config,
     env::{
         Clock,
         real::{descriptors_max, reserved_descriptors},
     },
 };
+
+use super::Finding;
 
 pub(super) fn examine(config: &Config, clock: &dyn Clock) -> Vec<Finding> {
     vec![time(config, clock), descriptors(config)]

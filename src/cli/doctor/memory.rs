@@ -2,13 +2,14 @@
 
 use std::{fs, io::Read, path::Path};
 
-use super::{Finding, size};
-use crate::{
+use base::{
     config::Config,
     data_dir::files::SEGMENTS_DIR,
     memory::{Budget, Limit},
-    segment::{SegmentHead, format::HEADER_BYTES},
 };
+use store::segment::{SegmentHead, format::HEADER_BYTES};
+
+use super::{Finding, size};
 
 const WHAT: &str = "memory";
 
@@ -66,12 +67,11 @@ fn machine_bytes() -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use base::config::{NodeArgs, Settings};
+    use proof::types::{SegmentId, Seq};
+    use store::segment::file_name;
+
     use super::{super::Verdict, *};
-    use crate::{
-        config::{NodeArgs, Settings},
-        segment::file_name,
-        types::{SegmentId, Seq},
-    };
 
     #[test]
     fn the_segments_of_an_existing_ledger_count_instead_of_the_setting() {

@@ -2,13 +2,13 @@
 
 use std::{io, time::Duration};
 
+use base::{config::Config, tls::members};
 use tokio::{
     net::{TcpListener, TcpStream, lookup_host},
     time::{Instant, timeout},
 };
 
 use super::Finding;
-use crate::{config::Config, tls::members};
 
 /// How long another node has to take a connection.
 const PATIENCE: Duration = Duration::from_secs(2);

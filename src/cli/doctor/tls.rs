@@ -1,10 +1,11 @@
 //! Whether the node's certificates load and clients will accept them, and whether the cluster's secret can be guessed.
 
-use super::Finding;
-use crate::{
+use base::{
     config::{Config, value::parse_host},
     tls::{ServerTls, date, now_secs, weak_secret},
 };
+
+use super::Finding;
 
 const WHAT: &str = "certificates";
 const RENEW: &str =

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, io, mem, sync::Arc};
 
+use base::sender::Sender;
 use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
     data_type::{ByteArray, ByteArrayType, DataType, Int64Type},
@@ -12,9 +13,9 @@ use parquet::{
     },
     schema::parser::parse_message_type,
 };
+use proof::{evidence::text_fields, types::Record};
 
 use super::job::Job;
-use crate::{evidence::text_fields, sender::Sender, types::Record};
 
 const COLUMNS: &str = "
     required int64 seq;

@@ -1,4 +1,4 @@
-//! `scribe export --evidence`: fetches a bundle, then checks it as the auditor will (`crate::evidence`).
+//! `scribe export --evidence`: fetches a bundle, then checks it as the auditor will (`proof::evidence`).
 //!
 //! Version 1 (`leaves`) proves a range by the leaves of all its positions, version 2 (`digests`) by the stream's digests.
 
@@ -15,8 +15,15 @@ use std::{
     time::Duration,
 };
 
+use base::config::value::parse_duration_or_seconds;
 use clap::Args;
+use client::{Client, ClientError};
+use proof::{
+    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest},
+    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
+};
 use serde_json::{Value as Json, json};
+use verify::keys;
 
 use self::{
     bundle::Bundle,
@@ -24,19 +31,12 @@ use self::{
     witnesses::{Witnesses, cosigners},
 };
 use super::ExportArgs;
-use crate::{
-    cli::{
-        Failure, bar,
-        patience::until_answered,
-        print::{Format, Printer, printable},
-        runtime,
-        verify::failure,
-    },
-    client::{Client, ClientError},
-    config::value::parse_duration_or_seconds,
-    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest},
-    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
-    verify::keys,
+use crate::cli::{
+    Failure, bar,
+    patience::until_answered,
+    print::{Format, Printer, printable},
+    runtime,
+    verify::failure,
 };
 
 #[derive(Debug, Args)]
@@ -195,7 +195,7 @@ impl Export<'_> {
     }
 }
 
-fn check(dir: &Path, args: &ExportArgs) -> crate::error::Result<Checked> {
+fn check(dir: &Path, args: &ExportArgs) -> proof::error::Result<Checked> {
     let bundle = evidence::Directory::new(dir);
     if args.proof.digests {
         let evidence::ProvenByDigests {

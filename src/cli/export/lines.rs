@@ -2,19 +2,21 @@
 
 use std::io::{self, Write};
 
+use base::{
+    sender::Sender,
+    wire::{escape::write_csv, json::write_string, text::MARK},
+};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use proof::{
+    evidence::{text_fields, write_line},
+    time::LastIso,
+    types::Record,
+};
 use scribe_verify::sheet;
 use serde::de::IgnoredAny;
 
 use super::format::{FileFormat, Layout};
-use crate::{
-    cli::{Failure, print::printable, table::Table},
-    evidence::{text_fields, write_line},
-    sender::Sender,
-    time::LastIso,
-    types::Record,
-    wire::{escape::write_csv, json::write_string, text::MARK},
-};
+use crate::cli::{Failure, print::printable, table::Table};
 
 /// Renders records, and counts what a reader of the file could misread.
 #[derive(Debug)]

@@ -2,20 +2,18 @@
 
 use std::ops::Range;
 
+use client::Client;
+use proof::types::{Seq, TimestampMs};
 use serde::{Deserialize, Serialize};
 
 use super::{
     ExportArgs,
     source::{Batch, Sender, read_cursor},
 };
-use crate::{
-    cli::{
-        Failure,
-        patience::until_answered,
-        selection::{warn_once, warn_without_time},
-    },
-    client::Client,
-    types::{Seq, TimestampMs},
+use crate::cli::{
+    Failure,
+    patience::until_answered,
+    selection::{warn_once, warn_without_time},
 };
 
 /// Where a later run resumes. It has the times, because relative ones would have moved by then.

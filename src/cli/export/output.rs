@@ -9,6 +9,9 @@ use std::{
     thread::available_parallelism,
 };
 
+use base::sender::Sender;
+use proof::types::{Op, Record};
+
 use super::{
     columns::{Columns, row_bytes},
     format::{Compression, FileFormat, Layout},
@@ -18,11 +21,7 @@ use super::{
     part::Part,
     source::Batch,
 };
-use crate::{
-    cli::{Failure, bar, table::Table},
-    sender::Sender,
-    types::{Op, Record},
-};
+use crate::cli::{Failure, bar, table::Table};
 
 /// Text is compressed and written once this much has gathered.
 const BUFFER_BYTES: usize = 1 << 20;

@@ -4,17 +4,19 @@
 
 use std::mem;
 
-use bytes::Bytes;
-use serde::Deserialize;
-
-use crate::{
-    cli::Failure,
-    evidence::parse_line,
+use base::{
     sender::{Sender, SenderRuns},
-    time::parse_time,
-    types::{Op, Record, Seq, TimestampMs},
     wire::unescape::unescape,
 };
+use bytes::Bytes;
+use proof::{
+    evidence::parse_line,
+    time::parse_time,
+    types::{Op, Record, Seq, TimestampMs},
+};
+use serde::Deserialize;
+
+use crate::cli::Failure;
 
 /// The lines of a batch, each with its newline.
 pub(in crate::cli) fn split_lines(lines: &[u8]) -> impl Iterator<Item = &[u8]> {
@@ -124,10 +126,10 @@ impl<'a> Parser<'a> {
 
 #[cfg(test)]
 mod tests {
+    use proof::evidence::write_line;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::evidence::write_line;
 
     fn any_record() -> impl Strategy<Value = Record> {
         let field =

@@ -2,17 +2,17 @@
 
 use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thread};
 
+use base::sender::SenderRuns;
 use bytes::Bytes;
+use client::{Client, ScanQuery};
+use proof::{
+    evidence::Bound,
+    types::{Op, RESERVED_KEY_PREFIX, Record},
+};
 use serde::de::DeserializeOwned;
 
 use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_records};
-use crate::{
-    cli::{Failure, bar, patience::until_answered, runtime},
-    client::{Client, ScanQuery},
-    evidence::Bound,
-    sender::SenderRuns,
-    types::{Op, RESERVED_KEY_PREFIX, Record},
-};
+use crate::cli::{Failure, bar, patience::until_answered, runtime};
 
 /// The server's own maximum.
 const PAGE_KEYS_MAX: usize = 10_000;

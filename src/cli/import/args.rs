@@ -3,17 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use input::events::split::Options;
+use proof::stream_name::StreamName;
 use regex::bytes::Regex;
 
 use super::{
     columns::{Columns, Mapping},
     decoder::Form,
 };
-use crate::{
-    cli::{Failure, home, input},
-    events::split::Options,
-    stream_name::StreamName,
-};
+use crate::cli::{Failure, home};
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::cli) struct ImportArgs {
@@ -54,7 +52,7 @@ pub(in crate::cli) struct ImportArgs {
     #[arg(long, value_name = "PATHS", value_delimiter = ',', requires = "stream", conflicts_with = "again")]
     pub(super) id_field: Vec<String>,
     /// Leave out the files and folders with such a name, as in 'wtmp*'; repeatable.
-    #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = input::glob)]
+    #[arg(long, value_name = "PATTERN", requires = "stream", value_parser = input::files::glob)]
     pub(super) exclude: Vec<regex::Regex>,
     /// Where the import remembers what is stored; defaults to a file in ~/.config/scribe/imports.
     #[arg(long, value_name = "FILE")]
@@ -70,7 +68,7 @@ impl ImportArgs {
     /// The form of a file, or of a member if the file is a tar archive.
     pub(super) fn form(&self, path: &Path, member: Option<&str>) -> Form {
         let name = member.map_or(path, Path::new);
-        let extension = &*input::extension(name, self.stream.is_some());
+        let extension = &*input::files::extension(name, self.stream.is_some());
         let columns = Columns {
             key: self.key_column.clone().unwrap_or_else(|| "key".to_owned()),
             value: self.value_column.clone(),
@@ -81,7 +79,7 @@ impl ImportArgs {
             Form::Csv { mapping, is_tsv: extension == "tsv", has_header: !self.no_header }
         } else if self.stream.is_some() {
             let mut options = Options::default();
-            options.layout = input::layout(name);
+            options.layout = input::files::layout(name);
             (options.envelope, options.multiline) = (self.envelope.clone(), self.multiline.clone());
             Form::Events(options)
         } else if self.key_column.is_some() || self.value_column.is_some() || self.whole_row {

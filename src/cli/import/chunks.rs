@@ -17,7 +17,13 @@ use std::{
     time::Duration,
 };
 
+use base::wire::push_frame;
 use bytes::Bytes;
+use proof::{
+    error::{Error, Result},
+    types::Op,
+};
+use store::state::batch::Draft;
 use tokio::time::Instant;
 
 use super::{
@@ -25,13 +31,6 @@ use super::{
     backfill::Warnings,
     csv::malformed,
     decoder::Decoder,
-};
-use crate::{
-    cli::input,
-    error::{Error, Result},
-    state::batch::Draft,
-    types::Op,
-    wire::push_frame,
 };
 
 /// A chunk ends with the piece of the file that makes it this large. A value may be larger still.
@@ -292,9 +291,9 @@ fn read_file(
     if is_events {
         let mut warnings = super::backfill::Warnings::default();
         let warn = &mut |member: &str, warning: &str| warnings.add(member, warning);
-        input::for_each_chosen(file, &mut input::Choice { excluded: &[], warn }, &mut read)
+        input::files::for_each_chosen(file, &mut input::files::Choice { excluded: &[], warn }, &mut read)
     } else {
-        read(None, &mut input::decompress(file)?)
+        read(None, &mut input::files::decompress(file)?)
     }
 }
 

@@ -3,10 +3,11 @@
 use std::{borrow::Cow, collections::BTreeSet};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use proof::error::Result;
 use serde::Serializer;
+use store::state::batch::Draft;
 
 use super::{csv::malformed, decoder::EVENT_KEY};
-use crate::{error::Result, state::batch::Draft};
 
 /// The columns that the command line names.
 #[derive(Clone, Debug)]

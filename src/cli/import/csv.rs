@@ -7,15 +7,14 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use base::wire::text::{Encoding, ToUtf8, without_mark};
+use input::decode::lines::LineError;
+use proof::error::{Code, Error, Result};
+use store::state::batch::Draft;
+
 use super::{
     columns::{Mapping, Schema},
     header_row,
-};
-use crate::{
-    decode::lines::LineError,
-    error::{Code, Error, Result},
-    state::batch::Draft,
-    wire::text::{Encoding, ToUtf8, without_mark},
 };
 
 /// What may stand between fields.

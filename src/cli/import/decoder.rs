@@ -2,21 +2,23 @@
 
 use std::collections::BTreeMap;
 
-use serde_json::value::RawValue;
-
-use super::{
-    columns::{Columns, Mapping},
-    csv::{Csv, malformed},
-};
-use crate::{
+use input::{
     decode::{
         lines::Lines,
         ndjson::{Ndjson, json_error},
     },
-    error::{Code, Error, Result},
     events::split::{Options, Splitter},
-    state::batch::Draft,
+};
+use proof::{
+    error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
+};
+use serde_json::value::RawValue;
+use store::state::batch::Draft;
+
+use super::{
+    columns::{Columns, Mapping},
+    csv::{Csv, malformed},
 };
 
 /// Stands in for an event's key in a draft. The server assigns the real key.

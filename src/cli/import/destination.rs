@@ -2,15 +2,16 @@
 
 use std::collections::VecDeque;
 
-use super::chunks::{Chunk, Operation};
-use crate::{
-    cli::{
-        bar,
-        patience::{until_answered, until_written},
-    },
-    client::{BatchBody, BatchWritten, Client, ClientError, EventPage, Version},
+use client::{BatchBody, BatchWritten, Client, ClientError, EventPage, Version};
+use proof::{
     stream_name::StreamName,
     types::{Op, Seq},
+};
+
+use super::chunks::{Chunk, Operation};
+use crate::cli::{
+    bar,
+    patience::{until_answered, until_written},
 };
 
 /// Versions of a key that are looked at a time.

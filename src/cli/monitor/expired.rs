@@ -1,23 +1,21 @@
 //! What a monitor does where a log refuses a tile because events in it have expired: it asks for proofs instead.
 
 use bytes::Bytes;
+use client::ClientError;
+use proof::proof::{
+    Hash,
+    checkpoint::Checkpoint,
+    consistency::verify_consistency,
+    frontier::Frontier,
+    growth::Growth,
+    inclusion::verify_inclusion,
+    tile::{TILE_WIDTH, Tile},
+};
 use serde_json::Value as Json;
+use verify::{ConsistencyAnswer, Distrust, InclusionAnswer, Tiles};
 
 use super::{Monitor, Trouble};
-use crate::{
-    cli::Failure,
-    client::ClientError,
-    proof::{
-        Hash,
-        checkpoint::Checkpoint,
-        consistency::verify_consistency,
-        frontier::Frontier,
-        growth::Growth,
-        inclusion::verify_inclusion,
-        tile::{TILE_WIDTH, Tile},
-    },
-    verify::{ConsistencyAnswer, Distrust, InclusionAnswer, Tiles},
-};
+use crate::cli::Failure;
 
 fn is_removed(trouble: &Trouble) -> bool {
     matches!(trouble, Trouble::Failure(Failure::Call(error)) if error.is_removed())

@@ -11,23 +11,23 @@ use std::{
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
-
-use super::{ASK_EVERY, Monitor, Trouble};
-use crate::{
-    cli::{Failure, bar},
-    client::{heads_path, read_heads},
+use client::{heads_path, read_heads};
+use proof::{
     error::{Code, Error},
     proof::{
         ProofError, checkpoint::Checkpoint, key_map::LIMIT_MAX, leaf::Leaf, note::Note, tiled::TiledTree,
         tree::frontier,
     },
-    verify::{
-        Distrust, Tiles,
-        heads::{Fault, HeadCheck, Tally},
-    },
 };
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
+use verify::{
+    Distrust, Tiles,
+    heads::{Fault, HeadCheck, Tally},
+};
+
+use super::{ASK_EVERY, Monitor, Trouble};
+use crate::cli::{Failure, bar};
 
 /// A check of heads that stays open from look to look.
 pub(super) struct Heads {

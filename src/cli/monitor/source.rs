@@ -6,15 +6,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use client::{Client, ClientError, Fetched, TlsFiles, error::BAD_ANSWER, is_https, split_url};
+use proof::proof::tile::{TILE_WIDTH, Tile, TilePath};
 use tokio::time::{Instant, sleep};
 use url::{Position, Url};
 
 use super::ASK_EVERY;
-use crate::{
-    cli::{Asking, Failure, Protocol, patience::within_rate_limit},
-    client::{Client, ClientError, Fetched, TlsFiles, error::BAD_ANSWER, is_https, split_url},
-    proof::tile::{TILE_WIDTH, Tile, TilePath},
-};
+use crate::cli::{Asking, Failure, Protocol, patience::within_rate_limit};
 
 /// Most bytes of an answer: a bundle of the longest entries.
 const ANSWER_BYTES_MAX: usize = 256 * (2 + 65_535);

@@ -6,12 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::env::{Env, read_small, replace_small};
+use verify::file_stem;
+
 use super::MonitorArgs;
-use crate::{
-    cli::{Failure, home},
-    env::{Env, read_small, replace_small},
-    verify::file_stem,
-};
+use crate::cli::{Failure, home};
 
 const ORIGIN_BYTES_MAX: u64 = 1 << 20;
 

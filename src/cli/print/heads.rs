@@ -3,9 +3,9 @@
 use std::io::{self, Write};
 
 use serde_json::{Value as Json, json};
+use verify::heads::Tally;
 
 use super::Printer;
-use crate::verify::heads::Tally;
 
 impl<W: Write> Printer<W> {
     /// The lines of a verdict about the key map's heads.

@@ -5,17 +5,17 @@ use std::{
     path::Path,
 };
 
+use proof::{
+    proof::Hash,
+    types::{Op, TimestampMs},
+};
 use serde_json::json;
+use verify::heads::Tally;
 
 use super::{
     Format, Printer,
     heads::heads_json,
     verdict::{escaped, utc},
-};
-use crate::{
-    proof::Hash,
-    types::{Op, TimestampMs},
-    verify::heads::Tally,
 };
 
 /// An entry that was watched for.

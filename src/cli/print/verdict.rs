@@ -7,13 +7,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use proof::proof::{Hash, key::VerifierKey};
 use serde_json::{Value as Json, json};
+use verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally};
 
 use super::{Format, Printer, heads::heads_json, printable};
-use crate::{
-    proof::{Hash, key::VerifierKey},
-    verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally},
-};
 
 /// A visit to a server in which everything held.
 #[derive(Debug)]

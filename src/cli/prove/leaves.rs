@@ -2,22 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use client::Client;
 use futures_util::{StreamExt, TryStreamExt, stream};
-
-use crate::{
-    cli::visitor::{Trouble, despite_lag, get},
-    client::Client,
-    proof::{
-        bundle::decode_entries,
-        checkpoint::Checkpoint,
-        hash::leaf_hash,
-        inclusion::verify_inclusion,
-        leaf::Leaf,
-        range::RangeCheck,
-        tile::{TILE_WIDTH, Tile, TilePath},
-    },
-    verify::{Distrust, InclusionAnswer},
+use proof::proof::{
+    bundle::decode_entries,
+    checkpoint::Checkpoint,
+    hash::leaf_hash,
+    inclusion::verify_inclusion,
+    leaf::Leaf,
+    range::RangeCheck,
+    tile::{TILE_WIDTH, Tile, TilePath},
 };
+use verify::{Distrust, InclusionAnswer};
+
+use crate::cli::visitor::{Trouble, despite_lag, get};
 
 /// Requests in flight.
 const FETCHED_AT_ONCE: usize = 8;

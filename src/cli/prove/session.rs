@@ -7,20 +7,8 @@
 
 use std::time::Duration;
 
-use scribe_verify::quorum_of;
-use serde_json::{Value as Json, json};
-use tokio::time::{Instant, sleep};
-
-use super::{ProofArgs, leaves, values};
-use crate::{
-    cli::{
-        Asking, Failure, bar,
-        moment::{Iso, Moment},
-        patience::within_rate_limit,
-        records::ConsistencyArg,
-        visitor::{LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict},
-    },
-    client::{Client, ClientError, Version, error::BAD_ANSWER},
+use client::{Client, ClientError, Version, error::BAD_ANSWER};
+use proof::{
     proof::{
         Hash,
         checkpoint::Checkpoint,
@@ -30,7 +18,19 @@ use crate::{
         note::Note,
     },
     types::{Seq, TimestampMs},
-    verify::{Distrust, Visit},
+};
+use scribe_verify::quorum_of;
+use serde_json::{Value as Json, json};
+use tokio::time::{Instant, sleep};
+use verify::{Distrust, Visit};
+
+use super::{ProofArgs, leaves, values};
+use crate::cli::{
+    Asking, Failure, bar,
+    moment::{Iso, Moment},
+    patience::within_rate_limit,
+    records::ConsistencyArg,
+    visitor::{LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict},
 };
 
 /// How long a member may take to map its records, or to sign what it has mapped.

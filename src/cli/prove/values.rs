@@ -1,14 +1,15 @@
 //! Reads the values of a key's proven leaves. They are asked for by position, so that no later write can overtake them.
 
-use crate::{
-    cli::{
-        Failure,
-        visitor::{Trouble, despite_lag},
-    },
-    client::{Client, ReadOptions, Version},
+use client::{Client, ReadOptions, Version};
+use proof::{
     proof::{key_map::LIMIT_MAX, leaf::Leaf},
     types::Op,
-    verify::Distrust,
+};
+use verify::Distrust;
+
+use crate::cli::{
+    Failure,
+    visitor::{Trouble, despite_lag},
 };
 
 /// The versions that these leaves stand for: consecutive records of `key`, newest first. With `is_stale`, a member that

@@ -2,21 +2,19 @@
 
 use std::{collections::BTreeSet, io, io::Write, time::Duration};
 
+use client::{Client, CountQuery, Counts, Series};
+use proof::types::TimestampMs;
+use search::query::MetricQuery;
 use serde_json::{Value as Json, json};
 
 use super::{SearchArgs, check_range};
-use crate::{
-    cli::{
-        Failure, bar,
-        moment::{Iso, Moment, started_ms},
-        patience::within_rate_limit,
-        print::{Format, Paint, Printer, printable},
-        selection::{Selection, warn_once},
-        streams,
-    },
-    client::{Client, CountQuery, Counts, Series},
-    query::MetricQuery,
-    types::TimestampMs,
+use crate::cli::{
+    Failure, bar,
+    moment::{Iso, Moment, started_ms},
+    patience::within_rate_limit,
+    print::{Format, Paint, Printer, printable},
+    selection::{Selection, warn_once},
+    streams,
 };
 
 /// A longer label is printed whole, and widens only its own row.

@@ -2,24 +2,24 @@
 
 use std::{io::Write, time::Duration};
 
-use tokio::time::sleep;
-
-use super::{SearchArgs, any_readable, check_range};
-use crate::{
-    cli::{
-        Failure, bar,
-        patience::until_answered,
-        print::{Format, Printer, printable, stream_of},
-        selection::{Question, Selection, warn_once, warn_without_time},
-        streams,
-        table::Table,
-    },
-    client::{Client, ClientError, Search, SearchQuery},
-    query::{Event, Matcher, Selector},
-    sender::Sender,
+use base::sender::Sender;
+use client::{Client, ClientError, Search, SearchQuery};
+use proof::{
     stream_name::StreamName,
     time::Iso,
     types::{Record, Seq, TimestampMs},
+};
+use search::query::{Event, Matcher, Selector};
+use tokio::time::sleep;
+
+use super::{SearchArgs, any_readable, check_range};
+use crate::cli::{
+    Failure, bar,
+    patience::until_answered,
+    print::{Format, Printer, printable, stream_of},
+    selection::{Question, Selection, warn_once, warn_without_time},
+    streams,
+    table::Table,
 };
 
 /// Pages begin this small, so that the first matches show soon and `| head` costs little.

@@ -1,20 +1,20 @@
 //! `scribe verify --url … --all`: computes the signed root from every record that a server gives.
 
+use client::{Client, ClientError, RecordFilter};
 use futures_util::{StreamExt, stream};
-
-use crate::{
-    cli::{
-        Failure,
-        export::parse::{parse_records, split_lines},
-        patience::until_answered,
-        visitor::{Trouble, get},
-    },
-    client::{Client, ClientError, RecordFilter},
+use proof::{
     error::Code,
     evidence::mark_of_line,
     proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf},
     types::Record,
-    verify::{Distrust, RecordAnswer},
+};
+use verify::{Distrust, RecordAnswer};
+
+use crate::cli::{
+    Failure,
+    export::parse::{parse_records, split_lines},
+    patience::until_answered,
+    visitor::{Trouble, get},
 };
 
 /// Single records that are asked for at once.

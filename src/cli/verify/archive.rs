@@ -2,22 +2,20 @@
 
 use std::{io::Write, time::Duration};
 
+use proof::proof::key::VerifierKey;
+use store::archive::Epoch;
 use tokio::runtime::Runtime;
+use verify::{Archived, Note, Progress, Report, digests::DigestCheck};
 
 use super::{
     VerifyArgs,
     directory::{cannot_tell, failure, keys_named_by, note},
     heads,
 };
-use crate::{
-    archive::Epoch,
-    cli::{
-        Failure, bar, place,
-        print::{Printer, Terms},
-        runtime_beside,
-    },
-    proof::key::VerifierKey,
-    verify::{Archived, Note, Progress, Report, digests::DigestCheck},
+use crate::cli::{
+    Failure, bar, place,
+    print::{Printer, Terms},
+    runtime_beside,
 };
 
 pub(super) fn verify<W: Write>(

@@ -7,19 +7,19 @@ use std::{
     sync::Arc,
 };
 
-use super::{VerifyArgs, heads};
-use crate::{
-    cli::{
-        Failure, bar,
-        print::{Printer, Terms},
-    },
-    data_dir::files::ARCHIVE_DIR,
-    env::real::RealIo,
+use base::{data_dir::files::ARCHIVE_DIR, env::real::RealIo};
+use proof::{
     error::Error,
     evidence::Rejection,
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
-    state::boundary::Boundary,
-    verify::{Note, Plan, Progress, Report, digests::DigestCheck},
+};
+use store::state::boundary::Boundary;
+use verify::{Note, Plan, Progress, Report, digests::DigestCheck};
+
+use super::{VerifyArgs, heads};
+use crate::cli::{
+    Failure, bar,
+    print::{Printer, Terms},
 };
 
 pub(super) fn verify<W: Write>(

@@ -6,17 +6,16 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-use super::{VerifyArgs, failure};
-use crate::{
-    cli::{Failure, bar},
-    env::real::real_env,
-    error::{Error, Result},
-    segment::Segment,
-    verify::{
-        Report,
-        heads::{Fault, HeadCheck, Tally},
-    },
+use base::env::real::real_env;
+use proof::error::{Error, Result};
+use store::segment::Segment;
+use verify::{
+    Report,
+    heads::{Fault, HeadCheck, Tally},
 };
+
+use super::{VerifyArgs, failure};
+use crate::cli::{Failure, bar};
 
 /// Refuses to put the map into the directory that is verified.
 pub(super) fn check_place(verified: &Path) -> Result<(), Failure> {

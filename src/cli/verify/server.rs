@@ -2,18 +2,16 @@
 
 use std::{io::Write, time::Duration};
 
+use client::Client;
+use proof::proof::cosignature::Quorum;
 use serde_json::Value as Json;
+use verify::{InclusionAnswer, RecordAnswer, Visit};
 
 use super::{VerifyArgs, all};
-use crate::{
-    cli::{
-        Failure, bar,
-        print::{Printer, Visited},
-        visitor::{Trouble, Visitor, get, look_for_cosigned},
-    },
-    client::Client,
-    proof::cosignature::Quorum,
-    verify::{InclusionAnswer, RecordAnswer, Visit},
+use crate::cli::{
+    Failure, bar,
+    print::{Printer, Visited},
+    visitor::{Trouble, Visitor, get, look_for_cosigned},
 };
 
 pub(super) async fn verify<W: Write>(

@@ -4,7 +4,9 @@
 
 use std::{convert::Infallible, future::Future, pin::pin, sync::Arc, time::Duration};
 
+use base::runtime::{HEAVY_BYTES, Tasks, without_blocking_others};
 use bytes::Bytes;
+use engine::witness::{Answer, Keeper};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Method, Request, Response, StatusCode,
@@ -17,16 +19,11 @@ use hyper_util::{
     rt::{TokioIo, TokioTimer},
     server::graceful::GracefulShutdown,
 };
+use proof::proof::submission::SUBMISSION_BYTES_MAX;
 use tokio::{
     net::TcpListener,
     sync::Semaphore,
     time::{sleep, timeout},
-};
-
-use crate::{
-    proof::submission::SUBMISSION_BYTES_MAX,
-    runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
-    witness::{Answer, Keeper},
 };
 
 /// Open connections; more wait to be accepted.

@@ -20,12 +20,33 @@
 //! Whatever fails is tried again, later and later; nothing waits for it. Now and then a leader reads the whole manifest
 //! anew, and looks for every object that it names: others may delete in a bucket. An object that is lost goes
 //! to `mend`; an entry is put back while its segment's file or object is there, the newest checkpoint always.
-//! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`crate::archive`]),
+//! Memory is tens of megabytes. This module does not own objects, names and their order in the store ([`store::archive`]),
 //! nor when files leave ([`super::tier`]).
 
 use std::{mem, path::PathBuf, sync::Arc, time::Duration};
 
+use base::{
+    data_dir::files::STAGING_FILE,
+    env::{Io, Rng},
+};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    proof::{Hash, checkpoint::Checkpoint, key::Signer},
+    types::{SegmentId, Seq},
+};
+use replication::{pipeline::gauge::Gauge, raft::Consensus};
+use store::{
+    archive::{
+        Epoch, LedgerId, Manifest, Progress, Store, Tip,
+        fence::Claim,
+        marker::StoreId,
+        probe::try_out,
+        progress::{Condition, Failure},
+    },
+    segment::{Packing, Segment, remove},
+    state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -36,24 +57,6 @@ use super::{
     last_store::LastStore,
     room::Room,
     work::{Added, Followed, Staging, Target, add, keep_checkpoint, look, probed, read},
-};
-use crate::{
-    archive::{
-        Epoch, LedgerId, Manifest, Progress, Store, Tip,
-        fence::Claim,
-        marker::StoreId,
-        probe::try_out,
-        progress::{Condition, Failure},
-    },
-    data_dir::files::STAGING_FILE,
-    env::{Io, Rng},
-    error::{Code, Error, Result},
-    pipeline::gauge::Gauge,
-    proof::{Hash, checkpoint::Checkpoint, key::Signer},
-    raft::Consensus,
-    segment::{Packing, Segment, remove},
-    state::{State, archived::Archived, attestation::ATTESTATION_LEVEL, boundary::Boundary, link::Link},
-    types::{SegmentId, Seq},
 };
 
 /// Between two looks.
@@ -179,7 +182,7 @@ impl Archive {
                     backoff.reset();
                     look_at = Instant::now() + self.options.retry_max;
                     if self.deps.progress.note_ok() != Condition::Ok {
-                        crate::info!(archive = self.deps.store.place(), "archive is reachable");
+                        base::info!(archive = self.deps.store.place(), "archive is reachable");
                     }
                 }
                 Err(error) => {
@@ -311,7 +314,7 @@ impl Archive {
     /// Forgets the store, so that the new one is probed: it may be another ledger's.
     fn other_store(&mut self) {
         let archive = self.deps.store.place();
-        crate::warn!(archive, "another store has replaced the archive");
+        base::warn!(archive, "another store has replaced the archive");
         self.store = None;
         self.read_at = None;
     }
@@ -350,19 +353,19 @@ impl Archive {
         match carried {
             0 => {}
             segments if has_archived => {
-                crate::info!(
+                base::info!(
                     archive,
                     segments,
                     "the archive lacks the first entries of this epoch; copying them again from the previous epoch"
                 );
             }
             segments => {
-                crate::info!(archive, segments, "the archive continues from the previous epoch");
+                base::info!(archive, segments, "the archive continues from the previous epoch");
             }
         }
         if !has_gap && has_archived && tip.next.0 < archived.end {
             let (from, end) = (tip.next.0, archived.end);
-            crate::info!(
+            base::info!(
                 archive,
                 from,
                 end,
@@ -432,7 +435,7 @@ impl Archive {
                     // What is behind it is read now.
                     self.read_at = None;
                 }
-                crate::debug!(%id, object = %object.name(), bytes = object.bytes, "a segment is archived");
+                base::debug!(%id, object = %object.name(), bytes = object.bytes, "a segment is archived");
             }
             Added::OtherStore => self.other_store(),
         }
@@ -466,22 +469,22 @@ impl Archive {
     fn fail(&self, step: Step, error: &Error) {
         let ArchiveDeps { state, progress, store, .. } = &self.deps;
         if state.sealed().start_repair(error) {
-            crate::warn!(%error, "a segment that is to be archived is damaged: the archive waits for its repair");
+            base::warn!(%error, "a segment that is to be archived is damaged: the archive waits for its repair");
             return;
         }
         let (before, why) = progress.note_failure(error);
         let failure = Failure::of(error);
         if before == Condition::Failing(failure) && why.as_deref() == Some(error.message()) {
-            crate::debug!(%error, ?step, "the archive has failed again");
+            base::debug!(%error, ?step, "the archive has failed again");
             return;
         }
         let archive = store.place();
         match failure {
             Failure::Away | Failure::Full => {
-                crate::warn!(%error, archive, "the archive is behind; retrying without blocking writes");
+                base::warn!(%error, archive, "the archive is behind; retrying without blocking writes");
             }
             Failure::Refused | Failure::Broken => {
-                crate::error!(
+                base::error!(
                     %error,
                     archive,
                     "archiving is blocked by this error; retrying without blocking writes"
@@ -493,6 +496,6 @@ impl Archive {
 
 fn warn(archive: &str, warnings: &[String]) {
     for warning in warnings {
-        crate::warn!(archive, "{warning}");
+        base::warn!(archive, "{warning}");
     }
 }

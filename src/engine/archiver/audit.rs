@@ -6,13 +6,11 @@
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
+use proof::error::{Error, Result};
+use store::archive::{ObjectRef, Store, Trouble, marker::StoreId};
 use tokio::time::Instant;
 
 use super::work::is_same;
-use crate::{
-    archive::{ObjectRef, Store, Trouble, marker::StoreId},
-    error::{Error, Result},
-};
 
 /// Objects that are looked for at once.
 const REQUESTS: usize = 16;
@@ -59,7 +57,7 @@ impl Audit {
             None => {}
             Some(error) => {
                 if self.failed.is_none() {
-                    crate::warn!(archive, %error, "cannot check the archive's objects; retrying");
+                    base::warn!(archive, %error, "cannot check the archive's objects; retrying");
                 }
                 self.failed = Some(error);
             }
@@ -72,9 +70,9 @@ impl Audit {
         let message = |error: &Error| error.message().to_owned();
         match &self.wrong_checkpoint {
             Some(error) if before.as_ref().map(message) != Some(message(error)) => {
-                crate::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
+                base::error!(archive, %error, "the archive's newest checkpoint is damaged; writes are not affected");
             }
-            None if before.is_some() => crate::info!(archive, "the archive's newest checkpoint is whole"),
+            None if before.is_some() => base::info!(archive, "the archive's newest checkpoint is whole"),
             _ => {}
         }
     }
@@ -122,14 +120,12 @@ pub(super) async fn find_lost(
 mod tests {
     use std::path::Path;
 
+    use base::sim::{Failure, Fault, Op, SimIo, SimRng, runtime};
     use bytes::Bytes;
+    use proof::types::SegmentId;
+    use store::archive::{DirectoryStore, Epoch, LedgerId, probe::probe};
 
     use super::*;
-    use crate::{
-        archive::{DirectoryStore, Epoch, LedgerId, probe::probe},
-        sim::{Failure, Fault, Op, SimIo, SimRng, runtime},
-        types::SegmentId,
-    };
 
     fn object(id: u64) -> ObjectRef {
         ObjectRef { epoch: Epoch::FIRST, segment: SegmentId(id), bytes: 3, hash: [id as u8; 32] }

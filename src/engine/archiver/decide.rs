@@ -1,9 +1,9 @@
 //! What the archive stage does next, by what it has seen. Pure: no I/O.
 
-use crate::{
+use proof::types::SegmentId;
+use store::{
     archive::{Epoch, Tip},
     state::archived::Archived,
-    types::SegmentId,
 };
 
 /// What decides what is to be done.
@@ -79,8 +79,9 @@ pub(super) fn decide(seen: &Seen) -> Step {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::Seq;
+
     use super::*;
-    use crate::types::Seq;
 
     fn leader() -> Seen {
         Seen {

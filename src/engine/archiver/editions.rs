@@ -2,14 +2,17 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
-use crate::{
-    archive::{Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout, marks},
+use proof::{
     error::{Code, Error, Result},
-    sealed::ListedSegment,
-    segment::{BlockCache, Packing, Segment, SegmentSummary},
     types::SegmentId,
 };
+use store::{
+    archive::{Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout, marks},
+    sealed::ListedSegment,
+    segment::{BlockCache, Packing, Segment, SegmentSummary},
+};
+
+use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
 
 /// Every call runs on the archive's executor, and fails as the store does.
 #[derive(Debug)]

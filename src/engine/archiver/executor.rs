@@ -4,19 +4,18 @@
 
 use std::{future::Future, thread::JoinHandle, time::Duration};
 
+use base::{
+    runtime::Tasks,
+    threads::{Priority, give_way_to_others},
+};
 use parking_lot::Mutex;
+use proof::error::{Code, Error, Result};
+use store::wal::Driver;
 use tokio::{
     runtime::{Builder, Handle},
     sync::oneshot,
     task::AbortHandle,
     time::timeout,
-};
-
-use crate::{
-    error::{Code, Error, Result},
-    runtime::Tasks,
-    threads::{Priority, give_way_to_others},
-    wal::Driver,
 };
 
 /// How long a stop waits for the piece of work that is under way: a store on a dead disk may hold it for ever.
@@ -94,7 +93,7 @@ impl ArchiveExecutor {
             // What is left of it is its return.
             let _ = thread.join();
         } else {
-            crate::warn!("timed out waiting for the archive; stopping anyway");
+            base::warn!("timed out waiting for the archive; stopping anyway");
         }
     }
 }

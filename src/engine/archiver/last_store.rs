@@ -12,12 +12,12 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use crate::{
-    archive::marker::StoreId,
+use base::{
     data_dir::{SmallFile, files::LAST_STORE_FILE, with_checksum},
     env::Io,
-    error::{Error, Result},
 };
+use proof::error::{Error, Result};
+use store::archive::marker::StoreId;
 
 const HEADER: &str = "scribe-ledger archive known 1";
 
@@ -32,7 +32,7 @@ impl LastStore {
     /// The store that was in this place.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub(super) fn read(&self, place: &str) -> Result<Option<StoreId>> {
         let Some(bytes) = self.file().read()? else { return Ok(None) };
         Ok(decode(&bytes).filter(|(there, _)| there == place).map(|(_, store)| store))
@@ -41,7 +41,7 @@ impl LastStore {
     /// Records which store is in this place.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull).
+    /// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull).
     pub(super) fn write(&self, place: &str, store: StoreId) -> Result<()> {
         if self.read(place)? == Some(store) {
             return Ok(());
@@ -86,8 +86,9 @@ fn decode(bytes: &[u8]) -> Option<(String, StoreId)> {
 mod tests {
     use std::path::Path;
 
+    use base::sim::SimIo;
+
     use super::*;
-    use crate::sim::SimIo;
 
     #[test]
     fn the_last_store_reads_back_and_any_flip_is_as_none() {

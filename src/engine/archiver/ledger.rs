@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::{
+use proof::error::Result;
+use store::{
     archive::{Epoch, LedgerId, Manifest, Store},
-    error::Result,
     state::{State, link::Link},
 };
 

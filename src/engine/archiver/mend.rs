@@ -12,17 +12,19 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+use replication::transfer::repair::Repairs;
+use store::{
+    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, marks, object},
+    sealed::ListedSegment,
+    segment::Packing,
+};
 use tokio::time::{Instant, sleep};
 
 use super::{executor::ArchiveExecutor, ledger::Ledger};
-use crate::{
-    archive::{Manifest, ObjectRef, Staged, Store, damaged::DamagedObjects, fence, fetched, marks, object},
-    error::{Code, Error, Result},
-    sealed::ListedSegment,
-    segment::Packing,
-    transfer::repair::Repairs,
-    types::SegmentId,
-};
 
 /// Between two looks at the list.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -82,23 +84,23 @@ impl Mend {
         match found {
             Ok(Found::Whole) => {
                 if self.damaged.forget(id) {
-                    crate::info!(archive, segment = %id, "an object of the archive is there again");
+                    base::info!(archive, segment = %id, "an object of the archive is there again");
                     self.repairs.retry(id);
                 }
                 return true;
             }
             Ok(Found::Uploaded) => {
                 self.damaged.forget(id);
-                crate::warn!(archive, segment = %id, "the archive had lost an object; uploaded it again");
+                base::warn!(archive, segment = %id, "the archive had lost an object; uploaded it again");
                 return true;
             }
             Ok(Found::Damaged(error)) => {
                 if self.damaged.confirm(id, &error) {
-                    crate::error!(archive, %error, "the archive lacks an object; writes are not affected");
+                    base::error!(archive, %error, "the archive lacks an object; writes are not affected");
                 }
             }
             // The archive stage reports a store that is away.
-            Err(error) => crate::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
+            Err(error) => base::debug!(archive, segment = %id, %error, "an object cannot be checked now"),
         }
         false
     }

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! All do their heavy work on the [`executor`], and none needs free disk: see [`room`].
-//! Objects, manifest and stores are [`crate::archive`]'s.
+//! Objects, manifest and stores are [`store::archive`]'s.
 
 pub mod archive;
 mod audit;

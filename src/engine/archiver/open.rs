@@ -8,6 +8,31 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::{Config, ExtraConfig},
+    data_dir::{
+        files::{ARCHIVE_DIR, SEGMENTS_DIR},
+        identity::Identity,
+    },
+    env::Env,
+    runtime::{Task, Tasks},
+};
+use proof::{
+    error::{Error, Result},
+    proof::key::Signer,
+};
+use replication::{pipeline::gauge::Gauge, raft::Consensus, transfer::repair::Repairs};
+use store::{
+    archive::{
+        DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, damaged::DamagedObjects,
+        fence::Claim, object::packing, progress::Owner,
+    },
+    sealed::cold::fetch::ColdStore,
+    segment::parse_stub_name,
+    state::State,
+    wal::Driver,
+};
+
 use super::{
     archive::{Archive, ArchiveDeps, Options},
     editions::ArchivedEditions,
@@ -19,28 +44,6 @@ use super::{
     room::Room,
     search_filters::FilterCopies,
     tier::{Tier, TierDeps, TierOptions},
-};
-use crate::{
-    archive::{
-        DirectoryStore, Epoch, LedgerId, Progress, Store, StoreError, Trouble, damaged::DamagedObjects,
-        fence::Claim, object::packing, progress::Owner,
-    },
-    config::{Config, ExtraConfig},
-    data_dir::{
-        files::{ARCHIVE_DIR, SEGMENTS_DIR},
-        identity::Identity,
-    },
-    env::Env,
-    error::{Error, Result},
-    pipeline::gauge::Gauge,
-    proof::key::Signer,
-    raft::Consensus,
-    runtime::{Task, Tasks},
-    sealed::cold::fetch::ColdStore,
-    segment::parse_stub_name,
-    state::State,
-    transfer::repair::Repairs,
-    wal::Driver,
 };
 
 /// A store that nobody has asked anything yet, or why there can be none.
@@ -118,7 +121,7 @@ impl Archiver {
     /// said, and does not keep the node from starting.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io) when the system has no thread left.
+    /// [`Code::Io`](proof::error::Code::Io) when the system has no thread left.
     pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
         let ArchiverDeps { store, driver, consensus, state, signer, gauge, damaged, repairs } = deps;
         let tiering = &config.storage.tiering;
@@ -141,7 +144,7 @@ impl Archiver {
             Ok(opened) => opened,
             Err(error) => {
                 let (place, error) = (place(config), Error::from(error));
-                crate::error!(%error, archive = place, "archiving is blocked by this error");
+                base::error!(%error, archive = place, "archiving is blocked by this error");
                 let progress = Progress::of(place, damaged);
                 progress.note_failure(&error);
                 return Ok(Self::off(progress));
@@ -308,12 +311,12 @@ fn place(config: &Config) -> String {
 
 #[cfg(feature = "s3")]
 fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
-    use crate::archive::s3::{S3Options, S3Store};
+    use store::archive::s3::{S3Options, S3Store};
     let variable = |name: &str| std::env::var(name).ok();
     let options = S3Options::of(config.storage.s3.clone(), extra, variable)?;
     if let Some(name) = options.proxy(variable) {
         let archive = place(config);
-        crate::info!(
+        base::info!(
             archive,
             "the archive is reached through the proxy of {name}, unless NO_PROXY names its host"
         );

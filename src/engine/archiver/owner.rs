@@ -5,11 +5,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use super::{backoff::Backoff, executor::ArchiveExecutor};
-use crate::{
-    archive::{LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, progress::Owner},
-    error::Result,
+use proof::error::Result;
+use store::archive::{
+    LedgerId, Marker, Progress, Store, Trouble, layout, manifest::newest_epoch, progress::Owner,
 };
+
+use super::{backoff::Backoff, executor::ArchiveExecutor};
 
 /// After the first look; twice as long after each further one.
 const RETRY_MIN: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ impl OwnerCheck {
             let known = self.progress.other_ledger();
             match self.executor.run(look(self.store.clone(), self.ledger)).await {
                 Ok(Owner::Other(why)) if known.is_none() => {
-                    crate::error!("{why}");
+                    base::error!("{why}");
                     self.progress.note_owner(Owner::Other(why));
                 }
                 Ok(Owner::This) => break self.progress.note_owner(Owner::This),

@@ -2,14 +2,17 @@
 
 use std::{path::Path, sync::Arc};
 
-use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
-use crate::{
-    archive::{Manifest, ObjectRef, Progress, Store, damaged::DamagedObjects, fetched, layout},
+use proof::{
     error::{Code, Error, Result},
-    sealed::ListedSegment,
-    segment::{BlockCache, Segment},
     types::SegmentId,
 };
+use store::{
+    archive::{Manifest, ObjectRef, Progress, Store, damaged::DamagedObjects, fetched, layout},
+    sealed::ListedSegment,
+    segment::{BlockCache, Segment},
+};
+
+use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
 
 /// The archive, as the scrub reads it.
 #[derive(Debug)]

@@ -7,15 +7,13 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::sleep;
-
-use crate::{
+use base::{
     config::Config,
     data_dir::files::TIERING_RESERVE_FILE,
     env::{Io, OpenMode},
-    sealed::Sealed,
-    segment::remove,
 };
+use store::{sealed::Sealed, segment::remove};
+use tokio::time::sleep;
 
 const CACHE_LOOK_EVERY: Duration = Duration::from_millis(250);
 
@@ -83,7 +81,7 @@ impl Room {
             sleep(CACHE_LOOK_EVERY).await;
             let bytes = sealed.cold().give_way(self.short_below_bytes.saturating_add(self.step_bytes));
             if bytes > 0 {
-                crate::info!(
+                base::info!(
                     bytes,
                     "the disk is nearly full: the cache of blocks from the archive was emptied"
                 );

@@ -14,24 +14,26 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
-
-use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
-use crate::{
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+use replication::raft::Consensus;
+use search::piece_filter::{HEAD_PREFIX_BYTES, Head, VERSION, VERSIONS};
+use store::{
     archive::{
         Manifest, Store, layout, marks,
         object::read,
         store::{Body, Put, is_same},
     },
-    error::{Code, Error, Result},
-    piece_filter::{HEAD_PREFIX_BYTES, Head, VERSION, VERSIONS},
-    raft::Consensus,
     sealed::{
         ListedSegment, Sealed,
         search::{Build, Check, Stored},
     },
-    types::SegmentId,
 };
+use tokio::time::{Instant, sleep};
+
+use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room};
 
 /// Between two looks at what this member has.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -88,7 +90,7 @@ impl FilterCopies {
                 }
                 Err(error) => {
                     // The archive stage reports a store that fails.
-                    crate::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
+                    base::debug!(%error, archive = self.store.place(), "search filters cannot be copied now");
                     backoff.wait().await;
                 }
             }
@@ -292,7 +294,7 @@ pub(super) fn build_before_eviction(sealed: &Sealed, room: &Room, segment: &Arc<
         Ok::<_, Error>(())
     };
     if let Err(error) = build() {
-        crate::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
+        base::warn!(segment = %segment.summary().id(), %error, "a segment goes cold without a search filter");
     }
 }
 

@@ -28,19 +28,21 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
-
-use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room, search_filters};
-use crate::{
-    archive::{Epoch, Manifest, Progress, Store, fetched, marks},
-    env::Clock,
+use base::env::Clock;
+use proof::{
     error::{Code, Error, Result},
-    raft::Consensus,
+    types::{NodeId, SegmentId, TimestampMs},
+};
+use replication::raft::Consensus;
+use store::{
+    archive::{Epoch, Manifest, Progress, Store, fetched, marks},
     sealed::{ListedSegment, Lookup, Sealed},
     segment::{BlockCache, Segment},
     state::link::Link,
-    types::{NodeId, SegmentId, TimestampMs},
 };
+use tokio::time::{Instant, sleep};
+
+use super::{backoff::Backoff, executor::ArchiveExecutor, ledger::Ledger, room::Room, search_filters};
 
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -239,7 +241,7 @@ impl Tier {
             executor.run(search_filters::evict_pages(sealed, manifest, room.clone(), segment)).await;
         if let (Err(error), None) = (&evicted, self.filters_failed_at) {
             let archive = store.place();
-            crate::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
+            base::warn!(%error, archive, "cannot evict search filters, although local files exceed storage.tiering.local_bytes_max");
         }
         self.filters_failed_at = evicted.is_err().then(Instant::now);
         evicted == Ok(true)
@@ -324,7 +326,7 @@ impl Tier {
         let freed = freed?;
         self.last_logged = None;
         progress.note_evicted();
-        crate::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
+        base::info!(segment = %id, freed, archive = store.place(), "segment moved to the cold tier");
         Ok(())
     }
 
@@ -332,7 +334,7 @@ impl Tier {
     fn log_once(&mut self, error: &Error) {
         if self.last_logged.as_deref() != Some(error.message()) {
             let archive = self.deps.store.place();
-            crate::warn!(%error, archive, "cannot evict segments, although local files exceed storage.tiering.local_bytes_max");
+            base::warn!(%error, archive, "cannot evict segments, although local files exceed storage.tiering.local_bytes_max");
             self.last_logged = Some(error.message().to_owned());
         }
     }

@@ -2,10 +2,16 @@
 
 use std::{path::PathBuf, sync::Arc};
 
+use base::{
+    env::{Io, Rng},
+    memory,
+};
 use bytes::Bytes;
-
-use super::{last_store::LastStore, room::Room};
-use crate::{
+use proof::{
+    error::{Code, Error, Result},
+    types::{SegmentId, Seq},
+};
+use store::{
     archive::{
         Epoch, LedgerId, Manifest, Marker, ObjectRef, Staged, Store, Tip,
         fence::{Claim, claim},
@@ -15,13 +21,11 @@ use crate::{
         probe::{Report, probe},
         store::{PAGE_NAMES_MAX, Trouble},
     },
-    env::{Io, Rng},
-    error::{Code, Error, Result},
-    memory,
     sealed::{ListedSegment, Segments},
     segment::{Packing, Segment},
-    types::{SegmentId, Seq},
 };
+
+use super::{last_store::LastStore, room::Room};
 
 /// Where a segment is packed before it is uploaded.
 #[derive(Debug)]
@@ -162,7 +166,7 @@ pub(super) async fn read(
         memory::release_now();
     }
     if let Some(Gap { missing, there }) = &gap {
-        crate::warn!(
+        base::warn!(
             archive,
             "the archive has lost {missing}, and {there} is there: its segment is to be entered again"
         );
@@ -180,7 +184,7 @@ pub(super) async fn keep_checkpoint(
     is_same(&**manifest.store(), known).await?;
     if manifest.keep_checkpoint(end, &checkpoints).await? {
         let archive = manifest.store().place();
-        crate::info!(
+        base::info!(
             archive,
             records = end.0,
             "uploaded the missing checkpoint for the archive's last segment"
@@ -207,7 +211,7 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
         match fork {
             Ok(fork) if fork.leaves_records() => {
                 let (from, to) = (fork.shared.0, fork.end.0 - 1);
-                crate::warn!(
+                base::warn!(
                     archive,
                     epoch,
                     records = to - from + 1,
@@ -217,7 +221,7 @@ fn warn_of(archive: &str, epoch: u32, forks: &[(Epoch, Result<Fork>)]) {
                 );
             }
             Ok(_) => {}
-            Err(error) => crate::warn!(
+            Err(error) => base::warn!(
                 archive,
                 epoch,
                 %error,

@@ -1,11 +1,12 @@
 //! Many writes as one.
 
-use crate::{error::Result, state::batch::Draft, types::Seq};
+use proof::{error::Result, types::Seq};
+use store::state::batch::Draft;
 
 /// Puts and deletes that are appended together or not at all, in the order in which they were added.
 ///
 /// ```
-/// # use scribe_ledger_engine as scribe_ledger;
+/// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
 /// # fn main() -> scribe_ledger::Result<()> {
 /// # let ledger = scribe_ledger::Ledger::temp()?;
 /// let mut batch = ledger.batch();
@@ -45,8 +46,8 @@ impl Batch {
     /// Adds a put.
     ///
     /// # Errors
-    /// [`InvalidKey`](crate::error::Code::InvalidKey) for an empty, long or reserved key,
-    /// [`TooLarge`](crate::error::Code::TooLarge) for a value over 64 MiB or a batch over 1 GiB; the batch is
+    /// [`InvalidKey`](proof::error::Code::InvalidKey) for an empty, long or reserved key,
+    /// [`TooLarge`](proof::error::Code::TooLarge) for a value over 64 MiB or a batch over 1 GiB; the batch is
     /// then as it was.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<&mut Self> {
         self.draft.put(key.as_ref(), value.as_ref())?;

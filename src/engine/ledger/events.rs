@@ -5,22 +5,23 @@ use std::{
     vec,
 };
 
-use super::{Appended, Batch, Ledger, wait::wait};
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::Result,
-    memory::Meter,
-    pipeline::waiting_room::Patience,
-    read::{Reader, Record, StreamSummary},
-    state::batch::EventDraft,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
+use replication::pipeline::waiting_room::Patience;
+use store::state::batch::EventDraft;
+
+use super::{Appended, Batch, Ledger, wait::wait};
+use crate::read::{Reader, Record, StreamSummary};
 
 impl Ledger {
     /// Appends events to a stream, all or none. Each becomes a record with the key `{stream}/{seq:016x}`.
     ///
     /// ```
-    /// # use scribe_ledger_engine as scribe_ledger;
+    /// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"action":"login"}"#, r#"{"action":"logout"}"#])?;
@@ -33,7 +34,7 @@ impl Ledger {
     /// ```
     ///
     /// # Errors
-    /// [`InvalidKey`](crate::error::Code::InvalidKey) for a name that is no [`StreamName`]; else as [`Ledger::apply_batch`].
+    /// [`InvalidKey`](proof::error::Code::InvalidKey) for a name that is no [`StreamName`]; else as [`Ledger::apply_batch`].
     pub fn append_events(
         &self,
         stream: &str,
@@ -50,7 +51,7 @@ impl Ledger {
     /// The events of a stream that arrived within a range of times, in milliseconds since 1970; oldest first, as of now.
     ///
     /// # Errors
-    /// [`InvalidKey`](crate::error::Code::InvalidKey) for a name that is no [`StreamName`]; else, and of each item, as
+    /// [`InvalidKey`](proof::error::Code::InvalidKey) for a name that is no [`StreamName`]; else, and of each item, as
     /// [`Ledger::get`].
     pub fn events(&self, stream: &str, times: impl RangeBounds<TimestampMs>) -> Result<Events<'_>> {
         let mut left = Seq(0)..self.next_seq();

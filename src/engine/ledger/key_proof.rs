@@ -2,13 +2,9 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
-
-use super::{Ledger, Running, wait::wait};
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::{Code, Error, Result},
-    memory::Meter,
     proof::{
         Hash, ProofError,
         inclusion::verify_inclusion,
@@ -17,6 +13,10 @@ use crate::{
     },
     types::Seq,
 };
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::{Ledger, Running, wait::wait};
 
 /// How long a call waits for the tree, which is a few milliseconds behind the last write.
 const TREE_PATIENCE: Duration = Duration::from_secs(10);
@@ -62,11 +62,11 @@ impl KeyEvidence {
 impl Ledger {
     /// Proves which records a key has: the newest `limit` of those that the query asks for, at most 1,000.
     ///
-    /// It needs [`ExtraConfig::key_proofs`](crate::config::ExtraConfig::key_proofs). The ledger then appends a head of its key
+    /// It needs [`ExtraConfig::key_proofs`](base::config::ExtraConfig::key_proofs). The ledger then appends a head of its key
     /// map after every 256 records or more. Heads take positions; scans and counts leave them out.
     ///
     /// ```
-    /// # use scribe_ledger_engine as scribe_ledger;
+    /// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
     /// use scribe_ledger::{
     ///     Ledger,
     ///     config::{Config, ExtraConfig},

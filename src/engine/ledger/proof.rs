@@ -3,14 +3,15 @@
 //! The tree is over the live pairs (`proof::merkle_map`) and is built when it is asked for. It is not the tree
 //! over all records that servers sign: that one tells what was ever written, this one what is there.
 
-use super::{Ledger, Record};
-use crate::{
+use proof::{
     error::{Error, Result},
     proof::{
         Hash,
         merkle_map::{MerkleProof, MerkleTree},
     },
 };
+
+use super::{Ledger, Record};
 
 impl Ledger {
     /// The Merkle tree over the live pairs, all as of one position. It costs a scan, about a microsecond and 64

@@ -9,13 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use proof::{error::Result, proof::key_map::HEAD_KEY, types::Seq};
 
-use crate::{
-    error::Result,
-    proof::key_map::HEAD_KEY,
-    read::{self, Reader, Record},
-    types::Seq,
-};
+use crate::read::{self, Reader, Record};
 
 /// Most records of a page.
 const PAGE_RECORDS_MAX: usize = 1_000;

@@ -7,16 +7,17 @@ use std::{
     vec,
 };
 
-use super::{Ledger, wait::wait};
-use crate::{
-    access::Scope,
+use base::access::Scope;
+use proof::{
     error::{Code, Error, Result},
-    query::{LogQuery, Query, Steps, View},
-    read::{
-        Record,
-        search::{Filter, Hit, Hits, Order, Searcher},
-    },
     types::TimestampMs,
+};
+use search::query::{LogQuery, Query, Steps, View};
+
+use super::{Ledger, wait::wait};
+use crate::read::{
+    Record,
+    search::{Filter, Hit, Hits, Order, Searcher},
 };
 
 /// Events that are asked for at a time: at first, and at most. Who takes only the first few spares the rest of the search.
@@ -31,7 +32,7 @@ impl Ledger {
     /// Oldest first, as of now.
     ///
     /// ```
-    /// # use scribe_ledger_engine as scribe_ledger;
+    /// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"status":200}"#, r#"{"status":403}"#, r#"{"status":404}"#])?;
@@ -85,7 +86,7 @@ impl Ledger {
     /// The result of a LogQL metric query at a time, in milliseconds since 1970; events of that millisecond are included.
     ///
     /// ```
-    /// # use scribe_ledger_engine as scribe_ledger;
+    /// # mod scribe_ledger { pub use {base::config, proof::{Result, proof}, scribe_ledger_engine::*}; }
     /// # fn main() -> scribe_ledger::Result<()> {
     /// # let ledger = scribe_ledger::Ledger::temp()?;
     /// ledger.append_events("audit", [r#"{"verb":"get"}"#, r#"{"verb":"get"}"#, r#"{"verb":"list"}"#])?;

@@ -4,13 +4,13 @@
 //! what was written before, and whoever reads the ledger by other means, over HTTP or in ten years, sees what it is.
 //! Where size or speed count for more, encode the value yourself and store the bytes.
 
-use serde::{Serialize, de::DeserializeOwned};
-
-use super::Ledger;
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::Seq,
 };
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::Ledger;
 
 impl Ledger {
     /// Gives a key the JSON of a value.

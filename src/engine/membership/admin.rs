@@ -10,18 +10,20 @@
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
+use base::env::Network;
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+use replication::{
+    cluster::transport::Objection,
+    raft::{Change, Consensus, Consistency, Member, Refusal},
+};
 use tokio::time::{Instant, sleep};
 
 use super::{
     bootstrap::Report,
     control::{ChangeRequest, ControlReply, ControlRequest, Unanswered, ask},
-};
-use crate::{
-    cluster::transport::Objection,
-    env::Network,
-    error::{Code, Error, Result},
-    raft::{Change, Consensus, Consistency, Member, Refusal},
-    types::NodeId,
 };
 
 /// How long another node has for an answer.
@@ -120,7 +122,7 @@ impl Admin {
     /// What the node at an address says of itself, which has to be the one expected.
     async fn who_is_at(&self, expected: NodeId, address: &str) -> Result<Report> {
         let who =
-            ask(&*self.network, crate::env::ANYBODY, address, &ControlRequest::Who, ANSWER_PATIENCE).await;
+            ask(&*self.network, base::env::ANYBODY, address, &ControlRequest::Who, ANSWER_PATIENCE).await;
         let who = who.map_err(|Unanswered { error, objection }| match objection {
             Some(Objection::Cluster) => conflict(format!(
                 "node {expected} has records of its own: start it on an empty data directory ({})",
@@ -399,7 +401,7 @@ impl Admin {
                  address (network.raft_tcp_port, network.advertise_raft_addr)"
             ))));
         }
-        crate::info!(old, new = id, address, "another node answers in place of a member: the member leaves");
+        base::info!(old, new = id, address, "another node answers in place of a member: the member leaves");
         self.consensus.change(Change::Remove(BTreeSet::from([old]))).await.map_err(Ok)
     }
 }
@@ -428,8 +430,8 @@ pub async fn promote_who_caught_up(consensus: Consensus) {
             continue;
         }
         match consensus.change(Change::Promote(ready.clone())).await {
-            Ok(()) => crate::debug!(?ready, "members that have caught up vote from now on"),
-            Err(why) => crate::debug!(?why, ?ready, "members were not made voters, it is tried again"),
+            Ok(()) => base::debug!(?ready, "members that have caught up vote from now on"),
+            Err(why) => base::debug!(?why, ?ready, "members were not made voters, it is tried again"),
         }
     }
 }

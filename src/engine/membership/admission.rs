@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use proof::error::{Code, Error};
+use replication::{
+    cluster::transport::{Objection, PeerHello, Refusal, Transport},
+    raft::Consensus,
+};
 use tokio::{sync::watch, time::sleep};
 
 use super::admin::was_removed;
-use crate::{
-    cluster::transport::{Objection, PeerHello, Refusal, Transport},
-    error::{Code, Error},
-    raft::Consensus,
-};
 
 /// How long a member that was removed keeps its connections, so that it is told on them.
 const FAREWELL: Duration = Duration::from_secs(2);

@@ -16,10 +16,8 @@
 
 use std::fmt;
 
-use crate::{
-    config::value::parse_host_port,
-    types::{NodeId, TimestampMs},
-};
+use base::config::value::parse_host_port;
+use proof::types::{NodeId, TimestampMs};
 
 /// No announcement is longer, in bytes: one datagram that no network has to cut in pieces.
 pub const ANNOUNCEMENT_BYTES_MAX: usize =

@@ -25,10 +25,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proof::types::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::announcement::Presence;
-use crate::types::NodeId;
 
 /// Where a node is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,16 +10,16 @@
 
 use std::{io, time::Duration};
 
+use base::env::{Lane, Network};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize, de::DeserializeOwned};
-
-use super::bootstrap::Report;
-use crate::{
-    cluster::transport::{Objection, objection},
-    env::{Lane, Network},
+use proof::{
     error::{Code, Error, Result},
     types::NodeId,
 };
+use replication::cluster::transport::{Objection, objection};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::bootstrap::Report;
 
 /// A question.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ impl ControlReply {
     /// The answer to a question that failed.
     #[must_use]
     pub fn refused(error: &Error) -> Self {
-        let retry = error.advice() == crate::error::Advice::Retry;
+        let retry = error.advice() == proof::error::Advice::Retry;
         Self::Refused { retry, why: error.message().to_owned() }
     }
 }

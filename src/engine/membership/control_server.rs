@@ -17,17 +17,15 @@
 
 use std::{fmt, future::ready, io, sync::Arc, time::Duration};
 
+use base::env::{Lane, Network, PeerHandler};
 use parking_lot::Mutex;
+use proof::types::NodeId;
 use tokio::{sync::watch, time::timeout};
 
 use super::{
     admin::{Admin, Stay},
     bootstrap::Report,
     control::{ControlReply, ControlRequest, decode, encode},
-};
-use crate::{
-    env::{Lane, Network, PeerHandler},
-    types::NodeId,
 };
 
 type IsDroppable = Arc<dyn Fn() -> bool + Send + Sync>;
@@ -226,7 +224,7 @@ impl ControlServer {
                     told = (*id < from).then_some(ControlReply::Refused { retry: true, why });
                 }
                 (None, None) if may_make_way => {
-                    crate::info!(cluster_id, "a cluster adopts this node");
+                    base::info!(cluster_id, "a cluster adopts this node");
                     standing.engaged = Some(Intent::Joins(cluster_id.into()));
                     return true;
                 }

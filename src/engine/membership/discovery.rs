@@ -24,6 +24,15 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::{ClusterConfig, value::parse_host_port},
+    env::{Clock, Env, Rng},
+    tls::ClusterSecrets,
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::TimestampMs,
+};
 use tokio::{
     net::UdpSocket,
     sync::watch,
@@ -32,13 +41,6 @@ use tokio::{
 };
 
 use super::announcement::{ANNOUNCEMENT_BYTES_MAX, Announcement, AnnouncementKey, Presence, Unreadable};
-use crate::{
-    config::{ClusterConfig, value::parse_host_port},
-    env::{Clock, Env, Rng},
-    error::{Code, Error, Result},
-    tls::ClusterSecrets,
-    types::TimestampMs,
-};
 
 mod peer_table;
 
@@ -226,8 +228,8 @@ async fn look_up(hosts: Vec<(String, u16)>, stays_here: bool, call: watch::Sende
             match timeout(LOOKUP_TIME_MAX, tokio::net::lookup_host((host.as_str(), *port))).await {
                 Ok(Ok(addresses)) => found[at] = addresses.collect(),
                 // What it was before may still be right.
-                Ok(Err(error)) => crate::debug!(host, %error, "discovery: a name is not found"),
-                Err(_) => crate::debug!(host, "discovery: looking a name up takes too long"),
+                Ok(Err(error)) => base::debug!(host, %error, "discovery: a name is not found"),
+                Err(_) => base::debug!(host, "discovery: looking a name up takes too long"),
             }
             tell(&found);
         }
@@ -268,7 +270,7 @@ impl Running {
                     match received {
                         Ok((length, from)) => self.receive(&buffer[..length], from),
                         Err(error) => {
-                            crate::debug!(%error, "discovery: receiving failed");
+                            base::debug!(%error, "discovery: receiving failed");
                             sleep(PAUSE_AFTER_ERROR).await;
                         }
                     }
@@ -295,7 +297,7 @@ impl Running {
             Announcement { presence, timestamp_ms: self.clock.now_ms(), sequence: self.sequence };
         let Some(datagram) = announcement.encode(&AnnouncementKey::of(&self.secrets.own())) else {
             if self.said.is_new("unsound".into()) {
-                crate::warn!(?announcement.presence, "discovery: this cannot be announced");
+                base::warn!(?announcement.presence, "discovery: this cannot be announced");
             }
             return;
         };
@@ -305,7 +307,7 @@ impl Running {
                 let target = SocketAddr::new(host.ip(), port);
                 let Err(error) = self.socket.send_to(&datagram, target).await else { continue };
                 if self.said.is_new(format!("unsent {host}")) {
-                    crate::info!(to = %host.ip(), %error, "discovery: announcements cannot be sent there");
+                    base::info!(to = %host.ip(), %error, "discovery: announcements cannot be sent there");
                 }
                 break;
             }
@@ -341,7 +343,7 @@ impl Running {
         match (ignored, twice) {
             (Some(why), _) => self.log_ignored(from, &why),
             (None, Some(raft_addr)) if self.said.is_new(format!("twice {node_id}")) => {
-                crate::warn!(node_id, %from, raft_addr, "discovery: two processes announce one node id");
+                base::warn!(node_id, %from, raft_addr, "discovery: two processes announce one node id");
             }
             (None, _) => {}
         }
@@ -360,7 +362,7 @@ impl Running {
             _ => &mut self.said,
         };
         if said.is_new(format!("{from} {reason}")) {
-            crate::warn!(%from, %why, "discovery: an announcement is ignored (logged only once)");
+            base::warn!(%from, %why, "discovery: an announcement is ignored (logged only once)");
         }
     }
 

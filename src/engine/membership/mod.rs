@@ -26,6 +26,25 @@ pub mod roll_call;
 
 use std::{collections::BTreeMap, future::Future, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 
+use base::{
+    config::Config,
+    data_dir::identity::incarnation,
+    env::{Env, Network},
+    threads::behind_others,
+    tls::ClusterSecrets,
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+use replication::{
+    cluster::{
+        peer::ANSWER_TIMEOUT,
+        transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
+    },
+    raft::Member,
+};
+use store::state::settings::{FEATURE_LEVEL, LEVEL_MEMBER_TLS};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 use self::{
@@ -39,22 +58,7 @@ use self::{
     moved::{keep_in_touch, update_own_address},
     peer_survey::PeerSurvey,
 };
-use crate::{
-    cluster::{
-        peer::ANSWER_TIMEOUT,
-        transport::{Bounds, Identity as TransportIdentity, PeerStatus, Setup, Transport},
-    },
-    config::Config,
-    data_dir::identity::incarnation,
-    env::{Env, Network},
-    error::{Code, Error, Result},
-    node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect},
-    raft::Member,
-    state::settings::{FEATURE_LEVEL, LEVEL_MEMBER_TLS},
-    threads::behind_others,
-    tls::ClusterSecrets,
-    types::NodeId,
-};
+use crate::node::{Bootstrap, ExistingLedger, NodeInfo, StartNote, abandon, claim, claim_to_join, inspect};
 
 /// Between two tries to be added, and two looks at what the node has become.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -291,11 +295,9 @@ impl Membership {
         claim_to_join(&self.env, &self.config, &cluster_id, incarnation)?;
         self.belongs(&cluster_id, false);
         let bootstrap = Bootstrap::Join { cluster_id: cluster_id.clone(), incarnation: Some(incarnation) };
-        crate::info!(cluster_id, "joining a cluster");
+        base::info!(cluster_id, "joining a cluster");
         let members: Vec<(NodeId, String)> = match members.is_empty() {
-            true => {
-                self.config.cluster.peers.iter().map(|peer| (crate::env::ANYBODY, peer.clone())).collect()
-            }
+            true => self.config.cluster.peers.iter().map(|peer| (base::env::ANYBODY, peer.clone())).collect(),
             false => members.into_iter().map(|(id, member)| (id, member.raft_addr)).collect(),
         };
         // Meanwhile the node starts: the cluster may need its vote to have a leader who can count it in.
@@ -344,13 +346,13 @@ impl Membership {
 
     /// Has the cluster take the member out that this directory was.
     async fn leave_as(&self, old: NodeId, note: &StartNote) -> Result<()> {
-        crate::info!(
+        base::info!(
             old,
             new = self.config.node.id,
             "rejoining with a new node ID; removing the old ID first"
         );
         let peers: Vec<_> =
-            self.config.cluster.peers.iter().map(|peer| (crate::env::ANYBODY, peer.clone())).collect();
+            self.config.cluster.peers.iter().map(|peer| (base::env::ANYBODY, peer.clone())).collect();
         self.asker().ask(&peers, ChangeRequest::Remove(vec![old]), note).await
     }
 
@@ -428,7 +430,7 @@ impl Membership {
     pub fn make_way(&self, is_unused: bool) -> Result<()> {
         let Some(cluster_id) = self.control.joins() else { return Ok(()) };
         if !is_unused {
-            crate::warn!(
+            base::warn!(
                 cluster_id,
                 "a client has written meanwhile: the node keeps its ledger, and is not adopted"
             );
@@ -496,7 +498,7 @@ impl Asker {
                     Err(unanswered) => unanswered.error.message().to_owned(),
                 };
                 if why != said {
-                    crate::info!(why, "waiting for the cluster");
+                    base::info!(why, "waiting for the cluster");
                     note.set(format!("it waits for the cluster: {why}"));
                     said = why;
                 }
@@ -510,7 +512,7 @@ impl Asker {
 /// A ledger of its own is what a node founds that was told of nobody else, and three such nodes are three ledgers.
 fn log_standalone(Report { id, addresses, .. }: &Report) {
     let address = &addresses.raft_addr;
-    crate::info!(
+    base::info!(
         "running as a single-node cluster. To join an existing cluster, send one of its nodes: POST \
                 /api/v1/cluster/nodes {{\"node_id\":{id},\"address\":\"{address}\"}}; to bootstrap a new one, \
                 start all nodes with the same --peers and cluster.bootstrap_expect"
@@ -558,7 +560,7 @@ async fn bind(config: &Config) -> Result<TcpListener> {
             let listener = TcpListener::bind((config.network.raft_listen_addr.as_str(), 0)).await;
             let listener = listener.map_err(failed)?;
             let port = listener.local_addr().map_or(0, |bound: SocketAddr| bound.port());
-            crate::warn!(wanted, port, "the Raft port is in use; using another port");
+            base::warn!(wanted, port, "the Raft port is in use; using another port");
             Ok(listener)
         }
         result => result.map_err(failed),

@@ -12,7 +12,17 @@
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use base::{
+    config::value::parse_host_port,
+    data_dir::last_address::{last_address, note_address},
+    env::{ANYBODY, Env, Network},
+    threads::behind_others,
+};
 use futures_util::future::join_all;
+use replication::{
+    cluster::{peer::ANSWER_TIMEOUT, transport::Objection},
+    raft::{Consensus, Member},
+};
 use tokio::{sync::watch, time::sleep};
 
 use super::{
@@ -21,14 +31,6 @@ use super::{
     bootstrap::{Addresses, Report},
     control::{ChangeRequest, ControlRequest, ask},
     discovery::Seen,
-};
-use crate::{
-    cluster::{peer::ANSWER_TIMEOUT, transport::Objection},
-    config::value::parse_host_port,
-    data_dir::last_address::{last_address, note_address},
-    env::{ANYBODY, Env, Network},
-    raft::{Consensus, Member},
-    threads::behind_others,
 };
 
 /// Between two rounds of questions to those who are listed. A connection that is there costs next to nothing.
@@ -114,7 +116,7 @@ pub async fn update_own_address(
             sleep(LOOK).await;
             continue;
         }
-        crate::info!(
+        base::info!(
             raft_addr = addresses.raft_addr,
             http_addr = addresses.http_addr,
             "this member has moved"

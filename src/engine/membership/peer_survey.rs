@@ -5,8 +5,14 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::Config,
+    env::{ANYBODY, Env},
+};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use proof::types::NodeId;
+use replication::cluster::{peer::ANSWER_TIMEOUT, transport::Objection};
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -18,13 +24,7 @@ use super::{
     control_server::ControlServer,
     discovery::Discovery,
 };
-use crate::{
-    cluster::{peer::ANSWER_TIMEOUT, transport::Objection},
-    config::Config,
-    env::{ANYBODY, Env},
-    node::StartNote,
-    types::NodeId,
-};
+use crate::node::StartNote;
 
 /// Between two rounds of questions.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -83,7 +83,7 @@ impl PeerSurvey {
                 Decision::Wait(why) => {
                     let why = why + &self.why_silent();
                     if why != said {
-                        crate::info!(why, "waiting for other nodes");
+                        base::info!(why, "waiting for other nodes");
                         note.set(format!("it waits for other nodes: {why}"));
                         said = why;
                     }

@@ -12,7 +12,24 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::Config,
+    env::{ANYBODY, Env},
+    tls::ClusterSecrets,
+};
 use futures_util::future::join_all;
+use proof::{
+    error::{Error, Result},
+    types::NodeId,
+};
+use replication::{
+    cluster::{
+        peer::ANSWER_TIMEOUT,
+        transport::{Bounds, Identity as TransportIdentity, Objection, Setup, Transport},
+    },
+    raft::Member,
+};
+use store::state::settings::FEATURE_LEVEL;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::watch,
@@ -20,20 +37,7 @@ use tokio::{
 };
 
 use super::control::{ControlReply, ControlRequest, Unanswered, ask};
-use crate::{
-    cluster::{
-        peer::ANSWER_TIMEOUT,
-        transport::{Bounds, Identity as TransportIdentity, Objection, Setup, Transport},
-    },
-    config::Config,
-    env::{ANYBODY, Env},
-    error::{Error, Result},
-    node::{Identity, Survey},
-    raft::Member,
-    state::settings::FEATURE_LEVEL,
-    tls::ClusterSecrets,
-    types::NodeId,
-};
+use crate::node::{Identity, Survey};
 
 /// How long a machine has to accept or refuse a connection.
 const CONNECT_PATIENCE: Duration = Duration::from_secs(2);
@@ -71,7 +75,7 @@ enum RollCallReply {
 /// node `me`.
 ///
 /// # Errors
-/// [`Code::Io`](crate::error::Code::Io) when this machine has no port to talk from.
+/// [`Code::Io`](proof::error::Code::Io) when this machine has no port to talk from.
 pub async fn call_roll(env: &Env, config: &Config, me: &Identity, survey: &Survey) -> Result<Verdict> {
     let others = survey.members.iter().filter(|(id, _)| **id != me.node_id);
     let mut addresses: BTreeSet<&str> = others.map(|(_, member)| member.raft_addr.as_str()).collect();

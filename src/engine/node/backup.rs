@@ -20,21 +20,25 @@ use std::{
     sync::Arc,
 };
 
-use crate::{
-    archive::{ObjectRef, fetched, object::unpack},
+use base::{
     data_dir::{SmallFile, files::IDENTITY_FILE},
     env::{File, Io, OpenMode},
+};
+use proof::{
     error::{Code, Error, Result},
     evidence::CHECKPOINT_FILE,
+    types::{SegmentId, Seq},
+};
+use replication::transfer::install::Incoming;
+use store::{
+    archive::{ObjectRef, fetched, object::unpack},
     segment::{
         BlockCache, Loss, Segment, SegmentSummary, file_name, is_unfinished, parse_name, partial_name,
         remove, unfinished,
     },
-    transfer::install::Incoming,
     tree::HighWater,
-    types::{SegmentId, Seq},
-    verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing},
 };
+use verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing};
 
 const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";
 
@@ -123,7 +127,7 @@ impl Backup {
         let path = self.to.join(file_name(id));
         let segment = match Segment::open(&*self.io, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                crate::warn!(%error, "what the copy has is damaged: it is copied again");
+                base::warn!(%error, "what the copy has is damaged: it is copied again");
                 remove(&*self.io, &path)?;
                 return Ok(false);
             }

@@ -4,8 +4,7 @@
 
 use std::path::Path;
 
-use super::{Bootstrap, Identity};
-use crate::{
+use base::{
     config::Config,
     data_dir::{
         Lock, create,
@@ -16,8 +15,10 @@ use crate::{
         identity, lock,
     },
     env::{Env, Io},
-    error::{Code, Error, Result},
 };
+use proof::error::{Code, Error, Result};
+
+use super::{Bootstrap, Identity};
 
 /// What a data directory says of its node.
 #[derive(Clone, Debug)]

@@ -12,20 +12,27 @@
 
 use std::path::Path;
 
-use super::{Identity, options::sealed_options};
-use crate::{
-    archive::LedgerId,
+use base::{
     config::Config,
     data_dir::files::{SEGMENTS_DIR, SIGNING_KEY_FILE, WAL_DIR},
     env::{Env, Io},
+};
+use proof::{
     error::{Code, Error, Result},
-    raft::check_continues,
-    sealed::ExistingSegments,
-    transfer::{from_archive::FromArchive, log_reset::LogReset, startup_repair::StartupRepair},
-    tree::HighWater,
     types::Seq,
+};
+use replication::{
+    raft::check_continues,
+    transfer::{from_archive::FromArchive, log_reset::LogReset, startup_repair::StartupRepair},
+};
+use store::{
+    archive::LedgerId,
+    sealed::ExistingSegments,
+    tree::HighWater,
     wal::{RecoveredWal, Wal, WalOptions},
 };
+
+use super::{Identity, options::sealed_options};
 
 /// The files of a data directory, read and found complete.
 pub struct CheckedFiles {
@@ -123,7 +130,7 @@ fn check_first_start(
         ));
     }
     if had_begun {
-        crate::warn!(
+        base::warn!(
             data_dir = %data_dir.display(),
             "the directory belongs to a node that has run, but holds no log: if it had records, they are gone"
         );

@@ -1,4 +1,4 @@
-//! Writes [stream digests](crate::proof::stream): one when a client asks, and on the leader a round of them now and then.
+//! Writes [stream digests](proof::proof::stream): one when a client asks, and on the leader a round of them now and then.
 //!
 //! ```text
 //! mark ─► a digest for each stream with new events; with witnesses, for idle ones ─► the first cosigned checkpoint above them
@@ -9,26 +9,25 @@
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
+use base::{access::Scope, memory::Meter};
+use proof::{
+    error::{Code, Error, Result},
+    proof::stream::Digest,
+    retention::RETENTION_KEY,
+    stream_name::StreamName,
+    types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
+};
+use replication::pipeline::ingest::Ingest;
+use search::query::{LogQuery, Selector};
 use serde::{Deserialize, Serialize};
+use store::state::batch::{Condition, Draft};
 use tokio::time::sleep;
 
 use super::NodeInfo;
-use crate::{
-    access::Scope,
-    error::{Code, Error, Result},
-    memory::Meter,
-    pipeline::ingest::Ingest,
-    proof::stream::Digest,
-    query::{LogQuery, Selector},
-    read::{
-        Consistency, Proofs, Reader, Values,
-        digests::{Chain, Digests, Idle, witnessed_key},
-        search::{Filter, Order, Searcher},
-    },
-    retention::RETENTION_KEY,
-    state::batch::{Condition, Draft},
-    stream_name::StreamName,
-    types::{ASKED_KEY, ROUND_KEY, Record, Seq, TimestampMs},
+use crate::read::{
+    Consistency, Proofs, Reader, Values,
+    digests::{Chain, Digests, Idle, witnessed_key},
+    search::{Filter, Order, Searcher},
 };
 
 /// The time between two rounds where `ledger.digest_secs` is not set.
@@ -46,18 +45,6 @@ const WITNESSES_TIMEOUT: Duration = Duration::from_secs(10);
 /// Digests that are written as one batch.
 const BATCH_DIGESTS: usize = 1_024;
 
-pub(super) async fn put(
-    ingest: &Ingest,
-    key: &[u8],
-    value: &[u8],
-    condition: Option<Condition>,
-) -> Result<Seq> {
-    let mut draft = Draft::new();
-    draft.put_reserved(key, value)?;
-    condition.into_iter().for_each(|condition| draft.set_condition(condition));
-    Ok(ingest.permit(draft.bytes())?.submit(draft).await?.first_seq)
-}
-
 /// Writes a mark, and gives its record once this member has applied it.
 async fn put_mark(
     ingest: &Ingest,
@@ -65,7 +52,7 @@ async fn put_mark(
     (key, value): (&[u8], &[u8]),
     condition: Option<Condition>,
 ) -> Result<Record> {
-    let seq = put(ingest, key, value, condition).await?;
+    let seq = ingest.put_reserved(key, value, condition).await?;
     searcher.written_beyond(seq).await;
     searcher.advance(Scope::Open);
     record(searcher, seq).await
@@ -105,7 +92,7 @@ pub async fn ask_for_digest(
     let mark = put_mark(ingest, &mut searcher, (ASKED_KEY, stream.as_str().as_bytes()), None).await?;
     let digests = Digests::new(searcher);
     let digest = digests.of_stream(stream, digests.template(&mark).await?).await?;
-    Ok((put(ingest, &digest.key(), digest.encode().as_bytes(), None).await?, digest))
+    Ok((ingest.put_reserved(&digest.key(), digest.encode().as_bytes(), None).await?, digest))
 }
 
 /// The value of a round's mark.
@@ -178,9 +165,9 @@ impl Rounds {
             wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
             match error {
                 Some(error) if !was_failing => {
-                    crate::warn!(%error, "a round of digests waits; writes go on")
+                    base::warn!(%error, "a round of digests waits; writes go on")
                 }
-                None if was_failing => crate::info!("rounds of digests go on"),
+                None if was_failing => base::info!("rounds of digests go on"),
                 _ => {}
             }
         }
@@ -352,7 +339,10 @@ impl Rounds {
         };
         let Some(checkpoint) = checkpoint else { return Ok(()) };
         if self.newest(&key)?.is_none() {
-            put(&self.node.ingest, &key, checkpoint.signed.note.as_bytes(), Some(Condition::Absent)).await?;
+            self.node
+                .ingest
+                .put_reserved(&key, checkpoint.signed.note.as_bytes(), Some(Condition::Absent))
+                .await?;
         }
         self.finished.iter_mut().for_each(|round| round.unwitnessed = None);
         Ok(())

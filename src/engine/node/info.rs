@@ -11,26 +11,31 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    env::{Clock, Network, Traffic},
+    trace::Timings,
+};
 use hdrhistogram::Histogram;
-use tokio::time::Instant;
-
-use super::{Identity, last_backup::LastBackup};
-use crate::{
-    archive::{
-        Progress,
-        progress::{Condition, Failure},
-    },
+use proof::{
+    error::{Code, Error, Result},
+    proof::Hash,
+    types::{NodeId, SegmentId, Seq},
+};
+use replication::{
     cluster::{
         answer::VitalsSource,
         timings,
         vitals::{PeerVitals, Trouble, Vitals},
     },
-    env::{Clock, Network, Traffic},
-    error::{Code, Error, Result},
     pipeline::{Gauges, entry_clock::EntryClock, gauge::Reading, ingest::Ingest},
-    proof::Hash,
     raft::{Consensus, Positions},
-    read::{KeyProofs, LiveKeys},
+    transfer::{fetch::Progress as FetchProgress, repair::Repairs},
+};
+use store::{
+    archive::{
+        Progress,
+        progress::{Condition, Failure},
+    },
     sealed::{
         LostRecords, SealedSizes,
         cold::{
@@ -40,11 +45,14 @@ use crate::{
         search::SearchFilterSizes,
     },
     state::{Sizes, State, settings::Settings},
-    trace::Timings,
-    transfer::{fetch::Progress as FetchProgress, repair::Repairs},
     tree::{HighWaterMark, Tree},
-    types::{NodeId, SegmentId, Seq},
     wal::{Disk, Wal, WalHealth, WalMetrics},
+};
+use tokio::time::Instant;
+
+use super::{Identity, last_backup::LastBackup};
+use crate::{
+    read::{KeyProofs, LiveKeys},
     witness::{Standing, Witnesses},
 };
 
@@ -85,7 +93,7 @@ pub struct NodeInfo {
     pub(super) authentication: Arc<AtomicBool>,
     pub(super) lacks_keys: Arc<AtomicBool>,
     pub(super) digests_fail: Arc<AtomicBool>,
-    pub(super) retention: Arc<super::retention::Shared>,
+    pub(super) retention: Arc<crate::retention::Shared>,
     pub(super) scrubs: super::scrubs::Scrubs,
     pub(super) witnessed: Arc<super::witnessed::Witnessed>,
     pub(super) grpc_port: Option<u16>,

@@ -2,25 +2,25 @@
 
 use std::{future::ready, sync::Arc, time::Duration};
 
+use base::{config::Config, data_dir::files::KEY_MAP_DIR, memory::Meter};
+use proof::{
+    error::Result,
+    proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX},
+    types::Seq,
+};
+use replication::pipeline::{
+    background::Recovery,
+    map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
+    worker,
+};
+use store::{
+    state::batch::{Condition, Draft},
+    wal::Driver,
+};
 use tokio::{sync::watch, time::sleep};
 
 use super::{Node, NodeInfo};
-use crate::{
-    config::Config,
-    data_dir::files::KEY_MAP_DIR,
-    error::Result,
-    memory::Meter,
-    pipeline::{
-        background::Recovery,
-        map::{AppliedHead, MapDeps, MapKeys, Mapping, Proposal},
-        worker,
-    },
-    proof::key_map::{HEAD_KEY, HEAD_STEP, LIMIT_MAX},
-    read::{KeyProofs, retry_after_repair},
-    state::batch::{Condition, Draft},
-    types::Seq,
-    wal::Driver,
-};
+use crate::read::{KeyProofs, retry_after_repair};
 
 /// Between two looks at the ledger while records flow. Waking for each entry would slow small writes.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -68,7 +68,7 @@ async fn follow_heads(node: NodeInfo, mapping: Arc<Mapping>, recovery: Recovery)
         if mapping.set_heads_error(read.as_ref().err())
             && let Err(error) = &read
         {
-            crate::warn!(%error, "the heads of the key map cannot be read; key proofs wait, writes go on");
+            base::warn!(%error, "the heads of the key map cannot be read; key proofs wait, writes go on");
         }
         let Ok(heads) = read else {
             sleep(READ_RETRY).await;
@@ -102,7 +102,7 @@ async fn write_heads(node: NodeInfo, mut proposals: watch::Receiver<Option<Propo
     while proposals.changed().await.is_ok() {
         let Some(proposal) = *proposals.borrow_and_update() else { continue };
         if let Err(error) = write_head(&node, proposal).await {
-            crate::debug!(%error, "a head of the key map was not written");
+            base::debug!(%error, "a head of the key map was not written");
         }
     }
 }

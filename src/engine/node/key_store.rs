@@ -11,31 +11,33 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    access::{
+        Grants, KeyRecord, LedgerKey, LedgerKeys, Need,
+        expiry::next_expiry_ms,
+        key::{self, KeyId},
+    },
+    env::Rng,
+};
 use bytes::Bytes;
 use futures_util::future::join_all;
+use proof::{
+    error::{Code, Error, Result},
+    types::{ACCESS_KEY_PREFIX, NodeId, Op, Seq},
+};
+use replication::cluster::vitals;
+use store::state::{
+    State,
+    batch::{Condition, Draft},
+    settings::LEVEL_EVIDENCE_GRANT,
+};
 use tokio::{
     sync::Mutex,
     time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::NodeInfo;
-use crate::{
-    access::{
-        Grants, KeyRecord, LedgerKey, LedgerKeys, Need,
-        expiry::next_expiry_ms,
-        key::{self, KeyId},
-    },
-    cluster::vitals,
-    env::Rng,
-    error::{Code, Error, Result},
-    read::{Consistency, Page, Scan, retry_after_repair},
-    state::{
-        State,
-        batch::{Condition, Draft},
-        settings::LEVEL_EVIDENCE_GRANT,
-    },
-    types::{ACCESS_KEY_PREFIX, NodeId, Op, Seq},
-};
+use crate::read::{Consistency, Page, Scan, retry_after_repair};
 
 /// Every member holds all keys in memory.
 const KEYS_MAX: usize = 10_000;
@@ -348,7 +350,7 @@ impl KeyStore {
 fn load_page(state: &State, scan: &Scan) -> Result<Page> {
     let page = state.scan(scan)?;
     if let Err(error) = state.sealed().keep_cold_access_records(&page.records) {
-        crate::warn!(%error, "the next start needs the archive to load the ledger's API keys");
+        base::warn!(%error, "the next start needs the archive to load the ledger's API keys");
     }
     Ok(page)
 }

@@ -5,11 +5,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use parking_lot::Mutex;
-
-use crate::{
+use base::{
     data_dir::{SmallFile, files::LAST_BACKUP_FILE},
     env::Env,
+};
+use parking_lot::Mutex;
+use proof::{
     error::Result,
     types::{Seq, TimestampMs},
 };
@@ -55,8 +56,9 @@ fn read(env: &Env, data_dir: &std::path::Path) -> Option<(TimestampMs, Seq)> {
 
 #[cfg(test)]
 mod tests {
+    use base::env::real::real_env;
+
     use super::*;
-    use crate::env::real::real_env;
 
     #[test]
     fn the_newest_is_known_after_a_restart() {

@@ -4,13 +4,14 @@
 
 use std::time::Duration;
 
-use super::NodeInfo;
-use crate::{
-    env::Clock,
-    raft::clocks::{Clocks, STEP_MS_MAX},
+use base::env::Clock;
+use proof::{
     time::{Iso, LedgerTime, ahead_ms, apart_in_words},
     types::TimestampMs,
 };
+use replication::raft::clocks::{Clocks, STEP_MS_MAX};
+
+use super::NodeInfo;
 
 impl NodeInfo {
     /// How far the ledger's last record is ahead of the time that this node goes by; none where it is not.
@@ -55,7 +56,7 @@ impl NodeInfo {
 pub(super) fn warn_of_long_gap(clocks: &Clocks, last_ms: TimestampMs) {
     let now_ms = clocks.now_ms();
     if last_ms > 0 && now_ms.saturating_sub(last_ms) > STEP_MS_MAX {
-        crate::warn!(
+        base::warn!(
             clock = %Iso(now_ms),
             last_record = %Iso(last_ms),
             "the clock is {} the ledger's last record. If the clock is wrong, stop the node and set the clock before \

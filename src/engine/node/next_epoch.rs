@@ -15,10 +15,7 @@
 
 use std::path::Path;
 
-use tokio::sync::oneshot;
-
-use super::{claim::remove_files, options::origin_of};
-use crate::{
+use base::{
     access::REVOKE_ALL_KEY,
     config::LedgerConfig,
     data_dir::{
@@ -27,9 +24,14 @@ use crate::{
         signing_key,
     },
     env::{Env, Io},
+};
+use proof::{
     error::{Code, Error, Result},
     proof::{growth::Growth, key::VerifierKey, leaf::Leaf},
-    raft::reseed,
+    types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq},
+};
+use replication::raft::reseed;
+use store::{
     segment::{
         FinishInfo, RecordRef, Segment, SegmentHead, SegmentWriter, file_name, is_unfinished, parse_name,
         remove,
@@ -40,9 +42,11 @@ use crate::{
         link::Link,
         signers::{Enrolment, enrol},
     },
-    types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq},
     wal::{Wal, WalOptions},
 };
+use tokio::sync::oneshot;
+
+use super::{claim::remove_files, options::origin_of};
 
 /// A directory that has become a node's.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,10 +1,10 @@
 //! What the configuration means for the parts of a node.
 
-use super::Identity;
-use crate::{
-    archiver::room::Room,
+use base::{
     config::{Config, LedgerConfig},
     env::Env,
+};
+use store::{
     index::IndexOptions,
     sealed::{SealedOptions, cold::cache::ColdCacheOptions},
     state::{
@@ -12,6 +12,9 @@ use crate::{
         settings::{FEATURE_LEVEL, Settings},
     },
 };
+
+use super::Identity;
+use crate::archiver::room::Room;
 
 /// What the read caches have of `storage.max_cache_size`, in sixteenths: segments that were just sealed, as they were in
 /// memory before; single records that are read again and again; rows of the index; blocks and tables of segments. The

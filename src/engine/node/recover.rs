@@ -25,7 +25,39 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::{Config, ExtraConfig},
+    data_dir::{
+        SmallFile,
+        files::{IDENTITY_FILE, RECOVERING_FILE, SEGMENTS_DIR},
+        identity, lock, refuse_unfinished_restore, with_checksum,
+    },
+    env::Env,
+};
+use proof::{
+    error::{Code, Error, Result},
+    proof::Hash,
+    types::{LogId, LogIndex, NodeId, SegmentId, Seq},
+};
+use replication::{
+    pipeline::{
+        Gauges,
+        apply::Apply,
+        background::{Background, BackgroundDeps},
+        worker::Notifier,
+    },
+    raft::{Alone, Boundary as LogEnd, Member},
+    transfer::{from_archive::FromArchive, log_reset::LogReset},
+};
 use serde::{Deserialize, Serialize};
+use store::{
+    archive::{Epoch, LedgerId, Manifest, fence},
+    sealed::Sealed,
+    segment::{BlockCache, Segment, file_name},
+    state::{State, boundary::Boundary, link::Link, settings::FEATURE_LEVEL},
+    tree::{HighWater, HighWaterMark, Tree},
+    wal::{RecoveredWal, Wal, WalOptions},
+};
 use tokio::{
     sync::watch,
     time::{sleep, timeout},
@@ -37,33 +69,7 @@ use super::{
     next_epoch::{NextEpoch, Restored, next_identity, remove_behind},
     options::{origin_of, state_options},
 };
-use crate::{
-    archive::{Epoch, LedgerId, Manifest, fence},
-    archiver::open_store,
-    config::{Config, ExtraConfig},
-    data_dir::{
-        SmallFile,
-        files::{IDENTITY_FILE, RECOVERING_FILE, SEGMENTS_DIR},
-        identity, lock, refuse_unfinished_restore, with_checksum,
-    },
-    env::Env,
-    error::{Code, Error, Result},
-    pipeline::{
-        Gauges,
-        apply::Apply,
-        background::{Background, BackgroundDeps},
-        worker::Notifier,
-    },
-    proof::Hash,
-    raft::{Alone, Boundary as LogEnd, Member},
-    sealed::Sealed,
-    segment::{BlockCache, Segment, file_name},
-    state::{State, boundary::Boundary, link::Link, settings::FEATURE_LEVEL},
-    transfer::{from_archive::FromArchive, log_reset::LogReset},
-    tree::{HighWater, HighWaterMark, Tree},
-    types::{LogId, LogIndex, NodeId, SegmentId, Seq},
-    wal::{RecoveredWal, Wal, WalOptions},
-};
+use crate::archiver::open_store;
 
 const HEADER: &str = "scribe recovering 1\n";
 

@@ -6,13 +6,15 @@
 
 use std::path::Path;
 
-use crate::{
+use base::{
     data_dir::{
         files::{IDENTITY_FILE, INDEX_DIR},
         lock,
     },
     env::Env,
-    error::{Code, Error, Result},
+};
+use proof::error::{Code, Error, Result};
+use store::{
     index::{Index, IndexOptions},
     sealed::{Sealed, SealedOptions},
 };

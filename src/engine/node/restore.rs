@@ -22,12 +22,7 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
-
-pub use self::origin::Origin;
-use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
-use crate::{
-    archive::{Entry, Epoch, fetched, object::unpack},
+use base::{
     config::LedgerConfig,
     data_dir::{
         SmallFile, create,
@@ -35,18 +30,27 @@ use crate::{
         lock, with_checksum,
     },
     env::{Env, OpenMode},
+};
+use parking_lot::Mutex;
+use proof::{
     error::{Code, Error, Result},
+    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
+};
+use replication::transfer::{
+    install::{Incoming, free_bytes, has_key_under},
+    room::{KeyedShare, Need, Room},
+};
+use store::{
+    archive::{Entry, Epoch, fetched, object::unpack},
     sealed::cold::access_records::AccessRecords,
     segment::{BlockCache, Segment, file_name, parse_stub_name, remove, stub_name},
     state::{boundary::Boundary, link::Link},
-    transfer::{
-        install::{Incoming, free_bytes, has_key_under},
-        room::{KeyedShare, Need, Room},
-    },
-    types::{ACCESS_KEY_PREFIX, NodeId, SegmentId},
-    verify::{self, Keeper, Report},
     wal::WalOptions,
 };
+use verify::{Keeper, Report};
+
+pub use self::origin::Origin;
+use super::next_epoch::{NextEpoch, Restored, next_identity, remove_behind};
 
 const HEADER: &str = "scribe restoring 1\n";
 
@@ -297,7 +301,7 @@ impl Restore {
         let open = if as_stub { Segment::from_stub } else { Segment::from_file };
         match open(file, &path, self.cache.clone()) {
             Err(error) if error.code() == Code::Corrupt => {
-                crate::warn!(%error, "what was in place is damaged: it is written again");
+                base::warn!(%error, "what was in place is damaged: it is written again");
                 Ok(None)
             }
             opened => opened.map(Some),

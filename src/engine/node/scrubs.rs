@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
-use super::{Node, NodeInfo};
-use crate::{
-    archiver::reread::Reread,
+use base::{
     config::{Config, ExtraConfig},
     data_dir::files::{SCRUB_ARCHIVE_FILE, SCRUB_LOCAL_FILE},
     env::Env,
+};
+use proof::types::SegmentId;
+
+use super::{Node, NodeInfo};
+use crate::{
+    archiver::reread::Reread,
     scrub::{Place, Report, Scrub},
-    types::SegmentId,
 };
 
 /// Each is none where it is off.

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
+use replication::raft::Stall;
 use tokio::time::sleep;
 
 use super::{NodeInfo, watched_disk::WatchedDisk};
-use crate::raft::Stall;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
@@ -60,9 +60,9 @@ pub async fn watch_storage(node: NodeInfo, disk: WatchedDisk, unsealed_bytes_max
         if node.consensus.set_stall(why.clone().map(|why| Stall { is_log, why })) {
             match why {
                 Some(why) => {
-                    crate::error!(why, "storage is stalled: this node is unhealthy; check its disk")
+                    base::error!(why, "storage is stalled: this node is unhealthy; check its disk")
                 }
-                None => crate::info!("storage works again"),
+                None => base::info!("storage works again"),
             }
         }
     }

@@ -18,29 +18,21 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    config::{Config, ExtraConfig, S3Config},
+    data_dir::{Lock, files::WAL_DIR, signing_key},
+    env::Env,
+    planted::is_planted,
+    runtime::Task,
+    trace::Timeline,
+};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::Instant};
-
-use super::{
-    Bootstrap, Identity, Node, NodeInfo, StartNote,
-    claim::lock_and_identify,
-    consistency::{self, CheckedFiles, check_files},
-    digests::Rounds,
-    expiry::expire_leases,
-    info::vitals,
-    last_backup::LastBackup,
-    ledger_time,
-    options::{origin_of, state_options, wanted_settings},
-    scrubs::Scrubs,
-    stalls::watch_storage,
-    watched_disk::WatchedDisk,
-    witnessed::{self, Witnessed},
-    writes,
+use proof::{
+    error::{Code, Error, Result},
+    proof::key::Signer,
 };
-use crate::{
-    archive::{Epoch, damaged::DamagedObjects},
-    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
+use replication::{
     cluster::{
         answer::{self, VitalsSource},
         attest::attest_what_is_sealed,
@@ -51,10 +43,6 @@ use crate::{
         level::raise_feature_level,
         vitals::{PeerVitals, keep_asking},
     },
-    config::{Config, ExtraConfig, S3Config},
-    data_dir::{Lock, files::WAL_DIR, signing_key},
-    env::Env,
-    error::{Code, Error, Result},
     pipeline::{
         Gauges, Pipeline, PipelineDeps,
         apply::Apply,
@@ -62,17 +50,7 @@ use crate::{
         founding::Founding,
         search_filters::BuildFilters,
     },
-    planted::is_planted,
-    proof::key::Signer,
     raft::{Consensus, Consistency, Member, Positions, Sabotage, finish_changes, replace_who_is_gone},
-    read::{KeyProofs, LiveKeys, Proofs, Reader},
-    runtime::Task,
-    sealed::cold::fetch::RemoteBlocks,
-    state::{
-        State,
-        settings::{FEATURE_LEVEL, Settings},
-    },
-    trace::Timeline,
     transfer::{
         catch_up::CatchUp,
         fetch::{FetchOptions, Fetcher, Tiering},
@@ -81,8 +59,38 @@ use crate::{
         repair::Repairs,
         sources::members_and_archive,
     },
+};
+use store::{
+    archive::{Epoch, damaged::DamagedObjects},
+    sealed::cold::fetch::RemoteBlocks,
+    state::{
+        State,
+        settings::{FEATURE_LEVEL, Settings},
+    },
     tree::{HighWater, HighWaterMark, Tree},
     wal::{Wal, WalOptions},
+};
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    Bootstrap, Identity, Node, NodeInfo, StartNote,
+    claim::lock_and_identify,
+    consistency::{self, CheckedFiles, check_files},
+    digests::Rounds,
+    info::vitals,
+    last_backup::LastBackup,
+    lease_expiry::expire_leases,
+    ledger_time,
+    options::{origin_of, state_options, wanted_settings},
+    scrubs::Scrubs,
+    stalls::watch_storage,
+    watched_disk::WatchedDisk,
+    witnessed::{self, Witnessed},
+    writes,
+};
+use crate::{
+    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
+    read::{KeyProofs, LiveKeys, Proofs, Reader},
     witness::{Witnesses, have_cosigned},
 };
 
@@ -194,7 +202,7 @@ async fn attempt(
     let watched = Env { io: Arc::new(disk.clone()), ..env.clone() };
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses, disk };
     let files = check_files(&watched, config, &start.identity, start.archive(), options.wal.clone()).await?;
-    crate::debug!("starting: segments and log are read, and nothing is missing");
+    base::debug!("starting: segments and log are read, and nothing is missing");
     let storage = start.open_storage(files)?;
     let consensus = start.join_consensus(&storage).await?;
     // From here on the node goes by the time of the majority, should its own clock be far off.
@@ -208,7 +216,7 @@ async fn attempt(
         Waited::NoLeader => false,
         Waited::FetchedSegments(why) => {
             unwind(storage, joined, archiver).await?;
-            crate::info!(why, "retrying startup");
+            base::info!(why, "retrying startup");
             return Ok(None);
         }
     };
@@ -462,7 +470,7 @@ impl Start<'_> {
             }));
         }
         if !is_recovered {
-            crate::warn!("no leader: serving only stale reads until a quorum is available");
+            base::warn!("no leader: serving only stale reads until a quorum is available");
         }
         Ok(())
     }
@@ -480,7 +488,7 @@ impl Start<'_> {
                 agreed = self.propose_settings(settings, state, consensus) => agreed?,
             },
             // The feature level follows the members by itself.
-            Some(in_force) if Settings { feature_level, ..in_force } != settings => crate::warn!(
+            Some(in_force) if Settings { feature_level, ..in_force } != settings => base::warn!(
                 ?in_force,
                 configured = ?settings,
                 "the ledger keeps the cluster settings it was founded with; this node's configuration differs"
@@ -502,7 +510,7 @@ impl Start<'_> {
             {
                 match consensus.commit(settings.encode()?).await {
                     Ok(_) => break,
-                    Err(refusal) => crate::debug!(?refusal, "the cluster settings are proposed again"),
+                    Err(refusal) => base::debug!(?refusal, "the cluster settings are proposed again"),
                 }
             }
             tokio::time::sleep(SETTINGS_RETRY).await;
@@ -527,7 +535,7 @@ impl Start<'_> {
             Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
         let info = NodeInfo {
             digests_fail: Arc::default(),
-            retention: super::retention::Shared::new(&self.options.extra),
+            retention: crate::retention::Shared::new(&self.options.extra),
             scrubs: Scrubs::open(env, config, &self.options.extra, archiver.reread.is_some()),
             witnessed: Witnessed::new(self.options.extra.digest_secs),
             identity: self.identity.clone(),

@@ -18,7 +18,7 @@ impl StartNote {
     /// From now on it waits for this: the end of a sentence that begins with "the node does not serve yet".
     pub fn set(&self, what: impl Into<String>) {
         let what = what.into();
-        crate::debug!("starting: {what}");
+        base::debug!("starting: {what}");
         *self.0.lock() = what;
     }
 

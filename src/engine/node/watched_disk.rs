@@ -7,9 +7,8 @@ use std::{
     sync::Arc,
 };
 
+use base::env::{File, Io, OpenMode};
 use parking_lot::Mutex;
-
-use crate::env::{File, Io, OpenMode};
 
 /// Cheap to clone; all clones are the same.
 #[derive(Clone, Debug)]
@@ -156,8 +155,9 @@ impl File for WatchedFile {
 
 #[cfg(test)]
 mod tests {
+    use base::sim::SimIo;
+
     use super::*;
-    use crate::sim::SimIo;
 
     #[test]
     fn a_call_is_the_oldest_until_it_returns_whatever_passes_it() {

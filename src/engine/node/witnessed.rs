@@ -3,17 +3,19 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::{
+    memory::Meter,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
 use parking_lot::Mutex;
+use proof::{
+    error::Result,
+    types::{ROUND_KEY, Record, TimestampMs, WITNESSED_KEY_PREFIX},
+};
 use tokio::time::sleep;
 
 use super::{NodeInfo, digests::DIGEST_SECS_DEFAULT};
-use crate::{
-    error::Result,
-    memory::Meter,
-    read::{Scan, Values, retry_after_repair},
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    types::{ROUND_KEY, Record, TimestampMs, WITNESSED_KEY_PREFIX},
-};
+use crate::read::{Scan, Values, retry_after_repair};
 
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_secs(30);
@@ -41,7 +43,7 @@ pub(super) async fn follow(node: NodeInfo) {
         match look(&node, known.as_ref()).await {
             Ok(newer) => known = newer.or(known),
             Err(error) => {
-                crate::debug!(%error, "the last witnessed round cannot be read");
+                base::debug!(%error, "the last witnessed round cannot be read");
                 sleep(RETRY).await;
             }
         }

@@ -11,14 +11,12 @@
 
 use std::time::Duration;
 
+use proof::error::{Code, Error};
+use replication::cluster::vitals;
+use store::wal::WalHealth;
 use tokio::time::sleep;
 
 use super::NodeInfo;
-use crate::{
-    cluster::vitals,
-    error::{Code, Error},
-    wal::WalHealth,
-};
 
 /// Why a node takes no writes. [`Reason::slug`] is what clients see and match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -175,9 +173,9 @@ pub(super) async fn log_changes(node: NodeInfo) {
         told = reason;
         match now {
             Some(NoWrites { reason, why }) => {
-                crate::warn!(reason = reason.slug(), why, "rejecting writes");
+                base::warn!(reason = reason.slug(), why, "rejecting writes");
             }
-            None => crate::info!("accepting writes again"),
+            None => base::info!("accepting writes again"),
         }
     }
 }

@@ -6,20 +6,24 @@
 
 use std::ops::{ControlFlow, Range};
 
+use base::{
+    memory::Meter,
+    sender::{Sender, SenderRuns},
+};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::{StreamName, is_event, seq_in_key},
+    types::{Op, Record, Seq},
+};
+use store::{
+    segment::{Caching, KeptBlocks, KeyEntry, RecordWalk, Segment, StoredKeys, lost},
+    state::settings::LEVEL_EVENTS,
+};
 
 use super::{
     Reader, Stretch,
     walk::{Step, Wanted},
-};
-use crate::{
-    error::{Code, Error, Result},
-    memory::Meter,
-    segment::{Caching, KeptBlocks, KeyEntry, LentRecord, RecordWalk, Segment, StoredKeys, lost},
-    sender::{Sender, SenderRuns},
-    state::settings::LEVEL_EVENTS,
-    stream_name::{StreamName, is_event, seq_in_key},
-    types::{Op, Record, Seq},
 };
 
 /// Most segments that one stretch passes without finding an event.
@@ -82,7 +86,7 @@ impl Reader {
     pub(super) fn walk_sealed_events(
         &self,
         stream: &StreamName,
-        step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
+        step: &mut Step<'_>,
         kept: &mut KeptBlocks,
         meter: Meter<'_>,
     ) -> Result<()> {
@@ -149,7 +153,7 @@ fn walk_by_runs(
     segment: &Segment,
     walk: &mut RecordWalk<'_>,
     stream: &StreamName,
-    step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
+    step: &mut Step<'_>,
 ) -> Result<()> {
     let end = step.left.end.min(segment.summary().end_seq);
     if let Some(part) = segment.stream(stream.prefix())? {
@@ -171,12 +175,7 @@ fn walk_by_runs(
     Ok(())
 }
 
-fn walk_by_keys(
-    segment: &Segment,
-    stream: &StreamName,
-    step: &mut Step<impl FnMut(&LentRecord<'_>) -> ControlFlow<()>>,
-    meter: Meter<'_>,
-) -> Result<()> {
+fn walk_by_keys(segment: &Segment, stream: &StreamName, step: &mut Step<'_>, meter: Meter<'_>) -> Result<()> {
     /// Events that are looked up at a time. Neighbours among them are read as one run, which fetches cold blocks ahead.
     const LOOKED_UP: usize = 64;
     let end = step.left.end.min(segment.summary().end_seq);

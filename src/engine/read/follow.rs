@@ -9,18 +9,17 @@ use std::{
     sync::Arc,
 };
 
+use base::{memory::Meter, sender::SenderRuns};
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    types::{Record, Seq},
+};
+use store::segment::{Caching, KeptBlocks, LentRecord};
 
 use super::{
     Reader, Subscriber,
     walk::{BYTES_MAX, Wanted},
-};
-use crate::{
-    error::Result,
-    memory::Meter,
-    segment::{Caching, KeptBlocks, LentRecord},
-    sender::SenderRuns,
-    types::{Record, Seq},
 };
 
 /// Records that follow each other, those of other keys left out.
@@ -65,7 +64,7 @@ impl Reader {
     /// keys. What is sealed is read from the disk.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment.
     pub fn stretch(&self, from: Seq, prefix: &[u8], meter: Meter<'_>) -> Result<Stretch> {
         self.gather(Wanted::Prefix(prefix), from..Seq(u64::MAX), meter)
     }

@@ -9,22 +9,23 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
-
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::{Code, Error, Result},
-    key_map::Snapshot,
-    memory::Meter,
-    pipeline::map::{AppliedHead, Checked, Mapping, Progress},
     proof::{
         Hash,
         key_map::{HEAD_KEY, HEAD_STEP, Head, HeadAt, KeyProof, LIMIT_MAX},
     },
+    types::Seq,
+};
+use replication::pipeline::map::{AppliedHead, Checked, Mapping, Progress};
+use store::{
+    key_map::Snapshot,
     sealed::Missing,
     segment::{Caching, RecordWalk},
     state::{State, Values},
-    types::Seq,
 };
+use tokio::time::timeout;
 
 /// How long a proof waits for a head that is recent enough.
 const PATIENCE: Duration = Duration::from_secs(2);

@@ -1,9 +1,10 @@
 //! What transactions leave beside their records: notes, and the table of leases.
 
 use bytes::Bytes;
+use proof::{error::Result, types::Seq};
+use store::{segment::Note, state::leases::Leases};
 
 use super::Reader;
-use crate::{error::Result, segment::Note, state::leases::Leases, types::Seq};
 
 impl Reader {
     /// Whether the ledger has reached this feature level.

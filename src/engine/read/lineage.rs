@@ -4,14 +4,14 @@
 use std::{ops::ControlFlow, sync::LazyLock};
 
 use bytes::Bytes;
-use quick_cache::sync::Cache;
-
-use super::Reader;
-use crate::{
+use proof::{
     error::Result,
-    index::KeyRange,
     types::{Op, Record, Seq},
 };
+use quick_cache::sync::Cache;
+use store::index::KeyRange;
+
+use super::Reader;
 
 /// About 16 MiB when full.
 const LINEAGES_CACHED: usize = 1 << 18;

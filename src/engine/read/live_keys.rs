@@ -11,17 +11,15 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
+use base::{
+    runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
+    threads::{Priority, budget, give_way_to_others, rest},
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proof::{error::Result, types::Seq};
+use store::state::State;
 use tokio::time::{Duration, Instant};
-
-use crate::{
-    error::Result,
-    runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
-    state::State,
-    threads::{Priority, budget, give_way_to_others, rest},
-    types::Seq,
-};
 
 /// A ledger of at most this many records is counted by whoever asks, within milliseconds.
 const COUNTED_AT_ONCE: u64 = 50_000;
@@ -135,7 +133,7 @@ impl Inner {
                 };
             }
             Err(error) => {
-                crate::warn!(%error, "keys could not be counted");
+                base::warn!(%error, "keys could not be counted");
                 schedule.next = Some(Instant::now() + RETRY);
                 drop(schedule);
                 // The next count may find it repaired.
@@ -243,16 +241,17 @@ pub(super) fn count(state: &State) -> Result<u64> {
 mod tests {
     use std::path::Path;
 
-    use super::*;
-    use crate::{
+    use base::sim::SimIo;
+    use store::{
         index::IndexOptions,
         sealed::{Sealed, SealedOptions},
-        sim::SimIo,
         state::{
             StateOptions,
             batch::{Batch, BatchView, Draft},
         },
     };
+
+    use super::*;
 
     /// The state of a ledger that has just started, with this many keys.
     fn started(keys: u64) -> Arc<State> {

@@ -26,6 +26,19 @@ mod walk;
 
 use std::sync::Arc;
 
+use base::memory::Meter;
+use proof::{error::Result, types::Seq};
+use replication::raft::Consensus;
+pub use replication::raft::Consistency;
+use store::state::State;
+pub use store::{
+    segment::{Caching, KeptBlocks, LentRecord},
+    state::{
+        Subscriber, Subscription, Values,
+        record::{Page, Record, Scan},
+    },
+};
+
 #[doc(hidden)]
 pub use self::removed::{OnErased, OnRemoved};
 pub use self::{
@@ -38,15 +51,6 @@ pub use self::{
     scoped::{ScopedReader, range_prefix},
     streams::StreamSummary,
     walk::Wanted,
-};
-use crate::{error::Result, memory::Meter, raft::Consensus, state::State, types::Seq};
-pub use crate::{
-    raft::Consistency,
-    segment::{Caching, KeptBlocks, LentRecord},
-    state::{
-        Subscriber, Subscription, Values,
-        record::{Page, Record, Scan},
-    },
 };
 
 /// Reads. Cheap to clone.
@@ -68,7 +72,7 @@ impl Reader {
     /// Waits until this node may answer a read of this consistency.
     ///
     /// # Errors
-    /// [`NoQuorum`](crate::error::Code::NoQuorum) when leadership cannot be confirmed.
+    /// [`NoQuorum`](proof::error::Code::NoQuorum) when leadership cannot be confirmed.
     pub async fn barrier(&self, consistency: Consistency) -> Result<()> {
         self.consensus.read_barrier(consistency).await
     }
@@ -82,7 +86,7 @@ impl Reader {
     /// The newest version of a key; a tombstone is returned as such.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
         self.newest_with(key, Meter::NONE)
     }
@@ -95,7 +99,7 @@ impl Reader {
     /// The version of a key as of position `at`, inclusive.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn as_of(&self, key: &[u8], at: Seq) -> Result<Option<Record>> {
         self.as_of_with(key, at, Meter::NONE)
     }
@@ -108,7 +112,7 @@ impl Reader {
     /// Versions of a key, newest first, with seq < `before`; as many as have `bytes_max` bytes, but one.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn history(
         &self,
         key: &[u8],
@@ -134,7 +138,7 @@ impl Reader {
     /// The record at a position.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn record(&self, seq: Seq) -> Result<Option<Record>> {
         self.record_with(seq, Meter::NONE)
     }
@@ -147,7 +151,7 @@ impl Reader {
     /// How many keys are live now. It goes through all but keyless events, some million a second.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn count_live(&self) -> Result<u64> {
         live_keys::count(&self.state)
     }
@@ -155,7 +159,7 @@ impl Reader {
     /// A page of live keys. The first scan after many new keys sorts them: call it where blocking is fine.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment that has to be read.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment that has to be read.
     pub fn scan(&self, scan: &Scan) -> Result<Page> {
         self.scan_with(scan, Meter::NONE)
     }

@@ -5,11 +5,12 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use crate::{
-    archive::Progress,
+use base::{
     env::{File, OpenMode},
-    error::{Code, Error, Result},
     memory::Meter,
+};
+use proof::{
+    error::{Code, Error, Result},
     proof::{
         Hash,
         bundle::push_entry,
@@ -24,11 +25,14 @@ use crate::{
         tiled::TileSource,
     },
     retention::Removed,
+    types::{NodeId, Op, Record, SegmentId, Seq},
+};
+use store::{
+    archive::Progress,
     sealed::Segments,
     segment::{Segment, StoredRecord, file_name},
     state::{State, signers::retired},
     tree::{Checkpoints, Cosigned, Signed, Tree},
-    types::{NodeId, Op, Record, SegmentId, Seq},
 };
 
 /// Checkpoints, proofs and sealed segments, for verifiers. Cheap to clone.

@@ -1,15 +1,16 @@
 //! What a read does when it meets a record that retention has removed. Unless it says otherwise, it fails: nothing is left out or
 //! marked unasked.
 
-use super::Reader;
-use crate::{
+use proof::{
     error::Result,
     proof::leaf::Leaf,
     retention::{Erased, Removed},
-    segment::StreamPart,
     stream_name::StreamName,
     types::{Record, Seq},
 };
+use store::segment::StreamPart;
+
+use super::Reader;
 
 /// What a walk does at an erased value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

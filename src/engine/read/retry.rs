@@ -4,12 +4,12 @@
 
 use std::future::Future;
 
-use crate::{
+use proof::{
     error::{Error, Result},
-    sealed::{KnownLoss, cold::pins::PinnedBlocks},
-    transfer::repair::Repairs,
     types::SegmentId,
 };
+use replication::transfer::repair::Repairs;
+use store::sealed::{KnownLoss, cold::pins::PinnedBlocks};
 
 /// The most segments that are repaired for one answer: a page goes through many.
 const REPAIRS_MAX: usize = 16;

@@ -5,19 +5,21 @@ use std::{
     ops::{ControlFlow, Range},
 };
 
-use bytes::Bytes;
-
-use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch, Values, Wanted};
-use crate::{
+use base::{
     access::{Act, Scope},
-    error::{Error, Result},
     memory::Meter,
-    retention::Erased,
-    segment::{Caching, KeptBlocks, LentRecord, Note},
     sender::SenderRuns,
+};
+use bytes::Bytes;
+use proof::{
+    error::{Error, Result},
+    retention::Erased,
     stream_name::StreamName,
     types::{Op, Seq, TimestampMs},
 };
+use store::segment::{Caching, KeptBlocks, LentRecord, Note};
+
+use super::{Lineage, Page, RangeAt, Reader, Record, Scan, StreamSummary, Stretch, Values, Wanted};
 
 /// One caller's reads. Methods are those of [`Reader`], and fail with 403 beyond the caller's grants.
 #[derive(Clone, Debug)]

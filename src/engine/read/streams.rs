@@ -7,19 +7,22 @@ use std::{
     ops::Bound::{Excluded, Included, Unbounded},
 };
 
+use base::memory::Meter;
+use proof::{
+    error::Result,
+    stream_name::{StreamName, seq_in_key},
+    types::{Op, Seq, TimestampMs},
+};
+use store::{
+    sealed::{Missing, may_have_keyed_events},
+    segment::{Caching, Segment, StoredKeys},
+    state::settings::LEVEL_EVENTS,
+};
+
 use super::{
     Reader,
     events::{own_position, positions},
     walk::RECORDS_MAX,
-};
-use crate::{
-    error::Result,
-    memory::Meter,
-    sealed::{Missing, may_have_keyed_events},
-    segment::{Caching, Segment, StoredKeys},
-    state::settings::LEVEL_EVENTS,
-    stream_name::{StreamName, seq_in_key},
-    types::{Op, Seq, TimestampMs},
 };
 
 /// Streams that are taken from the index at a time: the largest page of the API, and one more.

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
-use super::Reader;
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::Result,
-    memory::Meter,
     types::{Seq, TimestampMs},
 };
+
+use super::Reader;
 
 /// What a position says about the time that is looked for.
 enum Probe {

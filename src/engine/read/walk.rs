@@ -3,17 +3,17 @@
 
 use std::ops::{ControlFlow, Range};
 
-use super::Reader;
-use crate::{
+use base::{memory::Meter, sender::Sender};
+use proof::{
     error::{Error, Result},
-    memory::Meter,
-    read::OnRemoved,
     retention::Removed,
-    segment::{Caching, KeptBlocks, LentRecord, RecordWalk},
-    sender::Sender,
     stream_name::{StreamName, is_event, own_prefix},
     types::{Op, Seq, is_hidden_key},
 };
+use store::segment::{Caching, KeptBlocks, LentRecord, RecordWalk};
+
+use super::Reader;
+use crate::read::OnRemoved;
 
 /// Most records that one step looks at.
 pub(super) const RECORDS_MAX: usize = 4_096;
@@ -57,8 +57,11 @@ impl<'a> Wanted<'a> {
     }
 }
 
+/// Is lent each wanted record. Not generic, so that the walk is compiled once and not for each caller.
+type Visitor<'a> = &'a mut dyn FnMut(&LentRecord<'_>) -> ControlFlow<()>;
+
 /// A step that is under way.
-pub(super) struct Step<V> {
+pub(super) struct Step<'a> {
     /// The positions that are still to be looked at.
     pub left: Range<Seq>,
     pub caching: Caching,
@@ -69,10 +72,10 @@ pub(super) struct Step<V> {
     refusal: Option<Error>,
     records: usize,
     bytes: usize,
-    visit: V,
+    visit: Visitor<'a>,
 }
 
-impl<V: FnMut(&LentRecord<'_>) -> ControlFlow<()>> Step<V> {
+impl Step<'_> {
     /// Goes past a record, and shows it to the visitor if it is wanted.
     #[inline(always)]
     pub fn pass(&mut self, record: &LentRecord<'_>, mut is_wanted: bool) -> ControlFlow<()> {
@@ -102,7 +105,7 @@ impl Reader {
     /// A caller that bypasses the cache brings the same `kept` to every step.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io) and [`Corrupt`](crate::error::Code::Corrupt) of a segment. What was visited is void.
+    /// [`Io`](proof::error::Code::Io) and [`Corrupt`](proof::error::Code::Corrupt) of a segment. What was visited is void.
     pub fn walk(
         &self,
         wanted: Wanted<'_>,
@@ -110,7 +113,19 @@ impl Reader {
         caching: Caching,
         kept: &mut KeptBlocks,
         meter: Meter<'_>,
-        visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
+        mut visit: impl FnMut(&LentRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<Seq> {
+        self.walk_with(wanted, range, caching, kept, meter, &mut visit)
+    }
+
+    fn walk_with(
+        &self,
+        wanted: Wanted<'_>,
+        range: Range<Seq>,
+        caching: Caching,
+        kept: &mut KeptBlocks,
+        meter: Meter<'_>,
+        visit: Visitor<'_>,
     ) -> Result<Seq> {
         let count_max = range.end.0.saturating_sub(range.start.0).min(RECORDS_MAX as u64);
         let span = self.state.span(range.start, count_max as usize);

@@ -5,21 +5,22 @@
 
 use std::sync::Arc;
 
-use super::findings::Outcome;
-use crate::{
-    archive::store::is_frozen,
-    archiver::reread::Reread,
+use base::threads::{behind_others, budget};
+use proof::{
     error::{Code, Error, Result},
     proof::{Hash, consistency::verify_consistency, frontier::Frontier},
-    raft::Consensus,
-    read::Proofs,
+    types::SegmentId,
+};
+use replication::{raft::Consensus, transfer::repair::Repairs};
+use store::{
+    archive::store::is_frozen,
     sealed::{ListedSegment, Sealed},
     segment::{BlockCache, Segment},
     state::State,
-    threads::{behind_others, budget},
-    transfer::repair::Repairs,
-    types::SegmentId,
 };
+
+use super::findings::Outcome;
+use crate::{archiver::reread::Reread, read::Proofs};
 
 /// Records between two looks at whether clients wait.
 const PAUSE_EVERY_RECORDS: u64 = 256;

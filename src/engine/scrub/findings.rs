@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use base::data_dir::with_checksum;
+use proof::types::TimestampMs;
 use serde::{Deserialize, Serialize};
-
-use crate::{data_dir::with_checksum, types::TimestampMs};
 
 /// What became of one segment.
 #[derive(Clone, Debug, PartialEq, Eq)]

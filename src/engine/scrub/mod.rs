@@ -12,19 +12,21 @@ mod findings;
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use base::{
+    data_dir::SmallFile,
+    env::Env,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
 use parking_lot::Mutex;
+use proof::{
+    error::Result,
+    types::{SegmentId, TimestampMs},
+};
+use store::state::State;
 use tokio::time::{Instant, sleep};
 
 use self::findings::{Findings, Outcome, Pass};
 pub use self::{check::Place, findings::Tally};
-use crate::{
-    data_dir::SmallFile,
-    env::Env,
-    error::Result,
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    state::State,
-    types::{SegmentId, TimestampMs},
-};
 
 /// Between two looks at whether there is work.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -125,7 +127,7 @@ impl Scrub {
                 continue;
             };
             if before.is_none() {
-                crate::info!(place = runner.place.name(), %error, "the scrub waits");
+                base::info!(place = runner.place.name(), %error, "the scrub waits");
             }
             sleep(retry).await;
             retry = self.next_retry(retry);
@@ -166,7 +168,7 @@ impl Runner<'_> {
             (_, Some(Pass { left: 0, tally: Tally { records, verified, .. }, .. })) => {
                 findings.lock().complete(env.clock.now_ms());
                 self.save();
-                crate::info!(place = self.place.name(), records, verified, "the scrub has completed a pass");
+                base::info!(place = self.place.name(), records, verified, "the scrub has completed a pass");
             }
             (Some(_), Some(Pass { left, .. })) => self.check(SegmentId(left - 1)).await?,
             (Some(segments), None) if is_due => {
@@ -207,10 +209,10 @@ impl Runner<'_> {
         let (outcome, place) = (self.place.check(listed).await?, self.place.name());
         match (&outcome, before) {
             (Outcome::Damaged(error), None) => {
-                crate::error!(place, segment = %id, error, "the scrub has found damage")
+                base::error!(place, segment = %id, error, "the scrub has found damage")
             }
             (Outcome::Unreadable(error), None) => {
-                crate::warn!(place, segment = %id, error, "the scrub cannot read a segment")
+                base::warn!(place, segment = %id, error, "the scrub cannot read a segment")
             }
             _ => {}
         }
@@ -228,7 +230,7 @@ impl Runner<'_> {
         self.saved_at = Instant::now();
         let file = SmallFile::new(&*env.io, &file.0, file.1);
         if let Err(error) = without_blocking_others(HEAVY_BYTES, || file.replace(text.as_bytes())) {
-            crate::debug!(%error, "the scrub's findings were not saved");
+            base::debug!(%error, "the scrub's findings were not saved");
         }
     }
 }

@@ -5,24 +5,26 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-
-use crate::{
-    client::{Client, ClientError, split_url},
+use base::{
     config::WitnessAddress,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
+use bytes::Bytes;
+use client::{Client, ClientError, split_url};
+use parking_lot::Mutex;
+use proof::{
     error::{Code, Error, Result},
     proof::{
         cosignature::WitnessKey,
         note::{Note, NoteSignature},
         submission::Submission,
     },
-    read::{Proofs, retry_after_repair},
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    transfer::repair::Repairs,
-    tree::{Cosigned, Signed},
     types::Seq,
 };
+use replication::transfer::repair::Repairs;
+use store::tree::{Cosigned, Signed};
+
+use crate::read::{Proofs, retry_after_repair};
 
 /// How long a witness has for an answer.
 const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
@@ -200,7 +202,7 @@ impl Asked {
         let witness = self.key().name();
         let Err(trouble) = outcome else {
             if known.failures_in_turn >= SAID_AFTER_FAILURES {
-                crate::info!(witness, "the witness cosigns checkpoints again");
+                base::info!(witness, "the witness cosigns checkpoints again");
             }
             (known.trouble, known.failures_in_turn) = (None, 0);
             return 0;
@@ -210,13 +212,13 @@ impl Asked {
         let why = &trouble.why;
         // A split history is no hiccup: it is said at once, and once.
         if trouble.kind == Kind::Disputed && !was_disputed {
-            crate::error!(
+            base::error!(
                 witness,
                 why,
                 "the witness has seen another history of this ledger, and does not cosign this one"
             );
         } else if trouble.kind != Kind::Disputed && known.failures_in_turn + 1 == SAID_AFTER_FAILURES {
-            crate::warn!(witness, why, "the witness does not cosign checkpoints; nothing waits for it");
+            base::warn!(witness, why, "the witness does not cosign checkpoints; nothing waits for it");
         }
         known.trouble = Some(trouble);
         known.failures_in_turn = known.failures_in_turn.saturating_add(1);

@@ -20,11 +20,9 @@ use std::{
     sync::Arc,
 };
 
+use base::env::{Env, read_small, replace_small};
 use parking_lot::{Mutex, RwLock};
-
-use super::key_file;
-use crate::{
-    env::{Env, read_small, replace_small},
+use proof::{
     error::{Code, Error, Result},
     proof::{
         Hash,
@@ -35,8 +33,10 @@ use crate::{
         note::{NOTE_BYTES_MAX, Note, NoteSignature, SIGNATURES_MAX},
         submission::Submission,
     },
-    verify::file_stem,
 };
+use verify::file_stem;
+
+use super::key_file;
 
 /// The answer to a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ impl Keeper {
         for key in keys {
             let of_log = known.entry(key.name().to_owned()).or_default();
             if !of_log.contains(&key) {
-                crate::info!(log = key.name(), %key, "trusting a verifier key for this log");
+                base::info!(log = key.name(), %key, "trusting a verifier key for this log");
                 of_log.push(key);
             }
         }
@@ -175,7 +175,7 @@ impl Keeper {
         }
 
         let failed = |error: Error| {
-            crate::error!(log = origin, %error, "a checkpoint is not cosigned");
+            base::error!(log = origin, %error, "a checkpoint is not cosigned");
             refused(500, &error.message())
         };
         let log = self.log(origin).map_err(failed)?;
@@ -188,7 +188,7 @@ impl Keeper {
         }
         if size == newest.size && *checkpoint.root() != newest.root {
             self.keep(origin, "two-histories", &newest, &note);
-            crate::error!(
+            base::error!(
                 log = origin,
                 size,
                 "the log has signed two histories: both checkpoints are kept beside its newest one"
@@ -199,7 +199,7 @@ impl Keeper {
             verify_consistency(newest.size, size, &newest.root, checkpoint.root(), &submission.proof);
         if let Err(error) = proven {
             self.keep(origin, "unproven", &newest, &note);
-            crate::warn!(log = origin, %error, "a checkpoint does not go on from the last one, and is not cosigned");
+            base::warn!(log = origin, %error, "a checkpoint does not go on from the last one, and is not cosigned");
             return Err(refused(422, &error));
         }
 
@@ -276,7 +276,7 @@ impl Keeper {
         }
         let both = format!("{}\n{other}", newest.note.as_deref().unwrap_or_default());
         if let Err(error) = replace_small(&*self.env.io, &*self.env.rng, &path, both.as_bytes()) {
-            crate::error!(%error, path = %path.display(), "what a log has signed could not be kept");
+            base::error!(%error, path = %path.display(), "what a log has signed could not be kept");
         }
     }
 }
@@ -309,14 +309,13 @@ fn with_last_line(bytes: &[u8]) -> Option<Note> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
-        proof::{
-            consistency::consistency_proof, cosignature::Quorum, hash::leaf_hash, key::Signer,
-            memory::MemoryTree, tree::root,
-        },
-        sim::{SimIo, sim_env},
+    use base::sim::{SimIo, sim_env};
+    use proof::proof::{
+        consistency::consistency_proof, cosignature::Quorum, hash::leaf_hash, key::Signer,
+        memory::MemoryTree, tree::root,
     };
+
+    use super::*;
 
     const DIR: &str = "/witness";
 
@@ -408,7 +407,7 @@ mod tests {
         let mut changed = bytes.clone();
         changed[4] = b'3';
         for damaged in [&bytes[..0], &bytes[1..], &bytes[..bytes.len() - 9], &changed] {
-            replace_small(&io, &crate::env::real::OsRng, path, damaged).unwrap();
+            replace_small(&io, &base::env::real::OsRng, path, damaged).unwrap();
             assert!(matches!(add(&keeper(&io), &log.submission(0, 7)), Answer::Refused(500, _)));
         }
     }
@@ -435,7 +434,7 @@ mod tests {
         assert_eq!(stored.signatures().len(), 2);
 
         let of_earlier_release = stored.to_string().replace("\n\n", &format!("\n\n{unknown}"));
-        replace_small(&io, &crate::env::real::OsRng, path, of_earlier_release.as_bytes()).unwrap();
+        replace_small(&io, &base::env::real::OsRng, path, of_earlier_release.as_bytes()).unwrap();
         assert!(matches!(add(&keeper(&io), &log.submission(7, 9)), Answer::Cosigned(_)));
     }
 

@@ -8,10 +8,9 @@
 
 use std::{io::ErrorKind, path::Path};
 
+use base::env::{Env, read_small, replace_secret};
 use base64::{Engine, prelude::BASE64_STANDARD};
-
-use crate::{
-    env::{Env, read_small, replace_secret},
+use proof::{
     error::{Code, Error, Result},
     proof::cosignature::WitnessSigner,
 };

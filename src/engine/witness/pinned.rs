@@ -6,16 +6,16 @@
 
 use std::path::{Path, PathBuf};
 
-use serde_json::{Value as Json, json};
-
-use super::{Keeper, keeper::read_optional};
-use crate::{
-    client::Client,
-    env::{Env, replace_small},
+use base::env::{Env, replace_small};
+use client::Client;
+use proof::{
     error::{Code, Error, Result},
     proof::{checkpoint::Checkpoint, key::VerifierKey, note::Note},
-    verify::{ConsistencyAnswer, file_stem, keys},
 };
+use serde_json::{Value as Json, json};
+use verify::{ConsistencyAnswer, file_stem, keys};
+
+use super::{Keeper, keeper::read_optional};
 
 /// Why a node's keys were not accepted; only logged.
 type Refusal = Box<dyn std::error::Error + Send + Sync>;

@@ -8,24 +8,21 @@
 //! ```
 //!
 //! That all are asked about the same checkpoint is what gives one note many lines. Takes checkpoints that this member
-//! has signed while it leads; adds lines to them and to [`Cosigned`](crate::tree::Cosigned). Nothing waits for this.
+//! has signed while it leads; adds lines to them and to [`Cosigned`](store::tree::Cosigned). Nothing waits for this.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::{join, join_all};
+use proof::proof::note::{Note, NoteSignature};
+use replication::{raft::Consensus, transfer::repair::Repairs};
+use store::tree::{ShowCheckpoint, Signed};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
 
 use super::asked::{Asked, Witnesses};
-use crate::{
-    proof::note::{Note, NoteSignature},
-    raft::Consensus,
-    read::Proofs,
-    transfer::repair::Repairs,
-    tree::{ShowCheckpoint, Signed},
-};
+use crate::read::Proofs;
 
 /// The least time between two rounds.
 const ROUND_EVERY: Duration = Duration::from_secs(1);

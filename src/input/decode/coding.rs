@@ -7,10 +7,10 @@
 //! it does not own.
 
 use bytes::{Buf, Bytes};
+use proof::error::{Code, Error, Result};
 use zstd::stream::raw::{DParameter, Decoder as Zstd, Operation};
 
 use super::{deflate::Deflate, gzip::Gzip, lz4::Lz4, malformed};
-use crate::error::{Code, Error, Result};
 
 /// Most decoded bytes given at once (an identity-coded chunk is given as it came).
 pub const PIECE_BYTES: usize = 64 << 10;

@@ -1,9 +1,9 @@
 //! `Content-Encoding: deflate`: zlib's format (RFC 1950), or the bare stream (RFC 1951) that some senders mean by it.
 
 use flate2::{Decompress, FlushDecompress, Status};
+use proof::error::Result;
 
 use super::malformed;
-use crate::error::Result;
 
 #[derive(Default)]
 pub struct Deflate {

@@ -2,15 +2,16 @@
 //!
 //! This is the bulk path at its fastest: a frame that lies whole in its piece is read where it lies. Of one that does
 //! not, only head and key are put together first; its value goes to the draft as it comes, so that it is held once.
-//! This module does not own the frames' layout ([`wire`](crate::wire)) nor the body's size limit: the caller counts.
+//! This module does not own the frames' layout ([`wire`](base::wire)) nor the body's size limit: the caller counts.
+
+use base::wire::{FRAME_HEAD_BYTES, FrameHead};
+use proof::{
+    error::{Code, Error, Result},
+    types::{KEY_BYTES_MAX, Op, VALUE_BYTES_MAX},
+};
+use store::state::batch::Draft;
 
 use super::{at, malformed};
-use crate::{
-    error::{Code, Error, Result},
-    state::batch::Draft,
-    types::{KEY_BYTES_MAX, Op, VALUE_BYTES_MAX},
-    wire::{FRAME_HEAD_BYTES, FrameHead},
-};
 
 /// Reads frames from a body that arrives in pieces.
 #[derive(Debug, Default)]
@@ -163,13 +164,11 @@ impl Frames {
 
 #[cfg(test)]
 mod tests {
+    use base::wire::push_frame;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        decode::testing::{cut_into_pieces, same_outcome, seen},
-        wire::push_frame,
-    };
+    use crate::decode::testing::{cut_into_pieces, same_outcome, seen};
 
     fn decode(pieces: &[&[u8]]) -> Result<Draft> {
         let (mut frames, mut draft) = (Frames::default(), Draft::new());

@@ -5,9 +5,9 @@
 //! what a server must not give away.
 
 use flate2::{Crc, Decompress, FlushDecompress, Status};
+use proof::error::Result;
 
 use super::malformed;
-use crate::error::Result;
 
 /// Flags of a member's head.
 const FHCRC: u8 = 2;

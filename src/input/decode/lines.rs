@@ -2,11 +2,10 @@
 //!
 //! A line that lies whole in its piece is not copied. Blank lines and byte-order marks are dropped; UTF-16 is converted.
 
+use base::wire::text::{ToUtf8, without_mark};
+use proof::error::{Error, Result};
+
 use super::at;
-use crate::{
-    error::{Error, Result},
-    wire::text::{ToUtf8, without_mark},
-};
 
 /// An invalid line of a file or a request body.
 #[derive(Debug)]

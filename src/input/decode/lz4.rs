@@ -12,9 +12,9 @@
 use std::io::{self, Read};
 
 use lz4_flex::frame::FrameDecoder;
+use proof::error::Result;
 
 use super::malformed;
-use crate::error::Result;
 
 const MAGIC: u32 = 0x184D_2204;
 const SKIPPED_MAGIC: u32 = 0x184D_2A50;

@@ -1,4 +1,4 @@
-//! From a bulk body's bytes to a [`Draft`](crate::state::batch::Draft), as the bytes arrive.
+//! From a bulk body's bytes to a [`Draft`](store::state::batch::Draft), as the bytes arrive.
 //!
 //! ```text
 //! chunk ─► coding (identity, gzip, zstd, lz4) ─► pieces of ≤ 64 KiB ─► frames | ndjson ─► Draft
@@ -16,7 +16,7 @@ mod lz4;
 pub mod ndjson;
 mod usual_put;
 
-use crate::error::{Code, Error};
+use proof::error::{Code, Error};
 
 /// The same error, saying where in the body it is.
 fn at(place: std::fmt::Arguments<'_>, error: &Error) -> Error {
@@ -31,10 +31,8 @@ fn malformed(message: impl Into<String>) -> Error {
 pub mod testing {
     //! What the decoders' tests share: cutting a body, and looking into a draft.
 
-    use crate::{
-        state::batch::{Batch, BatchView, Draft},
-        types::Op,
-    };
+    use proof::types::Op;
+    use store::state::batch::{Batch, BatchView, Draft};
 
     /// The same bytes in several pieces, some perhaps empty.
     #[cfg(test)]
@@ -56,7 +54,7 @@ pub mod testing {
 
     /// Two ways of reading one body agree: the same operations, or the same error.
     #[cfg(test)]
-    pub(crate) fn same_outcome(one: crate::error::Result<Draft>, other: crate::error::Result<Draft>) {
+    pub(crate) fn same_outcome(one: proof::error::Result<Draft>, other: proof::error::Result<Draft>) {
         assert_eq!(one.map(seen), other.map(seen));
     }
 }

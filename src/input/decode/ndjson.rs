@@ -4,16 +4,15 @@
 //! other. A byte-order mark and UTF-16 are what some programs save text with, and are read. This module does not own
 //! the body's size limit: the caller counts.
 
+use proof::error::{Error, Result};
+use store::state::batch::Draft;
+
 use super::{
     lines::{LineError, Lines},
     malformed,
     usual_put::UsualPut,
 };
-use crate::{
-    decode::fields::{Fields, is_object},
-    error::{Error, Result},
-    state::batch::Draft,
-};
+use crate::decode::fields::{Fields, is_object};
 
 /// Reads lines from a body that arrives in pieces.
 #[derive(Debug, Default)]
@@ -94,14 +93,11 @@ pub fn json_error(line: &[u8], error: &serde_json::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use proof::{error::Code, types::Op};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        decode::testing::{cut_into_pieces, same_outcome, seen},
-        error::Code,
-        types::Op,
-    };
+    use crate::decode::testing::{cut_into_pieces, same_outcome, seen};
 
     fn decode(pieces: &[&[u8]]) -> Result<Draft> {
         let (mut lines, mut draft) = (Ndjson::default(), Draft::new());

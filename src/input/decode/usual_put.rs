@@ -2,7 +2,9 @@
 //!
 //! Takes only lines that the parser takes, and reads them alike. All others, and so all errors, are the parser's.
 
-use crate::{events::json::is_json, wire::unescape::unescape};
+use base::wire::unescape::unescape;
+
+use crate::events::json::is_json;
 
 /// A longer line is left to the parser, so that the memory here, which no budget counts, stays small.
 const LINE_BYTES_MAX: usize = 64 << 10;

@@ -1,12 +1,12 @@
 //! Turns a CloudEvent in binary mode, whose attributes are HTTP headers, into its structured JSON form (CloudEvents 1.0).
 
+use base::wire::json::write_string;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use hyper::{HeaderMap, header::CONTENT_TYPE};
 use percent_encoding::percent_decode;
 use serde_json::{Map, Value};
 
 use super::json::is_json;
-use crate::wire::json::write_string;
 
 /// The event of a request with a `ce-id` header. JSON data keeps its bytes. Attributes are sorted, so that a retry gives the
 /// same event.

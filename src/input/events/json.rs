@@ -6,9 +6,8 @@
 #[cfg(target_arch = "x86_64")]
 mod avx2;
 
+use base::wire::json::plain_bytes;
 use smallvec::SmallVec;
-
-use crate::wire::json::plain_bytes;
 
 /// A value that is nested deeper counts as broken. Go's decoder, and so Kubernetes, stops at 10,000.
 pub const DEPTH_MAX: usize = 16_384;

@@ -16,14 +16,14 @@ mod tests;
 
 use std::{borrow::Cow, fmt::Display};
 
+use base::wire::escape::write_event_text;
 use chrono::{DateTime, Datelike, Timelike, Utc};
-
-use super::{json::ESCAPE_STEP_BYTES, split::Emit};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
-    wire::escape::write_event_text,
 };
+
+use super::{json::ESCAPE_STEP_BYTES, split::Emit};
 
 /// The most labels of a stream, and the most metadata of an entry: sorting takes memory for each. Loki allows 15 and 128.
 const PAIRS_MAX: usize = 4_096;

@@ -11,7 +11,5 @@ pub mod otlp;
 mod protobuf;
 pub mod split;
 
-pub use crate::{
-    sender::{Sender, SenderRuns},
-    stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, StreamName, seq_digits, seq_in_key},
-};
+pub use base::sender::{Sender, SenderRuns};
+pub use proof::stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, StreamName, seq_digits, seq_in_key};

@@ -13,12 +13,12 @@ mod text;
 mod values;
 
 use memchr::memchr;
-
-use self::{input::Input, state::State, text::Text};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
 };
+
+use self::{input::Input, state::State, text::Text};
 
 /// Takes an event, and whether the event is valid JSON.
 pub type Emit<'a> = dyn FnMut(&[u8], bool) -> Result<()> + 'a;

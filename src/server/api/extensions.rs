@@ -3,12 +3,11 @@
 use std::{convert::Infallible, sync::Arc};
 
 use axum::extract::FromRequestParts;
+use base::access::{Public, Scope, key::KeyHash};
 use hyper::{
     HeaderMap,
     http::{Extensions, request::Parts},
 };
-
-use crate::access::{Public, Scope, key::KeyHash};
 
 /// What the connection says about a request's sender; the guard finds it among the request's extensions.
 #[derive(Clone, Debug)]

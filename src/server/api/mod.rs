@@ -32,6 +32,8 @@ mod response;
 mod router;
 mod timing;
 
+pub use input::decode;
+
 pub(crate) use self::listener::{handover::Handover, serve::serve_with_handover};
 pub use self::{
     app::{
@@ -51,16 +53,15 @@ pub use self::{
         TreeStatus,
     },
 };
-pub use crate::decode;
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
+    use base::access::Need;
     use hyper::Method;
 
     use super::{OPENAPI, http::keys, router::route};
-    use crate::access::Need;
 
     /// What a call needs is said three times, once for each way to show a key.
     #[test]

@@ -15,11 +15,10 @@ use std::{
     time::Duration,
 };
 
+use base::{memory::Budget, threads::budget, trace::Tracer};
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::{memory::Budget, threads::budget, trace::Tracer};
 
 mod answers;
 mod events;

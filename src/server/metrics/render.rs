@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, sync::atomic::Ordering::Relaxed};
 
+use base::{
+    env::real::{ProcessUse, descriptors_max},
+    memory::Usage,
+};
 use hdrhistogram::Histogram;
+use proof::error::Code;
 use serde_json::{Map, Value, json};
 
 use super::{Metrics, MetricsSnapshot, Operation, Stat, Timing};
-use crate::{
-    env::real::{ProcessUse, descriptors_max},
-    error::Code,
-    memory::Usage,
-};
 
 const QUANTILES: [(f64, &str); 3] = [(0.5, "p50"), (0.95, "p95"), (0.99, "p99")];
 

@@ -2,6 +2,16 @@
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
+use base::{
+    access::key::KeyId,
+    audit::{AuditEvent, Event},
+    config::Config,
+    data_dir::{SmallFile, files::ADMIN_KEY_FILE},
+    env::{Env, Io},
+    runtime::Task,
+};
+use engine::node::{KeySpec, KeyStore, NewKey, Node};
+use proof::{error::Result, types::NodeId};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, block_in_place},
@@ -9,18 +19,7 @@ use tokio::{
 };
 
 use super::{audit, http::HttpPort};
-use crate::{
-    access::key::KeyId,
-    api::Guard,
-    audit::{AuditEvent, Event},
-    config::Config,
-    data_dir::{SmallFile, files::ADMIN_KEY_FILE},
-    env::{Env, Io},
-    error::Result,
-    node::{KeySpec, KeyStore, NewKey, Node},
-    runtime::Task,
-    types::NodeId,
-};
+use crate::api::Guard;
 
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -89,7 +88,7 @@ impl Upkeep {
                 self.name_open_members();
                 let failure = self.provide_keys().await.err();
                 if let Some(error) = failure.as_ref().filter(|error| Some(error.code()) != last_failure) {
-                    crate::warn!(
+                    base::warn!(
                         why = error.message(),
                         "the ledger's API keys are not ready; keys from the configuration still work"
                     );
@@ -109,7 +108,7 @@ impl Upkeep {
             .filter(|id| node.authenticates(*id) == Some(false))
             .collect();
         if !open.is_empty() && open != self.open_members {
-            crate::warn!(
+            base::warn!(
                 members = ?open,
                 "some members ask for no credentials, which opens the whole ledger: set security.auth.enabled on them"
             );
@@ -140,7 +139,7 @@ impl Upkeep {
         let (key, file) = (&*key, SmallFile::new(&*self.io, &self.data_dir, ADMIN_KEY_FILE));
         let save = || block_in_place(|| file.replace_secret(format!("{}\n", key.secret).as_bytes()));
         if self.store.create_first_admin(key, save).await? {
-            crate::warn!(path = %file.path().display(), "generated the initial admin API key; move its file to a safe place");
+            base::warn!(path = %file.path().display(), "generated the initial admin API key; move its file to a safe place");
             self.guard
                 .audit()
                 .record(Event::new(AuditEvent::KeyChange, "create").on(key.id).saying("the first admin"));

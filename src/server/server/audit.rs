@@ -5,20 +5,21 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    audit::{Audit, AuditEvent, Event, record_key},
+    env::Clock,
+    tls::{NodeTls, date, now_secs},
+};
+use engine::node::{NodeInfo, Reason};
+use proof::{
+    error::{Code, Result},
+    types::{NodeId, TimestampMs},
+};
+use replication::pipeline::ingest::Ingest;
+use store::state::batch::{Condition, Draft};
 use tokio::{
     sync::oneshot,
     time::{Instant, sleep, timeout},
-};
-
-use crate::{
-    audit::{Audit, AuditEvent, Event, record_key},
-    env::Clock,
-    error::{Code, Result},
-    node::{NodeInfo, Reason},
-    pipeline::ingest::Ingest,
-    state::batch::{Condition, Draft},
-    tls::{NodeTls, date, now_secs},
-    types::{NodeId, TimestampMs},
 };
 
 const TICK: Duration = Duration::from_secs(1);
@@ -57,7 +58,7 @@ pub(super) async fn run(
     audit.flush();
     audit.record(system("stop"));
     if timeout(STOP_PATIENCE, writer.write_waiting()).await.is_err() || writer.pending.is_some() {
-        crate::warn!("the last audit events could not be written to the ledger: they are in this log only");
+        base::warn!("the last audit events could not be written to the ledger: they are in this log only");
     }
 }
 
@@ -134,7 +135,7 @@ impl Writer<'_> {
             let Some(events) = &self.pending else { return };
             match self.put(events).await {
                 Err(error) if error.code() != Code::PreconditionFailed => {
-                    return crate::debug!(%error, "audit events wait for the ledger");
+                    return base::debug!(%error, "audit events wait for the ledger");
                 }
                 _ => self.pending = None,
             }

@@ -2,6 +2,8 @@
 
 use std::{io, net::SocketAddr, sync::Arc};
 
+use base::{config::Config, runtime::Tasks, tls::NodeTls};
+use proof::error::{Error, Result};
 use tokio::{
     sync::{mpsc, oneshot},
     task::JoinHandle,
@@ -9,11 +11,7 @@ use tokio::{
 
 use crate::{
     api::{self, App, Backend, Guard, Handover, Limits, Listeners, NodeView, ReloadRequest},
-    config::Config,
-    error::{Error, Result},
     metrics::Metrics,
-    runtime::Tasks,
-    tls::NodeTls,
 };
 
 /// The bound port, and what all servers on it share.

@@ -11,20 +11,23 @@ mod traces;
 
 use std::sync::Arc;
 
-use self::{http::HttpPort, reload::Reloader, signals::Signals, supervisor::Supervisor};
-use crate::{
-    api::{Guard, Limits},
+use base::{
     config::{Config, NodeArgs, Settings},
     env::{
         Env,
         real::{descriptors_max, reserved_descriptors},
     },
-    error::{Error, Result},
     logging::{LogFilter, LogWriter},
     memory::Budget,
-    metrics::Metrics,
     runtime::standby,
     tls::NodeTls,
+};
+use proof::error::{Error, Result};
+
+use self::{http::HttpPort, reload::Reloader, signals::Signals, supervisor::Supervisor};
+use crate::{
+    api::{Guard, Limits},
+    metrics::Metrics,
 };
 
 /// Serves until a signal stops the process or the node cannot go on.
@@ -66,7 +69,7 @@ async fn serve(
 ) -> Result<()> {
     let config = &settings.config;
     if let Some(fitted) = settings.fitted_defaults() {
-        crate::info!("{fitted}");
+        base::info!("{fitted}");
     }
     log_connection_limit(config.limits.max_connections as u64);
     let Signals { shutdown, hangup } = Signals::catch(&env.tasks)?;
@@ -74,7 +77,7 @@ async fn serve(
     env.tasks.let_run("tls-files", tls.clone().follow_files());
     let guard = Guard::of(settings, env.clock.clone())?;
     if let Some(warning) = guard.warning() {
-        crate::warn!("{warning}");
+        base::warn!("{warning}");
     }
     let limits = Limits::from(config.limits.clone());
     let (bucket_changes, bucket) = tokio::sync::watch::channel(config.storage.s3.clone());
@@ -107,7 +110,7 @@ fn log_connection_limit(wanted: u64) {
     let all = descriptors_max();
     let for_clients = all.saturating_sub(reserved_descriptors(all));
     if for_clients < wanted {
-        crate::info!(
+        base::info!(
             "the open file limit of {all} (ulimit -n, LimitNOFILE=) allows fewer than {for_clients} client connections, \
              below limits.max_connections = {wanted}"
         );

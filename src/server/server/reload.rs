@@ -12,6 +12,13 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    audit::{AuditEvent, Event},
+    config::{AuditConfig, NodeArgs, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
+    logging::LogFilter,
+    tls::NodeTls,
+};
+use proof::error::{Error, Result};
 use tokio::{
     signal::unix::Signal,
     sync::{mpsc, watch},
@@ -21,12 +28,7 @@ use tokio::{
 
 use crate::{
     api::{Guard, Limits, Policy, ReloadRequest},
-    audit::{AuditEvent, Event},
-    config::{AuditConfig, NodeArgs, Reloaded, S3Config, Settings, process_environment, schema::all_keys},
-    error::{Error, Result},
-    logging::LogFilter,
     metrics::Metrics,
-    tls::NodeTls,
 };
 
 /// A watched file counts once two polls have read the same, so that one caught while it is written locks nobody out.
@@ -80,7 +82,7 @@ impl Reloader {
         let outcome = block_in_place(|| self.try_reload(by));
         match &outcome {
             Ok(Reloaded { changed, after_restart, overridden, fixed_by_ledger }) => {
-                crate::info!(
+                base::info!(
                     ?changed,
                     ?after_restart,
                     ?overridden,
@@ -120,7 +122,7 @@ impl Reloader {
         }
         self.settings = next;
         for note in fresh.notes.into_iter().chain(self.guard.warning()) {
-            crate::warn!("configuration: {note}");
+            base::warn!("configuration: {note}");
         }
         Ok(report)
     }
@@ -150,7 +152,7 @@ impl Reloader {
         }
         self.audit_changes(None, &changed, &self.settings);
         self.guard.commit(policy);
-        crate::info!(?changed, "credential files changed and were reloaded");
+        base::info!(?changed, "credential files changed and were reloaded");
         Polled::Unchanged
     }
 
@@ -178,7 +180,7 @@ impl Reloader {
     }
 
     fn report_failure(&self, by: Option<&str>, error: &Error) {
-        crate::error!(why = error.message(), "reload failed; keeping the previous settings and API keys");
+        base::error!(why = error.message(), "reload failed; keeping the previous settings and API keys");
         // Without the reason: it may quote a mistyped line, and the ledger would keep that for ever.
         self.guard.audit().record(Event::new(AuditEvent::ConfigChange, "reload").by(by).failed());
     }
@@ -187,7 +189,8 @@ impl Reloader {
 /// A node that was started without any source of credentials has no store to give a key to.
 #[cfg(feature = "s3")]
 fn check_bucket_key(old: &Settings, new: &Settings) -> Result<()> {
-    use crate::{archive::s3::S3Options, error::Code};
+    use proof::error::Code;
+    use store::archive::s3::S3Options;
     let has_key = |settings: &Settings| {
         S3Options::of(settings.config.storage.s3.clone(), &settings.extra, |name| std::env::var(name).ok())
             .is_ok()

@@ -8,9 +8,9 @@ use std::{
     time::Duration,
 };
 
+use engine::{node::NodeInfo, read::Consistency};
+use proof::error::Result;
 use tokio::time::sleep;
-
-use crate::{error::Result, node::NodeInfo, read::Consistency};
 
 /// The variable that says where the service manager listens.
 const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
@@ -39,7 +39,7 @@ pub async fn notify_when_ready(node: NodeInfo) {
     let mut last_code = None;
     while let Err(error) = check_ready(&node).await {
         if last_code.replace(error.code()) != Some(error.code()) {
-            crate::info!(why = error.message(), "the service manager is kept waiting");
+            base::info!(why = error.message(), "the service manager is kept waiting");
         }
         sleep(PAUSE).await;
     }
@@ -55,7 +55,7 @@ async fn check_ready(node: &NodeInfo) -> Result<()> {
 pub fn notify(state: State) {
     let Some(socket) = std::env::var_os(SOCKET_VARIABLE) else { return };
     if let Err(error) = send(&socket, state) {
-        crate::warn!(%error, ?socket, ?state, "the service manager could not be told of the node's state");
+        base::warn!(%error, ?socket, ?state, "the service manager could not be told of the node's state");
     }
 }
 

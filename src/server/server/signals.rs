@@ -1,11 +1,8 @@
 //! The signals that the process catches; each of them would end it otherwise.
 
+use base::runtime::Tasks;
+use proof::error::{Error, Result};
 use tokio::signal::unix::{Signal, SignalKind, signal};
-
-use crate::{
-    error::{Error, Result},
-    runtime::Tasks,
-};
 
 /// The signals that mean something.
 pub(super) struct Signals {
@@ -50,6 +47,6 @@ impl Shutdown {
 /// Takes a signal that would end the process, for as long as that lasts.
 async fn outlive(mut signal: Signal) {
     while signal.recv().await.is_some() {
-        crate::info!("a signal has come that may ask for a new log: log lines go to standard error");
+        base::info!("a signal has come that may ask for a new log: log lines go to standard error");
     }
 }

@@ -2,6 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::{
+    config::{Config, ExtraConfig, S3Config},
+    env::{Env, real::is_in_memory},
+    logging,
+};
+use engine::{
+    membership::Membership,
+    node::{Ended, KeyStore, Node, NodeInfo, StartNote, StartOptions},
+};
+use proof::error::{Code, Error, Result};
+use store::wal::{Driver, WalOptions};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, sleep},
@@ -14,16 +25,7 @@ use super::{
     signals::Shutdown,
     traces::Exporter,
 };
-use crate::{
-    api::{Live, Starting},
-    config::{Config, ExtraConfig, S3Config},
-    env::{Env, real::is_in_memory},
-    error::{Code, Error, Result},
-    logging,
-    membership::Membership,
-    node::{Ended, KeyStore, Node, NodeInfo, StartNote, StartOptions},
-    wal::{Driver, WalOptions},
-};
+use crate::api::{Live, Starting};
 
 /// How long what is left of a node may take to let go of its files.
 const RELEASE_PATIENCE: Duration = Duration::from_secs(5);
@@ -64,7 +66,7 @@ impl Supervisor<'_> {
         loop {
             let Some((server, node, membership)) = self.start(membership).await? else {
                 // As after a crash: whatever the start was doing, the next one does it again.
-                crate::info!("stopped while starting");
+                base::info!("stopped while starting");
                 return Ok(());
             };
             let next = self.serve(server, &node, membership).await;
@@ -74,7 +76,7 @@ impl Supervisor<'_> {
             let next = next?;
             stopped?;
             if matches!(next, Next::Exit) {
-                crate::info!("stopped");
+                base::info!("stopped");
                 return Ok(());
             }
             released(in_use).await;
@@ -144,9 +146,9 @@ impl Supervisor<'_> {
         };
         readiness.stop().await;
         match &next {
-            Err(why) => crate::error!(why = why.message(), "fatal error; shutting down"),
-            Ok(Next::Restart(why)) => crate::info!(why, "restarting the node"),
-            Ok(Next::Exit) => crate::info!("stopping: graceful shutdown, draining in-flight requests"),
+            Err(why) => base::error!(why = why.message(), "fatal error; shutting down"),
+            Ok(Next::Restart(why)) => base::info!(why, "restarting the node"),
+            Ok(Next::Exit) => base::info!("stopping: graceful shutdown, draining in-flight requests"),
         }
         if !matches!(next, Ok(Next::Restart(_))) {
             service_manager::notify(service_manager::State::Stopping);
@@ -155,7 +157,7 @@ impl Supervisor<'_> {
         drop(hour);
         membership.detach().await;
         if !server.close().await {
-            crate::warn!("some requests were cut off after limits.shutdown_timeout");
+            base::warn!("some requests were cut off after limits.shutdown_timeout");
         }
         access.detach().await;
         if let Some(exporting) = exporting {
@@ -168,7 +170,7 @@ impl Supervisor<'_> {
         let config = self.config;
         let data_dir = config.node.data_dir.as_path();
         if is_in_memory(data_dir) {
-            crate::warn!(
+            base::warn!(
                 data_dir = %data_dir.display(),
                 "the data directory is on a memory file system: all of the ledger is gone when the machine stops"
             );
@@ -220,7 +222,7 @@ async fn start_node(
         };
         let node = runtime.block_on(Node::start(env, &config, bootstrap, options));
         // The lists of names and the buffers of recovery grow with the ledger.
-        crate::memory::release_now();
+        base::memory::release_now();
         // The receiver is gone when the process is stopping.
         let _ = done.send(node);
     };

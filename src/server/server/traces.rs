@@ -7,28 +7,27 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use bytes::Bytes;
-use futures_util::future::join;
-use hyper::{
-    HeaderMap,
-    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER},
-};
-use tokio::{
-    sync::{mpsc, oneshot},
-    time::{Instant, sleep, sleep_until, timeout},
-};
-
-use crate::{
-    client::{Client, split_url},
+use base::{
     config::Config,
     env::{Clock, Env},
-    error::{Code, Error, Result},
-    node::NodeInfo,
     runtime::{HEAVY_BYTES, Task, Tasks, without_blocking_others},
     trace::{
         Tracer,
         otlp::{Export, rejected_spans},
     },
+};
+use bytes::Bytes;
+use client::{Client, split_url};
+use engine::node::NodeInfo;
+use futures_util::future::join;
+use hyper::{
+    HeaderMap,
+    header::{CONTENT_TYPE, HeaderValue, RETRY_AFTER},
+};
+use proof::error::{Code, Error, Result};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 /// How long followers and `prove` get to finish an answered write before they are asked; also the time between two exports.
@@ -133,9 +132,9 @@ impl Exporter {
             };
             match &posted {
                 Err(why) if works => {
-                    crate::warn!(why, "traces are dropped: check the collector at tracing.endpoint")
+                    base::warn!(why, "traces are dropped: check the collector at tracing.endpoint")
                 }
-                Ok(()) if !works => crate::info!("traces reach the collector again"),
+                Ok(()) if !works => base::info!("traces reach the collector again"),
                 _ => {}
             }
             works = posted.is_ok();

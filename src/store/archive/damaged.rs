@@ -14,13 +14,12 @@ use std::{
     sync::Arc,
 };
 
-use parking_lot::Mutex;
-
-use crate::{
+use base::{
     data_dir::{SmallFile, files::DAMAGED_OBJECTS_FILE},
     env::Io,
-    types::SegmentId,
 };
+use parking_lot::Mutex;
+use proof::types::SegmentId;
 
 /// The segments whose objects are suspected or known to be damaged. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -89,15 +88,16 @@ impl DamagedObjects {
         let file = SmallFile::new(&**io, data_dir, DAMAGED_OBJECTS_FILE);
         let lines: String = self.confirmed().iter().map(|id| format!("{}\n", id.0)).collect();
         if let Err(error) = if lines.is_empty() { file.remove() } else { file.replace(lines.as_bytes()) } {
-            crate::warn!(%error, "the list of damaged objects was not saved");
+            base::warn!(%error, "the list of damaged objects was not saved");
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use base::sim::SimIo;
+
     use super::*;
-    use crate::sim::SimIo;
 
     #[test]
     fn confirmed_damage_outlasts_a_restart_until_it_is_mended() {

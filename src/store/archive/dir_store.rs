@@ -24,6 +24,10 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    env::{File, Io, OpenMode, keep_mode, read_past_cache},
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -35,10 +39,6 @@ use super::{
         Body, Object, PAGE_NAMES_MAX, PIECE_BYTES, Page, Put, RANGE_BYTES_MAX, Result, SMALL_BYTES_MAX,
         Store, StoreError, Swap, Trouble, Version, is_same,
     },
-};
-use crate::{
-    env::{File, Io, OpenMode, keep_mode, read_past_cache},
-    runtime::{HEAVY_BYTES, without_blocking_others},
 };
 
 /// How long a replacement waits for others to be done with theirs.

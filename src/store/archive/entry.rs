@@ -16,8 +16,9 @@
 //! `check` is BLAKE3 of all before it. Entries are chained by digests, not by their own bytes: two leaders that
 //! packed one segment differently write entries that are as good as each other.
 
+use proof::types::{LogId, LogIndex, SegmentId, Seq};
+
 use super::{layout::Epoch, marker::LedgerId, object::ObjectRef};
-use crate::types::{LogId, LogIndex, SegmentId, Seq};
 
 /// Size of an entry, in bytes.
 pub const ENTRY_BYTES: usize = 256;

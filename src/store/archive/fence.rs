@@ -143,13 +143,11 @@ fn taken(store: &dyn Store, own: Claim, holder: Claim) -> StoreError {
 mod tests {
     use std::{path::Path, sync::Arc};
 
+    use base::sim::{Failure, Fault, Op, SimIo, runtime};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        archive::DirectoryStore,
-        sim::{Failure, Fault, Op, SimIo, runtime},
-    };
+    use crate::archive::DirectoryStore;
 
     fn of(epoch: u32, cluster: u8) -> Claim {
         Claim { epoch: Epoch(epoch), cluster: LedgerId([cluster; 16]) }

@@ -8,19 +8,16 @@ use std::{
     sync::Arc,
 };
 
+use base::{env::File, runtime::without_blocking_others};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
+use proof::error::{Code, Error, Result};
 use tempfile::SpooledTempFile;
 
 use super::{
     name::Name,
     object::{ADVICE, ObjectRef, not_itself, pieces, read_twice},
     store::{Store, Trouble},
-};
-use crate::{
-    env::File,
-    error::{Code, Error, Result},
-    runtime::without_blocking_others,
 };
 
 /// A larger one does not stay in memory: twice what a segment of the usual size has.

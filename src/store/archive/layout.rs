@@ -3,11 +3,10 @@
 //! The drawing is in [`archive`](super). Numbers have their leading zeros, so that a listing is in order; a hash in a
 //! name is that of the object's bytes, so that two objects never fight for one name.
 
+use proof::types::{NodeId, SegmentId};
+use search::piece_filter;
+
 use super::name::Name;
-use crate::{
-    piece_filter,
-    types::{NodeId, SegmentId},
-};
 
 /// Which life of a ledger: 1 for the first, one more with each restore. It keeps its objects apart from those of
 /// earlier lives.

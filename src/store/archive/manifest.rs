@@ -20,6 +20,11 @@ use std::{pin::pin, sync::Arc};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use proof::{
+    error::{Code, Error, Result},
+    proof::{checkpoint::Checkpoint, note::Note},
+    types::{SegmentId, Seq},
+};
 
 pub use self::fork::{Fork, Own};
 use super::{
@@ -31,12 +36,7 @@ use super::{
     object::{self, Cold, ObjectRef, Staged},
     store::{Put, Store, Trouble},
 };
-use crate::{
-    error::{Code, Error, Result},
-    proof::{checkpoint::Checkpoint, note::Note},
-    segment::SegmentSummary,
-    types::{SegmentId, Seq},
-};
+use crate::segment::SegmentSummary;
 
 /// Entries that are read at once: each is a request of its own.
 const ENTRIES: usize = 16;

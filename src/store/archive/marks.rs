@@ -3,15 +3,15 @@
 //! A directory that each node has for itself holds only that node's mark, and so nothing becomes cold in it.
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
 
 use super::{
     LedgerId, Marker, Store, Trouble, layout,
     marker::StoreId,
     store::{Body, Put},
-};
-use crate::{
-    error::{Code, Error, Result},
-    types::NodeId,
 };
 
 /// Which store it is; none where nobody archives yet.

@@ -21,8 +21,17 @@ use std::{
     sync::Arc,
 };
 
+use base::{
+    env::{File, Io, OpenMode, ReadAhead},
+    runtime::{HEAVY_BYTES, without_blocking_others},
+    threads::{budget, write_behind},
+};
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
 
 use super::{
     fetched,
@@ -31,17 +40,10 @@ use super::{
     store::{Body, Put, RANGE_BYTES_MAX, Store, Trouble},
     writer::Writer,
 };
-use crate::{
-    env::{File, Io, OpenMode, ReadAhead},
-    error::{Code, Error, Result},
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    segment::{
-        BlockCache, PackedView, Packing, Segment, SegmentSummary, StubObject,
-        format::{HEADER_BYTES, TRAILER_BYTES},
-        remove, stored,
-    },
-    threads::{budget, write_behind},
-    types::SegmentId,
+use crate::segment::{
+    BlockCache, PackedView, Packing, Segment, SegmentSummary, StubObject,
+    format::{HEADER_BYTES, TRAILER_BYTES},
+    remove, stored,
 };
 
 /// Which object, and what its bytes are.
@@ -222,10 +224,11 @@ pub async fn check(store: &dyn Store, object: &ObjectRef) -> Result<()> {
 ///
 /// # Errors
 /// Those of the last read.
-pub(crate) async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
+#[doc(hidden)]
+pub async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn() -> F) -> Result<T> {
     match read().await {
         Err(error) if error.code() == Code::Corrupt => {
-            crate::debug!(%error, "reading it again");
+            base::debug!(%error, "reading it again");
             read().await
         }
         result => result,
@@ -233,7 +236,8 @@ pub(crate) async fn read_twice<T, F: Future<Output = Result<T>>>(read: impl Fn()
 }
 
 /// Tells a missing object from a missing archive: a directory where nothing is mounted lacks every object.
-pub(crate) async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<()> {
+#[doc(hidden)]
+pub async fn check_archive_is_there(store: &dyn Store, error: &Error) -> Result<()> {
     match store.get(&layout::marker()).await {
         Ok(_) => Ok(()),
         Err(gone) if gone.trouble() == Trouble::NotFound => {

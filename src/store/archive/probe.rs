@@ -9,6 +9,7 @@
 //! writes three small objects, the same ones at each start. Several nodes may probe one store at once. Where it is not
 //! decided yet whose archive it will be, a store that is nobody's is tried out without the marker.
 
+use base::env::Rng;
 use bytes::Bytes;
 
 use super::{
@@ -16,7 +17,6 @@ use super::{
     marker::{LedgerId, Marker, StoreId},
     store::{Condition, Put, Result, Store, StoreError, Swap, Trouble},
 };
-use crate::env::Rng;
 
 /// What a store is.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -14,13 +14,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::Instant};
-
-use super::{damaged::DamagedObjects, object::ObjectRef};
-use crate::{
+use proof::{
     error::{Code, Error},
     types::SegmentId,
 };
+use tokio::{sync::watch, time::Instant};
+
+use super::{damaged::DamagedObjects, object::ObjectRef};
 
 /// How an archive fares, as one word.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,17 +6,17 @@
 
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
+use base::{
+    config::S3Config,
+    env::File,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use proof::error::{Code, Error};
 use tokio::sync::watch;
 
 use super::name::Name;
-use crate::{
-    config::S3Config,
-    env::File,
-    error::{Code, Error},
-    runtime::{HEAVY_BYTES, without_blocking_others},
-};
 
 /// The most bytes that one call of [`Store::get_range`] gives.
 pub const RANGE_BYTES_MAX: u32 = 8 << 20;
@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn every_trouble_has_a_code_that_says_what_to_do() {
-        use crate::error::Advice;
+        use proof::error::Advice;
         for (trouble, advice) in [
             (Trouble::Away, Advice::Retry),
             (Trouble::Denied, Advice::CallOperator),

@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc};
 
-use crate::env::{Appender, File};
+use base::env::{Appender, File};
 
 /// Hashed together: BLAKE3 has its full speed only on aligned powers of two.
 const HASH_BYTES: usize = 64 << 10;

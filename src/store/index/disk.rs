@@ -26,6 +26,13 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    env::{
+        Io,
+        real::{RealIo, descriptors_max},
+    },
+    threads::budget,
+};
 use bytes::Bytes;
 use fjall::{
     AbstractTree, Database, Keyspace, KeyspaceCreateOptions, LsmError, SeqNo, UserKey, UserValue,
@@ -45,13 +52,6 @@ use super::{
     range::KeyRange,
     row::{Newest, POSITION_KEY, Position, Row},
     rows::{CheckedRun, Rows, Scan},
-};
-use crate::{
-    env::{
-        Io,
-        real::{RealIo, descriptors_max},
-    },
-    threads::budget,
 };
 
 /// Runs of a tier that are merged into one of the next. A lookup asks the filter of each run, and a row is written
@@ -371,11 +371,10 @@ impl Rows for OnDisk {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::{SegmentId, Seq};
+
     use super::*;
-    use crate::{
-        index::{Index, IndexOptions},
-        types::{SegmentId, Seq},
-    };
+    use crate::index::{Index, IndexOptions};
 
     #[test]
     fn without_disk_space_a_run_waits_and_the_index_answers() {

@@ -18,8 +18,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::env::{Io, real::RealIo};
+
 use super::error::{IndexError, Result};
-use crate::env::{Io, real::RealIo};
 
 const FORMAT: &[u8] = b"scribe index 2\n";
 

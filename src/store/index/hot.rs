@@ -108,8 +108,9 @@ impl Shut<'_> {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::Seq;
+
     use super::*;
-    use crate::types::Seq;
 
     fn newest(seq: u64) -> Newest {
         Newest { seq: Seq(seq), is_tombstone: false }

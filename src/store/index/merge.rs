@@ -12,8 +12,9 @@ use std::{
     collections::{BinaryHeap, binary_heap::PeekMut},
 };
 
+use proof::error::Result;
+
 use super::row::Row;
-use crate::error::Result;
 
 /// A stream, with its next row taken out of it.
 struct Head<I> {
@@ -132,14 +133,14 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
+    use proof::{
+        error::{Code, Error},
+        types::Seq,
+    };
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        error::{Code, Error},
-        index::row::Newest,
-        types::Seq,
-    };
+    use crate::index::row::Newest;
 
     fn row(key: &[u8], seq: u64, is_tombstone: bool) -> Row {
         Row { key: Bytes::copy_from_slice(key), newest: Newest { seq: Seq(seq), is_tombstone } }

@@ -31,8 +31,7 @@
 use std::path::Path;
 
 use parking_lot::{Mutex, RwLock};
-
-use crate::{error::Error, types::Seq};
+use proof::{error::Error, types::Seq};
 
 mod check_files;
 mod disk;

@@ -7,14 +7,14 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use proof::{
+    error::Error,
+    types::{KEY_BYTES_MAX, Seq},
+};
 
 use super::{
     error::{IndexError, Result},
     row::{Row, SEQ_MAX},
-};
-use crate::{
-    error::Error,
-    types::{KEY_BYTES_MAX, Seq},
 };
 
 /// The run with its checks.

@@ -13,16 +13,16 @@ use std::{
     sync::Arc,
 };
 
+use base::env::{File, Io, OpenMode};
+use proof::{
+    error::{Code, Error, Result},
+    proof::key_map::{MERGED_RUNS, Row},
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
     run::{Run, Store},
     tile::{self, Summary, TILE_BYTES, TILE_ROWS},
-};
-use crate::{
-    env::{File, Io, OpenMode},
-    error::{Code, Error, Result},
-    proof::key_map::{MERGED_RUNS, Row},
 };
 
 const MAGIC: &[u8; 8] = b"SCRKMAP1";
@@ -77,7 +77,7 @@ impl Files {
             (footer_of(range.start, &tiles) == footer).then_some(tiles)
         });
         if tiles.is_none() {
-            crate::warn!(file = %file.path.display(), "a file of the key map is damaged; rebuilding it");
+            base::warn!(file = %file.path.display(), "a file of the key map is damaged; rebuilding it");
         }
         Ok(tiles.map(|tiles| Run::new(range, Store::File(file), tiles)))
     }

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use proof::{error::Result, proof::key_map::Row};
+
 use super::{files::RunWriter, run::Run, tile::TILE_ROWS};
-use crate::{error::Result, proof::key_map::Row};
 
 #[derive(Debug)]
 pub struct Merge {

@@ -1,4 +1,4 @@
-//! Builds the key map of [`proof::key_map`](crate::proof::key_map) from key hashes, and proves with it.
+//! Builds the key map of [`proof::key_map`](proof::proof::key_map) from key hashes, and proves with it.
 //!
 //! ```text
 //! key hashes ─► open rows ─► runs of 2^15, in memory ─► merged, eight at a time ─► files of 2^18 … 2^27
@@ -19,16 +19,17 @@ mod tile;
 
 use std::{collections::BTreeMap, ops::Range, path::Path, sync::Arc};
 
-pub use self::snapshot::Snapshot;
-use self::{files::Files, merge::Merge, run::Run};
-use crate::{
-    env::Io,
+use base::env::Io;
+use proof::{
     error::{Code, Error, Result},
     proof::{
         Hash,
         key_map::{HEAD_STEP, MERGED_RUNS, Row, SMALL_RUN, cover},
     },
 };
+
+pub use self::snapshot::Snapshot;
+use self::{files::Files, merge::Merge, run::Run};
 
 /// How far a map should be fed beyond its last [`KeyMap::release`]: each record there takes 17 bytes of memory.
 pub const AHEAD_MAX: u64 = 1 << 20;

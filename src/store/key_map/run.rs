@@ -2,13 +2,7 @@
 
 use std::{borrow::Cow, fmt, ops::Range};
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::{
-    files::RunFile,
-    tile::{self, ENTRY_BYTES, Summary, TILE_BYTES, TILE_PAGES, TILE_ROWS, Table, hash_pages, root_of},
-};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     proof::{
         Hash,
@@ -16,6 +10,12 @@ use crate::{
         key_map::{PAGE_BYTES, PAGE_ROWS, PageProof, Row},
         memory::MemoryTree,
     },
+};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{
+    files::RunFile,
+    tile::{self, ENTRY_BYTES, Summary, TILE_BYTES, TILE_PAGES, TILE_ROWS, Table, hash_pages, root_of},
 };
 
 /// Where a run's tiles are.

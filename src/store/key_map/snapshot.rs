@@ -2,14 +2,15 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::run::Run;
-use crate::{
+use proof::{
     error::Result,
     proof::{
         Hash,
         key_map::{Head, PAGE_ROWS, Row, RunProof, overlap},
     },
 };
+
+use super::run::Run;
 
 /// The key map of the first records of a ledger. It never changes, and is cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -39,7 +40,7 @@ impl Snapshot {
     /// `limit` records there; `tail` are the positions of those behind the map, ascending. Reads the disk.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](crate::error::Code::Corrupt) for a damaged file, which is removed: open the map again.
+    /// [`Code::Corrupt`](proof::error::Code::Corrupt) for a damaged file, which is removed: open the map again.
     pub fn prove(
         &self,
         key_hash: &Hash,

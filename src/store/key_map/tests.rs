@@ -1,13 +1,10 @@
 use std::{path::PathBuf, sync::LazyLock};
 
+use base::{env::OpenMode, sim::SimIo};
+use proof::proof::key_map::{HeadAt, KeyProof, KeyQuery, model::Model};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    env::OpenMode,
-    proof::key_map::{HeadAt, KeyProof, KeyQuery, model::Model},
-    sim::SimIo,
-};
 
 /// Two files, three small runs and a short one.
 const SIZE: u64 = (2 << 18) + 3 * SMALL_RUN + 9_216;

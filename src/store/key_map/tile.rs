@@ -5,9 +5,7 @@
 //! table   for each page: its first row (16) ‖ its hash (32)
 //! ```
 
-use xxhash_rust::xxh3::xxh3_64;
-
-use crate::proof::{
+use proof::proof::{
     Hash,
     hash::leaf_hash,
     key_map::{PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Row},
@@ -15,6 +13,7 @@ use crate::proof::{
     sha256_many::sha256_pair,
     tree::root,
 };
+use xxhash_rust::xxh3::xxh3_64;
 
 pub const TILE_PAGES: usize = 256;
 pub const TILE_ROWS: usize = TILE_PAGES * PAGE_ROWS;

@@ -16,17 +16,17 @@ use std::{
     sync::Arc,
 };
 
+use base::{
+    data_dir::files::CATALOG_FILE,
+    env::{File, Io, OpenMode},
+};
 use parking_lot::Mutex;
+use proof::types::{LogId, LogIndex, SegmentId, Seq};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::listed::{Flags, Row};
-use crate::{
-    data_dir::files::CATALOG_FILE,
-    env::{File, Io, OpenMode},
-    segment::{SegmentHead, SegmentSummary, StubObject},
-    types::{LogId, LogIndex, SegmentId, Seq},
-};
+use crate::segment::{SegmentHead, SegmentSummary, StubObject};
 
 const HEAD: &[u8; 12] = b"SCRIBCAT\x01\0\0\0";
 /// The head of a file in which a row has been [cancelled](Catalog::forget).
@@ -220,7 +220,7 @@ impl Catalog {
         let mut end = self.end.lock();
         let Ok(file) = self.io.open(&self.path, OpenMode::Buffered) else { return };
         *end = write(&*file, *end).unwrap_or_else(|error| {
-            crate::debug!(%error, path = %self.path.display(), "the catalog was not written; the next start rebuilds it");
+            base::debug!(%error, path = %self.path.display(), "the catalog was not written; the next start rebuilds it");
             None
         });
     }
@@ -246,10 +246,10 @@ fn read_rows(file: &dyn File, mut visit: impl FnMut(Row)) -> io::Result<u64> {
 
 #[cfg(test)]
 mod tests {
+    use base::sim::SimIo;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::sim::SimIo;
 
     fn row(n: u64) -> Row {
         Row::from(Stored {

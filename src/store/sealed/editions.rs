@@ -5,14 +5,14 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use proof::{
+    error::{Error, Result},
+    types::{SegmentId, Seq},
+};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::{ListedSegment, Sealed};
-use crate::{
-    error::{Error, Result},
-    segment::{Segment, file_name, remove, stub_name},
-    types::{SegmentId, Seq},
-};
+use crate::segment::{Segment, file_name, remove, stub_name};
 
 #[derive(Debug, Default)]
 pub(super) struct Editions {
@@ -42,7 +42,7 @@ impl Sealed {
     /// Call this before another edition gets the name of a segment's file or stub. Blocks.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn expect_edition(&self, listed: &ListedSegment) -> Result<()> {
         self.editions.lock().rewritten.insert(listed.summary().id());
         self.catalog.forget(&listed.row).map_err(|error| Error::io("writing the catalog of segments", &error))
@@ -95,7 +95,7 @@ impl Sealed {
     /// Deletes the damaged file of a segment that a start has set aside.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn remove_set_aside(&self, id: SegmentId) -> Result<()> {
         remove(&*self.io, &self.dir.join(file_name(id)).with_added_extension("damaged"))
     }
@@ -112,7 +112,7 @@ impl Sealed {
     /// Drops hot records and the copies of cold blocks, and makes the removal of filters durable. Blocks.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn drop_copies(&self) -> Result<()> {
         self.hot.clear();
         self.cold

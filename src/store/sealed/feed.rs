@@ -10,13 +10,13 @@ use std::{
     time::Duration,
 };
 
+use base::threads::rest;
+use proof::{error::Result, types::Op};
+
 use super::{ListedSegment, Pinned, Sealed, stream_rows};
 use crate::{
-    error::Result,
     index::{self, Index, IndexError, IndexOptions, Newest, Position, Row, merge},
     segment::{KeyEntry, Segment, StoredKeys},
-    threads::rest,
-    types::Op,
 };
 
 /// On a quiet ledger a run is due when this many keys wait for it.
@@ -78,7 +78,7 @@ impl Sealed {
             Err(_) if is_closed() => Ok(false),
             Err(error @ IndexError::NoRoom { .. }) => {
                 if self.outage.note(error.to_string()) {
-                    crate::warn!(%error, "new segments are not indexed for now, which makes reads slower");
+                    base::warn!(%error, "new segments are not indexed for now, which makes reads slower");
                 }
                 Ok(false)
             }
@@ -122,7 +122,7 @@ impl Sealed {
     fn note_index_works(&self) {
         // A lookup may have met another failure meanwhile.
         if !self.doubted.load(Ordering::Acquire) && self.outage.end() {
-            crate::info!("the index works again");
+            base::info!("the index works again");
         }
     }
 
@@ -262,12 +262,11 @@ pub(super) fn row(entry: KeyEntry) -> Row {
 
 #[cfg(test)]
 mod tests {
+    use base::env::real::RealIo;
+    use proof::types::{SegmentId, Seq};
+
     use super::*;
-    use crate::{
-        env::real::RealIo,
-        sealed::{SealedOptions, cold::cache::ColdCacheOptions},
-        types::{SegmentId, Seq},
-    };
+    use crate::sealed::{SealedOptions, cold::cache::ColdCacheOptions};
 
     #[test]
     fn only_a_damaged_index_is_thrown_away() {

@@ -12,10 +12,10 @@ use std::{hash::BuildHasher, sync::Arc};
 
 use bytes::{Buf, BufMut, Bytes};
 use foldhash::{SharedSeed, fast::FixedState, quality::SeedableRandomState};
+use proof::types::{Op, Record, Seq};
 use quick_cache::{Weighter, sync::Cache};
 
 use super::{ListedSegment, Lookup};
-use crate::types::{Op, Record, Seq};
 
 const HEAD_BYTES: usize = 23;
 

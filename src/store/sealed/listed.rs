@@ -8,16 +8,16 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use base::env::Io;
 use parking_lot::Mutex;
-
-use crate::{
-    env::Io,
+use proof::{
     error::{Code, Error, Result},
-    segment::{
-        BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, file_name,
-    },
     stream_name::seq_in_key,
     types::{RESERVED_KEY_PREFIX, Seq},
+};
+
+use crate::segment::{
+    BlockCache, Caching, KeyHash, OpenFiles, Segment, SegmentSummary, StoredKeys, StubObject, file_name,
 };
 
 /// The first key behind the ledger's own.

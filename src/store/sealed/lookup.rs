@@ -2,13 +2,14 @@
 
 use std::{ops::ControlFlow, sync::Arc};
 
-use super::{ListedSegment, Lookup, Missing, Pinned, Sealed, end_of, stream_rows};
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::Result,
-    memory::Meter,
-    segment::{Segment, Version},
     types::{Op, Record, Seq, Versions},
 };
+
+use super::{ListedSegment, Lookup, Missing, Pinned, Sealed, end_of, stream_rows};
+use crate::segment::{Segment, Version};
 
 /// The newest version of a key among those `segments` whose key tables may have it.
 fn newest_among(segments: &[Arc<ListedSegment>], key: &[u8], lookup: &Lookup) -> Result<Option<(Seq, Op)>> {
@@ -26,7 +27,7 @@ impl Sealed {
     /// The newest sealed version of a key, tombstones included.
     ///
     /// # Errors
-    /// [`Io`](crate::error::Code::Io), [`Corrupt`](crate::error::Code::Corrupt).
+    /// [`Io`](proof::error::Code::Io), [`Corrupt`](proof::error::Code::Corrupt).
     pub fn newest(&self, key: &[u8]) -> Result<Option<(Seq, Op)>> {
         self.newest_in(&self.pin(), key)
     }

@@ -9,12 +9,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-
-use super::Sealed;
-use crate::{
+use proof::{
     error::{Error, Lost, Result},
     types::{ColdBlock, SegmentId, Seq},
 };
+
+use super::Sealed;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Place {

@@ -42,7 +42,12 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::{env::Io, memory::Meter};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    types::{ColdBlock, Record, SegmentId, Seq},
+};
 
 use self::{
     catalog::Catalog,
@@ -61,12 +66,8 @@ pub use self::{
     streams::{StreamEnds, may_have_keyed_events},
 };
 use crate::{
-    env::Io,
-    error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
-    memory::Meter,
     segment::{BlockCache, Segment, file_name, remove, stub_name},
-    types::{ColdBlock, Record, SegmentId, Seq},
 };
 
 /// The segments in order: number `n` is at `n`, and each begins where the one before ends.
@@ -337,7 +338,7 @@ impl Sealed {
         let is_intact = matches!(error, IndexError::Refused { .. });
         self.is_index_damaged.fetch_or(!is_intact, Ordering::AcqRel);
         if !self.doubted.swap(true, Ordering::AcqRel) && self.outage.note(error.to_string()) {
-            crate::warn!(%error, "the index does not answer; segments do in its place, more slowly, until it works again");
+            base::warn!(%error, "the index does not answer; segments do in its place, more slowly, until it works again");
         }
     }
 

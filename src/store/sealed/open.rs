@@ -15,7 +15,15 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::{
+    data_dir::files::{INDEX_DIR, SEGMENTS_DIR},
+    env::Io,
+};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    types::{SegmentId, Seq},
+};
 
 use super::{
     ListedSegment, Sealed,
@@ -32,15 +40,11 @@ use super::{
     search::SearchFilters,
 };
 use crate::{
-    data_dir::files::{INDEX_DIR, SEGMENTS_DIR},
-    env::Io,
-    error::{Code, Error, Result},
     index::{Index, IndexError, IndexOptions},
     segment::{
         BlockCache, Segment, SegmentSummary, file_name, parse_name, parse_stub_name, remove,
         remove_unfinished, stub_name,
     },
-    types::{SegmentId, Seq},
 };
 
 /// How what is sealed is opened.
@@ -301,7 +305,7 @@ fn open_index(
     let why = match Index::open(path, options) {
         Ok(index) if covers(&index, segments) => {
             if index.position().is_none() && !segments.is_empty() {
-                crate::info!(path = %path.display(), "no segment is indexed yet; reads use the segments' own key tables meanwhile");
+                base::info!(path = %path.display(), "no segment is indexed yet; reads use the segments' own key tables meanwhile");
             }
             return Ok((index, None));
         }
@@ -309,7 +313,7 @@ fn open_index(
         Err(error @ IndexError::Damaged { .. }) => error.to_string(),
         Err(error) => return Err(error.into()),
     };
-    crate::warn!(path = %path.display(), why, "rebuilding the index from the segments");
+    base::warn!(path = %path.display(), why, "rebuilding the index from the segments");
     match Index::rebuild_from_scratch(path, options) {
         Ok(index) => Ok((index, None)),
         Err(error @ IndexError::Damaged { .. }) => Ok((Index::in_memory(options), Some(error))),

@@ -2,12 +2,11 @@
 
 use std::{io::ErrorKind, path::Path, sync::Arc};
 
+use base::env::{OpenMode, ReadAhead};
+use proof::error::{Code, Error, Result};
+
 use super::{ListedSegment, Sealed};
-use crate::{
-    env::{OpenMode, ReadAhead},
-    error::{Code, Error, Result},
-    segment::{BlockCache, Segment, file_name, stub_name},
-};
+use crate::segment::{BlockCache, Segment, file_name, stub_name};
 
 /// Read at once. A verification alternates between the blocks of events and the others.
 const PIECE_BYTES: usize = 128 << 10;

@@ -2,9 +2,10 @@
 
 use std::iter;
 
+use proof::error::Result;
+
 use super::{Pinned, feed::row, stream_rows};
 use crate::{
-    error::Result,
     index::{KeyRange, Merge, Row, merge},
     segment::{AllKeys, Caching, EventKeys, KeyEntry, StoredKeys},
 };

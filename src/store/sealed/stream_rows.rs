@@ -11,13 +11,15 @@
 use std::{iter, sync::Arc};
 
 use bytes::{Buf, Bytes};
-
-use crate::{
+use proof::{
     error::Result,
-    index::{self, Index, KeyRange, Newest, Row},
-    segment::{Segment, StreamPart},
     stream_name::{NAME_BYTES_MAX, SEQ_DIGITS, seq_digits, seq_in_key},
     types::Seq,
+};
+
+use crate::{
+    index::{self, Index, KeyRange, Newest, Row},
+    segment::{Segment, StreamPart},
 };
 
 /// What the keys of these rows begin with.

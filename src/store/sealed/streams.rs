@@ -4,17 +4,19 @@
 use std::{collections::BTreeMap, iter, sync::Arc};
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    stream_name::{StreamName, first_position_from, key_of, seq_in_key},
+    types::{Seq, TimestampMs},
+};
 
 use super::{
     ListedSegment, Pinned, Sealed,
     stream_rows::{StreamRow, StreamRows},
 };
 use crate::{
-    error::Result,
     index::{self, Index, IndexError, KeyRange},
     segment::{Segment, StreamPart, format::LEVEL_STREAMS},
-    stream_name::{StreamName, first_position_from, key_of, seq_in_key},
-    types::{Seq, TimestampMs},
 };
 
 /// All events' keys lie from the first of these to before the second.

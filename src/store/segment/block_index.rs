@@ -245,10 +245,10 @@ pub(super) fn join(sum: &BlockSum, place: &Place) -> Result<Block, &'static str>
 
 #[cfg(test)]
 mod tests {
+    use proof::types::{LogId, LogIndex};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::{LogId, LogIndex};
 
     fn facts(records: u32) -> Facts {
         let place = LogId { term: 1, index: LogIndex(2) }.into();

@@ -14,13 +14,13 @@ use std::{
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use proof::{error::Result, types::ColdBlock};
 use quick_cache::{OptionsBuilder, Weighter, sync::Cache};
 
 use super::{
     BLOCK_BYTES,
     events::{EventBlock, STRIPE_BYTES, Senders, Stripe},
 };
-use crate::{error::Result, types::ColdBlock};
 
 /// Blocks that are in the archive, as far as copies of them are on this node.
 pub trait ColdBlocks: fmt::Debug + Send + Sync {
@@ -213,8 +213,9 @@ impl BlockCache {
 
 #[cfg(test)]
 mod tests {
+    use proof::error::{Code, Error};
+
     use super::*;
-    use crate::error::{Code, Error};
 
     fn key(block: u32) -> BlockKey {
         BlockKey { file: 0, part: Part::Blocks, block }

@@ -2,11 +2,12 @@
 
 use std::ops::{Range, RangeInclusive};
 
-use super::{KeptBlocks, Segment, contents::Kind, scan::AHEAD_BYTES_MAX};
-use crate::{
+use proof::{
     error::{Error, Result},
     types::{ColdBlock, Seq},
 };
+
+use super::{KeptBlocks, Segment, contents::Kind, scan::AHEAD_BYTES_MAX};
 
 /// Most positions that are looked at for one download.
 const AHEAD_RECORDS_MAX: usize = 1 << 16;
@@ -36,7 +37,7 @@ impl Segment {
     /// large value, these are the positions of the block of its record. None for a block that no record needs.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io) and [`Code::Corrupt`](crate::error::Code::Corrupt) of the file or stub.
+    /// [`Code::Io`](proof::error::Code::Io) and [`Code::Corrupt`](proof::error::Code::Corrupt) of the file or stub.
     pub fn positions_in(&self, block: u32) -> Result<Option<RangeInclusive<Seq>>> {
         let mut at = self.entry(block)?;
         if at.kind == Kind::Value {

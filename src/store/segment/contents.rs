@@ -11,6 +11,7 @@
 //! The two are apart because only the contents are decided by the log: the digest of a segment is over header
 //! and contents, and with them every block can be checked alone, from whichever copy it was read.
 
+use proof::types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::{
@@ -19,7 +20,6 @@ use super::{
     events::{EVENT_BLOCK_BYTES, STREAMS_PER_BLOCK, STRIPE_BYTES},
     notes::{NOTE_BYTES, NOTES_PER_BLOCK},
 };
-use crate::types::{KEY_BYTES_MAX, LogId, LogIndex, VALUE_BYTES_MAX};
 
 /// What a block holds. Blocks of one kind stand in the order of their records or keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
+use proof::error::Result;
 use rkyv::{Archived, rancor};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -22,7 +23,6 @@ use super::{
     format::{HEADER_BYTES, align},
     reader::{Parts, Source},
 };
-use crate::error::Result;
 
 const ROW_BYTES: usize = 56;
 const PAGE_ROWS: usize = 64;

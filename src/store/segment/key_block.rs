@@ -11,10 +11,10 @@
 //!
 //! Ends rather than starts and lengths: a key is the bytes between two neighbours, at four bytes a row.
 
+use proof::types::{KEY_BYTES_MAX, Op};
 use rkyv::{Archive, Serialize, rancor};
 
 use super::{KEY_BLOCK_BYTES, RECORDS_MAX};
-use crate::types::{KEY_BYTES_MAX, Op};
 
 /// A record's number in its segment and what it did, so that versions sort as positions do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,13 +2,14 @@
 
 use std::ops::Range;
 
-use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
-use crate::{
+use proof::{
     error::Result,
     proof::{Hash, sha256_many::sha256_pair},
     stream_name::key_of,
     types::Seq,
 };
+
+use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
 
 impl Segment {
     /// Visits every record of a range that is here, in no order. Reads the whole key table, around the cache.

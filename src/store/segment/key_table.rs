@@ -5,13 +5,13 @@
 
 use std::{cmp::Ordering, hint::black_box};
 
+use proof::error::{Code, Error, Result};
 use rkyv::rancor;
 
 use super::{
     filter::{self, KeyHash},
     key_block::{KeyBlock, KeyIndex, PackedVersion},
 };
-use crate::error::{Code, Error, Result};
 
 /// Bytes of a key that are compared without looking for the key itself.
 const PREFIX_BYTES: usize = 16;
@@ -141,13 +141,11 @@ fn compare(arena: &[u8], a: &KeyVersion, b: &KeyVersion) -> Ordering {
 mod tests {
     use std::collections::BTreeMap;
 
+    use proof::types::Op;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        segment::key_block::{KeyBlockView, KeyIndexView},
-        types::Op,
-    };
+    use crate::segment::key_block::{KeyBlockView, KeyIndexView};
 
     fn any_keys() -> impl Strategy<Value = Vec<(Vec<u8>, bool)>> {
         let key = prop_oneof![
@@ -184,7 +182,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(crate::sim::seed_count(256) as u32))]
+        #![proptest_config(ProptestConfig::with_cases(base::sim::seed_count(256) as u32))]
 
         #[test]
         fn every_version_of_every_key_is_found(keys in any_keys(), other in prop::collection::vec(0u8..2, 1..4)) {

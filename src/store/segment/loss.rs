@@ -8,12 +8,12 @@
 use std::{fmt, ops::Range};
 
 use bytes::{Buf, BufMut};
-
-use super::{LEAF_HASH_BYTES, Segment, block_index::Block};
-use crate::{
+use proof::{
     error::{Code, Error, Lost, Result},
     types::{SegmentId, Seq},
 };
+
+use super::{LEAF_HASH_BYTES, Segment, block_index::Block};
 
 /// Ranges that a message names one by one.
 const NAMED_RANGES_MAX: usize = 5;

@@ -13,8 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::{
-    env::Io,
+use base::env::Io;
+use proof::{
     error::{Error, Result},
     types::SegmentId,
 };
@@ -82,7 +82,7 @@ pub fn unfinished(path: &Path) -> PathBuf {
 /// of a process.
 ///
 /// # Errors
-/// [`Code::Io`](crate::error::Code::Io) when the directory cannot be read or a file not be removed.
+/// [`Code::Io`](proof::error::Code::Io) when the directory cannot be read or a file not be removed.
 pub fn remove_unfinished(io: &dyn Io, dir: &Path) -> Result<()> {
     let names = io.list(dir).map_err(|error| Error::io(format!("listing {}", dir.display()), &error))?;
     for name in names {
@@ -96,7 +96,7 @@ pub fn remove_unfinished(io: &dyn Io, dir: &Path) -> Result<()> {
 /// Removes a file that may not be there.
 ///
 /// # Errors
-/// [`Code::Io`](crate::error::Code::Io).
+/// [`Code::Io`](proof::error::Code::Io).
 pub fn remove(io: &dyn Io, path: &Path) -> Result<()> {
     match io.remove(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(removing(path, &error)),
@@ -110,8 +110,9 @@ fn removing(path: &Path, error: &io::Error) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use base::{env::OpenMode, sim::SimIo};
+
     use super::*;
-    use crate::{env::OpenMode, sim::SimIo};
 
     #[test]
     fn names_read_back_and_others_are_not_taken_for_ours() {

@@ -9,9 +9,9 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
+use proof::{error::Result, types::Seq};
 
 use super::{Segment, directory::ByRecord};
-use crate::{error::Result, types::Seq};
 
 pub(super) const NOTE_BYTES: usize = 24;
 pub(super) const NOTES_PER_BLOCK: usize = 512;

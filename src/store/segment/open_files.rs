@@ -11,10 +11,10 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use base::env::{File, Io, OpenMode};
 use parking_lot::Mutex;
 
 use super::Segment;
-use crate::env::{File, Io, OpenMode};
 
 /// Opening a file again costs a tenth of what reading a block does, so few are enough.
 const OPEN_MAX: usize = 24;

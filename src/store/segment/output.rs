@@ -2,6 +2,8 @@
 
 use std::io::Write;
 
+use proof::error::{Error, Result};
+
 use super::{
     Packing, SegmentSummary,
     block_index::Block,
@@ -11,7 +13,6 @@ use super::{
     pack::Packer,
     writer::archive,
 };
-use crate::error::{Error, Result};
 
 /// The file while it is written.
 pub(super) struct Output<'a, W> {

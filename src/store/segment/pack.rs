@@ -5,7 +5,9 @@
 
 use std::io::{self, Write};
 
+use base::{env::File, threads::budget};
 use bytes::Bytes;
+use proof::error::{Code, Error, Result};
 use rkyv::rancor;
 
 use super::{
@@ -15,11 +17,6 @@ use super::{
     contents::{Place, Places},
     format::{HEADER_BYTES, Trailer, align},
     reader::Source,
-};
-use crate::{
-    env::File,
-    error::{Code, Error, Result},
-    threads::budget,
 };
 
 impl Segment {

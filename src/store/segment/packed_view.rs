@@ -4,11 +4,12 @@
 
 use std::{io, sync::Arc};
 
+use base::env::File;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proof::error::Result;
 
 use super::{Packing, Segment, contents::Place, pack::Layout, whole_file::Part};
-use crate::{env::File, error::Result};
 
 /// The bytes that [`Segment::pack_object`] writes.
 #[derive(Debug)]

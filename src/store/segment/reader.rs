@@ -14,7 +14,17 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use base::{
+    env::{File, Io, OpenMode},
+    memory::Meter,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::key_of,
+    types::{Op, Record, SegmentId, Seq},
+};
 
 use super::{
     BlockCache, Caching, HIGH_SUBTREE_LEAVES, KeptBlocks, Keys, LEAF_HASH_BYTES, SUBTREE_LEAVES, SegmentHead,
@@ -34,14 +44,6 @@ use super::{
     scan::{Records, Versions},
     stub::StubObject,
     tables::Tables,
-};
-use crate::{
-    env::{File, Io, OpenMode},
-    error::{Code, Error, Result},
-    memory::Meter,
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    stream_name::key_of,
-    types::{Op, Record, SegmentId, Seq},
 };
 
 /// A record as a segment has it.

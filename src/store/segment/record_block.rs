@@ -14,10 +14,10 @@
 //! An entry's records share a time, so times are runs. The commitment of a big value is kept so that its leaf
 //! can be rebuilt without reading it; `block` says where it lies when it does not follow its key.
 
+use proof::types::{KEY_BYTES_MAX, Op, TimestampMs, VALUE_BYTES_MAX};
 use rkyv::{Archive, Serialize, rancor};
 
 use super::{COMMITMENT_BYTES_MIN, INLINE_VALUE_BYTES_MAX, RecordRef};
-use crate::types::{KEY_BYTES_MAX, Op, TimestampMs, VALUE_BYTES_MAX};
 
 /// In [`BigValue`]: the value follows its key.
 const INLINE: u32 = u32::MAX;
@@ -215,10 +215,10 @@ impl<'a> RecordBlockView<'a> {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::Seq;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::Seq;
 
     type Model = Vec<(bool, u64, Vec<u8>, Vec<u8>)>;
 

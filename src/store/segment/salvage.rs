@@ -13,7 +13,16 @@
 
 use std::{collections::BTreeSet, io::Write, ops::Range};
 
+use base::env::File;
 use bytes::Bytes;
+use proof::{
+    error::{Code, Result},
+    proof::{
+        Hash,
+        leaf::{Leaf, NO_VALUE},
+    },
+    types::{Op, Seq},
+};
 
 use super::{
     HIGH_SUBTREE_LEAVES, LEAF_HASH_BYTES, LEAVES_PER_BLOCK, Loss, Packing, SUBTREE_LEAVES, Segment,
@@ -26,15 +35,6 @@ use super::{
     key_table::KeyTable,
     output::Output,
     record_block::{RecordBlockView, ValuePlace},
-};
-use crate::{
-    env::File,
-    error::{Code, Result},
-    proof::{
-        Hash,
-        leaf::{Leaf, NO_VALUE},
-    },
-    types::{Op, Seq},
 };
 
 impl Segment {

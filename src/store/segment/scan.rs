@@ -4,17 +4,17 @@
 
 use std::ops::{ControlFlow, Deref, Range};
 
+use base::memory::Meter;
 use bytes::Bytes;
+use proof::{
+    error::{Error, Result},
+    types::{ColdBlock, Op, Record, Seq},
+};
 
 use super::{
     Caching, LentRecord, RecordWalk, Segment, StoredRecord, Version,
     contents::Kind,
     key_block::{KeyBlockView, PackedVersion},
-};
-use crate::{
-    error::{Error, Result},
-    memory::Meter,
-    types::{ColdBlock, Op, Record, Seq},
 };
 
 /// Stored bytes of cold blocks that are asked for together.

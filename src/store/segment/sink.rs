@@ -3,18 +3,19 @@
 
 use std::{io, mem, path::PathBuf};
 
+use base::{
+    env::Appender,
+    threads::{Behind, parallel},
+};
+use proof::error::{Error, Result};
+use search::piece_filter::{BlockPieces, Builder};
+
 use super::{
     Packing,
     codec::Codec,
     contents::{BlockSum, Kind, Place},
     events::Content,
     format::{ALIGN_BYTES, HEADER_BYTES, align},
-};
-use crate::{
-    env::Appender,
-    error::{Error, Result},
-    piece_filter::{BlockPieces, Builder},
-    threads::{Behind, parallel},
 };
 
 /// Blocks gather up to this size: work for many cores, and still in the processor's cache.

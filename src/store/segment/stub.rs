@@ -20,7 +20,12 @@
 
 use std::{io::Write, ops::Range, path::Path, sync::Arc};
 
+use base::env::File;
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::ColdBlock,
+};
 use rkyv::rancor;
 
 use super::{
@@ -30,11 +35,6 @@ use super::{
     contents::{Place, Places},
     format::{HEADER_BYTES, Trailer, align, digest},
     reader::{Parts, Source},
-};
-use crate::{
-    env::File,
-    error::{Code, Error, Result},
-    types::ColdBlock,
 };
 
 /// Size of the tail, in bytes.

@@ -6,7 +6,9 @@
 
 use std::{ops::Range, sync::Arc};
 
+use base::runtime::without_blocking_others;
 use bytes::Bytes;
+use proof::error::{Error, Result};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -17,10 +19,6 @@ use super::{
     directory::{ByRecord, find_block},
     filter,
     key_block::{KeyIndexView, PackedVersion},
-};
-use crate::{
-    error::{Error, Result},
-    runtime::without_blocking_others,
 };
 
 const FILTER_PAGE_BYTES: usize = 4 << 10;

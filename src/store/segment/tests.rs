@@ -3,6 +3,11 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use base::env::real::RealIo;
+use proof::{
+    proof::{Hash, frontier::Frontier},
+    types::{LogIndex, VALUE_BYTES_MAX},
+};
 use proptest::prelude::*;
 use rkyv::rancor;
 
@@ -10,11 +15,6 @@ use super::{
     contents::{Contents, Places},
     format::{HEADER_BYTES, TRAILER_BYTES, Trailer, digest},
     *,
-};
-use crate::{
-    env::real::RealIo,
-    proof::{Hash, frontier::Frontier},
-    types::{LogIndex, VALUE_BYTES_MAX},
 };
 
 fn write(path: &Path, records: u64) {
@@ -115,7 +115,7 @@ fn read_all(path: &Path) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::sim::seed_count(256) as u32))]
+    #![proptest_config(ProptestConfig::with_cases(base::sim::seed_count(256) as u32))]
 
     #[test]
     fn a_forged_segment_is_read_without_a_panic(

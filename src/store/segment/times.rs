@@ -1,10 +1,11 @@
 //! The times of single records, for a bisection.
 
-use super::{Caching, KeptBlocks, Segment, record_block::RecordBlockView};
-use crate::{
+use proof::{
     error::Result,
     types::{Seq, TimestampMs},
 };
+
+use super::{Caching, KeptBlocks, Segment, record_block::RecordBlockView};
 
 impl Segment {
     /// A record's time. A keyless event also tells how many of the segment's records before it have the same.

@@ -13,6 +13,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    proof::{
+        Hash,
+        frontier::Frontier,
+        growth::Growth,
+        leaf::{Leaf, NO_VALUE, hash_records},
+    },
+    stream_name::{SEQ_DIGITS, own_prefix, seq_digits},
+    types::{Op, RESERVED_KEY_PREFIX, Seq},
+};
 
 use super::{
     Caching, INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, Segment,
@@ -25,17 +36,6 @@ use super::{
     key_block::PackedVersion,
     key_table::KeyTable,
     record_block::{RecordBlockView, Row, ValuePlace},
-};
-use crate::{
-    error::Result,
-    proof::{
-        Hash,
-        frontier::Frontier,
-        growth::Growth,
-        leaf::{Leaf, NO_VALUE, hash_records},
-    },
-    stream_name::{SEQ_DIGITS, own_prefix, seq_digits},
-    types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
 
 /// More blocks of leaf hashes than the records of one block can fill.
@@ -54,8 +54,8 @@ impl Segment {
     /// the blocks that an object leaves out. Of a [salvaged](Segment::is_salvaged) segment it checks only the blocks' hashes.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](crate::error::Code::Corrupt) with the first thing that is wrong;
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Corrupt`](proof::error::Code::Corrupt) with the first thing that is wrong;
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn verify(&self, on_leaf: impl FnMut(&Hash)) -> Result<()> {
         if self.stub.is_some() {
             return self.verify_stub(on_leaf);

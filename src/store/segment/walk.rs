@@ -5,21 +5,20 @@ use std::{
     ops::{ControlFlow, Range},
 };
 
+use base::{memory::Meter, sender::Sender};
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    proof::leaf::Leaf,
+    retention::Removed,
+    stream_name::{SEQ_DIGITS, is_event, seq_digits},
+    types::{Op, Seq, TimestampMs},
+};
 
 use super::{
     Caching, KeptBlocks, Segment, StreamPart,
     events::{KeptSenders, Run},
     record_block::{RecordBlockView, Row, ValuePlace},
-};
-use crate::{
-    error::Result,
-    memory::Meter,
-    proof::leaf::Leaf,
-    retention::Removed,
-    sender::Sender,
-    stream_name::{SEQ_DIGITS, is_event, seq_digits},
-    types::{Op, Seq, TimestampMs},
 };
 
 /// A record where it lies, for the length of one call.

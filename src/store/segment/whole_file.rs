@@ -8,6 +8,10 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::ColdBlock,
+};
 
 use super::{
     Segment,
@@ -15,10 +19,6 @@ use super::{
     contents::Place,
     format::{HEADER_BYTES, align},
     pack::Packer,
-};
-use crate::{
-    error::{Code, Error, Result},
-    types::ColdBlock,
 };
 
 impl Segment {

@@ -12,8 +12,15 @@ use std::{
     sync::Arc,
 };
 
+use base::env::{Appender, Io, OpenMode};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::{SEQ_DIGITS, StreamName, is_event},
+    types::{KEY_BYTES_MAX, LogId, Op, Seq, TimestampMs, VALUE_BYTES_MAX},
+};
 use rkyv::rancor;
+use search::piece_filter::{Builder, Outline};
 
 use super::{
     BLOCK_BYTES, COMMITMENT_BYTES_MIN, IDEMPOTENCY_BYTES_MAX, INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES,
@@ -28,13 +35,6 @@ use super::{
     notes::{self, NOTES_PER_BLOCK, Note},
     record_block::RecordBlock,
     sink::Sink,
-};
-use crate::{
-    env::{Appender, Io, OpenMode},
-    error::{Code, Error, Result},
-    piece_filter::{Builder, Outline},
-    stream_name::{SEQ_DIGITS, StreamName, is_event},
-    types::{KEY_BYTES_MAX, LogId, Op, Seq, TimestampMs, VALUE_BYTES_MAX},
 };
 
 /// What the end of a segment adds to its records.

@@ -10,13 +10,13 @@
 //! ```
 
 use bytes::Bytes;
-use rkyv::{Archive, Serialize, rancor};
-
-use super::entry::{self, KIND_ARCHIVED};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, Seq},
 };
+use rkyv::{Archive, Serialize, rancor};
+
+use super::entry::{self, KIND_ARCHIVED};
 
 /// How far the archive reaches. Nothing is archived by default.
 #[derive(Archive, Serialize, Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -9,14 +9,14 @@
 //! ```
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
 use rkyv::{Archive, Serialize, rancor};
 
 use super::entry::{self, KIND_SEALED};
-use crate::{
-    error::{Code, Error, Result},
-    segment::SegmentSummary,
-    types::SegmentId,
-};
+use crate::segment::SegmentSummary;
 
 /// The feature level from which on ledgers have these entries.
 pub const ATTESTATION_LEVEL: u32 = 2;

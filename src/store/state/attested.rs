@@ -6,11 +6,12 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::attestation::{Attestation, Fingerprint};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
 };
+
+use super::attestation::{Attestation, Fingerprint};
 
 /// Fingerprints that are kept: 64 bytes each.
 const FINGERPRINTS_MAX: usize = 256;

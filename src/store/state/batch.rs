@@ -21,7 +21,13 @@ mod events;
 mod senders;
 mod view;
 
+pub use base::options::{ArchivedCondition, Condition};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::seq_in_key,
+    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, TimestampMs, VALUE_BYTES_MAX},
+};
 use rkyv::{Archive, Serialize};
 use smallvec::SmallVec;
 
@@ -30,15 +36,9 @@ pub use self::{
     events::EventDraft,
     view::{BatchView, OpView},
 };
-pub use crate::options::{ArchivedCondition, Condition};
-use crate::{
-    error::{Code, Error, Result},
-    state::{
-        entry::{self, KIND_BATCH},
-        shares::Owner,
-    },
-    stream_name::seq_in_key,
-    types::{KEY_BYTES_MAX, Op, RESERVED_KEY_PREFIX, TimestampMs, VALUE_BYTES_MAX},
+use crate::state::{
+    entry::{self, KIND_BATCH},
+    shares::Owner,
 };
 
 /// One operation's row. Everything else about it is found from here.

@@ -12,6 +12,10 @@
 //!
 //! Signers are the rows of [`signers`](super::signers), what was forwarded those of [`forwarded`](super::forwarded); what is archived has the fields of [`Archived`] in their order. An archive ends with the length of the membership, which is never that long, so the end tells them apart.
 
+use proof::{
+    error::{Code, Error, Result},
+    types::TimestampMs,
+};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use super::{
@@ -20,10 +24,6 @@ use super::{
     forwarded::{FORWARDED_LEVEL, Forwarded},
     settings::Settings,
     signers::{Enrolment, decode_rows, encode_rows},
-};
-use crate::{
-    error::{Code, Error, Result},
-    types::TimestampMs,
 };
 
 /// The replicated state at the end of a segment.
@@ -139,16 +139,13 @@ fn split(bytes: &[u8]) -> Option<(&[u8], Level2)> {
 
 #[cfg(test)]
 mod tests {
+    use proof::{proof::key::Signer, types::Seq};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{
-        proof::key::Signer,
-        state::{
-            forwarded::Mark,
-            outcome::{Outcome, Skipped, Why},
-        },
-        types::Seq,
+    use crate::state::{
+        forwarded::Mark,
+        outcome::{Outcome, Skipped, Why},
     };
 
     fn signers(count: u8) -> Vec<Enrolment> {

@@ -4,6 +4,10 @@
 use std::{collections::BTreeSet, vec};
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    types::{KEY_BYTES_MAX, Op, Seq},
+};
 
 use super::{
     State,
@@ -12,10 +16,8 @@ use super::{
     view::View,
 };
 use crate::{
-    error::Result,
     index::{KeyRange, Newest},
     sealed::Pinned,
-    types::{KEY_BYTES_MAX, Op, Seq},
 };
 
 /// Looking up one live key costs about as much as passing so many deleted ones.

@@ -2,6 +2,10 @@
 //! memtable or a key table is looked at by itself.
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    types::{Seq, end_of_unlisted},
+};
 
 use super::{
     State,
@@ -9,11 +13,7 @@ use super::{
     scan::{KeysInOrder, SCAN_KEYS_MAX},
     view::View,
 };
-use crate::{
-    error::Result,
-    index::{KeyRange, Newest},
-    types::{Seq, end_of_unlisted},
-};
+use crate::index::{KeyRange, Newest};
 
 impl State {
     /// As [`State::count_at`], where all events count and `counts` need not see them.

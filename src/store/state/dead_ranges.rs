@@ -11,9 +11,9 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proof::types::{Op, Seq};
 
 use super::{State, batch::OpView, view::View};
-use crate::types::{Op, Seq};
 
 #[cfg(test)]
 mod tests;

@@ -17,11 +17,11 @@ use std::sync::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proof::types::Seq;
 use tokio::sync::Notify;
 
 use self::ranges::{End, Ranges};
 use super::State;
-use crate::types::Seq;
 
 const NO_HIT: u64 = u64::MAX;
 

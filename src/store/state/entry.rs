@@ -4,15 +4,14 @@
 //! part of the format. A Raft leader's blank entry is no bytes at all.
 
 use bytes::Bytes;
+use proof::error::{Code, Error, Result};
 use rkyv::{Serialize, api::high::HighSerializer, rancor, ser::allocator::ArenaHandle, util::AlignedVec};
-
-use crate::error::{Code, Error, Result};
 
 /// Records: [`Batch`](super::batch::Batch).
 pub const KIND_BATCH: u8 = 1;
 /// Cluster settings: [`Settings`](super::settings::Settings).
 pub const KIND_SETTINGS: u8 = 2;
-/// Cluster membership, written by `crate::raft`.
+/// Cluster membership, written by `replication::raft`.
 pub const KIND_MEMBERSHIP: u8 = 3;
 /// The open segment ends here, unless it is empty. Nothing follows.
 pub const KIND_SEAL: u8 = 4;
@@ -65,17 +64,15 @@ where
 
 #[cfg(test)]
 mod tests {
-    use crate::{
-        proof::key::Signer,
-        state::{
-            archived::Archived,
-            attestation::{Attestation, Fingerprint},
-            batch::{Batch, BatchView, Condition, Draft},
-            forwarded::Mark,
-            settings::Settings,
-            signers::Enrolment,
-        },
-        types::SegmentId,
+    use proof::{proof::key::Signer, types::SegmentId};
+
+    use crate::state::{
+        archived::Archived,
+        attestation::{Attestation, Fingerprint},
+        batch::{Batch, BatchView, Condition, Draft},
+        forwarded::Mark,
+        settings::Settings,
+        signers::Enrolment,
     };
 
     /// Entries lie in logs for ever: these bytes may be added to, never changed.

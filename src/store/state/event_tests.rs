@@ -3,7 +3,15 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use base::{
+    env::{Io, OpenMode, read_small},
+    sim::{SimIo, SimRng},
+};
 use bytes::Bytes;
+use proof::{
+    stream_name::StreamName,
+    types::{Op, Seq},
+};
 
 use super::{
     State, StateOptions,
@@ -12,13 +20,7 @@ use super::{
     settings::Settings,
     tests::{Then, sealed_on},
 };
-use crate::{
-    env::{Io, OpenMode, read_small},
-    index::KeyRange,
-    sim::{SimIo, SimRng},
-    stream_name::StreamName,
-    types::{Op, Seq},
-};
+use crate::index::KeyRange;
 
 const CATALOG: &str = "/data/segments/catalog";
 
@@ -178,7 +180,7 @@ impl Ledger {
 
 #[test]
 fn every_read_agrees_with_the_list_of_records() {
-    for seed in crate::sim::seed_range(200) {
+    for seed in base::sim::seed_range(200) {
         let mut ledger = Ledger::new(seed, [1, 4, 30][seed as usize % 3], 6);
         let upgrade = ledger.rng.below(10);
         for step in 0..30 {

@@ -13,14 +13,14 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use proof::{
+    error::{Code, Error, Result},
+    types::{NodeId, Seq},
+};
 
 use super::{
     entry::KIND_FORWARDED,
     outcome::{Outcome, Skipped, Why, half, word},
-};
-use crate::{
-    error::{Code, Error, Result},
-    types::{NodeId, Seq},
 };
 
 /// The feature level from which on ledgers have these entries.

@@ -5,14 +5,15 @@ use std::sync::{
     atomic::{AtomicU64, Ordering::SeqCst},
 };
 
-use super::State;
-use crate::{
-    access::{LedgerKeys, key::KeyId},
+use base::access::{LedgerKeys, key::KeyId};
+use proof::{
     error::Result,
     proof::key_map::HEAD_KEY,
-    query::{SETTINGS_KEY, SettingsTable},
     types::{AUDIT_KEY_PREFIX, Seq},
 };
+use search::query::{SETTINGS_KEY, SettingsTable};
+
+use super::State;
 
 #[derive(Debug, Default)]
 pub(super) struct Hidden {

@@ -16,16 +16,16 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashMap;
+use proof::{
+    error::{Code, Error, Result},
+    types::{Seq, TimestampMs},
+};
 
 use super::{
     outcome::Answer,
     shares::{Owner, Shares},
 };
-use crate::{
-    error::{Code, Error, Result},
-    state::{batch::IdempotencyGroup, settings::Settings},
-    types::{Seq, TimestampMs},
-};
+use crate::state::{batch::IdempotencyGroup, settings::Settings};
 
 type KeyHash = [u8; 16];
 

@@ -9,6 +9,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 use super::{
@@ -17,11 +21,7 @@ use super::{
     shares::{Owner, Shares},
     txn::Write,
 };
-use crate::{
-    error::{Code, Error, Result},
-    sealed::ListedSegment,
-    types::Seq,
-};
+use crate::sealed::ListedSegment;
 
 /// The most leases at one time.
 pub const LEASES_MAX: usize = 100_000;

@@ -2,12 +2,13 @@
 
 use std::ops::ControlFlow;
 
-use super::{State, record::Record, records::NO_SEQ};
-use crate::{
+use proof::{
     error::Result,
-    segment::Note,
     types::{Op, Seq},
 };
+
+use super::{State, record::Record, records::NO_SEQ};
+use crate::segment::Note;
 
 impl State {
     /// The note of an applied record.

@@ -18,6 +18,10 @@ use std::{
 };
 
 use bytes::Bytes;
+use proof::{
+    stream_name::seq_in_key,
+    types::{Op, Seq, TimestampMs},
+};
 
 use super::{
     batch::BatchView,
@@ -27,10 +31,6 @@ use super::{
     record::{Record, Versions},
     records::{NO_SEQ, Records},
     span::Span,
-};
-use crate::{
-    stream_name::seq_in_key,
-    types::{Op, Seq, TimestampMs},
 };
 
 /// The records of one segment in memory, by position and by key.
@@ -303,7 +303,7 @@ mod tests {
         ) {
             let (table, mut keys) = (Memtable::new(Seq(100), 7), Vec::new());
             for (seq, step) in (100..).zip(steps) {
-                let key = crate::stream_name::key_of(b"s/", Seq((seq + step.unwrap_or(0)) as u64));
+                let key = proof::stream_name::key_of(b"s/", Seq((seq + step.unwrap_or(0)) as u64));
                 let (mut batch, mut draft) = (Batch::default(), Draft::new());
                 draft.put(&key, b"").unwrap();
                 batch.append(draft);

@@ -54,8 +54,6 @@ pub mod txn;
 mod values;
 mod view;
 
-pub use crate::proof::link;
-
 use std::{
     ops::Range,
     sync::{
@@ -65,7 +63,13 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use base::planted::{Planted, is_planted};
 use parking_lot::Mutex;
+pub use proof::proof::link;
+use proof::{
+    error::Result,
+    types::{LogId, SegmentId, Seq, TimestampMs},
+};
 
 use self::{
     archived::Archived,
@@ -95,11 +99,8 @@ pub use self::{
     values::Values,
 };
 use crate::{
-    error::Result,
-    planted::{Planted, is_planted},
     sealed::{ListedSegment, Sealed},
     segment::Note,
-    types::{LogId, SegmentId, Seq, TimestampMs},
 };
 
 /// The state of one replica. Applying is for one caller at a time; reading is for anyone.
@@ -164,7 +165,7 @@ impl State {
     /// The state at the end of the newest sealed segment; without segments, before the first entry.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](crate::error::Code::Corrupt) when a segment does not say what the state was.
+    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when a segment does not say what the state was.
     pub fn open(sealed: Arc<Sealed>, options: StateOptions) -> Result<Self> {
         let first_seq = sealed.end_seq();
         let mut writer = Writer { filling: Filling::new(sealed.next_id()), ..Writer::default() };
@@ -254,7 +255,7 @@ impl State {
     /// and in [`State::check_sealed`] the others.
     ///
     /// # Errors
-    /// [`Code::Corrupt`](crate::error::Code::Corrupt) when this member's copy has diverged.
+    /// [`Code::Corrupt`](proof::error::Code::Corrupt) when this member's copy has diverged.
     pub fn apply_attestation(&self, attestation: &Attestation) -> Result<()> {
         let mut writer = self.writer.lock();
         let attested = writer.attested.take(attestation);
@@ -434,7 +435,7 @@ impl State {
     /// Whether it was.
     ///
     /// # Errors
-    /// [`Code::Internal`](crate::error::Code::Internal) when memory is short.
+    /// [`Code::Internal`](proof::error::Code::Internal) when memory is short.
     pub fn end_entry(
         &self,
         log: LogId,

@@ -3,19 +3,17 @@
 //! To learn that such a key has no older version, every older segment's filter is asked. Where many come in a row, as with
 //! ascending keys under a load, the segments are asked once for their next key instead.
 
+use base::memory::Meter;
 use bytes::Bytes;
+use proof::{error::Result, stream_name::seq_in_key, types::Seq};
 
 use super::{
     record::Record,
     values::{Values, sealed_below},
 };
 use crate::{
-    error::Result,
-    memory::Meter,
     sealed::Sealed,
     segment::{Caching, StoredKeys},
-    stream_name::seq_in_key,
-    types::Seq,
 };
 
 /// Asking a segment for its next key costs about as much as asking its filter so many times.

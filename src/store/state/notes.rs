@@ -1,8 +1,9 @@
 //! The notes of one memtable's records. Plain writes never touch them.
 
 use parking_lot::RwLock;
+use proof::types::Seq;
 
-use crate::{segment::Note, types::Seq};
+use crate::segment::Note;
 
 /// In the order of their records.
 #[derive(Debug, Default)]

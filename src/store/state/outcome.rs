@@ -3,8 +3,7 @@
 use std::fmt;
 
 use bytes::BufMut;
-
-use crate::types::Seq;
+use proof::types::Seq;
 
 /// What became of a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,7 +1,9 @@
 //! The positions of one key's records, oldest first. All other reads of a key go backwards from its newest version.
 
+use proof::{error::Result, types::Seq};
+
 use super::State;
-use crate::{error::Result, sealed::Lookup, types::Seq};
+use crate::sealed::Lookup;
 
 impl State {
     /// The first `limit` positions of a key from `from` on. Reads no value, and looks only at the segments from `from` to the

@@ -2,7 +2,13 @@
 
 use std::sync::Arc;
 
+use base::memory::Meter;
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    proof::key_map::HEAD_KEY,
+    types::{RESERVED_KEY_PREFIX, Seq},
+};
 
 use super::{
     State, Values,
@@ -10,19 +16,13 @@ use super::{
     record::{Page, Record, Scan, Versions},
     view::View,
 };
-use crate::{
-    error::Result,
-    index::KeyRange,
-    memory::Meter,
-    proof::key_map::HEAD_KEY,
-    types::{RESERVED_KEY_PREFIX, Seq},
-};
+use crate::index::KeyRange;
 
 impl State {
     /// The newest version of a key, tombstones included.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io) and [`Code::Corrupt`](crate::error::Code::Corrupt) of a segment that
+    /// [`Code::Io`](proof::error::Code::Io) and [`Code::Corrupt`](proof::error::Code::Corrupt) of a segment that
     /// has to be read, as all reads here.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Record>> {
         self.newest_with(key, Meter::NONE)

@@ -1,9 +1,8 @@
 //! What reads return: records, and pages of them.
 
 use bytes::Bytes;
-
-use crate::types::Seq;
-pub use crate::types::{Record, Versions};
+use proof::types::Seq;
+pub use proof::types::{Record, Versions};
 
 /// A page of keys in byte order, all as of one position.
 #[derive(Clone, Debug, Default)]

@@ -17,14 +17,13 @@ use std::{
     },
 };
 
-use crate::{
-    state::{
-        batch::{BatchView, OpView},
-        prefetch::prefetch,
-        record::Record,
-        span::{Span, SpanRun},
-    },
-    types::{Seq, TimestampMs},
+use proof::types::{Seq, TimestampMs};
+
+use crate::state::{
+    batch::{BatchView, OpView},
+    prefetch::prefetch,
+    record::Record,
+    span::{Span, SpanRun},
 };
 
 /// "No older version" in a slot.

@@ -2,6 +2,13 @@
 
 use std::ops::Range;
 
+use proof::{
+    error::Result,
+    proof::key_map::HEAD_KEY,
+    types::{Op, Seq, is_hidden_key},
+};
+use search::query::SETTINGS_KEY;
+
 use super::{
     batch::OpCondition,
     hidden::Hidden,
@@ -11,13 +18,7 @@ use super::{
     txn::TXN_KEY,
     view::View,
 };
-use crate::{
-    error::Result,
-    proof::key_map::HEAD_KEY,
-    query::SETTINGS_KEY,
-    sealed::Sealed,
-    types::{Op, Seq, is_hidden_key},
-};
+use crate::sealed::Sealed;
 
 /// One batch on its way into the state.
 pub(super) struct Run<'a> {

@@ -2,7 +2,13 @@
 
 use std::iter::{self, Peekable};
 
+use base::memory::Meter;
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    stream_name::own_prefix,
+    types::{Op, Seq, end_of_unlisted},
+};
 
 use super::{
     State,
@@ -14,12 +20,8 @@ use super::{
     view::View,
 };
 use crate::{
-    error::Result,
     index::{KeyRange, Newest},
-    memory::Meter,
     sealed::{self, Missing, Pinned, Sealed},
-    stream_name::own_prefix,
-    types::{Op, Seq, end_of_unlisted},
 };
 
 /// Keys that one page looks at, deleted ones included: a page ends after some milliseconds, also where

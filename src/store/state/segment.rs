@@ -5,12 +5,13 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use super::{State, memtable::Memtable, settings::Settings, span::Span};
-use crate::{
-    segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS},
+use proof::{
     stream_name::{StreamName, own_prefix},
     types::{LogId, Op, SegmentId, Seq},
 };
+
+use super::{State, memtable::Memtable, settings::Settings, span::Span};
+use crate::segment::{LEAF_HASH_BYTES, Note, format::LEVEL_STREAMS};
 
 /// Record bytes for every record that a segment may hold: tiny records fill it by their number.
 const BYTES_PER_RECORD_MIN: u64 = 64;

@@ -1,14 +1,12 @@
 //! What every replica must agree on to cut the same ledger: the first entry of the log, before any
 //! client's, and later entries that change it. A node's own configuration only seeds it.
 
+pub use base::feature_level::FEATURE_LEVEL;
 use bytes::Bytes;
+use proof::error::{Code, Error, Result};
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
-pub use crate::feature_level::FEATURE_LEVEL;
-use crate::{
-    error::{Code, Error, Result},
-    state::entry::{self, KIND_SETTINGS},
-};
+use crate::state::entry::{self, KIND_SETTINGS};
 
 /// From this level on streams may have settings, which every member's searches follow.
 pub const LEVEL_STREAM_SETTINGS: u32 = 8;

@@ -9,14 +9,14 @@
 //! ```
 
 use bytes::Bytes;
-use rkyv::{Archive, Serialize, rancor};
-
-use super::entry::{self, KIND_SIGNER};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     proof::key::VerifierKey,
     types::NodeId,
 };
+use rkyv::{Archive, Serialize, rancor};
+
+use super::entry::{self, KIND_SIGNER};
 
 /// The most keys of a ledger; verifiers believe no more. Whoever would be the next signs, and is not known.
 pub const SIGNERS_MAX: usize = 1_000;
@@ -148,10 +148,10 @@ pub fn retired<'a>(signers: &'a [Enrolment], members: &[NodeId]) -> Vec<&'a Veri
 
 #[cfg(test)]
 mod tests {
+    use proof::proof::key::Signer;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::proof::key::Signer;
 
     fn key(name: &str, seed: [u8; 32]) -> VerifierKey {
         Signer::from_seed(name, &seed).unwrap().verifier_key().clone()

@@ -3,13 +3,13 @@
 //! Memtables show every write and key tables only each key's last one, so members that have sealed more or less see different
 //! sequences. They agree on which keys are shown, and on what is shown last for each.
 
-use super::{State, records::Records, view::View};
-use crate::{
+use proof::{
     error::Result,
-    index::KeyRange,
-    sealed::Sealed,
     types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
+
+use super::{State, records::Records, view::View};
+use crate::{index::KeyRange, sealed::Sealed};
 
 fn is_within(range: &KeyRange, key: &[u8]) -> bool {
     range.first() <= key && range.ends_after(key) && !key.starts_with(RESERVED_KEY_PREFIX)

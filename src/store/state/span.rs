@@ -3,12 +3,12 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use proof::types::{Seq, TimestampMs};
 
 use super::{
     batch::{BatchView, OpView},
     prefetch::prefetch,
 };
-use crate::types::{Seq, TimestampMs};
 
 /// Records that are consecutive operations of one entry.
 #[derive(Clone, Debug)]
@@ -111,17 +111,15 @@ impl Span {
 
 #[cfg(test)]
 mod tests {
+    use base::sim::SimIo;
+    use proof::stream_name::StreamName;
     use proptest::{prelude::*, sample::Index};
 
     use super::*;
-    use crate::{
-        sim::SimIo,
-        state::{
-            State, StateOptions,
-            batch::{Batch, Condition, Draft, EventDraft},
-            tests::sealed_on,
-        },
-        stream_name::StreamName,
+    use crate::state::{
+        State, StateOptions,
+        batch::{Batch, Condition, Draft, EventDraft},
+        tests::sealed_on,
     };
 
     proptest! {

@@ -2,22 +2,24 @@
 
 use std::{collections::BTreeMap, ops::ControlFlow, path::Path};
 
+use base::{
+    memory::{Budget, LARGE_VALUE_BYTES, Meter, Share, metered},
+    sim::SimIo,
+};
 use bytes::Bytes;
+use proof::types::{LogIndex, Op};
 use proptest::prelude::*;
 
 use super::{scan::SCAN_KEYS_MAX, *};
 use crate::{
     index::IndexOptions,
-    memory::{Budget, LARGE_VALUE_BYTES, Meter, Share, metered},
     sealed::SealedOptions,
     segment::{Caching, FinishInfo, RecordRef, RecordWalk, SegmentHead, SegmentWriter, file_name},
-    sim::SimIo,
     state::{
         batch::{Batch, Condition, Draft, OpView},
         outcome::Answer,
         record::Scan,
     },
-    types::{LogIndex, Op},
 };
 
 #[derive(Clone, Debug)]
@@ -315,7 +317,7 @@ proptest! {
 /// Runs of keys that are newer than the position, between older keys, some of which are written again later.
 #[test]
 fn scans_and_counts_of_old_positions_pass_runs_of_newer_keys() {
-    use crate::{env::Rng, sim::SimRng};
+    use base::{env::Rng, sim::SimRng};
 
     for seed in 0..10 {
         let (rng, mut model) = (SimRng::new(seed), Model::default());
@@ -354,7 +356,8 @@ fn scans_and_counts_of_old_positions_pass_runs_of_newer_keys() {
 /// More segments than hold their tables, and a cache of a few pages, before and after a restart.
 #[test]
 fn old_positions_are_read_right_through_a_tiny_cache() {
-    use crate::{env::Rng, sim::SimRng, types::Record};
+    use base::{env::Rng, sim::SimRng};
+    use proof::types::Record;
 
     for seed in 0..2 {
         let (io, rng) = (SimIo::new(seed), SimRng::new(seed));
@@ -579,7 +582,7 @@ proptest! {
     fn an_event_has_its_own_position_in_its_key(
         entries in prop::collection::vec(prop::collection::vec((0usize..3, prop::option::of(0u8..4)), 1..6), 1..4),
     ) {
-        let (state, stream) = (new_state(1), "s".parse::<crate::stream_name::StreamName>().unwrap());
+        let (state, stream) = (new_state(1), "s".parse::<proof::stream_name::StreamName>().unwrap());
         let (mut seen, mut expected) = (std::collections::BTreeSet::new(), 0);
         for requests in entries {
             let mut batch = Batch::default();

@@ -11,6 +11,7 @@
 mod apply;
 mod recheck;
 
+use proof::error::Result;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
 pub use self::recheck::{Orders, Recheck, Rule};
@@ -20,7 +21,7 @@ use super::{
     leases::KeyLease,
     shares::Owner,
 };
-use crate::{error::Result, index::KeyRange};
+use crate::index::KeyRange;
 
 /// The key of the operation that carries a transaction. No client can write it.
 pub const TXN_KEY: &[u8] = b"\0scribe\0txn";
@@ -138,7 +139,7 @@ impl Txn {
     /// with `PreconditionFailed`.
     ///
     /// # Errors
-    /// [`Code::TooLarge`](crate::error::Code::TooLarge) beyond 1 GiB.
+    /// [`Code::TooLarge`](proof::error::Code::TooLarge) beyond 1 GiB.
     pub fn to_draft(&self) -> Result<Draft> {
         let mut draft = Draft::new();
         draft.put_reserved(TXN_KEY, &entry::encode(VERSION, self, 256)?)?;

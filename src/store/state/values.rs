@@ -2,15 +2,15 @@
 
 use std::ops::ControlFlow;
 
+use base::memory::Meter;
 use bytes::Bytes;
-
-use super::{State, record::Record};
-use crate::{
+use proof::{
     error::Result,
-    memory::Meter,
-    sealed::Sealed,
     types::{Op, Seq},
 };
+
+use super::{State, record::Record};
+use crate::sealed::Sealed;
 
 /// Whether a read needs more of a record than its key, position and operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

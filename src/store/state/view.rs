@@ -14,18 +14,19 @@
 
 use std::{iter, ops::Range, sync::Arc};
 
+use base::memory::Meter;
+use proof::{
+    error::Result,
+    types::{Op, Seq},
+};
+
 use super::{
     batch::OpView,
     memtable::Memtable,
     record::{Record, Versions},
     segment::ClosedSegment,
 };
-use crate::{
-    error::Result,
-    memory::Meter,
-    sealed::Sealed,
-    types::{Op, Seq},
-};
+use crate::sealed::Sealed;
 
 /// The memtables at one moment.
 #[derive(Clone, Debug)]

@@ -12,14 +12,14 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use tokio::sync::watch;
-
-use super::Signed;
-use crate::{
+use proof::{
     error::Result,
     proof::{checkpoint::Checkpoint, note::Note},
     types::Seq,
 };
+use tokio::sync::watch;
+
+use super::Signed;
 
 /// Most checkpoints that are kept. More are needed only where each of many witnesses lags behind the others.
 const KEPT_MAX: usize = 8;
@@ -47,7 +47,7 @@ impl Cosigned {
     /// Adds a note, or its lines to those of the same checkpoint.
     ///
     /// # Errors
-    /// [`Code::Malformed`](crate::error::Code::Malformed) when it is no checkpoint.
+    /// [`Code::Malformed`](proof::error::Code::Malformed) when it is no checkpoint.
     pub fn add(&self, note: &Note) -> Result<()> {
         let checkpoint: Checkpoint = note.text().parse()?;
         self.0.send_if_modified(|kept| {
@@ -107,8 +107,9 @@ fn with(
 
 #[cfg(test)]
 mod tests {
+    use proof::proof::{Hash, cosignature::WitnessSigner, key::Signer};
+
     use super::*;
-    use crate::proof::{Hash, cosignature::WitnessSigner, key::Signer};
 
     fn note(size: u64, by: &str) -> Note {
         let log = Signer::from_seed("log", &[1; 32]).unwrap();

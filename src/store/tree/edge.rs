@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
-use crate::{
+use proof::{
     proof::{Hash, growth::Growth},
-    segment::{HIGH_SUBTREE_LEAVES, SUBTREE_LEAVES},
     types::Seq,
 };
+
+use crate::segment::{HIGH_SUBTREE_LEAVES, SUBTREE_LEAVES};
 
 /// Leaf hashes of a chunk: freed together.
 const CHUNK_LEAVES: u64 = 1 << 14;

@@ -6,8 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::Tree;
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     proof::{
         Hash,
@@ -17,10 +16,11 @@ use crate::{
         tiled::TiledTree,
         tree::HashSource,
     },
-    sealed::ListedSegment,
-    segment::lost,
     types::Seq,
 };
+
+use super::Tree;
+use crate::{sealed::ListedSegment, segment::lost};
 
 /// Roots of subtrees that may have lost leaves, by level and index; none in a ledger that has lost nothing.
 #[derive(Debug, Default)]

@@ -16,14 +16,17 @@ use std::{
     },
 };
 
-use crate::{
+use base::{
     data_dir::{SmallFile, files::HIGH_WATER_FILE, with_checksum},
     env::Io,
+};
+use proof::{
     error::Result,
     proof::Hash,
     types::{LogIndex, Seq},
-    wal::Wal,
 };
+
+use crate::wal::Wal;
 
 const HEADER: &str = "scribe proven 1\n";
 
@@ -44,14 +47,14 @@ impl HighWater {
     /// What the file of a data directory says; none if it was never written, or is damaged.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn read(io: &dyn Io, data_dir: &Path) -> Result<Option<Self>> {
         let file = SmallFile::new(io, data_dir, HIGH_WATER_FILE);
         let Some(bytes) = file.read()? else { return Ok(None) };
         let high_water = Self::decode(&bytes);
         if high_water.is_none() {
             // A crash may leave it so where names and contents are not kept in order.
-            crate::warn!(path = %file.path().display(), "the high-water mark file is damaged; skipping the check for lost records on this start");
+            base::warn!(path = %file.path().display(), "the high-water mark file is damaged; skipping the check for lost records on this start");
         }
         Ok(high_water)
     }
@@ -106,7 +109,7 @@ impl HighWaterMark {
     /// again.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io), [`Code::DiskFull`](crate::error::Code::DiskFull): what was there before
+    /// [`Code::Io`](proof::error::Code::Io), [`Code::DiskFull`](proof::error::Code::DiskFull): what was there before
     /// is still there.
     pub fn write(&self, size: Seq, root: &Hash) -> Result<()> {
         let high_water = HighWater { size, root: *root, log: self.wal.settled() };
@@ -115,13 +118,13 @@ impl HighWaterMark {
             SmallFile::new(&*self.io, &self.data_dir, HIGH_WATER_FILE).replace_lazily(&high_water.encode());
         match &written {
             Ok(()) if self.failures.goes_on.swap(false, Relaxed) => {
-                crate::info!("high-water mark writes have recovered");
+                base::info!("high-water mark writes have recovered");
             }
             Ok(()) => {}
             Err(error) => {
                 self.failures.count.fetch_add(1, Relaxed);
                 if !self.failures.goes_on.swap(true, Relaxed) {
-                    crate::warn!(
+                    base::warn!(
                         %error,
                         "cannot write the high-water mark, so a restart could not detect a truncated WAL; retrying"
                     );
@@ -134,13 +137,14 @@ impl HighWaterMark {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::{
+    use base::{
         config::WalConfig,
         sim::{SimIo, sim_env},
-        types::LogId,
-        wal::{Driver, LogEntry, WalOptions},
     };
+    use proof::types::LogId;
+
+    use super::*;
+    use crate::wal::{Driver, LogEntry, WalOptions};
 
     #[test]
     fn the_high_water_mark_reads_back_and_any_flip_is_damage() {

@@ -20,6 +20,18 @@ mod signed;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
+use proof::{
+    error::{Code, Error, Result},
+    proof::{
+        Hash, ProofError,
+        frontier::{Frontier, complete_root},
+        growth::Growth,
+        tile::{TILE_WIDTH, Tile},
+        tiled::{TileSource, TiledTree},
+        tree::{frontier, root},
+    },
+    types::Seq,
+};
 
 pub use self::{
     cosigned::{Cosigned, CosignedCheckpoint},
@@ -30,18 +42,8 @@ pub use self::{
 };
 use self::{edge::Edge, gaps::Gaps};
 use crate::{
-    error::{Code, Error, Result},
-    proof::{
-        Hash, ProofError,
-        frontier::{Frontier, complete_root},
-        growth::Growth,
-        tile::{TILE_WIDTH, Tile},
-        tiled::{TileSource, TiledTree},
-        tree::{frontier, root},
-    },
     sealed::{ListedSegment, Sealed},
     segment::SUBTREE_LEAVES,
-    types::Seq,
 };
 
 /// The Merkle tree over all proven records.

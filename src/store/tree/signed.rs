@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use tokio::sync::watch;
-
-use crate::{
+use proof::{
     proof::Hash,
     types::{NodeId, Seq},
 };
+use tokio::sync::watch;
 
 /// A checkpoint with this member's signature, and those of others as they come in.
 #[derive(Clone, Debug, PartialEq, Eq)]

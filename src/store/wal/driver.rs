@@ -16,6 +16,7 @@ use std::{
     time::Duration,
 };
 
+use base::env::Rng;
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -25,7 +26,6 @@ use super::{
     sink::{FileSink, GroupSink},
     writer::{Round, Writer},
 };
-use crate::env::Rng;
 
 /// How often a full disk is tried again.
 const NO_SPACE_RETRY: Duration = Duration::from_millis(200);

@@ -11,7 +11,7 @@ use std::{
     sync::Arc,
 };
 
-use crate::env::{BLOCK_BYTES, Env, File, OpenMode};
+use base::env::{BLOCK_BYTES, Env, File, OpenMode};
 
 /// The directory of a log, and how its files are opened to be written.
 #[derive(Clone, Debug)]

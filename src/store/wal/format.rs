@@ -15,10 +15,11 @@
 //! recycled file, and bytes that a client wrote to look like a group, are never taken for one.
 //! Each record has a sum of its own so that one entry can be read later without its group.
 
+use base::env::BLOCK_BYTES;
 use crc_fast::{CrcAlgorithm, Digest};
+use proof::types::LogIndex;
 
 use super::LogId;
-use crate::{env::BLOCK_BYTES, types::LogIndex};
 
 /// Size of a group's header.
 pub const GROUP_HEADER_BYTES: usize = 64;

@@ -100,6 +100,7 @@ fn copy(from: &[u8], to: &mut [u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::LogIndex;
     use proptest::prelude::*;
 
     use super::{
@@ -109,7 +110,6 @@ mod tests {
         },
         *,
     };
-    use crate::types::LogIndex;
 
     proptest! {
         /// However it is cut, it is the group that the format describes.

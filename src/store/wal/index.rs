@@ -7,9 +7,9 @@
 use std::{collections::VecDeque, io, ops::Range};
 
 use bytes::Bytes;
+use proof::types::LogIndex;
 
 use super::{LogEntry, LogId};
-use crate::types::LogIndex;
 
 /// Where an entry is. 24 bytes, because a log may hold millions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,6 +10,12 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use base::{
+    env::{AlignedBuffer, File, OpenMode},
+    planted::{Planted, is_planted},
+};
+use proof::types::LogIndex;
+
 use super::{
     files::{LogDir, LogFile, file_name, is_no_space},
     format::{FLAG_COPY, GROUP_HEADER_BYTES, GroupHeader, Sum},
@@ -17,11 +23,6 @@ use super::{
     recover::LastGroup,
     shared::Shared,
     sink::PIECE_BYTES,
-};
-use crate::{
-    env::{AlignedBuffer, File, OpenMode},
-    planted::{Planted, is_planted},
-    types::LogIndex,
 };
 
 /// The file that groups go to.
@@ -153,7 +154,7 @@ impl LogFiles {
         match open.and_then(|open| open.set_len(used)) {
             Ok(()) => file.bytes = used,
             // The file only costs space.
-            Err(error) => crate::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
+            Err(error) => base::warn!(path = %file.path.display(), %error, "trimming a log file failed"),
         }
         self.note_disk();
     }
@@ -186,14 +187,14 @@ impl LogFiles {
             if let Err(error) = freed {
                 has_failed = true;
                 // The file stays until the next start, which finds it purged again.
-                crate::warn!(path = %file.path.display(), %error, "freeing a log file failed");
+                base::warn!(path = %file.path.display(), %error, "freeing a log file failed");
             }
             self.files.pop_front();
         }
         if let Err(error) = self.dir.remove_spares(&unwanted) {
             has_failed = true;
             // The next start removes them, or uses them.
-            crate::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
+            base::warn!(dir = %self.dir.path.display(), %error, "removing spare log files failed");
         }
         if self.retired_end > 0 && has_failed {
             // The retired files count as present until the next rotation.

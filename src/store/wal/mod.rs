@@ -35,20 +35,18 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    env::{Env, OpenMode},
+    planted::Planted,
+    runtime::standby,
+};
 use bytes::Bytes;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
+use proof::{error::Result, types::LogIndex};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
-};
-
-use crate::{
-    env::{Env, OpenMode},
-    error::Result,
-    planted::Planted,
-    runtime::standby,
-    types::LogIndex,
 };
 
 mod change;
@@ -79,14 +77,13 @@ pub use open::RecoveredWal;
 #[doc(hidden)]
 pub use options::Sabotage;
 pub use options::WalOptions;
+pub use proof::types::LogId;
 #[doc(hidden)]
 pub use recover::GroupPlace;
 use shared::{Log, Shared};
 use space::Space;
 pub use uring::try_uring;
 use writer::Round;
-
-pub use crate::types::LogId;
 
 /// A log entry. Its payload means nothing here; at most 4 GiB − 1.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,15 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
+use base::{
+    config::WalIo,
+    env::{AlignedBuffer, BLOCK_BYTES, Env, OpenMode, refuses_direct},
+};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    types::LogIndex,
+};
 use tokio::sync::Notify;
 
 use super::{
@@ -33,12 +41,6 @@ use super::{
     space::Space,
     uring,
     writer::Writer,
-};
-use crate::{
-    config::WalIo,
-    env::{AlignedBuffer, BLOCK_BYTES, Env, OpenMode, refuses_direct},
-    error::{Code, Error, Result},
-    types::LogIndex,
 };
 
 /// A log that has been read and not changed.
@@ -242,7 +244,7 @@ fn without_direct(dir: &Path, io: WalIo) -> Result<OpenMode> {
         let what = format!("wal.io is direct, and the file system of {dir} has no direct I/O; use auto");
         return Err(Error::new(Code::InvalidConfig, what));
     }
-    crate::info!(%dir, "no direct I/O on this file system: the log is written through the page cache");
+    base::info!(%dir, "no direct I/O on this file system: the log is written through the page cache");
     Ok(OpenMode::Buffered)
 }
 

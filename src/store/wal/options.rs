@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, atomic::AtomicBool};
 
+use base::{config::WalConfig, planted::Planted};
+
 use super::{Driver, sink::PIECE_BYTES};
-use crate::{config::WalConfig, planted::Planted};
 
 /// How a log is opened.
 #[derive(Clone, Debug)]

@@ -19,14 +19,14 @@ use std::{
     thread::JoinHandle,
 };
 
+use base::{
+    env::{AlignedBuffer, File},
+    threads::{Priority, budget, give_way_to_others},
+};
 use crossbeam_channel::Sender;
 use parking_lot::{Condvar, Mutex};
 
 use super::files::{LogDir, is_no_space};
-use crate::{
-    env::{AlignedBuffer, File},
-    threads::{Priority, budget, give_way_to_others},
-};
 
 /// Freed files kept for reuse. A burst that purges more gives the rest back to the file system.
 const SPARES_MAX: usize = 4;
@@ -195,7 +195,7 @@ impl Filler {
         match made {
             Ok(Ok(path)) => spares.ready.extend(path),
             // The writer will try for itself when it needs the file, and report what it meets.
-            Ok(Err(error)) => crate::warn!(%error, "preparing a log file ahead failed"),
+            Ok(Err(error)) => base::warn!(%error, "preparing a log file ahead failed"),
             // The writer fills its files itself from here on, until the node has ended.
             Err(panic) => drop(self.dir.env.tasks.note("wal-files", &*panic)),
         }

@@ -9,6 +9,10 @@ use std::{
     sync::Arc,
 };
 
+use base::{
+    env::{File, Io, OpenMode},
+    planted::{Planted, is_planted},
+};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
@@ -16,10 +20,6 @@ use super::{
     LogEntry, LogId,
     format::{Kind, RECORD_HEADER_BYTES, RecordHeader},
     index::{Location, Slot},
-};
-use crate::{
-    env::{File, Io, OpenMode},
-    planted::{Planted, is_planted},
 };
 
 /// Neighbouring entries are read together up to this size.

@@ -21,7 +21,12 @@ use std::{
     sync::Arc,
 };
 
+use base::{
+    env::{AlignedBuffer, BLOCK_BYTES, File, Io, OpenMode, refuses_direct},
+    planted::{Planted, is_planted},
+};
 use bytes::Bytes;
+use proof::error::{Code, Error, Result};
 
 use super::{
     LogId,
@@ -31,11 +36,6 @@ use super::{
         RecordHeader, Sum, VERSION,
     },
     index::Slot,
-};
-use crate::{
-    env::{AlignedBuffer, BLOCK_BYTES, File, Io, OpenMode, refuses_direct},
-    error::{Code, Error, Result},
-    planted::{Planted, is_planted},
 };
 
 /// Files are read through a window of this size.

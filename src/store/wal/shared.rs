@@ -8,13 +8,13 @@ use std::{
 
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;
-use tokio::{sync::watch, time::Instant};
-
-use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::LogIndex,
 };
+use tokio::{sync::watch, time::Instant};
+
+use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable};
 
 /// What handles, writer and driver share.
 pub(super) struct Shared {

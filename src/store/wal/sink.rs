@@ -14,13 +14,14 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
 };
 
-use super::{format::GROUP_HEADER_BYTES, group::Group, log_files::CurrentFile};
-use crate::{
+use base::{
     config::WalIo,
     env::AlignedBuffer,
     planted::{Planted, is_planted},
     runtime::panic_text,
 };
+
+use super::{format::GROUP_HEADER_BYTES, group::Group, log_files::CurrentFile};
 
 /// Groups up to this size are written with one call; larger ones go through memory of this size in pieces, so
 /// that a huge entry is never there twice.
@@ -103,7 +104,7 @@ pub(super) fn choose(
     match started {
         Ok(sink) => sink,
         Err(why) => {
-            crate::warn!(%why, instead = files.name(), "io_uring cannot be used here (wal.io)");
+            base::warn!(%why, instead = files.name(), "io_uring cannot be used here (wal.io)");
             Box::new(files)
         }
     }

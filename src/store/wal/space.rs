@@ -11,11 +11,11 @@ use std::{
     time::Duration,
 };
 
+use base::{config::WalConfig, env::Io};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Disk, DiskFull, WalHealth, files::LogDir};
-use crate::{config::WalConfig, env::Io};
 
 /// Free space is asked for at most this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);

@@ -17,8 +17,9 @@
 
 use std::{io, panic::catch_unwind};
 
+use base::runtime::panic_text;
+
 use super::{files::LogDir, sink::GroupSink};
-use crate::runtime::panic_text;
 
 /// Starts an executor on this thread and tries it with a block in this directory.
 ///
@@ -58,6 +59,7 @@ pub fn try_uring() -> io::Result<()> {
 mod linux {
     use std::{io, path::Path};
 
+    use base::env::{AlignedBuffer, BLOCK_BYTES};
     use futures_util::{
         FutureExt,
         stream::{FuturesUnordered, StreamExt},
@@ -74,7 +76,6 @@ mod linux {
         log_files::CurrentFile,
         sink::{FileSink, GroupSink},
     };
-    use crate::env::{AlignedBuffer, BLOCK_BYTES};
 
     /// Size of the pieces of a large group. What fits into one goes by an ordinary call.
     const PIECE_BYTES: u64 = 512 << 10;

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use base::{config::WalConfig, planted::is_planted};
 use crossbeam_channel::Receiver;
 use tokio::time::Instant;
 
@@ -27,7 +28,6 @@ use super::{
     shared::Shared,
     sink::GroupSink,
 };
-use crate::{config::WalConfig, planted::is_planted};
 
 /// The first file after a start is at most this large, so that filling it delays nobody.
 const START_FILE_BYTES_MAX: u64 = 4 << 20;
@@ -327,7 +327,7 @@ impl Writer {
 
     /// Nothing is written after this; the first reason is the one that is given.
     fn poison(&mut self, why: &str) {
-        crate::error!(%why, "WAL write failed; fix the disk and restart the node");
+        base::error!(%why, "WAL write failed; fix the disk and restart the node");
         self.shared.poison_with(why);
         self.put_back();
     }

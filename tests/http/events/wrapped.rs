@@ -5,11 +5,9 @@ mod wrappings;
 
 use std::io::{self, Cursor, Read};
 
+use input::files::for_each_member;
 use proptest::{prelude::*, sample::Index, test_runner::TestRunner};
-use scribe_ledger::{
-    cli::input::for_each_member,
-    events::split::{Layout, Splitter},
-};
+use scribe_ledger::events::split::{Layout, Splitter};
 use support::{Server, process::Node, programs};
 
 use self::wrappings::{gzip, lz4, noise, tar, utf16, zstd};

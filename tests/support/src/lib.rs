@@ -19,8 +19,6 @@ pub mod writers;
 
 // Servers in the test's own process.
 pub mod fake;
-#[cfg(feature = "s3")]
-pub mod s3;
 mod server;
 pub mod sim;
 
@@ -32,3 +30,8 @@ pub mod way;
 
 pub use server::{Server, Setup};
 pub use skip::require;
+
+/// The top folder of the repository.
+pub fn checkout() -> &'static std::path::Path {
+    std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap()
+}

@@ -9,7 +9,9 @@ use std::{
 pub fn path(name: &str) -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let found = test.ancestors().skip(1).map(|dir| dir.join(name)).find(|path| path.is_file());
-    found.unwrap_or_else(|| panic!("{name} is missing: run `cargo build --workspace` first"))
+    found.unwrap_or_else(|| {
+        panic!("{name} is missing: `./dev.sh system` builds it for the heavy tests, `cargo build --release` for benchmarks")
+    })
 }
 
 /// The command line tool.

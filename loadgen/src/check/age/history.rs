@@ -5,10 +5,8 @@
 
 use std::error::Error;
 
-use scribe_ledger::{
-    client::{BatchBody, Client, Frames},
-    events::StreamName,
-};
+use client::{BatchBody, Client, Frames};
+use input::events::StreamName;
 
 use crate::workload::{
     events::{Shape, event},

@@ -6,7 +6,7 @@ mod reads;
 
 use std::time::{Duration, Instant};
 
-use scribe_ledger::client::Client;
+use client::Client;
 use serde_json::{Map, Value as Json, json};
 
 use self::{history::History, reads::Read};

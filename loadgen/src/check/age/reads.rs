@@ -5,11 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::{
-    client::{Client, ReadOptions, ScanQuery},
-    types::Seq,
-    wire::time::Iso,
-};
+use base::wire::time::Iso;
+use client::{Client, ReadOptions, ScanQuery};
+use proof::types::Seq;
 
 use super::history::{History, LIVE, QUEUE, STREAM, live_key, queue_key, value};
 use crate::workload::random::Random;

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::client::Client;
+use client::Client;
 use tokio::{
     sync::oneshot,
     task::{JoinSet, LocalSet},

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use scribe_ledger::client::Client;
+use client::Client;
 use serde::Deserialize;
 
 use crate::{

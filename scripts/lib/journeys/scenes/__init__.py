@@ -31,7 +31,7 @@ SCENES = {
     "C3": Scene(scrub.cannot_tell, "a store that refuses, throttles or hides an object is not called damaged"),
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
     "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
-    "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each of its steps"),
+    "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each step", is_in_short=True),
     "bulk": Scene(bulk.survive_faults, "bulk loads outlive a full disk and a kill of all", needs_namespaces=True),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }

@@ -2,17 +2,15 @@
 
 use std::{fs, io, path::Path};
 
+use proof::evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE};
 use serde::Serialize;
 
-use crate::{
-    cli::{
-        Failure,
-        export::{
-            output::{create_private_dir, open_part, unwritable},
-            part::Part,
-        },
+use crate::cli::{
+    Failure,
+    export::{
+        output::{create_private_dir, open_part, unwritable},
+        part::Part,
     },
-    evidence::{self, CLOCK_WARNING_FILE, CONSISTENCY_FILE, FILES, PROOF_FILE},
 };
 
 const README_FILE: &str = "README.txt";

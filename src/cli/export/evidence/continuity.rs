@@ -7,20 +7,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base::wire::SCRIBE_CHECKPOINTS;
 use base64::{Engine, prelude::BASE64_STANDARD};
-
-use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
-use crate::{
-    cli::{Failure, patience::until_answered},
+use proof::{
     evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof, KeptCheckpoint},
     proof::{
         checkpoint::Checkpoint,
         consistency::verify_consistency,
         note::{NOTE_BYTES_MAX, Note},
     },
-    verify::ConsistencyAnswer,
-    wire::SCRIBE_CHECKPOINTS,
 };
+use verify::ConsistencyAnswer;
+
+use super::{Export, bundle::Bundle, get, invalid, open_checkpoint};
+use crate::cli::{Failure, patience::until_answered};
 
 /// A checkpoint that the auditor has kept.
 pub(super) struct Earlier {

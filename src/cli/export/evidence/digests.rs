@@ -2,19 +2,10 @@
 
 use std::sync::atomic::Ordering;
 
+use base::sender::Sender;
 use bytes::Bytes;
-
-use super::{Export, Fetched, bundle::Bundle, invalid, open_checkpoint, witnesses::Witnesses};
-use crate::{
-    cli::{
-        Failure,
-        export::{
-            parse::{parse_records, split_lines},
-            source::{positions, positions_and_expiry, warn_of_expiry},
-        },
-        patience::{until_answered, within_rate_limit},
-    },
-    client::{Client, ClientError, ProofQuery},
+use client::{Client, ClientError, ProofQuery};
+use proof::{
     error::Code,
     evidence::{
         Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, mark_of_line,
@@ -26,8 +17,17 @@ use crate::{
         receipt::Receipt,
         stream::{Digest, StreamProof, check::Place},
     },
-    sender::Sender,
     stream_name::StreamName,
+};
+
+use super::{Export, Fetched, bundle::Bundle, invalid, open_checkpoint, witnesses::Witnesses};
+use crate::cli::{
+    Failure,
+    export::{
+        parse::{parse_records, split_lines},
+        source::{positions, positions_and_expiry, warn_of_expiry},
+    },
+    patience::{until_answered, within_rate_limit},
 };
 
 /// An answer of the server.

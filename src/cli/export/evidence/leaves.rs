@@ -3,21 +3,9 @@
 use std::{ops::Range, sync::atomic::Ordering};
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use client::{Client, ClientError, error::TIMED_OUT};
 use futures_util::{StreamExt, stream};
-
-use super::{
-    Export, Fetched,
-    bundle::Bundle,
-    get, invalid, open_checkpoint,
-    witnesses::{Witnesses, cosigners, newest_cosigned},
-};
-use crate::{
-    cli::{
-        Failure, bar,
-        export::{parse::parse_records, part::Part, source::positions},
-        patience::until_answered,
-    },
-    client::{Client, ClientError, error::TIMED_OUT},
+use proof::{
     evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, write_line},
     proof::{
         Hash,
@@ -27,7 +15,19 @@ use crate::{
         note::Note,
         tile::{TILE_WIDTH, Tile, TilePath},
     },
-    verify::{InclusionAnswer, RecordAnswer},
+};
+use verify::{InclusionAnswer, RecordAnswer};
+
+use super::{
+    Export, Fetched,
+    bundle::Bundle,
+    get, invalid, open_checkpoint,
+    witnesses::{Witnesses, cosigners, newest_cosigned},
+};
+use crate::cli::{
+    Failure, bar,
+    export::{parse::parse_records, part::Part, source::positions},
+    patience::until_answered,
 };
 
 const TILES_IN_FLIGHT: usize = 8;

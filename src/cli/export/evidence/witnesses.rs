@@ -2,15 +2,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use client::Client;
+use proof::proof::{checkpoint::Checkpoint, note::Note};
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep_until};
 
 use super::{get, open_checkpoint};
-use crate::{
-    cli::{Failure, bar, print::printable},
-    client::Client,
-    proof::{checkpoint::Checkpoint, note::Note},
-};
+use crate::cli::{Failure, bar, print::printable};
 
 const PATH: &str = "/api/v1/checkpoints/cosigned";
 

@@ -5,6 +5,8 @@ use std::{
     io::{self, BufRead, Read},
 };
 
+use base::env::real::real_env;
+use store::state::batch::Draft;
 use tokio::sync::mpsc::Sender;
 
 use super::{
@@ -15,17 +17,12 @@ use super::{
     scan::{Input, decode},
     state::{Content, Mark},
 };
-use crate::{
-    cli::{
-        Failure,
-        import::{
-            ImportArgs,
-            decoder::{Decoder, EVENT_KEY},
-        },
-        input,
+use crate::cli::{
+    Failure,
+    import::{
+        ImportArgs,
+        decoder::{Decoder, EVENT_KEY},
     },
-    env::real::real_env,
-    state::batch::Draft,
 };
 
 /// A request ends with the event that makes it this large.
@@ -87,16 +84,16 @@ impl Reader<'_> {
             return Err(changed());
         }
         let mut members = members.iter();
-        let choice = &mut input::Choice { excluded: &self.args.exclude, warn: &mut |_, _| {} };
-        input::for_each_chosen(file.take(checked.source.file_bytes), choice, &mut |_, text| match members
-            .next()
-        {
-            Some((input, Step::Send { file, stored })) => {
-                self.last_file_id = self.last_file_id.wrapping_add(1);
-                self.input(input, file.unwrap_or(self.last_file_id), *stored, text)
+        let choice = &mut input::files::Choice { excluded: &self.args.exclude, warn: &mut |_, _| {} };
+        input::files::for_each_chosen(file.take(checked.source.file_bytes), choice, &mut |_, text| {
+            match members.next() {
+                Some((input, Step::Send { file, stored })) => {
+                    self.last_file_id = self.last_file_id.wrapping_add(1);
+                    self.input(input, file.unwrap_or(self.last_file_id), *stored, text)
+                }
+                Some(_) => io::copy(text, &mut io::sink()).map(drop),
+                None => Err(changed()),
             }
-            Some(_) => io::copy(text, &mut io::sink()).map(drop),
-            None => Err(changed()),
         })?;
         members.next().map_or(Ok(()), |_| Err(changed()))
     }

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, io::Write, sync::atomic::AtomicBool};
 
+use proof::terminal;
 use serde_json::json;
 
 use super::{
@@ -15,13 +16,10 @@ use super::{
     state_path,
     warnings::Warnings,
 };
-use crate::{
-    cli::{
-        Failure,
-        import::ImportArgs,
-        print::{Format, Printer, printable},
-    },
-    terminal,
+use crate::cli::{
+    Failure,
+    import::ImportArgs,
+    print::{Format, Printer, printable},
 };
 
 const SHOWN_EVENTS: usize = 5;

@@ -8,8 +8,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use input::files::age_order;
+
 use super::{fingerprint::Digest, warnings::Warnings};
-use crate::cli::{Failure, import::args::is_pipe, input::age_order};
+use crate::cli::{Failure, import::args::is_pipe};
 
 /// What follows the reason why a file is refused.
 pub(super) const EXCLUDE: &str = ". To leave a file out, use --exclude NAME";

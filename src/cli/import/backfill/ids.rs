@@ -3,13 +3,11 @@
 use std::io;
 
 use hashbrown::HashMap;
+use proof::types::Seq;
+use search::query::FieldPath;
 
 use super::{counted, fingerprint::Digest, ledger::Ledger};
-use crate::{
-    cli::{Failure, bar, import::args::ImportArgs, patience::until_answered},
-    query::FieldPath,
-    types::Seq,
-};
+use crate::cli::{Failure, bar, import::args::ImportArgs, patience::until_answered};
 
 const PAGE_EVENTS: usize = 10_000;
 

@@ -5,16 +5,14 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use client::{Client, ClientError, RecordFilter};
+use proof::{stream_name::StreamName, types::Seq};
+
 use super::{
     fingerprint::Digest,
     state::{Batch, Content, Line, State},
 };
-use crate::{
-    cli::{Failure, patience::until_answered},
-    client::{Client, ClientError, RecordFilter},
-    stream_name::StreamName,
-    types::Seq,
-};
+use crate::cli::{Failure, patience::until_answered};
 
 const PAGE_EVENTS: u64 = 10_000;
 

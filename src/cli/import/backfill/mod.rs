@@ -33,6 +33,8 @@ use std::{
     time::Duration,
 };
 
+use client::Client;
+use proof::stream_name::StreamName;
 use serde_json::json;
 use tokio::{
     runtime::Runtime,
@@ -53,14 +55,10 @@ use self::{
     writer::{Outcome, Writer},
 };
 use super::{CHUNKS_AHEAD, ImportArgs, catch_signals};
-use crate::{
-    cli::{
-        Asking, Failure, bar, home,
-        print::{Format, Printer},
-        runtime, runtime_beside,
-    },
-    client::Client,
-    stream_name::StreamName,
+use crate::cli::{
+    Asking, Failure, bar, home,
+    print::{Format, Printer},
+    runtime, runtime_beside,
 };
 
 const LOCK_RETRY: Duration = Duration::from_millis(100);

@@ -8,6 +8,8 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
+use base::env::real::real_env;
+
 use super::{
     Backfill,
     fingerprint::Digest,
@@ -17,12 +19,9 @@ use super::{
     warnings::Warnings,
     writer::Writer,
 };
-use crate::{
-    cli::{
-        Failure, bar,
-        import::{import, journal::Journal},
-    },
-    env::real::real_env,
+use crate::cli::{
+    Failure, bar,
+    import::{import, journal::Journal},
 };
 
 /// An old import that is now complete.

@@ -8,6 +8,8 @@ use std::{
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
+use store::state::batch::Draft;
+
 use super::{
     copies::SAMPLE_EVENTS,
     files,
@@ -18,17 +20,13 @@ use super::{
     state::Source,
     warnings::Warnings,
 };
-use crate::{
-    cli::{
-        Failure, bar,
-        import::{
-            ImportArgs,
-            args::{is_pipe, member_name},
-            decoder::Decoder,
-        },
-        input,
+use crate::cli::{
+    Failure, bar,
+    import::{
+        ImportArgs,
+        args::{is_pipe, member_name},
+        decoder::Decoder,
     },
-    state::batch::Draft,
 };
 
 /// The most text that is decoded at a time.
@@ -69,7 +67,7 @@ pub(super) fn decode(
     text: &mut dyn BufRead,
     mut take: impl FnMut(&[u8], &Draft) -> io::Result<()>,
 ) -> io::Result<(String, Vec<String>)> {
-    let refused = |error: crate::error::Error| io::Error::other(error.message().to_owned());
+    let refused = |error: proof::error::Error| io::Error::other(error.message().to_owned());
     if text.fill_buf()?.is_empty() {
         return Ok(("empty".to_owned(), Vec::new()));
     }
@@ -164,8 +162,10 @@ impl Scan<'_> {
             Ok(())
         };
         match is_events {
-            true => input::for_each_chosen(bytes, &mut input::Choice { excluded, warn }, &mut visit),
-            false => visit(None, &mut input::decompress(bytes)?),
+            true => {
+                input::files::for_each_chosen(bytes, &mut input::files::Choice { excluded, warn }, &mut visit)
+            }
+            false => visit(None, &mut input::files::decompress(bytes)?),
         }
     }
 

@@ -4,15 +4,14 @@
 //! read. So the next request takes over its idempotency key: the server stores at most one of the two, and says so with a
 //! replay or a 422 if it has the earlier one.
 
+use base::env::real::real_env;
+
 use super::{
     batches::Request,
     ledger::Ledger,
     state::{Batch, Content, Line, Mark, State},
 };
-use crate::{
-    cli::{Failure, bar, patience::until_written},
-    env::real::real_env,
-};
+use crate::cli::{Failure, bar, patience::until_written};
 
 pub(super) enum Outcome {
     Added,

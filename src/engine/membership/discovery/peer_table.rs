@@ -10,12 +10,10 @@ use std::{
     time::Duration,
 };
 
+use proof::types::{NodeId, TimestampMs};
 use tokio::time::Instant;
 
-use crate::{
-    membership::announcement::{Announcement, Presence, Unreadable},
-    types::{NodeId, TimestampMs},
-};
+use crate::membership::announcement::{Announcement, Presence, Unreadable};
 
 /// Most nodes that are kept; a cluster has far fewer.
 pub const NODES_MAX: usize = 1_024;

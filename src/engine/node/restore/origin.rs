@@ -5,14 +5,16 @@
 //! or, where the ledger was never restored, by the names of the keys that sign for it, which are the cluster's unless
 //! its operator has chosen another name.
 
-use crate::{
-    archive::{Epoch, LedgerId},
+use proof::{
     error::{Code, Error, Result},
     proof::Hash,
-    state::boundary::Boundary,
     types::SegmentId,
-    verify::{Archived, Plan},
 };
+use store::{
+    archive::{Epoch, LedgerId},
+    state::boundary::Boundary,
+};
+use verify::{Archived, Plan};
 
 /// The ledger that is restored: its id, its epoch and its last segment.
 #[derive(Clone, Debug)]

@@ -5,20 +5,20 @@
 
 use std::{ops::Range, sync::Arc};
 
+use base::memory::Meter;
 use futures_util::{StreamExt, stream};
+use proof::{
+    error::{Error, Result},
+    proof::stream::{Digest, StreamLink, link_hash},
+    stream_name::StreamName,
+    types::Seq,
+};
 
 use super::{
     Digests, Start,
     pieces::{StreamPiece, Streams},
 };
-use crate::{
-    error::{Error, Result},
-    memory::Meter,
-    proof::stream::{Digest, StreamLink, link_hash},
-    read::Reader,
-    stream_name::StreamName,
-    types::Seq,
-};
+use crate::read::Reader;
 
 /// Segments whose pieces are read at once. In the archive each is a download.
 const SEGMENTS_AT_ONCE: usize = 16;
@@ -185,7 +185,7 @@ impl Digests {
         {
             let segment = self.searcher.reader().state.sealed().segment_of(Seq(end.0 - 1));
             let Some(segment) = segment.filter(|_| end <= size) else { return Err(error) };
-            crate::warn!(%stream, start = %end, %error, "a stream's digests begin anew behind lost events");
+            base::warn!(%stream, start = %end, %error, "a stream's digests begin anew behind lost events");
             (chain, from) = (Chain { start: Start::behind(segment.summary()), link: None }, end);
         }
         Ok(chain.digest(stream, &template))

@@ -2,14 +2,15 @@
 
 use std::ops::Range;
 
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::{Code, Error, Result},
-    memory::Meter,
     proof::stream::Digest,
-    read::{Reader, Scan, Values},
     stream_name::StreamName,
     types::Seq,
 };
+
+use crate::read::{Reader, Scan, Values};
 
 /// Keys that one look takes.
 const PAGE_KEYS: usize = 32;

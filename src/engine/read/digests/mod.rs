@@ -1,4 +1,4 @@
-//! Computes [stream digests](crate::proof::stream), and proves ranges of a stream with them.
+//! Computes [stream digests](::proof::proof::stream), and proves ranges of a stream with them.
 //!
 //! ```text
 //!  a stream's last digest ─► + its pieces since ─► the next link ─► a new digest (`node::digests` writes it)
@@ -17,22 +17,25 @@ mod round;
 
 use std::sync::{Arc, OnceLock};
 
+use ::proof::{
+    error::{Code, Error, Result},
+    proof::{link::Link, stream::Digest},
+    types::{Record, Seq, TimestampMs},
+};
+use base::memory::Meter;
+use replication::pipeline::ingest::Ingest;
+use store::{
+    sealed::may_have_keyed_events,
+    segment::{SegmentSummary, format::LEVEL_STREAMS},
+    tree::Tree,
+};
+
 pub use self::{
     fold::Chain,
     proof::{ProofRequest, prove_stream, witnessed_key},
     round::{Idle, Pass},
 };
 use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};
-use crate::{
-    error::{Code, Error, Result},
-    memory::Meter,
-    pipeline::ingest::Ingest,
-    proof::{link::Link, stream::Digest},
-    sealed::may_have_keyed_events,
-    segment::{SegmentSummary, format::LEVEL_STREAMS},
-    tree::Tree,
-    types::{Record, Seq, TimestampMs},
-};
 
 /// Where links begin.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -7,26 +7,28 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::sleep;
-
-use super::Digests;
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     proof::{
         Hash,
         stream::{Pages, root_of},
     },
-    query::{LogQuery, Selector},
-    read::{
-        Reader,
-        events::positions,
-        search::{Filter, Hit, Order},
-    },
     retention::Removed,
-    segment::{Caching, PieceHashes, StreamPart, lost},
     stream_name::StreamName,
-    tree::Tree,
     types::{Seq, TimestampMs},
+};
+use search::query::{LogQuery, Selector};
+use store::{
+    segment::{Caching, PieceHashes, StreamPart, lost},
+    tree::Tree,
+};
+use tokio::time::sleep;
+
+use super::Digests;
+use crate::read::{
+    Reader,
+    events::positions,
+    search::{Filter, Hit, Order},
 };
 
 /// Streams that are in memory at a time. More take further passes over the same segments.

@@ -2,17 +2,17 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use super::witnessed_key;
-use crate::{
+use base::memory::Meter;
+use proof::{
     error::Result,
-    memory::Meter,
-    pipeline::ingest::Ingest,
     proof::{checkpoint::Checkpoint, note::Note},
-    read::{Reader, Scan, Values},
-    state::batch::Draft,
-    tree::Signed,
     types::{Seq, WITNESSED_KEY_PREFIX},
 };
+use replication::pipeline::ingest::Ingest;
+use store::{state::batch::Draft, tree::Signed};
+
+use super::witnessed_key;
+use crate::read::{Reader, Scan, Values};
 
 impl Reader {
     /// The pins within a segment.

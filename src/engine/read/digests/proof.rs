@@ -3,17 +3,10 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
-
-use super::{
-    Digests, Start,
-    fold::Chain,
-    lookup::DigestAt,
-    pieces::{StreamPiece, Streams},
-};
-use crate::{
+use proof::{
     error::{Code, Error, Result},
-    memory::Meter,
     proof::{
         Hash,
         checkpoint::Checkpoint,
@@ -21,14 +14,21 @@ use crate::{
         receipt::Receipt,
         stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof},
     },
-    read::{
-        Proofs, Reader, Scan, Values,
-        search::{Hit, Order},
-    },
     retention::Removed,
     stream_name::StreamName,
-    tree::{CosignedCheckpoint, Signed},
     types::{Seq, TimestampMs, WITNESSED_KEY_PREFIX},
+};
+use store::tree::{CosignedCheckpoint, Signed};
+
+use super::{
+    Digests, Start,
+    fold::Chain,
+    lookup::DigestAt,
+    pieces::{StreamPiece, Streams},
+};
+use crate::read::{
+    Proofs, Reader, Scan, Values,
+    search::{Hit, Order},
 };
 
 /// The most digests of one proof: 27 years of one a day.
@@ -316,7 +316,7 @@ impl Digests {
             loss.map_or(Ok(()), Err)?;
             let what =
                 format!("the stored events of stream {stream} do not lead to its digest of size {size}");
-            crate::error!("{what}");
+            base::error!("{what}");
             return Err(Error::new(
                 Code::Corrupt,
                 format!("{what}: run scribe verify on this node's directory"),

@@ -2,6 +2,13 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
+use base::memory::Meter;
+use proof::{
+    error::Result,
+    proof::stream::Digest,
+    stream_name::StreamName,
+    types::{Seq, TimestampMs},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -9,14 +16,7 @@ use super::{
     fold::Chain,
     pieces::{PASS_STREAMS_MAX, StreamPiece, Streams},
 };
-use crate::{
-    error::Result,
-    memory::Meter,
-    proof::stream::Digest,
-    read::{Reader, StreamSummary},
-    stream_name::StreamName,
-    types::{Seq, TimestampMs},
-};
+use crate::read::{Reader, StreamSummary};
 
 /// Streams that one read looks up.
 const STREAMS_AT_ONCE: usize = 256;

@@ -4,7 +4,16 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
+use base::memory::{Portion, Share};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Result},
+    types::Seq,
+};
+use search::{
+    piece_filter::Zone,
+    query::{Clock, Matcher},
+};
 
 use super::{
     Filter, Hit, Order, Searcher, Stats,
@@ -14,13 +23,6 @@ use super::{
     hits::HITS_BYTES_MAX,
     scan::{Candidate, Scan, Sink},
     zones::joined,
-};
-use crate::{
-    error::{Code, Result},
-    memory::{Portion, Share},
-    piece_filter::Zone,
-    query::{Clock, Matcher},
-    types::Seq,
 };
 
 /// A place in the order of a search by time: nanoseconds since 1970, and a position.

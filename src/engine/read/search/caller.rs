@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use super::pool::{self, Owner};
-use crate::{
+use base::{
     access::Scope,
-    error::Result,
     memory::{Budget, Portion, Share},
 };
+use proof::error::Result;
+
+use super::pool::{self, Owner};
 
 /// The threads and the memory of one caller's searches. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ impl Caller {
     /// Runs a short piece of work, after those that this caller has queued before. Work whose future is dropped does not begin.
     ///
     /// # Errors
-    /// [`Internal`](crate::error::Code::Internal) when the work panicked; [`Overloaded`](crate::error::Code::Overloaded) when
+    /// [`Internal`](proof::error::Code::Internal) when the work panicked; [`Overloaded`](proof::error::Code::Overloaded) when
     /// the system has no threads.
     pub async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
         pool::run(&self.owner, work).await

@@ -2,7 +2,16 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
+use base::memory::{Portion, Share};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use search::{
+    piece_filter::Plan,
+    query::{Clock, Counter, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
+};
 
 use super::{
     Searcher, Source, Stats,
@@ -12,13 +21,6 @@ use super::{
     plan::{Planner, Wants},
     scan::{Candidate, Scan, Sink},
     zones::joined,
-};
-use crate::{
-    error::{Code, Error, Result},
-    memory::{Portion, Share},
-    piece_filter::Plan,
-    query::{Clock, Counter, LabelSet, Matcher, MetricQuery, Selector, Series, Steps},
-    types::Seq,
 };
 
 /// What a count reserves for its plan and the block that it reads, and for the result to begin with.
@@ -256,8 +258,9 @@ impl Searcher {
 
 #[cfg(test)]
 mod tests {
+    use base::memory::Budget;
+
     use super::*;
-    use crate::memory::Budget;
 
     /// Beside many other searches, a count was refused as soon as it had its first series.
     #[tokio::test]

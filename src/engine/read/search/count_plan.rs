@@ -5,8 +5,10 @@
 
 use std::ops::Range;
 
+use proof::{error::Result, types::Seq};
+
 use super::{Searcher, Source};
-use crate::{error::Result, read::Reader, types::Seq};
+use crate::read::Reader;
 
 /// To read this much of a cold segment costs about as many requests as to find one time in it.
 const LOOKUP_BYTES: u64 = 16 << 20;

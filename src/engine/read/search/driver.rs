@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
+use base::memory::{Meter, Share, with_credit};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use proof::error::{Error, Result};
+use store::sealed::{ListedSegment, cold::pins::PinnedBlocks};
 
 use super::{
     Searcher,
     scan::{Progress, Scan, Sink},
 };
-use crate::{
-    error::{Error, Result},
-    memory::{Meter, Share, with_credit},
-    read::retry::{Retries, retry_after_repair},
-    sealed::{ListedSegment, cold::pins::PinnedBlocks},
-};
+use crate::read::retry::{Retries, retry_after_repair};
 
 /// The cold blocks that a search has downloaded by the time it has read this much stay in the disk cache, for its next page
 /// or the next search. A longer scan would only push out what others need.
@@ -55,7 +53,7 @@ impl Searcher {
         with_credit(&self.caller.budget, |credit| {
             let read = read.clone();
             async move {
-                let metered = self.caller.run(move || crate::memory::metered(credit, read));
+                let metered = self.caller.run(move || base::memory::metered(credit, read));
                 metered.await.unwrap_or_else(|error| Ok(Err(error)))
             }
         })
@@ -64,6 +62,10 @@ impl Searcher {
 
     /// Runs one step. Says whether the scan is done, or its sink is full.
     pub(super) async fn step<S: Sink>(&self, scan: &Shared<S>) -> Result<bool> {
+        self.step_any(&(Arc::clone(scan) as Shared<dyn Sink>)).await
+    }
+
+    async fn step_any(&self, scan: &Shared<dyn Sink>) -> Result<bool> {
         loop {
             let shared = Arc::clone(scan);
             match self.metered(move |meter| shared.lock().step(meter)).await? {
@@ -82,7 +84,7 @@ impl Searcher {
         }
     }
 
-    async fn fetch_filters<S: Sink>(&self, scan: &Shared<S>, segments: Vec<Arc<ListedSegment>>) {
+    async fn fetch_filters(&self, scan: &Shared<dyn Sink>, segments: Vec<Arc<ListedSegment>>) {
         let Some(pieces) = scan.lock().wants.pieces.clone() else { return };
         let fetches =
             segments.iter().map(|segment| self.repairs.fetch_candidates(Arc::clone(segment), &pieces));

@@ -5,18 +5,20 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use base::access::Scope;
 use bytes::Bytes;
 use memchr::memmem::Finder;
-
-use super::{Order, Source, plan::Wants, scan::Candidate, stream_name};
-use crate::{
-    access::Scope,
+use proof::{
     error::Result,
-    piece_filter::Plan,
-    query::{Event, LogQuery, Matcher, Prefilter, TimeField, Unreadable},
     stream_name::{SEQ_DIGITS, seq_digits},
     types::{Op, Record, Seq},
 };
+use search::{
+    piece_filter::Plan,
+    query::{Event, LogQuery, Matcher, Prefilter, TimeField, Unreadable},
+};
+
+use super::{Order, Source, plan::Wants, scan::Candidate, stream_name};
 
 /// What a record has to be like.
 #[derive(Clone, Debug)]

@@ -7,7 +7,10 @@ use std::{
     time::Duration,
 };
 
+use base::memory::{LARGE_VALUE_BYTES, Share, attach};
 use parking_lot::Mutex;
+use proof::{error::Result, types::Seq};
+use search::query::{Clock, Matcher};
 use tokio::time::Instant;
 
 use super::{
@@ -17,12 +20,6 @@ use super::{
     filter::HitMaker,
     overlap,
     scan::{Candidate, Scan, Sink},
-};
-use crate::{
-    error::Result,
-    memory::{LARGE_VALUE_BYTES, Share, attach},
-    query::{Clock, Matcher},
-    types::Seq,
 };
 
 /// The hits of one call take this much memory, and one hit more. A usual stripe fits.
@@ -190,9 +187,9 @@ impl Hits {
     /// is dropped. After an error, or a call that was dropped, the search is where it was.
     ///
     /// # Errors
-    /// [`Unavailable`](crate::error::Code::Unavailable) while the archive or a repair is needed and fails;
-    /// [`Malformed`](crate::error::Code::Malformed) for an event that costs the query too much;
-    /// [`Corrupt`](crate::error::Code::Corrupt) for lost records; [`Overloaded`](crate::error::Code::Overloaded).
+    /// [`Unavailable`](proof::error::Code::Unavailable) while the archive or a repair is needed and fails;
+    /// [`Malformed`](proof::error::Code::Malformed) for an event that costs the query too much;
+    /// [`Corrupt`](proof::error::Code::Corrupt) for lost records; [`Overloaded`](proof::error::Code::Overloaded).
     pub async fn next(&mut self, limit: usize) -> Result<Vec<Hit>> {
         if self.is_done() || limit == 0 {
             return Ok(Vec::new());

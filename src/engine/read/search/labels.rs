@@ -5,7 +5,17 @@ use std::{
     sync::Arc,
 };
 
+use base::memory::{Portion, Share};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use search::{
+    piece_filter::{StreamLabels, Zone},
+    query::{LabelSet, Selector},
+};
+use store::sealed::{ListedSegment, Sealed};
 
 use super::{
     Searcher, Source,
@@ -13,14 +23,6 @@ use super::{
     plan::Wants,
     scan::{Candidate, Scan, Sink},
     zones::STEP_SEGMENTS,
-};
-use crate::{
-    error::{Code, Error, Result},
-    memory::{Portion, Share},
-    piece_filter::{StreamLabels, Zone},
-    query::{LabelSet, Selector},
-    sealed::{ListedSegment, Sealed},
-    types::Seq,
 };
 
 /// What a set takes beside its bytes, in a list and when it is decoded.

@@ -1,4 +1,4 @@
-//! Searches: finds and counts the events that a [query](crate::query) matches, wherever they are now.
+//! Searches: finds and counts the events that a [query](search::query) matches, wherever they are now.
 //!
 //! ```text
 //!  plan: streams, skip filters ─► windows ─► scan: blocks, literal, query ─► hits    in order, a page at a time
@@ -27,7 +27,18 @@ mod zones;
 
 use std::{ops::Range, sync::Arc};
 
+use base::{
+    access::{Act, Purpose, Scope},
+    memory::Budget,
+};
 use bytes::Bytes;
+use proof::{error::Result, stream_name::StreamName, types::Seq};
+use replication::transfer::repair::Repairs;
+use search::query::{Parsed, Selector};
+use store::{
+    sealed::ListedSegment,
+    segment::{Segment, StreamPart},
+};
 
 pub use self::{
     by_time::TimeCursor,
@@ -38,18 +49,7 @@ pub use self::{
     labels::LabelSets,
 };
 use super::Reader;
-use crate::{
-    access::{Act, Purpose, Scope},
-    error::Result,
-    memory::Budget,
-    query::{Parsed, Selector},
-    read::OnRemoved,
-    sealed::ListedSegment,
-    segment::{Segment, StreamPart},
-    stream_name::StreamName,
-    transfer::repair::Repairs,
-    types::Seq,
-};
+use crate::read::OnRemoved;
 
 /// The order of a search's results, by position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -6,17 +6,21 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-
-use super::{Order, Source, labels, overlap, segment_plan::SegmentPlan};
-use crate::{
+use proof::{
     error::Result,
-    piece_filter::{Candidates, Lookup, Plan},
-    query::Selector,
-    sealed::{ListedSegment, Sealed, may_have_keyed_events},
-    segment::BlockRuns,
     stream_name::StreamName,
     types::{ColdBlock, SegmentId, Seq, is_hidden_key},
 };
+use search::{
+    piece_filter::{Candidates, Lookup, Plan},
+    query::Selector,
+};
+use store::{
+    sealed::{ListedSegment, Sealed, may_have_keyed_events},
+    segment::BlockRuns,
+};
+
+use super::{Order, Source, labels, overlap, segment_plan::SegmentPlan};
 
 /// The positions of a window that is read by position: at first, and at most.
 const WALK_POSITIONS: (u64, u64) = (256, 4_096);

@@ -10,16 +10,13 @@ use std::{
     thread::available_parallelism,
 };
 
+use base::threads::{Priority, give_way_to_others};
 use parking_lot::Mutex;
+use proof::error::{Code, Error, Result};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::oneshot,
-};
-
-use crate::{
-    error::{Code, Error, Result},
-    threads::{Priority, give_way_to_others},
 };
 
 /// One thread would let a slow disk read hold up all of a caller's searches.

@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use base::memory::Share;
+use proof::{
+    error::{Error, Result},
+    types::Seq,
+};
+use search::query::{FieldSample, LogQuery, Query};
 use tokio::time::timeout;
 
 use super::{Filter, Hit, Hits, Order, Searcher};
-use crate::{
-    error::{Error, Result},
-    memory::Share,
-    query::{FieldSample, LogQuery, Query},
-    types::Seq,
-};
 
 /// Advice looks at this many of the newest events, and is not worth a longer wait.
 const ADVICE_EVENTS: usize = 200;

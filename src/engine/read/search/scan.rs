@@ -10,7 +10,21 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    access::{Purpose, ReadKind, Scope},
+    memory::{Meter, Portion, Share},
+};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::{is_stream_prefix, own_prefix},
+    types::{ColdBlock, Op, Record, Seq, TimestampMs},
+};
+use search::query::{Event, LabelSet, Matcher, Prefilter};
+use store::{
+    sealed::ListedSegment,
+    segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
+};
 use tokio::time::Instant;
 
 use super::{
@@ -20,17 +34,7 @@ use super::{
     stream_name,
     times::{Milliseconds, time_ns},
 };
-use crate::{
-    access::{Purpose, ReadKind, Scope},
-    error::{Code, Error, Result},
-    memory::{Meter, Portion, Share},
-    query::{Event, LabelSet, Matcher, Prefilter},
-    read::{OnErased, Reader, Wanted, detached},
-    sealed::ListedSegment,
-    segment::{BlockRuns, Caching, EventBlock, EventRun, KeptBlocks, LentRecord, StripeSenders},
-    stream_name::{is_stream_prefix, own_prefix},
-    types::{ColdBlock, Op, Record, Seq, TimestampMs},
-};
+use crate::read::{OnErased, Reader, Wanted, detached};
 
 /// A step ends with the first window after this many bytes: a few milliseconds.
 const STEP_BYTES: u64 = 2 << 20;
@@ -109,7 +113,7 @@ impl Deadline {
     }
 
     /// Counts a line that the sink has taken.
-    fn count(&mut self, line: &[u8], sink: &mut impl Sink) {
+    fn count(&mut self, line: &[u8], sink: &mut dyn Sink) {
         let work = sink.matcher().map_or(0, |matcher| matcher.work());
         self.bytes += line.len() + 1;
         if self.bytes >= CLOCK_BYTES || work >= self.work + CLOCK_WORK {
@@ -124,8 +128,7 @@ impl Deadline {
 }
 
 /// A search between two steps.
-pub(super) struct Scan<S> {
-    pub sink: S,
+pub(super) struct Scan<S: ?Sized> {
     pub stats: Stats,
     pub wants: Wants,
     pub planner: Planner,
@@ -148,6 +151,8 @@ pub(super) struct Scan<S> {
     kept: KeptBlocks,
     deadline: Deadline,
     audited: Audited,
+    /// Last, so that the steps can run on a `Scan<dyn Sink>` and are compiled once.
+    pub sink: S,
 }
 
 /// Names the streams that a scan reads in the audit log.
@@ -211,7 +216,9 @@ impl<S: Sink> Scan<S> {
             None => self.planner.left.clone(),
         }
     }
+}
 
+impl Scan<dyn Sink> {
     /// Reads for a few milliseconds.
     pub(super) fn step(&mut self, meter: Meter<'_>) -> Result<Progress> {
         let progress = self.read_until_deadline(meter);

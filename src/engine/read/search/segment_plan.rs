@@ -3,20 +3,22 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::{SEQ_DIGITS, StreamName},
+    types::Seq,
+};
+use search::piece_filter::Candidates;
+use store::{
+    sealed::Sealed,
+    segment::{Caching, Segment, StreamPart},
+};
 
 use super::{
     Order, Source, overlap,
     plan::{StreamPrefixes, Unit, Wants, Window},
 };
-use crate::{
-    error::{Code, Error, Result},
-    piece_filter::Candidates,
-    read::events::{lost_records, positions},
-    sealed::Sealed,
-    segment::{Caching, Segment, StreamPart},
-    stream_name::{SEQ_DIGITS, StreamName},
-    types::Seq,
-};
+use crate::read::events::{lost_records, positions};
 
 /// What a search knows of the segment that it is in. It holds no file: a repair or an eviction may replace that.
 #[derive(Debug)]

@@ -5,16 +5,16 @@
 
 use std::ops::Range;
 
+use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
-
-use super::{Order, Searcher};
-use crate::{
+use proof::{
     error::Result,
-    memory::Meter,
-    read::Reader,
-    segment::SegmentSummary,
     types::{Seq, TimestampMs},
 };
+use store::segment::SegmentSummary;
+
+use super::{Order, Searcher};
+use crate::read::Reader;
 
 const NS_PER_MS: u64 = 1_000_000;
 

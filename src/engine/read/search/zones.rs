@@ -2,14 +2,14 @@
 
 use std::{ops::Range, sync::Arc};
 
-use super::{Searcher, Source, overlap};
-use crate::{
-    error::Result,
+use proof::{error::Result, types::Seq};
+use search::{
     piece_filter::Zone,
     query::{Clock, Query, SettingsTable},
-    sealed::{ListedSegment, Sealed},
-    types::Seq,
 };
+use store::sealed::{ListedSegment, Sealed};
+
+use super::{Searcher, Source, overlap};
 
 /// Segments whose outlines are read in one step.
 pub(super) const STEP_SEGMENTS: usize = 32;

@@ -8,8 +8,9 @@ use std::arch::x86_64::{
     _mm256_loadu_si256, _mm256_min_epu8, _mm256_movemask_epi8, _mm256_set1_epi8,
 };
 
+use base::wire::unescape::escape_starts;
+
 use super::Scanner;
-use crate::wire::unescape::escape_starts;
 
 const BLOCK_BYTES: usize = 64;
 

@@ -1,12 +1,10 @@
 //! A push request in JSON: `{"streams":[{"stream":{LABELS},"values":[["NANOSECONDS","LINE",{METADATA}]]}]}`.
 
 use chrono::DateTime;
+use proof::error::Result;
 
 use super::{Entry, Pairs, Part, Text, digits, malformed, push_code_point};
-use crate::{
-    error::Result,
-    events::json::{Scanner, members, parts},
-};
+use crate::events::json::{Scanner, members, parts};
 
 pub(super) fn walk<'a>(body: &'a [u8], each: &mut dyn FnMut(Part<'a>) -> Result<()>) -> Result<()> {
     let mut scanner = Scanner::new(body.strip_prefix(b"\xef\xbb\xbf").unwrap_or(body), true);

@@ -1,7 +1,8 @@
 //! The labels of a stream in protobuf, which are one text with Go's escapes: `{app="a", "k8s.pod"="b\n"}`.
 
+use proof::error::Result;
+
 use super::{Pairs, Text, digits, malformed, push_code_point};
-use crate::error::Result;
 
 /// How much of broken labels an error shows.
 const SHOWN_BYTES_MAX: usize = 100;

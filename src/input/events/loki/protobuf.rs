@@ -6,12 +6,10 @@
 //! ```
 
 use chrono::{DateTime, Utc};
+use proof::error::{Error, Result};
 
 use super::{Entry, Pairs, Part, malformed};
-use crate::{
-    error::{Error, Result},
-    events::protobuf::{Wire, walk_fields},
-};
+use crate::events::protobuf::{Wire, walk_fields};
 
 pub(super) fn walk<'a>(request: &'a [u8], each: &mut dyn FnMut(Part<'a>) -> Result<()>) -> Result<()> {
     for_each(request, 1, |stream| {

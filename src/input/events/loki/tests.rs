@@ -14,7 +14,7 @@ fn events(encoding: Encoding, body: impl AsRef<[u8]>) -> Result<Vec<Vec<u8>>> {
         assert_eq!(says_json, is_json(event), "{}", event.escape_ascii());
         assert!(event.len() <= bytes_max + 100);
         assert!(
-            crate::query::Pushed::of(event).is_some(),
+            search::query::Pushed::of(event).is_some(),
             "a search takes this for plain: {}",
             event.escape_ascii()
         );

@@ -1,10 +1,10 @@
 //! OTLP JSON, cut into events without printing any value again.
 
+use proof::error::{Error, Result};
 use serde::de::IgnoredAny;
 
 use super::EVENT_END;
 use super::schema::ENVELOPES;
-use crate::error::{Error, Result};
 use crate::events::json::{DEPTH_MAX, Scanner, is_json};
 use crate::events::split::Emit;
 

@@ -1,16 +1,16 @@
 //! From protobuf's wire format straight to OTLP JSON.
 
+use base::wire::escape::write_event_text;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use proof::error::{Code, Error, Result};
+use proof::types::VALUE_BYTES_MAX;
 
 use super::EVENT_END;
 use super::schema::{ENVELOPES, FIELDS_MAX, Message, Type};
-use crate::error::{Code, Error, Result};
 use crate::events::json::ESCAPE_STEP_BYTES;
 use crate::events::protobuf::{Wire, walk_fields};
 use crate::events::split::Emit;
-use crate::types::VALUE_BYTES_MAX;
-use crate::wire::escape::write_event_text;
 
 /// How deep values nest. A level takes up to four levels of JSON, and common parsers stop at 128.
 pub(super) const VALUE_DEPTH_MAX: usize = 24;

@@ -1,3 +1,4 @@
+use proof::error::{Code, Error, Result};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -6,7 +7,6 @@ use serde_json::{Value, json};
 
 use super::protobuf::VALUE_DEPTH_MAX;
 use super::{event_bytes_max, split_json, split_protobuf};
-use crate::error::{Code, Error, Result};
 
 type Events = Vec<(Vec<u8>, bool)>;
 

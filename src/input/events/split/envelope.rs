@@ -1,9 +1,8 @@
 //! Recognises an envelope: an object that only wraps an array of events. Each function takes a scanner at the object's brace.
 
-use crate::{
-    events::json::{Scanner, Stop, members},
-    types::VALUE_BYTES_MAX,
-};
+use proof::types::VALUE_BYTES_MAX;
+
+use crate::events::json::{Scanner, Stop, members};
 
 /// An object up to this size is judged as a whole. A larger one is judged by its start, so that it need not be held.
 pub(super) const LOOK_AHEAD_BYTES: usize = 1 << 20;

@@ -1,9 +1,9 @@
 //! Holds the input that is in no event yet, as UTF-8 and without the NULs that `copytruncate` leaves at the start of a log.
 
+use base::wire::text::{Encoding, ToUtf8};
 use memchr::memchr;
 
 use super::text::Text;
-use crate::wire::text::{Encoding, ToUtf8};
 
 /// A lone CR ends lines only in a text that has no LF within this many bytes. Elsewhere it is part of a line, as of a progress bar.
 const LINE_END_SAMPLE_BYTES: usize = 64 << 10;

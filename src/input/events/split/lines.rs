@@ -1,5 +1,7 @@
 //! The steps that take lines.
 
+use base::wire::text::without_mark;
+use proof::types::VALUE_BYTES_MAX;
 use regex::bytes::Regex;
 
 use super::{
@@ -9,11 +11,7 @@ use super::{
     state::{Expected, State},
     text::{Halt, RECORD_SEPARATOR, Text},
 };
-use crate::{
-    events::json::{Scanner, Stop, is_json},
-    types::VALUE_BYTES_MAX,
-    wire::text::without_mark,
-};
+use crate::events::json::{Scanner, Stop, is_json};
 
 /// The shortest run of NULs that is dropped from the start of a line. Fewer may be part of a character of UTF-16 or UTF-32.
 const NUL_RUN: &[u8] = &[0; 4];

@@ -4,6 +4,7 @@
 //! nothing. That is why the events do not depend on how the input is cut into pieces.
 
 use memchr::memrchr2;
+use proof::error::Result;
 
 use super::{
     Emit, Layout, Options,
@@ -11,7 +12,6 @@ use super::{
     report::Report,
     text::{Halt, Text},
 };
-use crate::error::Result;
 
 /// What comes next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

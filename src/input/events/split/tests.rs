@@ -3,8 +3,10 @@
 mod large;
 mod properties;
 
+use base::wire::text::Encoding;
+
 use super::*;
-use crate::{events::json::DEPTH_MAX, wire::text::Encoding};
+use crate::events::json::DEPTH_MAX;
 
 /// The events with whether each is JSON, the warnings, and the form.
 type Outcome = (Vec<(Vec<u8>, bool)>, Vec<String>, String);

@@ -1,12 +1,10 @@
 //! The text that is still to be split, and how to find the ends of lines and the starts of values in it.
 
+use base::wire::text::MARK;
 use memchr::{memchr, memchr2};
+use proof::error::Error;
 
-use crate::{
-    error::Error,
-    events::json::{Scanner, Stop},
-    wire::text::MARK,
-};
+use crate::events::json::{Scanner, Stop};
 
 /// Stands before each value of a JSON text sequence (RFC 7464).
 pub(super) const RECORD_SEPARATOR: u8 = 0x1e;

@@ -1,5 +1,7 @@
 //! The steps that take JSON: objects, and the elements of arrays and envelopes.
 
+use proof::types::VALUE_BYTES_MAX;
+
 use super::{
     Emit, Layout,
     envelope::{self, Envelope, Kind, Opening},
@@ -7,10 +9,7 @@ use super::{
     state::{Expected, State},
     text::{Halt, Text, spans_lines},
 };
-use crate::{
-    events::json::{Scanner, Stop, is_json},
-    types::VALUE_BYTES_MAX,
-};
+use crate::events::json::{Scanner, Stop, is_json};
 
 /// How many values at the start of a line, and how much of each after the first, are read to tell JSON from a log line.
 const PREFIX_VALUES_MAX: usize = 8;

@@ -5,31 +5,38 @@
 
 use std::{future::ready, sync::Arc};
 
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
-use tokio::time::Instant;
-
-use crate::{
+use base::{
     access::{Act, Purpose, ReadKind, Scope},
-    api::guard::limit::digests::AskedDigests,
-    cluster::leases::LeaseKeeper,
-    error::{Code, Error, Result},
-    membership::admin::Admin,
     memory::{Budget, Meter},
-    node::{Node, retention::Retainer},
-    pipeline::{
-        ingest::{self, Ingest},
-        message::Written,
-    },
+    steps::waiting,
+};
+use engine::{
+    membership::admin::Admin,
+    node::Node,
     read::{
         Consistency, KeyProofs, Page, Proofs, Reader, Record, Scan, ScopedReader, Stretch, Subscriber,
         search::Searcher,
     },
-    state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner},
-    steps::waiting,
-    transfer::repair::Repairs,
+    retention::Retainer,
+};
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
     types::Seq,
 };
+use replication::{
+    cluster::leases::LeaseKeeper,
+    pipeline::{
+        ingest::{self, Ingest},
+        message::Written,
+    },
+    transfer::repair::Repairs,
+};
+use store::state::{batch::Draft, leases::Leases, settings::LEVEL_SHARES, shares::Owner};
+use tokio::time::Instant;
+
+use crate::api::guard::limit::digests::AskedDigests;
 
 /// Writes and reads, as the handlers use them.
 pub trait Backend: Send + Sync + 'static {
@@ -93,7 +100,7 @@ pub trait Backend: Send + Sync + 'static {
     /// See [`Reader::stretch`].
     fn stretch(&self, scope: &Scope, from: Seq, prefix: &[u8], meter: Meter<'_>) -> Result<Stretch>;
 
-    /// What [`retry_after_repair`](crate::read::retry_after_repair) needs; none where there are no segments.
+    /// What [`retry_after_repair`](engine::read::retry_after_repair) needs; none where there are no segments.
     fn repairs(&self) -> Option<&Repairs> {
         None
     }

@@ -3,8 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-
-use crate::config::LimitsConfig;
+use base::config::LimitsConfig;
 
 /// The limits in force. Cheap to clone; all clones are the same.
 #[derive(Clone, Debug, Default)]

@@ -7,7 +7,9 @@ pub mod starting;
 use std::{future::Future, sync::Arc, time::Duration};
 
 use axum::body::Body;
+use base::{config::Reloaded, memory::Budget, tls::NodeTls};
 use hyper::Response;
+use proof::error::Result;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -16,11 +18,7 @@ use tokio::{
 use self::{backend::Backend, live_limits::Limits};
 use crate::{
     api::{guard::Guard, node_view::NodeView, response::problem::Problem},
-    config::Reloaded,
-    error::Result,
-    memory::Budget,
     metrics::{Metrics, Operation},
-    tls::NodeTls,
 };
 
 /// An answer, or the problem to answer with.

@@ -5,20 +5,23 @@
 
 use std::time::Duration;
 
+use base::{access::Scope, memory::Meter};
+use engine::{
+    membership::admin::Admin,
+    node::{NoWrites, Reason, StartNote},
+    read::{Consistency, Page, Proofs, Record, Scan, Stretch},
+};
 use futures_util::future::BoxFuture;
+use proof::{
+    error::{Code, Error, Result},
+    types::{NodeId, Seq},
+};
 use tokio::time::Instant;
 
 use super::backend::{Backend, Live, Permit};
 use crate::{
-    access::Scope,
     api::node_view::{MemberView, NodeView, Status},
-    error::{Code, Error, Result},
-    membership::admin::Admin,
-    memory::Meter,
     metrics::MetricsSnapshot,
-    node::{NoWrites, Reason, StartNote},
-    read::{Consistency, Page, Proofs, Record, Scan, Stretch},
-    types::{NodeId, Seq},
 };
 
 /// A node that does not serve yet.

@@ -5,26 +5,24 @@
 
 use std::time::Duration;
 
+use base::access::Scope;
 use hyper::{
     Request, StatusCode,
     header::{AUTHORIZATION, HeaderValue},
 };
+use proof::error::Code;
 
 use super::{current_header, gateway, pb};
-use crate::{
-    access::Scope,
-    api::{
-        grpc::{
-            Call, Dialect, Result,
-            etcd_status::{BAD_PASSWORD, NO_TOKEN},
-            messages::{Messages, Room, decode},
-            response::Answer,
-            status::Failure,
-        },
-        request::body::{Incoming, RequestBody},
-        response::problem::Problem,
+use crate::api::{
+    grpc::{
+        Call, Dialect, Result,
+        etcd_status::{BAD_PASSWORD, NO_TOKEN},
+        messages::{Messages, Room, decode},
+        response::Answer,
+        status::Failure,
     },
-    error::Code,
+    request::body::{Incoming, RequestBody},
+    response::problem::Problem,
 };
 
 pub const AUTHENTICATE: &str = "/etcdserverpb.Auth/Authenticate";

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use base::access::{Act, Scope};
 use bytes::Bytes;
+use proof::{error::Code, types::VALUE_BYTES_MAX};
+use store::state::batch::check_client_key;
 
 use super::{
     keys::Keys,
@@ -13,15 +16,9 @@ use super::{
     },
     range::{self, require_key},
 };
-use crate::{
-    access::{Act, Scope},
-    api::{
-        grpc::{Call, Result, known, malformed},
-        response::problem::Problem,
-    },
-    error::Code,
-    state::batch::check_client_key,
-    types::VALUE_BYTES_MAX,
+use crate::api::{
+    grpc::{Call, Result, known, malformed},
+    response::problem::Problem,
 };
 
 /// etcd's default for the compares, and for the operations of each branch. A nested transaction gets what is left.

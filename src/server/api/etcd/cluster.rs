@@ -1,23 +1,24 @@
 //! etcd's `Maintenance` and `Cluster` services.
 
+use base::{
+    config::value::{format_host_port, parse_host},
+    wire::grpc::scribe::{RemoveNodeRequest, TransferLeaderRequest},
+};
+use engine::read::Consistency;
+use proof::error::Code;
+
 use super::{
     VERSION, current_header,
     pb::{self, alarm_request::AlarmAction},
     position_of, revision_at,
 };
-use crate::{
-    api::{
-        etcd,
-        extensions::Port,
-        grpc::{self, Call, Result, known},
-        node_view::MemberView,
-        ops::{proofs::prove_consistency, status::members_as_seen},
-        response::problem::Problem,
-    },
-    config::value::{format_host_port, parse_host},
-    error::Code,
-    read::Consistency,
-    wire::grpc::scribe::{RemoveNodeRequest, TransferLeaderRequest},
+use crate::api::{
+    etcd,
+    extensions::Port,
+    grpc::{self, Call, Result, known},
+    node_view::MemberView,
+    ops::{proofs::prove_consistency, status::members_as_seen},
+    response::problem::Problem,
 };
 
 pub(in crate::api) async fn status(call: &Call, _: pb::StatusRequest) -> Result<pb::StatusResponse> {

@@ -2,26 +2,26 @@
 
 use std::{iter::repeat_n, ops::Range, time::Duration};
 
-use tokio::time::timeout;
-
-use crate::{
-    access::Act,
-    api::{
-        grpc::{Call, Result, messages::Room},
-        ops::write,
-        request::headers::WriteOptions,
-        response::problem::Problem,
-    },
+use base::access::Act;
+use engine::read::Consistency;
+use proof::{
     error::Code,
-    pipeline::message::Written,
-    read::Consistency,
-    state::{
-        batch::{Condition, Draft},
-        settings::LEVEL_TXN,
-        txn::{Action, Guard, Txn, Write},
-    },
     stream_name::seq_in_key,
     types::{Op, Seq},
+};
+use replication::pipeline::message::Written;
+use store::state::{
+    batch::{Condition, Draft},
+    settings::LEVEL_TXN,
+    txn::{Action, Guard, Txn, Write},
+};
+use tokio::time::timeout;
+
+use crate::api::{
+    grpc::{Call, Result, messages::Room},
+    ops::write,
+    request::headers::WriteOptions,
+    response::problem::Problem,
 };
 
 /// How often a request is evaluated while others keep changing what it has read.

@@ -2,6 +2,9 @@
 
 use std::cmp::Ordering;
 
+use engine::read::Values;
+use store::state::txn::{Orders, Rule};
+
 use super::{
     keys::Keys,
     pb::{
@@ -10,11 +13,7 @@ use super::{
     },
     range::Snapshot,
 };
-use crate::{
-    api::grpc::Result,
-    read::Values,
-    state::txn::{Orders, Rule},
-};
+use crate::api::grpc::Result;
 
 /// The result of one compare.
 pub struct Compared {

@@ -1,22 +1,21 @@
 //! The `Election` service: a lock whose holder shows a value.
 
+use base::wire::grpc::election::{
+    CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
+    ProclaimResponse, ResignRequest, ResignResponse,
+};
+use engine::read::Consistency;
+
 use super::{
     errors::election,
     header,
     lock::{Acquired, Queue, created_at, delete, write_if},
     pb::{self, request_op::Request},
 };
-use crate::{
-    api::grpc::{
-        Call, Result,
-        messages::{Messages, Room, decode},
-        response::Answer,
-    },
-    read::Consistency,
-    wire::grpc::election::{
-        CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
-        ProclaimResponse, ResignRequest, ResignResponse,
-    },
+use crate::api::grpc::{
+    Call, Result,
+    messages::{Messages, Room, decode},
+    response::Answer,
 };
 
 pub(in crate::api) async fn campaign(call: &Call, request: CampaignRequest) -> Result<CampaignResponse> {

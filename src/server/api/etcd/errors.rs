@@ -1,14 +1,12 @@
 //! etcd's errors. Its clients compare the text, not only the code.
 
 use hyper::StatusCode;
+use proof::error;
+use store::state::leases::{LEASE_KEYS_MAX, LEASED_KEYS_MAX, LEASES_MAX, LeaseRefusal};
 
-use crate::{
-    api::{
-        grpc::etcd_status::{ELECTION, FUTURE_REVISION, TTL_TOO_LARGE},
-        response::problem::Problem,
-    },
-    error,
-    state::leases::{LEASE_KEYS_MAX, LEASED_KEYS_MAX, LEASES_MAX, LeaseRefusal},
+use crate::api::{
+    grpc::etcd_status::{ELECTION, FUTURE_REVISION, TTL_TOO_LARGE},
+    response::problem::Problem,
 };
 
 pub(crate) fn future_revision() -> Problem {

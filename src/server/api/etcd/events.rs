@@ -1,16 +1,13 @@
 //! Turns a watcher's records into etcd's events.
 
+use base::{memory::Meter, wire::grpc::Message};
+use engine::read::{Record, ScopedReader};
+use proof::{error::Result, types::Op};
+
 use super::{
     key_value,
     pb::{self, event::EventType},
     revision_of,
-};
-use crate::{
-    error::Result,
-    memory::Meter,
-    read::{Record, ScopedReader},
-    types::Op,
-    wire::grpc::Message,
 };
 
 /// An answer ends with the revision that brings it to this many bytes.

@@ -5,9 +5,15 @@ mod json;
 use std::{convert::Infallible, sync::LazyLock};
 
 use axum::body::Body;
+use base::{
+    memory::attach,
+    runtime::without_blocking_others,
+    wire::grpc::{DESCRIPTORS, PREFIX_BYTES, frame},
+};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use hyper::{HeaderMap, StatusCode};
+use proof::error::Code;
 use prost_reflect::{
     DescriptorPool, DeserializeOptions, DynamicMessage, MessageDescriptor, MethodDescriptor,
 };
@@ -15,22 +21,16 @@ use serde_json::{Deserializer, json, value::RawValue};
 
 use self::json::{Json, WHOLE_BYTES_MAX, whole};
 use super::txn_size;
-use crate::{
-    api::{
-        app::{App, Reply},
-        extensions::Endless,
-        grpc::{Result, etcd_status::to_status, malformed, messages::SMALL_BYTES_MAX, response::Answer},
-        request::body::RequestBody,
-        response::{
-            document::{self, Pieces},
-            json::reply,
-            problem::Problem,
-        },
+use crate::api::{
+    app::{App, Reply},
+    extensions::Endless,
+    grpc::{Result, etcd_status::to_status, malformed, messages::SMALL_BYTES_MAX, response::Answer},
+    request::body::RequestBody,
+    response::{
+        document::{self, Pieces},
+        json::reply,
+        problem::Problem,
     },
-    error::Code,
-    memory::attach,
-    runtime::without_blocking_others,
-    wire::grpc::{DESCRIPTORS, PREFIX_BYTES, frame},
 };
 
 /// etcd's largest request in base64, with room to spare.

@@ -1,14 +1,13 @@
 //! The keys that `key` and `range_end` name.
 
+use base::access::Scope;
 use bytes::Bytes;
-
-use crate::{
-    access::Scope,
+use engine::read::range_prefix;
+use proof::{
     error::Result,
-    read::range_prefix,
-    state::txn::Bounds,
     types::{KEY_BYTES_MAX, RESERVED_KEY_PREFIX},
 };
+use store::state::txn::Bounds;
 
 /// A half-open range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

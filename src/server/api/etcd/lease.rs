@@ -1,6 +1,13 @@
 //! The `Lease` service. What a caller may do to a lease follows from its grants for the lease's keys.
 
+use base::access::{Act, Need, ReadKind};
+use engine::read::Consistency;
 use futures_util::FutureExt;
+use replication::cluster::message::RENEWED_MAX;
+use store::state::{
+    leases::LeaseRefusal,
+    txn::{Action, Guard, Txn},
+};
 use tokio::task::unconstrained;
 
 use super::{
@@ -9,21 +16,12 @@ use super::{
     errors::ttl_too_large,
     header, pb, read,
 };
-use crate::{
-    access::{Act, Need, ReadKind},
-    api::{
-        etcd,
-        grpc::{
-            Call, Result,
-            messages::{Messages, Room, decode},
-            response::Answer,
-        },
-    },
-    cluster::message::RENEWED_MAX,
-    read::Consistency,
-    state::{
-        leases::LeaseRefusal,
-        txn::{Action, Guard, Txn},
+use crate::api::{
+    etcd,
+    grpc::{
+        Call, Result,
+        messages::{Messages, Room, decode},
+        response::Answer,
     },
 };
 

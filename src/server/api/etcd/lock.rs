@@ -5,7 +5,14 @@
 
 use std::time::Duration;
 
+use base::{
+    access::Act,
+    steps::waiting,
+    wire::grpc::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse},
+};
 use bytes::Bytes;
+use engine::read::{Consistency, Record};
+use proof::types::{Op, Seq};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, timeout};
 
 use super::{
@@ -24,17 +31,10 @@ use super::{
     txn,
     watch::{Pulse, TICK},
 };
-use crate::{
-    access::Act,
-    api::{
-        grpc::{Call, Result, messages::Room, stopped},
-        ops::watch::{PrefixWait, stretch},
-        timing::slow::CLIENT,
-    },
-    read::{Consistency, Record},
-    steps::waiting,
-    types::{Op, Seq},
-    wire::grpc::lock::{LockRequest, LockResponse, UnlockRequest, UnlockResponse},
+use crate::api::{
+    grpc::{Call, Result, messages::Room, stopped},
+    ops::watch::{PrefixWait, stretch},
+    timing::slow::CLIENT,
 };
 
 /// Of the lease that a contender without one gets, as in etcd.
@@ -212,7 +212,7 @@ impl Queue {
             Result::<()>::Ok(())
         };
         if !matches!(timeout(LEAVE_PATIENCE, leave).await, Ok(Ok(()))) {
-            crate::debug!("the key of a contender that gave up stays until its lease ends");
+            base::debug!("the key of a contender that gave up stays until its lease ends");
         }
     }
 }

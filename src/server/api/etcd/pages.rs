@@ -1,18 +1,18 @@
 //! Goes through the live keys of a range a page at a time, so that the work ends when a client hangs up.
 
+use base::{access::ReadKind, memory::Meter};
+use engine::read::{Page, Scan, ScopedReader, Values};
+use proof::{
+    error,
+    types::{Op, Seq},
+};
+
 use super::{
     key_value,
     keys::{Keys, is_reserved, successor},
     pb, read,
 };
-use crate::{
-    access::ReadKind,
-    api::grpc::{Call, Result},
-    error,
-    memory::Meter,
-    read::{Page, Scan, ScopedReader, Values},
-    types::{Op, Seq},
-};
+use crate::api::grpc::{Call, Result};
 
 const PAGE_KEYS: usize = 2_000;
 const PAGE_BYTES: usize = 1 << 20;

@@ -2,7 +2,15 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
+use base::access::Act;
 use bytes::Bytes;
+use engine::read::{RangeAt, Record, Values};
+use store::state::{
+    batch::{Condition, check_client_key},
+    leases::LeaseRefusal,
+    settings::LEVEL_CONTENTION,
+    txn::{Action, Bounds, Guard, Orders, Recheck, Rule, TXN_DELETES_MAX, Txn, Write},
+};
 
 use super::{
     compare::{Compared, Tolerance, evaluate},
@@ -14,19 +22,9 @@ use super::{
     range::Snapshot,
     read,
 };
-use crate::{
-    access::Act,
-    api::{
-        grpc::{Result, malformed},
-        ops::blocking::in_place,
-    },
-    read::{RangeAt, Record, Values},
-    state::{
-        batch::{Condition, check_client_key},
-        leases::LeaseRefusal,
-        settings::LEVEL_CONTENTION,
-        txn::{Action, Bounds, Guard, Orders, Recheck, Rule, TXN_DELETES_MAX, Txn, Write},
-    },
+use crate::api::{
+    grpc::{Result, malformed},
+    ops::blocking::in_place,
 };
 
 pub struct Plan {

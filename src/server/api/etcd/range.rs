@@ -1,7 +1,13 @@
 //! `Range` and `Compact`.
 
+use base::{
+    memory::{FREE_BYTES, LARGE_VALUE_BYTES, Share, attach},
+    runtime::without_blocking_others,
+};
 use bytes::Bytes;
+use engine::read::{Consistency, RangeAt, Values};
 use hyper::StatusCode;
+use proof::types::Seq;
 
 use super::{
     boundaries, current_header, header,
@@ -13,15 +19,9 @@ use super::{
     },
     position_of, read,
 };
-use crate::{
-    api::{
-        grpc::{Call, Result, malformed},
-        response::problem::Problem,
-    },
-    memory::{FREE_BYTES, LARGE_VALUE_BYTES, Share, attach},
-    read::{Consistency, RangeAt, Values},
-    runtime::without_blocking_others,
-    types::Seq,
+use crate::api::{
+    grpc::{Call, Result, malformed},
+    response::problem::Problem,
 };
 
 pub(in crate::api) async fn range(call: &Call, request: pb::RangeRequest) -> Result<pb::RangeResponse> {

@@ -8,6 +8,8 @@
 
 use std::ops::Range;
 
+use proof::{error::Code, types::Seq};
+
 use super::{
     check::check,
     commit::{Attempts, commit},
@@ -18,13 +20,9 @@ use super::{
     range::Snapshot,
     read,
 };
-use crate::{
-    api::{
-        grpc::{Call, Result, messages::Room},
-        response::problem::Problem,
-    },
-    error::Code,
-    types::Seq,
+use crate::api::{
+    grpc::{Call, Result, messages::Room},
+    response::problem::Problem,
 };
 
 pub(in crate::api) async fn put(call: &Call, request: pb::PutRequest, room: Room) -> Result<pb::PutResponse> {

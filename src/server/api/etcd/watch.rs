@@ -6,8 +6,18 @@
 
 use std::{collections::BTreeMap, future::ready, pin::pin, sync::Arc, time::Duration};
 
+use base::{
+    access::{Need, ReadKind, Scope},
+    memory::{Reservation, Share},
+    wire::{ERASED, EXPIRED},
+};
 use bytes::Bytes;
+use engine::read::{Record, Stretch, Subscriber, Subscription};
 use futures_util::{StreamExt, stream};
+use proof::{
+    error::Code,
+    types::{Op, Seq},
+};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::{
@@ -18,22 +28,14 @@ use super::{
     pb::{self, watch_create_request::FilterType, watch_request::RequestUnion},
     read,
 };
-use crate::{
-    access::{Need, ReadKind, Scope},
-    api::{
-        grpc::{
-            Call, Result,
-            messages::{Messages, Room, decode},
-            response::{Answer, Sender},
-        },
-        ops::{retention::expired_before, watch::stretch},
-        response::problem::Problem,
+use crate::api::{
+    grpc::{
+        Call, Result,
+        messages::{Messages, Room, decode},
+        response::{Answer, Sender},
     },
-    error::Code,
-    memory::{Reservation, Share},
-    read::{Record, Stretch, Subscriber, Subscription},
-    types::{Op, Seq},
-    wire::{ERASED, EXPIRED},
+    ops::{retention::expired_before, watch::stretch},
+    response::problem::Problem,
 };
 
 /// The id in an answer that is for no watcher, or for all.

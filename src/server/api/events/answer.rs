@@ -8,6 +8,8 @@ use hyper::{
     StatusCode, Uri,
     header::{CONTENT_TYPE, HeaderValue},
 };
+use input::events::bulk::Item;
+use proof::stream_name::StreamName;
 
 use super::{params, protocol::Protocol};
 use crate::{
@@ -18,9 +20,7 @@ use crate::{
             json,
         },
     },
-    events::bulk::Item,
     metrics::EventCounts,
-    stream_name::StreamName,
 };
 
 pub const PROTOBUF: HeaderValue = HeaderValue::from_static("application/x-protobuf");

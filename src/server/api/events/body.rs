@@ -1,21 +1,13 @@
 //! Reads a sender's body into events, within the limit on decoded bytes and the room that the request has waited for.
 
 use axum::body::Body;
-use hyper::{HeaderMap, header::CONTENT_ENCODING};
-
-use super::{
-    loki,
-    protocol::{Protocol, media_type},
-    unwrapper::Unwrapper,
+use base::{
+    runtime::without_blocking_others,
+    wire::{FRAME_HEAD_BYTES, FRAMES, FrameHead},
 };
-use crate::{
-    api::{
-        ops::append::Append,
-        request::body::{RequestBody, too_large},
-        response::problem::Problem,
-    },
+use hyper::{HeaderMap, header::CONTENT_ENCODING};
+use input::{
     decode::coding::{Coding, Decoder},
-    error::{Code, Error, Result},
     events::{
         bulk::{Bulk, Item},
         cloud_event,
@@ -23,9 +15,21 @@ use crate::{
         otlp,
         split::{Emit, Layout, Splitter},
     },
-    runtime::without_blocking_others,
+};
+use proof::{
+    error::{Code, Error, Result},
     types::Op,
-    wire::{FRAME_HEAD_BYTES, FRAMES, FrameHead},
+};
+
+use super::{
+    loki,
+    protocol::{Protocol, media_type},
+    unwrapper::Unwrapper,
+};
+use crate::api::{
+    ops::append::Append,
+    request::body::{RequestBody, too_large},
+    response::problem::Problem,
 };
 
 const STEP_BYTES: usize = 16 << 10;

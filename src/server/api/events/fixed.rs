@@ -3,28 +3,30 @@
 //! No first segment is reserved for these paths. Keys take neither POST nor OPTIONS, so every key stays where it is.
 
 use axum::{body::Body, response::Response};
+use base::{
+    access::{Act, Scope},
+    runtime::without_blocking_others,
+};
 use hyper::{
     HeaderMap, Method,
     header::{ALLOW, HeaderName, HeaderValue},
 };
-
-use crate::{
-    access::{Act, Scope},
-    api::{
-        grpc::{
-            Call,
-            messages::{Messages, Room},
-            response::Answer,
-        },
-        ops::append::{Append, Dedup},
-        request::headers::WriteOptions,
-        response::problem::Problem,
-    },
+use input::events::otlp;
+use proof::{
     error::{Code, Error, Result},
-    events::otlp,
-    pipeline::waiting_room::WAIT_MAX,
-    runtime::without_blocking_others,
     stream_name::StreamName,
+};
+use replication::pipeline::waiting_room::WAIT_MAX;
+
+use crate::api::{
+    grpc::{
+        Call,
+        messages::{Messages, Room},
+        response::Answer,
+    },
+    ops::append::{Append, Dedup},
+    request::headers::WriteOptions,
+    response::problem::Problem,
 };
 
 pub const OTLP_EXPORT: &str = "/opentelemetry.proto.collector.logs.v1.LogsService/Export";

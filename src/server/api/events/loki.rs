@@ -1,14 +1,12 @@
 //! Loki's push, within the room that the request has waited for. Loki's queries are in `api/loki/`.
 
+use base::runtime::without_blocking_others;
 use hyper::{HeaderMap, header::CONTENT_ENCODING};
+use input::events::loki::{Encoding, decompress, decompressed_len};
+use proof::error::{Code, Error, Result};
 
 use super::protocol::Protocol;
-use crate::{
-    api::ops::append::Append,
-    error::{Code, Error, Result},
-    events::loki::{Encoding, decompress, decompressed_len},
-    runtime::without_blocking_others,
-};
+use crate::api::ops::append::Append;
 
 /// Whether `Content-Encoding` only names the compression that Loki's protobuf always has.
 pub fn names_snappy(protocol: Protocol, headers: &HeaderMap) -> bool {

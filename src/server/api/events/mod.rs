@@ -22,11 +22,12 @@ use axum::{
     body::Body,
     extract::{Request, State},
 };
+use base::access::{Act, Scope};
 use hyper::{StatusCode, http::request::Parts};
+use proof::{error::Code, stream_name::StreamName};
 
 use self::protocol::{Protocol, Target};
 use crate::{
-    access::{Act, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -37,9 +38,7 @@ use crate::{
         },
         response::{json, problem::Problem},
     },
-    error::Code,
     metrics::Operation,
-    stream_name::StreamName,
 };
 
 /// `POST` and `PUT /api/v1/events/{stream}`, with any suffix, and `POST` to a [`fixed`] path.
@@ -106,7 +105,7 @@ pub async fn probe(State(app): State<Arc<App>>, parts: Parts) -> Reply {
             let mut version = answer::version(&stream);
             // `scribe import` tells ledgers apart by this id if its API key may only append.
             let id = app.node.status().cluster_id.and_then(|id| id.parse().ok());
-            version.headers_mut().extend(id.map(|id| (crate::wire::SCRIBE_CLUSTER_ID, id)));
+            version.headers_mut().extend(id.map(|id| (base::wire::SCRIBE_CLUSTER_ID, id)));
             return Ok(version);
         }
         "_license" => r#"{"license":{"status":"active","type":"basic"}}"#,

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use hyper::Uri;
 use parking_lot::Mutex;
+use proof::stream_name::StreamName;
 
-use crate::{api::ops::append::Dedup, stream_name::StreamName};
+use crate::api::ops::append::Dedup;
 
 /// The most warnings about unknown values that a process logs.
 const WARNINGS_MAX: usize = 100;
@@ -66,6 +67,6 @@ fn warn_once(stream: &StreamName, parameter: &'static str, value: &str, accepted
     let mut warned = WARNED.lock();
     if warned.len() < WARNINGS_MAX && warned.insert((stream.to_string(), parameter)) {
         let value: String = value.chars().take(VALUE_CHARS_MAX).collect();
-        crate::warn!(%stream, parameter, value, accepted, "a sender's URL has an unknown value; the default applies");
+        base::warn!(%stream, parameter, value, accepted, "a sender's URL has an unknown value; the default applies");
     }
 }

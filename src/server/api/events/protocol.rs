@@ -3,8 +3,7 @@
 use std::borrow::Cow;
 
 use hyper::{HeaderMap, header::CONTENT_TYPE};
-
-use crate::events::loki::Encoding;
+use input::events::loki::Encoding;
 
 /// What the paths that name a stream begin with.
 pub const PATH_PREFIX: &str = "/api/v1/events/";

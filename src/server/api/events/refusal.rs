@@ -10,11 +10,13 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use axum::response::Response;
+use base::wire::IDEMPOTENCY_KEY;
 use hyper::{
     Method, Request, StatusCode, Uri,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, RETRY_AFTER},
 };
 use parking_lot::Mutex;
+use proof::stream_name::NAME_BYTES_MAX;
 use prost::Message;
 use serde_json::{Value, json};
 
@@ -30,8 +32,6 @@ use crate::{
         response::problem::Slug,
     },
     metrics::EventTotals,
-    stream_name::NAME_BYTES_MAX,
-    wire::IDEMPOTENCY_KEY,
 };
 
 const ELASTIC_PRODUCT: hyper::header::HeaderName =
@@ -178,7 +178,7 @@ impl RefusalLog {
         let count = kinds.get(kind).map_or(0, |repeats| repeats.count + 1);
         kinds.insert(kind, Repeats { count, last_stream: stream.to_owned(), last_client: client });
         if count == 0 {
-            crate::warn!(stream, %client, kind, reason, "events were refused");
+            base::warn!(stream, %client, kind, reason, "events were refused");
             tokio::spawn(self.clone().log_repeats(kind));
         }
     }
@@ -189,7 +189,7 @@ impl RefusalLog {
             let mut kinds = self.0.lock();
             let Some(repeats) = kinds.remove(kind).filter(|repeats| repeats.count > 0) else { return };
             let Repeats { count, last_stream, last_client } = &repeats;
-            crate::warn!(kind, count, last_stream, %last_client, "more event requests were refused in the last minute");
+            base::warn!(kind, count, last_stream, %last_client, "more event requests were refused in the last minute");
             kinds.insert(kind, Repeats { count: 0, ..repeats });
         }
     }
@@ -199,9 +199,10 @@ impl RefusalLog {
 mod tests {
     use axum::response::IntoResponse;
     use hyper::Version;
+    use proof::error::Code;
 
     use super::*;
-    use crate::{api::response::problem::Problem, error::Code};
+    use crate::api::response::problem::Problem;
 
     #[tokio::test]
     async fn otlp_over_grpc_gets_a_code_that_it_retries_unless_a_retry_cannot_help() {

@@ -4,16 +4,14 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::http::request::Parts;
+use proof::time::Iso;
 
-use crate::{
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::{page::page_limit, retention, streams::list},
-        request::query::Query,
-        response::json,
-    },
-    time::Iso,
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::{page::page_limit, retention, streams::list},
+    request::query::Query,
+    response::json,
 };
 
 /// `GET /api/v1/events`

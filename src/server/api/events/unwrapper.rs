@@ -5,21 +5,20 @@
 
 use std::mem;
 
+use base::{memory::Reservation, wire::FRAMES};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-
-use super::{body::Events, protocol::Protocol};
-use crate::{
-    api::{request::body::too_large, response::problem::Problem},
+use input::{
     decode::coding::{Coding, Decoder},
-    error::Result,
     events::container::{
         DEPTH_MAX, Kind, declared, recognise, recognise_strictly,
         tar::{self, Headers},
     },
-    memory::Reservation,
-    wire::FRAMES,
 };
+use proof::error::Result;
+
+use super::{body::Events, protocol::Protocol};
+use crate::api::{request::body::too_large, response::problem::Problem};
 
 /// The kind of a body is decided by this much at most. Only NULs leave it open so long.
 const START_BYTES_MAX: usize = 16 << 10;

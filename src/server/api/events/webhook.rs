@@ -5,9 +5,10 @@ use hyper::{
     header::{ALLOW, HeaderValue},
     http::request::Parts,
 };
+use proof::stream_name::StreamName;
 
 use super::protocol::Target;
-use crate::{api::app::Reply, stream_name::StreamName};
+use crate::api::app::Reply;
 
 /// `OPTIONS /api/v1/events/{stream}`. The handshake may come without an API key and grants nothing: each delivery needs one.
 ///

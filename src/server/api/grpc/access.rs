@@ -1,18 +1,19 @@
 //! `scribe.v1.Access`: API keys and the audit trail.
 
-use super::{Call, Result, kv, malformed};
-use crate::{
+use base::{
     access::{KeyRecord, key::KeyId},
-    api::{
-        ops::{
-            access::{self, Created, parse_id},
-            audit::{Events, Wanted, read_events},
-        },
-        request::admin_body::SECONDS_MAX,
-    },
-    node::KeySpec,
-    types::Seq,
     wire::grpc::scribe as pb,
+};
+use engine::node::KeySpec;
+use proof::types::Seq;
+
+use super::{Call, Result, kv, malformed};
+use crate::api::{
+    ops::{
+        access::{self, Created, parse_id},
+        audit::{Events, Wanted, read_events},
+    },
+    request::admin_body::SECONDS_MAX,
 };
 
 fn seconds(field: &str, secs: Option<u64>, min: u64) -> Result<Option<u64>> {

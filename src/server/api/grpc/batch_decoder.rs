@@ -5,17 +5,18 @@
 
 use std::{mem, ops::Range};
 
+use base::{runtime::without_blocking_others, wire::grpc::scribe as pb};
 use bytes::Bytes;
+use input::decode::frames::Frames;
+use proof::error::Error;
 use prost::{
     DecodeError, Message, decode_length_delimiter,
     encoding::{DecodeContext, WireType, decode_key, skip_field},
 };
+use store::state::batch::Draft;
 
 use super::{Result, known, malformed};
-use crate::{
-    api::request::body::grown, decode::frames::Frames, error::Error, runtime::without_blocking_others,
-    state::batch::Draft, wire::grpc::scribe as pb,
-};
+use crate::api::request::body::grown;
 
 /// The number of the field `frames`.
 const FRAMES_TAG: u32 = 2;
@@ -163,7 +164,7 @@ mod tests {
             records in vec(("[a-z]{1,9}", ".{0,40}"), 1..9), idempotency_key in "[a-z]{0,20}",
             piece_bytes in 1..200_usize, place: prop::sample::Index, byte: u8,
         ) {
-            let (mut draft, mut frames, mut operations) = (Draft::new(), crate::client::Frames::new(), Vec::new());
+            let (mut draft, mut frames, mut operations) = (Draft::new(), client::Frames::new(), Vec::new());
             for (key, value) in records {
                 draft.put(key.as_bytes(), value.as_bytes()).unwrap();
                 frames.put(key.as_bytes(), value.as_bytes()).unwrap();

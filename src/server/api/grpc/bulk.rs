@@ -2,8 +2,16 @@
 
 use std::{pin::pin, time::Duration};
 
+use base::{
+    runtime::without_blocking_others,
+    wire::{
+        IDEMPOTENCY_KEY,
+        grpc::{SCRIBE_BATCHES, scribe as pb},
+    },
+};
 use futures_util::future::{Either, select};
 use hyper::header::{HeaderName, HeaderValue};
+use store::state::batch::Draft;
 use tokio::time::Instant;
 
 use super::{
@@ -26,12 +34,6 @@ use crate::{
         response::problem::Problem,
     },
     metrics::Operation,
-    runtime::without_blocking_others,
-    state::batch::Draft,
-    wire::{
-        IDEMPOTENCY_KEY,
-        grpc::{SCRIBE_BATCHES, scribe as pb},
-    },
 };
 
 /// Trailer that sets the pause before a client's automatic retry; a negative one forbids the retry.

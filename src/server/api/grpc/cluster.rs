@@ -1,19 +1,17 @@
 //! `scribe.v1.Cluster`.
 
+use base::wire::grpc::scribe as pb;
+use proof::{error::Code, types::NodeId};
+
 use super::{Call, Result, malformed};
-use crate::{
-    api::{
-        node_view::{MemberView, Status},
-        ops::{
-            members::{add_member, check_role, make_leader, remove_member},
-            status::{members_as_seen, reload, status_of},
-        },
-        request::admin_body::is_address,
-        response::problem::Problem,
+use crate::api::{
+    node_view::{MemberView, Status},
+    ops::{
+        members::{add_member, check_role, make_leader, remove_member},
+        status::{members_as_seen, reload, status_of},
     },
-    error::Code,
-    types::NodeId,
-    wire::grpc::scribe as pb,
+    request::admin_body::is_address,
+    response::problem::Problem,
 };
 
 fn members(call: &Call) -> Vec<pb::Member> {

@@ -1,15 +1,13 @@
 //! Failures as etcd's clients know them, in gRPC and in the JSON gateway.
 
 use axum::body::Body;
+use base::wire::{ERASED, EXPIRED};
 use hyper::{HeaderMap, Response, StatusCode};
 use serde_json::json;
 use tonic::{Code, Code as GrpcCode, Status};
 
 use super::status::Failure;
-use crate::{
-    api::response::json::reply,
-    wire::{ERASED, EXPIRED},
-};
+use crate::api::response::json::reply;
 
 pub(crate) const FUTURE_REVISION: &str = "future-revision";
 

@@ -2,26 +2,28 @@
 
 use std::time::Duration;
 
+use base::{
+    runtime::without_blocking_others,
+    wire::grpc::{Message, scribe as pb},
+};
 use bytes::Bytes;
+use input::events::json::is_json;
+use proof::{
+    error::{Code, Error},
+    types::Seq,
+};
 use prost::encoding::{DecodeContext, decode_key};
+use replication::pipeline::waiting_room::Patience;
 
 use super::{
     Call, Result, bulk, kv,
     messages::{Messages, Room},
     response::Answer,
 };
-use crate::{
-    api::ops::{
-        append::{Append, Dedup},
-        cursor::{Cursor, Selection},
-        streams,
-    },
-    error::{Code, Error},
-    events::json::is_json,
-    pipeline::waiting_room::Patience,
-    runtime::without_blocking_others,
-    types::Seq,
-    wire::grpc::{Message, scribe as pb},
+use crate::api::ops::{
+    append::{Append, Dedup},
+    cursor::{Cursor, Selection},
+    streams,
 };
 
 /// Decodes a request and hands its events over one by one: a list of tiny events takes many times its size.

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use base::wire::grpc::health::{
+    HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
+};
+use proof::error::Code;
+
 use super::{
     Call, Result, SERVICES,
     messages::{Messages, Room, decode},
     response::Answer,
 };
-use crate::{
-    api::response::problem::Problem,
-    error::Code,
-    wire::grpc::health::{HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus},
-};
+use crate::api::response::problem::Problem;
 
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 

@@ -2,6 +2,13 @@
 
 use std::time::Duration;
 
+use base::wire::grpc::scribe::{self as pb, condition::Kind};
+use engine::read::{Consistency, OnErased, Record, Scan};
+use proof::{
+    proof::cosignature::WITNESSES_MAX,
+    types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
+};
+use store::state::batch::{Condition, Draft, check_key};
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -9,24 +16,17 @@ use super::{
     messages::{Messages, Room, decode},
     response::Answer,
 };
-use crate::{
-    api::{
-        ops::{
-            cut_off::CutOff,
-            keys,
-            page::{PageSize, page_limit},
-            receipt::Receipts,
-            scan::{read_page, write_cursor},
-            watch::{PrefixWait, start_of, stretch},
-            write::{self, Done},
-        },
-        request::headers::WriteOptions,
+use crate::api::{
+    ops::{
+        cut_off::CutOff,
+        keys,
+        page::{PageSize, page_limit},
+        receipt::Receipts,
+        scan::{read_page, write_cursor},
+        watch::{PrefixWait, start_of, stretch},
+        write::{self, Done},
     },
-    proof::cosignature::WITNESSES_MAX,
-    read::{Consistency, OnErased, Record, Scan},
-    state::batch::{Condition, Draft, check_key},
-    types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
-    wire::grpc::scribe::{self as pb, condition::Kind},
+    request::headers::WriteOptions,
 };
 
 /// A page ends behind this many bytes, well below the 4 MiB that clients accept by default.

@@ -1,25 +1,20 @@
 //! `scribe.v1.Ledger`: records by position, proofs and segments.
 
+use base::{access::Act, wire::grpc::scribe as pb};
 use bytes::Bytes;
+use engine::read::Inclusion;
+use proof::{error::Code, proof::Hash, types::Seq};
+use store::state::batch::check_key;
 
 use super::{Call, Result, kv};
-use crate::{
-    access::Act,
-    api::{
-        ops::{
-            cursor::{Cursor, Selection},
-            keys::{self, record_at},
-            proofs::{self, Proven, newest_checkpoint, prove_consistency, prove_inclusion},
-            segments::{Row, rows},
-        },
-        response::problem::Problem,
+use crate::api::{
+    ops::{
+        cursor::{Cursor, Selection},
+        keys::{self, record_at},
+        proofs::{self, Proven, newest_checkpoint, prove_consistency, prove_inclusion},
+        segments::{Row, rows},
     },
-    error::Code,
-    proof::Hash,
-    read::Inclusion,
-    state::batch::check_key,
-    types::Seq,
-    wire::grpc::scribe as pb,
+    response::problem::Problem,
 };
 
 fn bytes_of(hash: &Hash) -> Bytes {

@@ -6,6 +6,10 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::body::Body;
+use base::{
+    memory::{Reservation, Share},
+    wire::grpc::{Message, PREFIX_BYTES},
+};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::{
@@ -13,19 +17,15 @@ use hyper::{
     body::Body as _,
     header::{HeaderName, HeaderValue},
 };
+use input::decode::coding::{Coding, Decoder};
+use proof::error::Code;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Result, malformed};
-use crate::{
-    api::{
-        app::{App, backend::Permit},
-        request::body::{RequestBody, grown},
-        response::problem::Problem,
-    },
-    decode::coding::{Coding, Decoder},
-    error::Code,
-    memory::{Reservation, Share},
-    wire::grpc::{Message, PREFIX_BYTES},
+use crate::api::{
+    app::{App, backend::Permit},
+    request::body::{RequestBody, grown},
+    response::problem::Problem,
 };
 
 /// The largest message that is not counted in the pipeline's budget, and so the largest of a method that writes nothing.

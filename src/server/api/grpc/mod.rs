@@ -22,20 +22,18 @@ pub(crate) mod status;
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
+use base::access::Scope;
 use hyper::{HeaderMap, Method, Request, Version, http::request::Parts};
+use proof::error::Code;
 
-use crate::{
-    access::Scope,
-    api::{
-        app::App,
-        request::{
-            body::is_grpc,
-            query::{self, parse_digits},
-        },
-        response::problem::Problem,
-        timing::watchdog::Signs,
+use crate::api::{
+    app::App,
+    request::{
+        body::is_grpc,
+        query::{self, parse_digits},
     },
-    error::Code,
+    response::problem::Problem,
+    timing::watchdog::Signs,
 };
 
 /// A result whose error ends the call.

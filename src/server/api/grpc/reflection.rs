@@ -3,16 +3,14 @@
 use std::{convert::Infallible, sync::LazyLock};
 
 use axum::{body::Body, extract::Request};
+use base::wire::grpc::DESCRIPTORS;
 use hyper::Response;
+use proof::error::Code;
 use tonic::codegen::{BoxFuture, Service};
 use tonic_reflection::server::{Builder, Error};
 
 use super::{Dialect, SERVICES, response::endless};
-use crate::{
-    api::{app::Reply, response::problem::Problem},
-    error::Code,
-    wire::grpc::DESCRIPTORS,
-};
+use crate::api::{app::Reply, response::problem::Problem};
 
 pub const V1: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 pub const V1_ALPHA: &str = "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo";

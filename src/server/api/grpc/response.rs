@@ -3,6 +3,11 @@
 use std::{convert::Infallible, future::ready};
 
 use axum::body::Body;
+use base::{
+    memory::{FREE_BYTES, Share, attach},
+    runtime::entry_work,
+    wire::grpc::{MEDIA_TYPE, Message, frame},
+};
 use bytes::Bytes;
 use futures_util::{
     StreamExt,
@@ -14,19 +19,14 @@ use hyper::{
     body::Frame,
     header::{CONTENT_TYPE, HeaderValue},
 };
+use proof::error::Code;
 use tokio::sync::mpsc;
 use tonic::Status;
 
 use super::{Call, Dialect, Result, status::Failure, stopped};
-use crate::{
-    api::{
-        extensions::{Endless, StopTrailers},
-        response::problem::Problem,
-    },
-    error::Code,
-    memory::{FREE_BYTES, Share, attach},
-    runtime::entry_work,
-    wire::grpc::{MEDIA_TYPE, Message, frame},
+use crate::api::{
+    extensions::{Endless, StopTrailers},
+    response::problem::Problem,
 };
 
 /// Framed messages.

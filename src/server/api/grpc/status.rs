@@ -1,6 +1,7 @@
 //! Problems as gRPC statuses.
 
 use axum::body::Body;
+use base::wire::grpc::{MEDIA_TYPE, SCRIBE_PROBLEM, SCRIBE_STATUS};
 use hyper::{
     HeaderMap, Response, StatusCode,
     header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue},
@@ -9,10 +10,7 @@ use serde_json::Value;
 use tonic::{Code, Status};
 
 use super::{Dialect, etcd_status};
-use crate::{
-    api::response::problem::Problem,
-    wire::grpc::{MEDIA_TYPE, SCRIBE_PROBLEM, SCRIBE_STATUS},
-};
+use crate::api::response::problem::Problem;
 
 /// The longest text in a trailer: escaped, it stays below the 8 KiB of metadata that clients take.
 const DETAIL_BYTES_MAX: usize = 2_000;

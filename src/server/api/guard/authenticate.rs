@@ -2,16 +2,14 @@
 
 use std::sync::Arc;
 
+use base::access::{
+    Identity, Scope, Source, TokenVerifier,
+    key::{self, KeyHash, KeyId},
+};
+use engine::node::Reason;
 use hyper::HeaderMap;
 
 use super::{Guard, Policy, credentials::credentials};
-use crate::{
-    access::{
-        Identity, Scope, Source, TokenVerifier,
-        key::{self, KeyHash, KeyId},
-    },
-    node::Reason,
-};
 
 const NOT_KNOWN: &str = "this key is not known here: it may have been revoked";
 const NOT_LOADED: &str = "this node cannot check the key now, because it is starting, hears no leader or cannot read the \

@@ -3,33 +3,33 @@
 use std::{net::IpAddr, sync::Arc};
 
 use axum::{body::Body, response::Response};
+use base::{
+    access::{Identity, Public, Scope},
+    audit::{AuditEvent, Event},
+    wire::{ERASED, EXPIRED},
+};
 use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,
     header::{CACHE_CONTROL, HeaderValue},
 };
+use proof::error::Code;
+use replication::pipeline::waiting_room::Patience;
 
 use super::{
     Guard, Policy,
     credentials::{Shown, credentials},
 };
-use crate::{
-    access::{Identity, Public, Scope},
-    api::{
-        extensions::Vouched,
-        guard::{
-            cors::Sharing,
-            forwarded::client_of,
-            limit::{Allowance, Meter, Metered},
-            member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
-            origin,
-        },
-        response::problem::{Problem, Slug},
-        timing::slow::Asked,
+use crate::api::{
+    extensions::Vouched,
+    guard::{
+        cors::Sharing,
+        forwarded::client_of,
+        limit::{Allowance, Meter, Metered},
+        member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
+        origin,
     },
-    audit::{AuditEvent, Event},
-    error::Code,
-    pipeline::waiting_room::Patience,
-    wire::{ERASED, EXPIRED},
+    response::problem::{Problem, Slug},
+    timing::slow::Asked,
 };
 
 /// Who has made a request.

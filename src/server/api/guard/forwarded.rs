@@ -5,9 +5,8 @@
 
 use std::net::IpAddr;
 
+use base::config::networks::Network;
 use hyper::{HeaderMap, header::HeaderName};
-
-use crate::config::networks::Network;
 
 const X_FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 

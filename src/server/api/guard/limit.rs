@@ -24,21 +24,18 @@ use std::{
     time::Duration,
 };
 
+use base::{access::Scope, config::RateLimitConfig};
 use foldhash::quality::RandomState;
 use hyper::{
     HeaderMap,
     header::{HeaderName, HeaderValue},
 };
+use proof::error::{Code, Error, Result};
 use tokio::time::Instant;
 
 pub(crate) use self::{
     connections::{ConnectionPermit, Connections},
     meter::{Meter, Metered},
-};
-use crate::{
-    access::Scope,
-    config::RateLimitConfig,
-    error::{Code, Error, Result},
 };
 
 /// Allowances, 8 bytes each. Of a thousand clients at once, about eight share one with another.
@@ -214,8 +211,9 @@ fn host_of(address: IpAddr) -> IpAddr {
 
 #[cfg(test)]
 mod tests {
+    use base::access::{Grants, Identity, Public, Source};
+
     use super::*;
-    use crate::access::{Grants, Identity, Public, Source};
 
     fn per_sec(max_requests: u32) -> Arc<Limiter> {
         Arc::new(Limiter::new(&RateLimitConfig {

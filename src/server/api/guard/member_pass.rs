@@ -9,12 +9,11 @@
 
 use std::{fmt, sync::Arc};
 
+use base::{env::Clock, tls::ClusterSecrets};
 use hyper::{
     HeaderMap,
     header::{HOST, HeaderName, HeaderValue},
 };
-
-use crate::{env::Clock, tls::ClusterSecrets};
 
 /// What is asked for.
 pub(crate) const MEMBER_PATH: &str = "/api/v1/cluster/nodes";

@@ -7,7 +7,7 @@
 //!
 //! A need is held against the scope before the body is asked for; keys, once they are known, against the same scope
 //! where the pipeline and the reader take it (`Backend`). This module does not own what a grant means
-//! ([`access`](crate::access)), nor which route needs what (`route`).
+//! ([`access`](base::access)), nor which route needs what (`route`).
 
 mod authenticate;
 mod caller;
@@ -28,22 +28,25 @@ use hyper::{
 };
 
 pub(in crate::api) use self::caller::Caller;
+use base::{
+    access::{Act, Identity, Need, Scope, key::KeyId},
+    audit::{Audit, AuditEvent, Event},
+    config::{Config, Settings},
+    env::{Clock, real::real_env},
+};
+use engine::node::KeyStore;
+use proof::{
+    error::{Code, Error, Result},
+    types::Op,
+};
+use store::state::batch::{Condition, Draft};
+
 pub use self::policy::Policy;
 use self::{
     limit::{ConnectionPermit, Connections},
     member_pass::MemberPass,
 };
-use crate::{
-    access::{Act, Identity, Need, Scope, key::KeyId},
-    api::response::problem::Problem,
-    audit::{Audit, AuditEvent, Event},
-    config::{Config, Settings},
-    env::{Clock, real::real_env},
-    error::{Code, Error, Result},
-    node::KeyStore,
-    state::batch::{Condition, Draft},
-    types::Op,
-};
+use crate::api::response::problem::Problem;
 
 /// What a page's script or its visitor has asked for.
 const SEC_FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");

@@ -11,8 +11,9 @@ use hyper::{
     header::{HOST, HeaderName, ORIGIN},
     http::uri::Authority,
 };
+use proof::error::Code;
 
-use crate::{api::response::problem::Problem, error::Code};
+use crate::api::response::problem::Problem;
 
 /// What newer browsers say, except to plain HTTP servers on other machines.
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");

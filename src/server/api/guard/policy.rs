@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use crate::{
+use base::{
     access::{Public, Table, TokenVerifier},
-    api::guard::{cors::Cors, limit::Limiter, member_pass::MemberPass},
     config::{Config, ExtraConfig, networks::Network},
     env::Clock,
-    error::{Code, Error, Result},
     tls::ClusterSecrets,
 };
+use proof::error::{Code, Error, Result};
+
+use crate::api::guard::{cors::Cors, limit::Limiter, member_pass::MemberPass};
 
 /// Who may call, from where, and how much.
 #[derive(Debug, Default)]

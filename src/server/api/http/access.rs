@@ -3,26 +3,23 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::access::{KeyRecord, key::KeyId};
+use engine::node::KeySpec;
 use hyper::{
     StatusCode,
     header::{CACHE_CONTROL, HeaderValue},
     http::request::Parts,
 };
+use proof::{error::Result, types::Seq};
 use serde_json::{Value, json as json_value};
 
 use super::administer::read;
-use crate::{
-    access::{KeyRecord, key::KeyId},
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::access::{Created, create_key, grants_of, parse_id, revoke_key, rotate_key},
-        request::{admin_body::Object, query::no_query},
-        response::json,
-    },
-    error::Result,
-    node::KeySpec,
-    types::Seq,
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::access::{Created, create_key, grants_of, parse_id, revoke_key, rotate_key},
+    request::{admin_body::Object, query::no_query},
+    response::json,
 };
 
 /// `GET /api/v1/access/me`

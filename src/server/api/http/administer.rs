@@ -1,6 +1,6 @@
 //! Changes of the cluster: nodes added and removed, leadership handed over, and the same by other names.
 //!
-//! Takes small JSON bodies, gives wishes to [`Admin`](crate::membership::admin::Admin) and says what the cluster is
+//! Takes small JSON bodies, gives wishes to [`Admin`](engine::membership::admin::Admin) and says what the cluster is
 //! afterwards. Whatever holds already is answered as if it had just been done.
 
 use std::sync::Arc;
@@ -9,26 +9,25 @@ use axum::{
     body::Body,
     extract::{Path, State},
 };
+use base::{access::Scope, config::kind::NODE_ID_FORM};
+use engine::membership::control::ChangeRequest;
 use hyper::{StatusCode, http::request::Parts};
+use proof::{
+    error::{Code, Result},
+    types::NodeId,
+};
 use serde_json::json as json_value;
 
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::members::{Added, BYTES_MAX, add_member, change, check_role, make_leader, remove_member},
-        request::{
-            admin_body::{self, Object, parse_id},
-            body::{RequestBody, identity_only},
-            query::no_query,
-        },
-        response::{json, problem::Problem},
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::members::{Added, BYTES_MAX, add_member, change, check_role, make_leader, remove_member},
+    request::{
+        admin_body::{self, Object, parse_id},
+        body::{RequestBody, identity_only},
+        query::no_query,
     },
-    config::kind::NODE_ID_FORM,
-    error::{Code, Result},
-    membership::control::ChangeRequest,
-    types::NodeId,
+    response::{json, problem::Problem},
 };
 
 /// `POST /api/v1/cluster/nodes`

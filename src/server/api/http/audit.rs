@@ -3,17 +3,15 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::memory::{Share, attach};
 use hyper::{StatusCode, http::request::Parts};
 
-use crate::{
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::audit::{Wanted, read_events},
-        request::query::Query,
-        response::json,
-    },
-    memory::{Share, attach},
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::audit::{Wanted, read_events},
+    request::query::Query,
+    response::json,
 };
 
 /// About what a page takes, as records and as JSON.

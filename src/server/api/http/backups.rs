@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
 use hyper::http::request::Parts;
+use proof::{
+    error::{Code, Error},
+    types::Seq,
+};
 use serde_json::json as json_value;
 
 use super::administer::read;
-use crate::{
-    api::{
-        app::{App, Reply},
-        ops::blocking::blocking,
-        request::{admin_body::Object, query::no_query},
-        response::json,
-    },
-    error::{Code, Error},
-    types::Seq,
+use crate::api::{
+    app::{App, Reply},
+    ops::blocking::blocking,
+    request::{admin_body::Object, query::no_query},
+    response::json,
 };
 
 /// `POST /api/v1/backups` `{"records":N}`.

@@ -7,13 +7,25 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::{
+    access::Scope,
+    memory::Share,
+    runtime::without_blocking_others,
+    wire::{FRAMES, NDJSON},
+};
 use hyper::{
     HeaderMap, Request, StatusCode,
     header::{CONTENT_ENCODING, CONTENT_TYPE},
 };
+use input::decode::{
+    coding::{Coding, Decoder, PIECE_BYTES},
+    frames::Frames,
+    ndjson::Ndjson,
+};
+use proof::error::{Code, Result as CrateResult};
+use store::state::batch::Draft;
 
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply, backend::Permit},
         extensions::Scoped,
@@ -25,17 +37,7 @@ use crate::{
         },
         response::{json, problem::Problem},
     },
-    decode::{
-        coding::{Coding, Decoder, PIECE_BYTES},
-        frames::Frames,
-        ndjson::Ndjson,
-    },
-    error::{Code, Result as CrateResult},
-    memory::Share,
     metrics::Operation,
-    runtime::without_blocking_others,
-    state::batch::Draft,
-    wire::{FRAMES, NDJSON},
 };
 
 /// Most room that is made for operations before the first one is seen, as a multiple of the first chunk: who

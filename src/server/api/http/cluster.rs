@@ -6,16 +6,14 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::http::request::Parts;
+use proof::error::Code;
 use serde_json::json as json_value;
 
-use crate::{
-    api::{
-        app::{App, Reply},
-        ops::status::{as_seen, members_as_seen},
-        request::query::no_query,
-        response::{json, problem::Problem},
-    },
-    error::Code,
+use crate::api::{
+    app::{App, Reply},
+    ops::status::{as_seen, members_as_seen},
+    request::query::no_query,
+    response::{json, problem::Problem},
 };
 
 /// `GET /cluster/status` and its other names.

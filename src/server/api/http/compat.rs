@@ -4,16 +4,19 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::{access::Scope, runtime::without_blocking_others};
 use hyper::{Request, StatusCode, http::request::Parts};
+use input::decode::fields::Fields;
+use proof::{error::Code, types::Op};
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use store::state::batch::{Draft, check_key};
 
 use super::{
     json_body::{Reserve, parse_json, read_json},
     keys, written,
 };
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -25,12 +28,7 @@ use crate::{
             problem::Problem,
         },
     },
-    decode::fields::Fields,
-    error::Code,
     metrics::Operation,
-    runtime::without_blocking_others,
-    state::batch::{Draft, check_key},
-    types::Op,
 };
 
 #[derive(Deserialize)]
@@ -177,8 +175,9 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
 
 #[cfg(test)]
 mod tests {
+    use input::decode::testing::seen;
+
     use super::*;
-    use crate::decode::testing::seen;
 
     #[test]
     fn writes_have_two_shapes() {

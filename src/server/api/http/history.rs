@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use engine::read::Record;
 use hyper::http::request::Parts;
+use proof::types::{Op, Seq};
 
 use super::kv::key_part;
 use crate::{
@@ -22,8 +24,6 @@ use crate::{
         },
     },
     metrics::Operation,
-    read::Record,
-    types::{Op, Seq},
 };
 
 /// `GET /api/v1/kv/{key}/history`

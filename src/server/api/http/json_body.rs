@@ -4,21 +4,20 @@
 //! pipeline. This module does not know any one call's fields.
 
 use axum::body::Body;
+use base::{
+    runtime::{HEAVY_BYTES, without_blocking_others},
+    wire::text::as_utf8,
+};
 use hyper::HeaderMap;
+use input::decode::fields::is_object;
+use proof::{error::Code, types::VALUE_BYTES_MAX};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
-use crate::{
-    api::{
-        app::{App, backend::Permit},
-        request::body::{RequestBody, identity_only},
-        response::problem::Problem,
-    },
-    decode::fields::is_object,
-    error::Code,
-    runtime::{HEAVY_BYTES, without_blocking_others},
-    types::VALUE_BYTES_MAX,
-    wire::text::as_utf8,
+use crate::api::{
+    app::{App, backend::Permit},
+    request::body::{RequestBody, identity_only},
+    response::problem::Problem,
 };
 
 /// Longest JSON body: a value of the largest size in base64, and room for the rest.

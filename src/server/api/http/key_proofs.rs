@@ -3,7 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::memory::{Reservation, attach};
 use hyper::{StatusCode, http::request::Parts};
+use proof::{
+    error::Code,
+    proof::key_map::{HeadAt, LIMIT_MAX},
+    types::Seq,
+};
 use serde::Serialize;
 
 use crate::{
@@ -13,11 +19,7 @@ use crate::{
         request::query::Query,
         response::{json, problem::Problem},
     },
-    error::Code,
-    memory::{Reservation, attach},
     metrics::Operation,
-    proof::key_map::{HeadAt, LIMIT_MAX},
-    types::Seq,
 };
 
 const KEY_LIMIT_DEFAULT: usize = 100;

@@ -10,7 +10,12 @@ use std::{
 };
 
 use axum::body::Body;
+use base::{
+    access::{Act, Need, Scope},
+    wire::SCRIBE_SEQ,
+};
 use bytes::Bytes;
+use engine::read::Record;
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Uri,
     header::{
@@ -18,10 +23,11 @@ use hyper::{
         HeaderValue, LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS,
     },
 };
+use proof::{error::Code, types::VALUE_BYTES_MAX};
+use store::state::batch::Draft;
 
 use super::written;
 use crate::{
-    access::{Act, Need, Scope},
     api::{
         app::{App, Reply, backend::Permit},
         guard::refusal,
@@ -33,12 +39,7 @@ use crate::{
         },
         response::problem::Problem,
     },
-    error::Code,
     metrics::Operation,
-    read::Record,
-    state::batch::Draft,
-    types::VALUE_BYTES_MAX,
-    wire::SCRIBE_SEQ,
 };
 
 /// What `/{key}` answers, for `Allow`.

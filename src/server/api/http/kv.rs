@@ -7,7 +7,16 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::{access::Act, runtime::without_blocking_others, sender::SenderRuns};
+use engine::read::Record;
 use hyper::{Request, Response, StatusCode, http::request::Parts};
+use input::decode::fields::Fields;
+use proof::{
+    error::Code,
+    proof::leaf::{leaf, leaf_hash},
+    types::Op,
+};
+use store::state::batch::Draft;
 
 use super::{
     json_body::{Reserve, parse_json, read_json},
@@ -15,7 +24,6 @@ use super::{
     written,
 };
 use crate::{
-    access::Act,
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -34,15 +42,7 @@ use crate::{
             problem::Problem,
         },
     },
-    decode::fields::Fields,
-    error::Code,
     metrics::Operation,
-    proof::leaf::{leaf, leaf_hash},
-    read::Record,
-    runtime::without_blocking_others,
-    sender::SenderRuns,
-    state::batch::Draft,
-    types::Op,
 };
 
 /// The put that a body asks for, and the bytes of its value. Base64 is decoded into the draft, so that the value is held
@@ -228,8 +228,9 @@ fn record_reply(record: Record, senders: SenderRuns) -> Response<Body> {
 
 #[cfg(test)]
 mod tests {
+    use input::decode::testing::seen;
+
     use super::*;
-    use crate::decode::testing::seen;
 
     #[test]
     fn put_bodies() {

@@ -6,16 +6,22 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::{access::Need, wire::SCRIBE_CHECKPOINTS};
 use base64::{Engine, prelude::BASE64_STANDARD};
+use engine::read::{ConsistencyProof, Inclusion};
 use hyper::{
     Response,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
+use proof::{
+    error::Code,
+    proof::{Hash, checkpoint::Checkpoint, note::Note},
+    types::Seq,
+};
 use serde_json::json as json_value;
 
 use crate::{
-    access::Need,
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -23,12 +29,7 @@ use crate::{
         request::query::{Query, no_query, parse_digits},
         response::{json, problem::Problem},
     },
-    error::Code,
     metrics::Operation,
-    proof::{Hash, checkpoint::Checkpoint, note::Note},
-    read::{ConsistencyProof, Inclusion},
-    types::Seq,
-    wire::SCRIBE_CHECKPOINTS,
 };
 
 /// `GET /checkpoint`: the signed note, as C2SP tlog-checkpoint has it.

@@ -9,11 +9,25 @@ mod search;
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::{
+    access::{Purpose, Scope},
+    runtime::without_blocking_others,
+    sender::SenderRuns,
+    wire::{
+        SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS,
+        SCRIBE_TIME_OFFSET_MS,
+    },
+};
+use engine::read::Record;
 use hyper::http::request::Parts;
+use proof::{
+    error::Code,
+    time::Iso,
+    types::{Op, Seq},
+};
 
 use self::{ndjson::Source, search::Search};
 use crate::{
-    access::{Purpose, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -29,17 +43,7 @@ use crate::{
             problem::Problem,
         },
     },
-    error::Code,
     metrics::Operation,
-    read::Record,
-    runtime::without_blocking_others,
-    sender::SenderRuns,
-    time::Iso,
-    types::{Op, Seq},
-    wire::{
-        SCRIBE_END, SCRIBE_EXPIRED_BEFORE, SCRIBE_PURPOSE, SCRIBE_START, SCRIBE_TIME_MS,
-        SCRIBE_TIME_OFFSET_MS,
-    },
 };
 
 const PAGE_PARAMETERS: [&str; 7] =

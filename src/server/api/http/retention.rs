@@ -3,25 +3,24 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::{options::Consistency, wire::text::as_utf8};
+use engine::retention::{ErasureStatus, Next, Status};
 use hyper::{StatusCode, header::IF_MATCH, http::request::Parts};
+use proof::{
+    error::{Code, Error, Result},
+    retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule},
+    time::Iso,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
 use super::{administer::read_up_to, json_body::parse_json};
-use crate::{
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::retention::{change, to_read},
-        request::query::{Query, no_query},
-        response::{json::ok, problem::Problem},
-    },
-    error::{Code, Error, Result},
-    node::retention::{ErasureStatus, Next, Status},
-    options::Consistency,
-    retention::{Binding, Hold, POSITIONS_MAX, Policy, Rule},
-    time::Iso,
-    wire::text::as_utf8,
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::retention::{change, to_read},
+    request::query::{Query, no_query},
+    response::{json::ok, problem::Problem},
 };
 
 /// Room for the most rules, holds or positions, with white space.

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::access::Scope;
 use bytes::Bytes;
+use engine::read::{Page, Scan};
 use hyper::http::request::Parts;
 
 use super::kv;
 use crate::{
-    access::Scope,
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -23,7 +24,6 @@ use crate::{
         },
     },
     metrics::Operation,
-    read::{Page, Scan},
 };
 
 const PARAMETERS: [&str; 11] = [

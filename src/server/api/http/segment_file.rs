@@ -12,6 +12,11 @@
 use std::{io, ops::Range, sync::Arc};
 
 use axum::{body::Body, extract::State};
+use base::{
+    access::{Need, ReadKind},
+    env::File,
+    memory::Share,
+};
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, iter, try_unfold};
 use hyper::{
@@ -22,9 +27,12 @@ use hyper::{
     },
     http::request::Parts,
 };
+use proof::{
+    error::{Code, Error},
+    types::SegmentId,
+};
 
 use crate::{
-    access::{Need, ReadKind},
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -38,11 +46,7 @@ use crate::{
         },
         response::{json, problem::Problem},
     },
-    env::File,
-    error::{Code, Error},
-    memory::Share,
     metrics::Operation,
-    types::SegmentId,
 };
 
 /// Bytes that are read at once.

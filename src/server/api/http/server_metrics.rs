@@ -2,10 +2,11 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use base::tls::NodeTls;
+
 use crate::{
     api::app::App,
     metrics::{MetricsSnapshot, Stat},
-    tls::NodeTls,
 };
 
 /// What the node says of itself, and what only its server knows.

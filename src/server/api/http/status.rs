@@ -5,24 +5,22 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::access::Need;
 use hyper::{
     HeaderMap, Response, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
+use proof::error::{Code, Error};
 use serde_json::json as json_value;
 
 use super::server_metrics::measured;
-use crate::{
-    access::Need,
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::status::status_of,
-        request::query::{Query, no_query},
-        response::{json, problem::Problem},
-    },
-    error::{Code, Error},
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::status::status_of,
+    request::query::{Query, no_query},
+    response::{json, problem::Problem},
 };
 
 /// `GET /api/v1/status`

@@ -4,6 +4,11 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use hyper::{StatusCode, http::request::Parts};
+use proof::{
+    error::{Code, Result},
+    stream_name::StreamName,
+    types::Seq,
+};
 
 use crate::{
     api::{
@@ -13,10 +18,7 @@ use crate::{
         request::query::{Query, no_query, percent_decode},
         response::{json, problem::Problem},
     },
-    error::{Code, Result},
     metrics::Operation,
-    stream_name::StreamName,
-    types::Seq,
 };
 
 const EVERY_SECS_DEFAULT: u64 = 86_400;

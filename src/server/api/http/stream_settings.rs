@@ -3,24 +3,22 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::access::Act;
 use hyper::http::request::Parts;
+use proof::error::Result;
+use search::query::{SettingsTable, StreamSettings};
 use serde_json::{Value, json};
 
 use super::administer::read;
-use crate::{
-    access::Act,
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::stream_settings::{change, may_read, not_found, readable},
-        request::{
-            admin_body::Object,
-            query::{Query, form_decode, no_query},
-        },
-        response::json::ok,
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::stream_settings::{change, may_read, not_found, readable},
+    request::{
+        admin_body::Object,
+        query::{Query, form_decode, no_query},
     },
-    error::Result,
-    query::{SettingsTable, StreamSettings},
+    response::json::ok,
 };
 
 /// `GET /api/v1/streams`

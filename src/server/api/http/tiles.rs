@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
+use base::memory::{Share, attach};
 use hyper::{
     Response,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue},
     http::request::Parts,
 };
+use proof::{error::Code, proof::tile::TilePath};
 
 use crate::{
     api::{
@@ -16,10 +18,7 @@ use crate::{
         request::query::no_query,
         response::problem::Problem,
     },
-    error::Code,
-    memory::{Share, attach},
     metrics::Operation,
-    proof::tile::TilePath,
 };
 
 /// Room for 256 hashes or leaves.

@@ -17,11 +17,9 @@ use hyper::{
     },
     http::request::Parts,
 };
+use proof::error::Code;
 
-use crate::{
-    api::{app::Reply, request::query::no_query, response::problem::Problem},
-    error::Code,
-};
+use crate::api::{app::Reply, request::query::no_query, response::problem::Problem};
 
 /// A file, and its path behind `/ui/`.
 struct File {
@@ -175,8 +173,10 @@ fn type_of(path: &str) -> &'static str {
 mod tests {
     use std::{collections::BTreeSet, fs, path::Path};
 
+    use engine::node::Reason;
+    use store::archive::progress::Failure;
+
     use super::*;
-    use crate::{archive::progress::Failure, node::Reason};
 
     /// Where a link of a file leads, as a path behind `/ui/`.
     fn target(of: &str, link: &str) -> String {

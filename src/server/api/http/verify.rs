@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::access::Act;
+use engine::read::Record;
 use hyper::{StatusCode, http::request::Parts};
 use serde_json::{Value, json as json_value};
 
 use super::proofs::hexes;
 use crate::{
-    access::Act,
     api::{
         app::{App, Reply},
         extensions::Scoped,
@@ -20,7 +21,6 @@ use crate::{
         response::json,
     },
     metrics::Operation,
-    read::Record,
 };
 
 /// `GET /verify/{key}`

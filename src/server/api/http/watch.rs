@@ -20,35 +20,33 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{body::Body, extract::State};
+use base::{access::Scope, runtime::without_blocking_others, sender::SenderRuns};
 use bytes::Bytes;
+use engine::read::{Record, Stretch};
 use hyper::{
     HeaderMap, Response,
     header::{CACHE_CONTROL, CONTENT_TYPE, HeaderName, HeaderValue},
     http::request::Parts,
 };
+use proof::{
+    error::Code,
+    types::{Op, Seq},
+};
 use tokio::time::{Instant, sleep_until};
 
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, Reply},
-        extensions::{Endless, Scoped},
-        ops::{
-            cut_off::CutOff,
-            watch::{PrefixWait, start_of, stretch},
-        },
-        request::query::{Query, parse_digits},
-        response::{
-            document::{self, Document, Next, Pieces, is_utf8},
-            json,
-            problem::Problem,
-        },
+use crate::api::{
+    app::{App, Reply},
+    extensions::{Endless, Scoped},
+    ops::{
+        cut_off::CutOff,
+        watch::{PrefixWait, start_of, stretch},
     },
-    error::Code,
-    read::{Record, Stretch},
-    runtime::without_blocking_others,
-    sender::SenderRuns,
-    types::{Op, Seq},
+    request::query::{Query, parse_digits},
+    response::{
+        document::{self, Document, Next, Pieces, is_utf8},
+        json,
+        problem::Problem,
+    },
 };
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
@@ -153,7 +151,7 @@ async fn piece(watch: Option<Watch>) -> Option<(Result<Bytes, Infallible>, Optio
 
 impl Watch {
     /// Looks whether the key that it began with is still good for it.
-    fn admit(&mut self) -> crate::error::Result<()> {
+    fn admit(&mut self) -> proof::error::Result<()> {
         self.app.guard.renew(&mut self.scope);
         self.scope.allow_below(&self.prefix)
     }
@@ -163,7 +161,7 @@ impl Watch {
         if matches!(self.scope, Scope::Unverified(_)) {
             return None;
         }
-        crate::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
+        base::warn!(next = self.next.0, why = why.detail(), "a watch ends: records cannot be read");
         Some(format!("event: error\ndata: {}\n\n", why.document()).into())
     }
 

@@ -1,19 +1,16 @@
 //! The answer to a write of one key.
 
 use axum::body::Body;
+use base::{access::Scope, wire::SCRIBE_SEQ};
 use hyper::{Response, StatusCode, header::ETAG};
+use proof::types::Seq;
+use store::state::batch::Draft;
 
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, Reply},
-        ops::write::{Done, mark_replay, submit},
-        request::headers::{WriteOptions, seq_values},
-        response::json,
-    },
-    state::batch::Draft,
-    types::Seq,
-    wire::SCRIBE_SEQ,
+use crate::api::{
+    app::{App, Reply},
+    ops::write::{Done, mark_replay, submit},
+    request::headers::{WriteOptions, seq_values},
+    response::json,
 };
 
 /// `{"key":…,"seq":N}` with its headers, and the receipt if it was asked for.

@@ -9,16 +9,16 @@ use std::{
     },
 };
 
+use base::{
+    access::certificate_name,
+    tls::{CertificateInfo, NodeTls, ServerTls, Stream},
+};
 use hyper::{HeaderMap, Method, Request};
+use proof::error::Code;
 use tokio::sync::watch;
 
 use super::conn::Stop;
-use crate::{
-    access::certificate_name,
-    api::{extensions::Vouched, response::problem::Problem},
-    error::Code,
-    tls::{CertificateInfo, NodeTls, ServerTls, Stream},
-};
+use crate::api::{extensions::Vouched, response::problem::Problem};
 
 /// All that `network.monitor_addr` serves.
 const MONITOR_PATHS: [&str; 8] = [

@@ -18,6 +18,7 @@ use std::{
 };
 
 use axum::response::IntoResponse;
+use base::tls::Stream;
 use bytes::Bytes;
 use hyper::{
     HeaderMap, Request, StatusCode, Version,
@@ -25,6 +26,7 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::TokioIo;
+use proof::error::Code;
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
     sync::watch,
@@ -41,18 +43,14 @@ use super::{
     response_body::ResponseBody,
     websocket,
 };
-use crate::{
-    api::{
-        etcd,
-        extensions::{Endless, HangUp, Port},
-        grpc::{Dialect, status::Failure},
-        request::body::{Incoming, RequestBody},
-        response::problem::Problem,
-        router::{call, route},
-        timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
-    },
-    error::Code,
-    tls::Stream,
+use crate::api::{
+    etcd,
+    extensions::{Endless, HangUp, Port},
+    grpc::{Dialect, status::Failure},
+    request::body::{Incoming, RequestBody},
+    response::problem::Problem,
+    router::{call, route},
+    timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
 };
 
 /// Longest head of a request: a key and three bounds of a scan, each percent-encoded throughout, and as much

@@ -6,20 +6,18 @@
 use std::{ops::Deref, sync::OnceLock, time::Duration};
 
 use hyper::{Method, Request};
+use replication::pipeline::waiting_room::{Patience, WAIT_MAX};
 use tokio::{
     sync::{Notify, Semaphore},
     time::{Instant, timeout},
 };
 
-use crate::{
-    api::{
-        app::App,
-        events::refusal::Sender,
-        grpc::{Dialect, deadline},
-        router::dispatch::Server,
-        timing::watchdog::Signs,
-    },
-    pipeline::waiting_room::{Patience, WAIT_MAX},
+use crate::api::{
+    app::App,
+    events::refusal::Sender,
+    grpc::{Dialect, deadline},
+    router::dispatch::Server,
+    timing::watchdog::Signs,
 };
 
 /// Requests that wait at one time; more are refused at once. Their credentials cannot be checked yet.

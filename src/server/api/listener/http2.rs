@@ -12,6 +12,7 @@ use std::{
     task::{Context, Waker},
 };
 
+use base::memory::Account;
 use bytes::Bytes;
 use h2::{Ping, PingPong, server::Builder};
 use tokio::{
@@ -24,12 +25,9 @@ use super::{
     conn::{HEAD_BYTES_MAX, LAST_REQUEST_WITHIN, Shared, Stop, Watched, looks_while_draining, next_stop},
     opening::{Opened, after_stop},
 };
-use crate::{
-    api::{
-        extensions::Port,
-        timing::watchdog::{Signs, TICKS, Verdict, Watchdog},
-    },
-    memory::Account,
+use crate::api::{
+    extensions::Port,
+    timing::watchdog::{Signs, TICKS, Verdict, Watchdog},
 };
 
 /// Streams of one connection at a time. A gRPC client has all its calls and watches on one.

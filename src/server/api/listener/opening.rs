@@ -4,6 +4,7 @@
 
 use std::{io, net::IpAddr, time::Duration};
 
+use base::tls::{HANDSHAKE_RECORD, HTTP2, NodeTls, Stream};
 use bytes::{Bytes, BytesMut};
 use tokio::{
     io::AsyncReadExt,
@@ -17,10 +18,7 @@ use super::{
     conn::{LAST_REQUEST_WITHIN, SEES_THE_END_WITHIN, Stop},
     listeners::Accepted,
 };
-use crate::{
-    api::{extensions::Port, timing::watchdog::IDLE_TIMEOUTS},
-    tls::{HANDSHAKE_RECORD, HTTP2, NodeTls, Stream},
-};
+use crate::api::{extensions::Port, timing::watchdog::IDLE_TIMEOUTS};
 
 /// What tells HTTP/2 from any HTTP/1 method: the beginning of RFC 9113's preface.
 const HTTP2_PREFACE: &[u8] = b"PRI ";

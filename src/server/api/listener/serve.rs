@@ -11,7 +11,12 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    env::real::{descriptors_max, reserved_descriptors},
+    tls::Stream,
+};
 use futures_util::future::BoxFuture;
+use proof::error::Code;
 use tokio::{
     net::TcpStream,
     sync::watch,
@@ -26,10 +31,7 @@ use super::{
 };
 use crate::{
     api::{app::App, response::problem::Problem},
-    env::real::{descriptors_max, reserved_descriptors},
-    error::Code,
     metrics::Metrics,
-    tls::Stream,
 };
 
 /// Pause after an accept that failed for want of descriptors or memory: others have to close first.
@@ -113,7 +115,7 @@ pub(crate) async fn serve_with_handover(
                 true => "too many connections are open",
                 false => {
                     short_of_descriptors.call_once(|| {
-                        crate::warn!(
+                        base::warn!(
                             "{OUT_OF_DESCRIPTORS}: clients are turned away until files or connections close"
                         );
                     });
@@ -165,7 +167,7 @@ pub(crate) async fn serve_with_handover(
     // Each connection holds a receiver; none is left when all are done.
     let finished = timeout(limits.shutdown_timeout(), stopper.closed()).await.is_ok();
     if !finished {
-        crate::warn!(
+        base::warn!(
             connections = metrics.connections.open.load(Relaxed),
             "requests were still under way when the time to stop was over; their connections are closed"
         );
@@ -179,7 +181,7 @@ async fn after_failed_accept(error: &io::Error) {
         // The client gave up between its connect and our accept.
         io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::Interrupted => {}
         _ => {
-            crate::warn!(%error, "accepting a connection failed; trying again shortly");
+            base::warn!(%error, "accepting a connection failed; trying again shortly");
             sleep(ACCEPT_PAUSE).await;
         }
     }

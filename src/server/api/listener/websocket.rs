@@ -13,6 +13,7 @@ use std::{
 use axum::body::Body;
 use futures_sink::Sink;
 use futures_util::StreamExt;
+use proof::error::{Code, Error};
 use tokio::{
     sync::watch,
     time::{Instant, MissedTickBehavior, interval_at},
@@ -23,10 +24,7 @@ use super::{
     conn::{SEES_THE_END_WITHIN, Shared, Stop, Watched},
     opening::after_stop,
 };
-use crate::{
-    api::timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
-    error::{Code, Error},
-};
+use crate::api::timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog};
 
 /// Pings keep proxies from closing a quiet connection, and make TCP notice a client that has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(15);

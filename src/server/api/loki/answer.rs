@@ -1,17 +1,17 @@
 //! An answer is built whole before its first byte is sent, so that it can still be refused. This module holds its memory.
 
 use axum::response::Response;
+use base::{
+    memory::{Reservation, Share},
+    wire::json::write_string,
+};
+use engine::read::search::Caller;
+use proof::error::Result;
 
 use super::params::malformed;
-use crate::{
-    api::{
-        app::App,
-        response::document::{self, Next},
-    },
-    error::Result,
-    memory::{Reservation, Share},
-    read::search::Caller,
-    wire::json::write_string,
+use crate::api::{
+    app::App,
+    response::document::{self, Next},
 };
 
 /// What a part takes beside its bytes: its place in a list, and the allocator's rounding.

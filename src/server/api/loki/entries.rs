@@ -2,16 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use base::{memory::Share, wire::json::write_string};
+use engine::read::search::{Caller, Filter, Hit};
+use proof::{error::Result, time::Iso};
+use search::query::{LogQuery, Matcher, Origin};
+
 use super::answer::{Part, Room, encode, write_comma, write_labels};
-use crate::{
-    api::response::json::write_number,
-    error::Result,
-    memory::Share,
-    query::{LogQuery, Matcher, Origin},
-    read::search::{Caller, Filter, Hit},
-    time::Iso,
-    wire::json::write_string,
-};
+use crate::api::response::json::write_number;
 
 /// The member of an answer that tells the client to expect a third item in each entry.
 pub const CATEGORIZED: &str = r#""encodingFlags":["categorize-labels"],"#;

@@ -3,26 +3,23 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use base::{access::Purpose, memory::Share};
+use engine::read::{
+    Consistency,
+    search::{Filter, Order},
+};
+use search::query::{FieldSample, LogQuery, Query};
 use serde_json::json;
 
 use super::{
     params::{Params, now_ns},
     query::hits,
 };
-use crate::{
-    access::Purpose,
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::search::{audit_named, open, parse, while_admitted},
-        response::json,
-    },
-    memory::Share,
-    query::{FieldSample, LogQuery, Query},
-    read::{
-        Consistency,
-        search::{Filter, Order},
-    },
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::search::{audit_named, open, parse, while_admitted},
+    response::json,
 };
 
 /// The most events of a sample, and the most fields of an answer.

@@ -10,12 +10,10 @@ use hyper::{
     },
     http::request::Parts,
 };
+use proof::error::Code;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
-use crate::{
-    api::{app::Reply, response::problem::Problem},
-    error::Code,
-};
+use crate::api::{app::Reply, response::problem::Problem};
 
 const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 const VERSION: HeaderValue = HeaderValue::from_static("13");

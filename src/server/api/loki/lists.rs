@@ -3,30 +3,30 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::extract::{Path, State, rejection::PathRejection};
+use base::{
+    access::Scope,
+    memory::{Portion, Share},
+    wire::json::write_string,
+};
+use engine::read::{
+    Consistency,
+    search::{Caller, LabelSets},
+};
+use proof::error::Result;
+use search::query::Selector;
 
 use super::{
     answer::{Room, write_comma, write_labels},
     params::{Params, malformed},
     query::selector_of,
 };
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::{
-            search::{parse, while_admitted},
-            streams::list,
-        },
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::{
+        search::{parse, while_admitted},
+        streams::list,
     },
-    error::Result,
-    memory::{Portion, Share},
-    query::Selector,
-    read::{
-        Consistency,
-        search::{Caller, LabelSets},
-    },
-    wire::json::write_string,
 };
 
 const ADVICE: &str = "narrow the selector, or page through /api/v1/events";

@@ -22,13 +22,11 @@ use hyper::{
     StatusCode,
     header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS},
 };
+use proof::error::Code;
 
-use crate::{
-    api::{
-        grpc::status::Failure,
-        response::problem::{Problem, Slug},
-    },
-    error::Code,
+use crate::api::{
+    grpc::status::Failure,
+    response::problem::{Problem, Slug},
 };
 
 /// What all of Loki's paths begin with.

@@ -3,21 +3,19 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::extract::{FromRequest, Request};
+use engine::read::search::{Order, Searcher};
 use hyper::{HeaderMap, Method, header::CONTENT_TYPE};
+use proof::error::{Code, Error, Result};
+use search::query::{Clock, Query, View};
 
 use super::time::{SECOND_NS, parse_span, parse_time};
-use crate::{
-    api::{
-        app::App,
-        request::{
-            body::{RequestBody, identity_only},
-            query::{form_decode, parse_digits},
-        },
-        response::problem::Problem,
+use crate::api::{
+    app::App,
+    request::{
+        body::{RequestBody, identity_only},
+        query::{form_decode, parse_digits},
     },
-    error::{Code, Error, Result},
-    query::{Clock, Query, View},
-    read::search::{Order, Searcher},
+    response::problem::Problem,
 };
 
 const FORM: &str = "application/x-www-form-urlencoded";

@@ -3,6 +3,16 @@
 use std::{ops::Range, sync::Arc};
 
 use axum::{extract::State, response::Response};
+use base::{
+    access::{Purpose, Scope},
+    memory::Share,
+};
+use engine::read::{
+    Consistency,
+    search::{Counted, Filter, Hits, Order, Searcher, Stats},
+};
+use proof::{error::Result, types::Seq};
+use search::query::{Clock, LogQuery, MetricQuery, Query, Selector, Steps};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -14,22 +24,13 @@ use super::{
     time::default_step,
 };
 use crate::{
-    access::{Purpose, Scope},
     api::{
         app::{App, Reply},
         extensions::Scoped,
         ops::search::{audit_named, open, parse, while_admitted},
         response::json,
     },
-    error::Result,
-    memory::Share,
     metrics::Operation,
-    query::{Clock, LogQuery, MetricQuery, Query, Selector, Steps},
-    read::{
-        Consistency,
-        search::{Counted, Filter, Hits, Order, Searcher, Stats},
-    },
-    types::Seq,
 };
 
 /// `GET` and `POST /api/loki/api/v1/query_range`

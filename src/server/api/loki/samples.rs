@@ -2,11 +2,14 @@
 
 use std::io::Write;
 
+use engine::read::search::Caller;
+use proof::error::Result;
+use search::query::Series;
+
 use super::{
     answer::{Part, Room, encode, write_comma, write_labels},
     time::format_seconds,
 };
-use crate::{error::Result, query::Series, read::search::Caller};
 
 /// About what a sample or a label takes as JSON.
 const ITEM_BYTES: usize = 32;

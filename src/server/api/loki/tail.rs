@@ -9,9 +9,22 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::{body::Body, extract::State};
+use base::{
+    access::{Need, Purpose, Scope},
+    memory::{Portion, Share, attach},
+};
 use bytes::Bytes;
+use engine::read::{
+    Consistency,
+    search::{Filter, Hit, Hits, Order, Searcher},
+};
 use futures_util::StreamExt;
 use hyper::http::request::Parts;
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use search::query::{LogQuery, Query};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -19,24 +32,13 @@ use super::{
     handshake,
     params::{Params, malformed, now_ns},
 };
-use crate::{
-    access::{Need, Purpose, Scope},
-    api::{
-        app::{App, Reply},
-        extensions::Scoped,
-        ops::{
-            cut_off::CutOff,
-            search::{audit_named, open, parse, while_admitted},
-        },
+use crate::api::{
+    app::{App, Reply},
+    extensions::Scoped,
+    ops::{
+        cut_off::CutOff,
+        search::{audit_named, open, parse, while_admitted},
     },
-    error::{Code, Error, Result},
-    memory::{Portion, Share, attach},
-    query::{LogQuery, Query},
-    read::{
-        Consistency,
-        search::{Filter, Hit, Hits, Order, Searcher},
-    },
-    types::Seq,
 };
 
 /// Events that are read at a time.
@@ -131,7 +133,7 @@ impl Tail {
                     sleep(RENEW_INTERVAL).await;
                 }
                 Err(error) => {
-                    crate::warn!(next = self.next.0, reason = error.message(), "a tail failed");
+                    base::warn!(next = self.next.0, reason = error.message(), "a tail failed");
                     return Err(error);
                 }
             }

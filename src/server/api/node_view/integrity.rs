@@ -1,8 +1,10 @@
 //! The answer to "is my ledger intact?": in the status, in one sentence, and as metrics.
 
+use engine::{node::NodeInfo, scrub::Report};
+use proof::{time::Iso, types::TimestampMs};
 use serde::Serialize;
 
-use crate::{metrics::Stat, node::NodeInfo, scrub::Report, time::Iso, types::TimestampMs};
+use crate::metrics::Stat;
 
 /// What was verified, and when.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -236,8 +238,9 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
 
 #[cfg(test)]
 mod tests {
+    use engine::scrub::Tally;
+
     use super::*;
-    use crate::scrub::Tally;
 
     fn pass(at_secs: u64, records: u64, verified: u64, elsewhere: u64) -> Option<Report> {
         Some(Report {

@@ -8,21 +8,20 @@ mod search_filters;
 
 use std::{collections::BTreeMap, time::Duration};
 
+use engine::{node::NodeInfo, witness::Standing};
+use proof::{
+    error::Result,
+    time::LedgerTime,
+    types::{NodeId, Seq},
+};
+use replication::{pipeline::map::Progress, raft::Member};
+use store::sealed::LostRecords;
+
 use super::{
     ClockStatus, IndexStatus, KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions,
     SecurityStatus, StageStatus, Status, TreeStatus, WitnessStatus,
 };
-use crate::{
-    error::Result,
-    metrics::MetricsSnapshot,
-    node::NodeInfo,
-    pipeline::map::Progress,
-    raft::Member,
-    sealed::LostRecords,
-    time::LedgerTime,
-    types::{NodeId, Seq},
-    witness::Standing,
-};
+use crate::metrics::MetricsSnapshot;
 
 impl NodeView for NodeInfo {
     fn status(&self) -> Status {

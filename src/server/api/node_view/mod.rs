@@ -5,18 +5,18 @@ mod live;
 
 use std::{collections::BTreeMap, time::Duration};
 
-use serde::Serialize;
-
-pub use self::integrity::IntegrityStatus;
-use crate::{
-    cluster::vitals::CatchingUp,
+use engine::node::{NoWrites, Reason};
+use proof::{
     error::{Code, Error},
-    metrics::MetricsSnapshot,
-    node::{NoWrites, Reason},
-    sealed::LostRecords,
     time::LedgerTime,
     types::{NodeId, Seq},
 };
+use replication::cluster::vitals::CatchingUp;
+use serde::Serialize;
+use store::sealed::LostRecords;
+
+pub use self::integrity::IntegrityStatus;
+use crate::metrics::MetricsSnapshot;
 
 /// One member of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]

@@ -1,13 +1,16 @@
 //! Creates, rotates and revokes the API keys in the ledger.
 
-use crate::{
+use base::{
     access::{KeyRecord, Scope, key::KeyId},
-    api::app::App,
     audit::{AuditEvent, Event},
+};
+use engine::node::{KeySpec, KeyStore, NewKey};
+use proof::{
     error::{Code, Error, Result},
-    node::{KeySpec, KeyStore, NewKey},
     types::{NodeId, Seq},
 };
+
+use crate::api::app::App;
 
 /// How long a rotated key goes on working, unless the call says otherwise.
 const OVERLAP_SECS_DEFAULT: u64 = 3_600;

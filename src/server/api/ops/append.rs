@@ -1,20 +1,24 @@
 //! Appends one request's events to a stream, for every protocol. Most senders drop what is refused, so a request waits for
 //! room and for a leader first.
 
+use base::{
+    access::{Act, Scope},
+    memory::{Reservation, Share},
+    runtime::{entry_work, without_blocking_others},
+};
+use input::events::split::Emit;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::{SEQ_DIGITS, StreamName},
+};
+use replication::pipeline::waiting_room::{Patience, Seat};
+use store::state::batch::{EventDraft, OpHead};
 use tokio::time::Instant;
 
 use super::write::{self, Done};
 use crate::{
-    access::{Act, Scope},
     api::{app::App, request::headers::WriteOptions, response::problem::Problem},
-    error::{Code, Error, Result},
-    events::split::Emit,
-    memory::{Reservation, Share},
     metrics::EventCounts,
-    pipeline::waiting_room::{Patience, Seat},
-    runtime::{entry_work, without_blocking_others},
-    state::batch::{EventDraft, OpHead},
-    stream_name::{SEQ_DIGITS, StreamName},
 };
 
 /// A request up to this size is kept beside its entry, so that it can be submitted again if the pipeline refuses it.

@@ -7,19 +7,21 @@
 
 use std::sync::Arc;
 
+use base::{
+    access::Scope,
+    audit::{AuditEvent, record_key},
+};
 use bytes::Bytes;
+use engine::read::{Consistency, Record, Scan};
+use proof::{
+    error::Code,
+    types::{AUDIT_KEY_PREFIX, Seq},
+};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{scan::fill_page, watch};
-use crate::{
-    access::Scope,
-    api::{app::App, request::query::parse_digits, response::problem::Problem},
-    audit::{AuditEvent, record_key},
-    error::Code,
-    read::{Consistency, Record, Scan},
-    types::{AUDIT_KEY_PREFIX, Seq},
-};
+use crate::api::{app::App, request::query::parse_digits, response::problem::Problem};
 
 const PAGE_RECORDS_MAX: usize = 1_000;
 

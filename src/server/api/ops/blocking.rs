@@ -2,15 +2,18 @@
 
 use std::{future::ready, sync::Arc};
 
-use tokio::{sync::OwnedSemaphorePermit, task::JoinSet};
-
-use crate::{
-    api::app::App,
-    error::{Code, Error, Result},
+use base::{
     memory::{Budget, Meter, metered, with_credit},
-    read::retry_after_repair,
     steps::waiting,
 };
+use engine::read::retry_after_repair;
+use proof::error::{Code, Error, Result};
+use tokio::{
+    sync::{OwnedSemaphorePermit, oneshot},
+    task::JoinSet,
+};
+
+use crate::api::app::App;
 
 /// Runs a read where it may block.
 ///
@@ -48,21 +51,27 @@ pub(crate) async fn on_thread<T: Send + 'static>(
     budget: &Budget,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T> {
+    let (tell, told) = oneshot::channel();
+    run_job(budget, Box::new(move || drop(tell.send(work())))).await;
+    told.await.map_err(|_| Error::new(Code::Internal, "internal error: a read panicked; see the node's log"))
+}
+
+/// Returns when the job has ended or panicked. The job is boxed, so that tokio's tasks are compiled once and not for each read.
+async fn run_job(budget: &Budget, job: Box<dyn FnOnce() + Send>) {
     #[expect(clippy::disallowed_methods, reason = "reads of files take long; simulations run no servers")]
     let start = |turn: OwnedSemaphorePermit| {
         tokio::task::spawn_blocking(move || {
             let _turn = turn;
-            work()
+            job();
         })
     };
-    let done = match Arc::clone(&budget.read_turns).try_acquire_owned() {
-        Ok(turn) => start(turn).await.ok(),
+    match Arc::clone(&budget.read_turns).try_acquire_owned() {
+        Ok(turn) => drop(start(turn).await),
         Err(_) => {
             // A task of its own: a stream whose client does not read is not polled, and would sit on its turn.
             let (mut queued, turns) = (JoinSet::new(), Arc::clone(&budget.read_turns));
             queued.spawn(async move { start(turns.acquire_owned().await.ok()?).await.ok() });
-            queued.join_next().await.and_then(Result::ok).flatten()
+            queued.join_next().await;
         }
-    };
-    done.ok_or_else(|| Error::new(Code::Internal, "internal error: a read panicked; see the node's log"))
+    }
 }

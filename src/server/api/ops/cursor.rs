@@ -5,29 +5,33 @@ use std::{
     sync::Arc,
 };
 
+use base::{
+    access::{Purpose, ReadKind, Scope},
+    memory::{Meter, Share},
+    sender::SenderRuns,
+};
 use bytes::Bytes;
+use engine::read::{
+    Caching, Consistency, KeptBlocks, LentRecord, OnRemoved, Record, ScopedReader, Stretch, Wanted,
+};
 use hyper::StatusCode;
 use memchr::memmem::Finder;
 use parking_lot::Mutex;
+use proof::{
+    error::Code,
+    stream_name::StreamName,
+    types::{Seq, TimestampMs},
+};
 
 use super::{
     blocking::blocking,
     reserve::{hold, memory_of, reserved},
     watch,
 };
-use crate::{
-    access::{Purpose, ReadKind, Scope},
-    api::{
-        app::App,
-        ops::retention::{Marks, expired_before, marks_of},
-        response::problem::Problem,
-    },
-    error::Code,
-    memory::{Meter, Share},
-    read::{Caching, Consistency, KeptBlocks, LentRecord, OnRemoved, Record, ScopedReader, Stretch, Wanted},
-    sender::SenderRuns,
-    stream_name::StreamName,
-    types::{Seq, TimestampMs},
+use crate::api::{
+    app::App,
+    ops::retention::{Marks, expired_before, marks_of},
+    response::problem::Problem,
 };
 
 /// Most stretches that a page looks at: with a filter, few records may be wanted.

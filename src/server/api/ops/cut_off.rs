@@ -8,14 +8,12 @@ use std::{
     time::Duration,
 };
 
+use engine::read::Consistency;
 use futures_util::future::BoxFuture;
+use proof::error::{Code, Error};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{
-    api::app::App,
-    error::{Code, Error},
-    read::Consistency,
-};
+use crate::api::app::App;
 
 /// How often a stream asks whether its member is current. A barrier that another stream has passed in that time will do.
 const CHECK_EVERY: Duration = Duration::from_secs(3);

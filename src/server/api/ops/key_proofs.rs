@@ -1,18 +1,21 @@
 //! Key proofs, and the list of the key map's heads.
 
-use super::blocking::blocking;
-use crate::{
-    api::{app::App, response::problem::Problem},
-    error::Code,
+use base::{
     memory::{Reservation, Share},
+    steps::waiting,
+};
+use engine::read::Consistency;
+use proof::{
+    error::Code,
     proof::{
         Hash,
         key_map::{HeadAt, KeyProof},
     },
-    read::Consistency,
-    steps::waiting,
     types::Seq,
 };
+
+use super::blocking::blocking;
+use crate::api::{app::App, response::problem::Problem};
 
 /// Enough for the JSON of a page of heads, or of a proof of a billion records with a thousand rows.
 const ANSWER_BYTES: usize = 256 << 10;

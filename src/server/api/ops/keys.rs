@@ -2,22 +2,20 @@
 
 use std::sync::Arc;
 
+use base::{access::Scope, memory::Meter, sender::SenderRuns};
 use bytes::Bytes;
+use engine::read::{Consistency, OnErased, Record, ScopedReader, Values};
+use proof::{
+    error::{Code, Error, Gone},
+    types::{Op, Seq},
+};
 
 use super::{
     blocking::in_place,
     page::PageSize,
     reserve::{reserved, reserved_page},
 };
-use crate::{
-    access::Scope,
-    api::{app::App, response::problem::Problem},
-    error::{Code, Error, Gone},
-    memory::Meter,
-    read::{Consistency, OnErased, Record, ScopedReader, Values},
-    sender::SenderRuns,
-    types::{Op, Seq},
-};
+use crate::api::{app::App, response::problem::Problem};
 
 async fn one_record(
     app: &App,

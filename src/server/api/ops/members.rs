@@ -2,22 +2,24 @@
 
 use std::time::Duration;
 
+use base::{
+    access::Scope,
+    audit::{AuditEvent, Event},
+    tls::{ClientTls, NodeTls},
+};
+use client::Client;
+use engine::membership::control::ChangeRequest;
 use hyper::{HeaderMap, header::HOST};
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
 use serde_json::Value;
 
-use crate::{
-    access::Scope,
-    api::{
-        app::App,
-        guard::member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
-        response::problem::Problem,
-    },
-    audit::{AuditEvent, Event},
-    client::Client,
-    error::{Code, Error, Result},
-    membership::control::ChangeRequest,
-    tls::{ClientTls, NodeTls},
-    types::NodeId,
+use crate::api::{
+    app::App,
+    guard::member_pass::{MEMBER_PATH, SCRIBE_MEMBER},
+    response::problem::Problem,
 };
 
 /// Longest body: a thousand members have room.

@@ -1,6 +1,8 @@
 //! How large a page of an answer is, in every protocol.
 
-use crate::{api::response::problem::Problem, error::Code};
+use proof::error::Code;
+
+use crate::api::response::problem::Problem;
 
 const LIMIT_DEFAULT: u64 = 1_000;
 const LIMIT_MAX: u64 = 10_000;

@@ -2,15 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use engine::read::{ConsistencyProof, Inclusion, Proofs, Record};
+use proof::{error::Code, proof::leaf::Leaf, types::Seq};
+use store::tree::Signed;
+
 use super::blocking::blocking;
-use crate::{
-    api::{app::App, response::problem::Problem},
-    error::Code,
-    proof::leaf::Leaf,
-    read::{ConsistencyProof, Inclusion, Proofs, Record},
-    tree::Signed,
-    types::Seq,
-};
+use crate::api::{app::App, response::problem::Problem};
 
 /// How long a proof waits for the checkpoint it is to be under.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(1);

@@ -5,8 +5,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::steps::waiting;
+use replication::pipeline::message::Written;
+
 use super::blocking::blocking;
-use crate::{api::app::App, pipeline::message::Written, steps::waiting};
+use crate::api::app::App;
 
 /// How long a write waits for its checkpoint.
 const PATIENCE: Duration = Duration::from_secs(5);

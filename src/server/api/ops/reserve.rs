@@ -5,13 +5,12 @@
 
 use std::{mem::take, sync::Arc};
 
+use base::memory::{FREE_BYTES, LARGE_VALUE_BYTES, Meter, Reservation, Share, attach};
+use engine::read::Record;
+use proof::error::Result;
+
 use super::blocking::blocking;
-use crate::{
-    api::app::App,
-    error::Result,
-    memory::{FREE_BYTES, LARGE_VALUE_BYTES, Meter, Reservation, Share, attach},
-    read::Record,
-};
+use crate::api::app::App;
 
 /// What a connection buffers of a large value while it is sent as JSON.
 const SENDING_BYTES: usize = 256 << 10;

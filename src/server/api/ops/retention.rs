@@ -2,21 +2,22 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use tokio::time::timeout;
-
-use super::blocking::in_place;
-use crate::{
+use base::{
     access::Scope,
-    api::app::App,
     audit::{AuditEvent, Event},
-    error::{Code, Error, Result},
-    node::retention::Retainer,
     options::Consistency,
-    read::OnErased,
+};
+use engine::{read::OnErased, retention::Retainer};
+use proof::{
+    error::{Code, Error, Result},
     retention::{Erased, Retention},
     stream_name::StreamName,
     types::{Record, Seq},
 };
+use tokio::time::timeout;
+
+use super::blocking::in_place;
+use crate::api::app::App;
 
 /// A request reads each of its records first, perhaps from the archive.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);

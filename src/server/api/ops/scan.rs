@@ -9,22 +9,22 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::access::Scope;
 use base64::{Engine, prelude::BASE64_URL_SAFE_NO_PAD};
 use bytes::Bytes;
+use engine::read::{Consistency, Page, Scan};
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use store::state::batch::check_key;
 use tokio::time::Instant;
 
 use super::{
     keys::check_position,
     reserve::{SHORT_PAGE_RECORDS, reserved_page},
 };
-use crate::{
-    access::Scope,
-    api::{app::App, response::problem::Problem},
-    error::{Code, Error, Result},
-    read::{Consistency, Page, Scan},
-    state::batch::check_key,
-    types::Seq,
-};
+use crate::api::{app::App, response::problem::Problem};
 
 /// After this time a long page asks the archive for no more, and ends early.
 const FILL_TIME_MAX: Duration = Duration::from_secs(5);

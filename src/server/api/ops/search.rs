@@ -2,21 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::{
+    access::{Act, Need, Purpose, ReadKind, Scope},
+    audit::{AuditEvent, Event},
+    memory::{Portion, Share},
+};
+use engine::read::{
+    Consistency,
+    search::{Caller, Searcher},
+};
+use proof::{error::Result, stream_name::StreamName};
+use search::query::{LogQuery, Parsed};
 use tokio::time::sleep;
 
-use crate::{
-    access::{Act, Need, Purpose, ReadKind, Scope},
-    api::app::App,
-    audit::{AuditEvent, Event},
-    error::Result,
-    memory::{Portion, Share},
-    query::{LogQuery, Parsed},
-    read::{
-        Consistency,
-        search::{Caller, Searcher},
-    },
-    stream_name::StreamName,
-};
+use crate::api::app::App;
 
 /// A query up to this size is parsed in place, unless it has a regular expression.
 const INLINE_BYTES_MAX: usize = 512;
@@ -26,7 +25,7 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(500);
 /// Parses a query where that holds up no other request, and reserves its memory from `share`.
 ///
 /// # Errors
-/// The parser's, and [`Overloaded`](crate::error::Code::Overloaded) at once: a query that waited would keep its memory.
+/// The parser's, and [`Overloaded`](proof::error::Code::Overloaded) at once: a query that waited would keep its memory.
 pub async fn parse<T: Parsed + Send + 'static>(
     app: &App,
     scope: &Scope,

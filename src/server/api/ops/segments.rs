@@ -1,15 +1,15 @@
 //! The manifest: a row for every segment.
 
+use engine::read::Proofs;
+use proof::types::SegmentId;
 use serde::Serialize;
-
-use crate::{
-    api::response::json,
+use store::{
     archive::{Epoch, ObjectRef},
-    read::Proofs,
     sealed::ListedSegment,
     segment::StubObject,
-    types::SegmentId,
 };
+
+use crate::api::response::json;
 
 /// One segment, as the manifest has it.
 #[derive(Debug, Serialize)]

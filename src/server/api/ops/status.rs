@@ -2,21 +2,23 @@
 
 use std::net::IpAddr;
 
-use hyper::{header::HOST, http::request::Parts};
-use tokio::sync::oneshot;
-
-use crate::{
+use base::{
     access::Scope,
-    api::{
-        app::{App, ReloadRequest},
-        node_view::{MemberView, SecurityStatus, Status},
-    },
     config::{
         Reloaded,
         value::{format_host_port, is_loopback, parse_host},
     },
+};
+use hyper::{header::HOST, http::request::Parts};
+use proof::{
     error::{Code, Error, Result},
     types::NodeId,
+};
+use tokio::sync::oneshot;
+
+use crate::api::{
+    app::{App, ReloadRequest},
+    node_view::{MemberView, SecurityStatus, Status},
 };
 
 pub(crate) fn members_as_seen(app: &App, parts: &Parts) -> Vec<MemberView> {

@@ -2,23 +2,28 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use bytes::Bytes;
-
-use super::search;
-use crate::{
+use base::{
     access::{Need, Purpose, ReadKind, Scope},
-    api::app::App,
-    error::{Code, Error, Gone, Result},
     memory::{Share, attach},
-    node::{ask_for_digest, retention::Retainer},
-    proof::stream::Digest,
+};
+use bytes::Bytes;
+use engine::{
+    node::ask_for_digest,
     read::{
         Consistency,
         digests::{Digests, ProofRequest, prove_stream},
     },
+    retention::Retainer,
+};
+use proof::{
+    error::{Code, Error, Gone, Result},
+    proof::stream::Digest,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
+
+use super::search;
+use crate::api::app::App;
 
 /// The parameters of a proof.
 pub struct Asked {
@@ -35,7 +40,7 @@ async fn open(
     scope: Scope,
     stream: &StreamName,
     consistency: Consistency,
-) -> Result<crate::read::search::Searcher> {
+) -> Result<engine::read::search::Searcher> {
     scope.note_stream(ReadKind::Scan, Purpose::Evidence, stream.as_str());
     search::open(app, scope, consistency, Purpose::Evidence).await
 }

@@ -2,21 +2,23 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::timeout;
-
-use crate::{
+use base::{
     access::{Act, Scope},
-    api::app::App,
     audit::{AuditEvent, Event},
+};
+use engine::read::Consistency;
+use proof::{
     error::{Code, Error, Result},
-    query::{SETTINGS_KEY, SettingsTable, StreamSettings},
-    read::Consistency,
-    state::{
-        batch::{Condition, Draft},
-        settings::LEVEL_STREAM_SETTINGS,
-    },
     types::Seq,
 };
+use search::query::{SETTINGS_KEY, SettingsTable, StreamSettings};
+use store::state::{
+    batch::{Condition, Draft},
+    settings::LEVEL_STREAM_SETTINGS,
+};
+use tokio::time::timeout;
+
+use crate::api::app::App;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 

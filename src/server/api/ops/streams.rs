@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::blocking::blocking;
-use crate::{
+use base::{
     access::{ReadKind, Scope},
-    api::app::App,
-    error::Result,
     memory::Meter,
-    read::{Consistency, StreamSummary},
-    stream_name::StreamName,
 };
+use engine::read::{Consistency, StreamSummary};
+use proof::{error::Result, stream_name::StreamName};
+
+use super::blocking::blocking;
+use crate::api::app::App;
 
 /// The most streams of a page, whatever limit is asked for.
 const PAGE_STREAMS_MAX: usize = 1_000;

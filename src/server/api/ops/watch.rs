@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use base::access::Scope;
 use bytes::Bytes;
+use engine::read::{Consistency, Stretch, Subscriber, Subscription};
+use proof::{
+    error::{Code, Error},
+    types::Seq,
+};
 
 use super::{
     blocking::{blocking, in_place},
     reserve::reserved,
 };
-use crate::{
-    access::Scope,
-    api::{app::App, response::problem::Problem},
-    error::{Code, Error},
-    read::{Consistency, Stretch, Subscriber, Subscription},
-    types::Seq,
-};
+use crate::api::{app::App, response::problem::Problem};
 
 /// Where a watch begins: at `from`, or else at the end of the ledger.
 pub(crate) async fn start_of(app: &App, from: Option<Seq>, consistency: Consistency) -> Result<Seq, Problem> {

@@ -3,22 +3,19 @@
 //! This module does not read bodies or shape answers beyond the two that several calls have in common.
 
 use axum::body::Body;
+use base::{access::Scope, wire::IDEMPOTENCY_REPLAYED};
 use hyper::{Response, header::HeaderValue};
+use proof::error::Code;
+use replication::pipeline::message::Written;
+use store::state::batch::Draft;
 use tokio::time::timeout;
 
 use super::receipt::Receipts;
-use crate::{
-    access::Scope,
-    api::{
-        app::{App, backend::Permit},
-        guard::check_draft,
-        request::headers::WriteOptions,
-        response::problem::Problem,
-    },
-    error::Code,
-    pipeline::message::Written,
-    state::batch::Draft,
-    wire::IDEMPOTENCY_REPLAYED,
+use crate::api::{
+    app::{App, backend::Permit},
+    guard::check_draft,
+    request::headers::WriteOptions,
+    response::problem::Problem,
 };
 
 /// What became of a request.

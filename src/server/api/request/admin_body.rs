@@ -3,15 +3,14 @@
 //! Whatever is wrong is told in the body's own words: which field it is, what it holds, and what it should hold. This
 //! module does not know what is done with it.
 
-use serde_json::{Map, Value};
-
-use crate::{
-    api::response::problem::Problem,
+use base::{
     config::{kind::NODE_ID_FORM as ID_FORM, value::parse_node_id},
-    error::Code,
-    types::NodeId,
     wire::text::as_utf8,
 };
+use proof::{error::Code, types::NodeId};
+use serde_json::{Map, Value};
+
+use crate::api::response::problem::Problem;
 
 /// The longest time that a call may name.
 pub(crate) const SECONDS_MAX: u64 = 100 * 365 * 86_400;

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use base::{steps::waiting, wire::grpc::MEDIA_TYPE};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use http_body_util::BodyExt;
@@ -12,20 +13,16 @@ use hyper::{
     body::{Body, Frame},
     header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HeaderValue, TRANSFER_ENCODING},
 };
+use input::decode::coding::Coding;
+use proof::error::Code;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{
-    api::{
-        response::problem::Problem,
-        timing::{
-            pace::{BYTES_PER_SEC_MIN, Pace},
-            slow::CLIENT,
-        },
+use crate::api::{
+    response::problem::Problem,
+    timing::{
+        pace::{BYTES_PER_SEC_MIN, Pace},
+        slow::CLIENT,
     },
-    decode::coding::Coding,
-    error::Code,
-    steps::waiting,
-    wire::grpc::MEDIA_TYPE,
 };
 
 /// A refused body is read to its end up to this size, so that the client, which may read only after it has

@@ -2,6 +2,7 @@
 //!
 //! This module does not know records: a version is its seq, and the entity tag of seq 7 is `"7"`.
 
+use base::wire::{IDEMPOTENCY_KEY, SCRIBE_RECEIPT};
 use bytes::Bytes;
 use hyper::{
     Method,
@@ -10,15 +11,14 @@ use hyper::{
         IF_UNMODIFIED_SINCE, RANGE,
     },
 };
-
-use super::query::parse_digits;
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     proof::cosignature::WITNESSES_MAX,
-    state::batch::Condition,
     types::{IDEMPOTENCY_KEY_BYTES_MAX, Seq},
-    wire::{IDEMPOTENCY_KEY, SCRIBE_RECEIPT},
 };
+use store::state::batch::Condition;
+
+use super::query::parse_digits;
 
 fn malformed(message: impl Into<String>) -> Error {
     Error::new(Code::Malformed, message)

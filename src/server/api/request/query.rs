@@ -5,17 +5,17 @@
 
 use std::borrow::Cow;
 
+use engine::read::{Consistency, OnErased};
 use hyper::http::request::Parts;
-
-use crate::{
-    api::response::json,
+use proof::{
     error::{Code, Error, Result},
-    read::{Consistency, OnErased},
-    state::batch::check_key,
     stream_name::StreamName,
     time::{parse_time, parse_time_ns},
     types::{Seq, TimestampMs, is_reserved_segment},
 };
+use store::state::batch::check_key;
+
+use crate::api::response::json;
 
 /// Decodes `%XX`. Everything else, `+` included, stands for itself.
 ///

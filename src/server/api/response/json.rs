@@ -10,11 +10,12 @@ use hyper::{
     Response, StatusCode,
     header::{CONTENT_TYPE, HeaderValue},
 };
+use input::decode::fields::LENIENT;
+pub use input::decode::fields::from_base64;
+use proof::{error::Code, types::Op};
 use serde::Serialize;
 
 use super::problem::Problem;
-pub use crate::decode::fields::from_base64;
-use crate::{decode::fields::LENIENT, error::Code, types::Op};
 
 /// For parts that are not the last.
 const UNPADDED: GeneralPurpose = GeneralPurpose::new(
@@ -123,8 +124,9 @@ pub fn ok(value: &impl Serialize) -> Result<Response<Body>, Problem> {
 
 #[cfg(test)]
 mod tests {
+    use proof::error::Error;
+
     use super::*;
-    use crate::error::Error;
 
     #[test]
     fn keys_are_text_or_base64() {

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use axum::{body::Body, response::IntoResponse};
+use base::wire::{ERASED, EXPIRED, IDEMPOTENCY_REPLAYED};
 use hyper::{
     Response, StatusCode,
     header::{
@@ -13,11 +14,7 @@ use hyper::{
         RETRY_AFTER,
     },
 };
-
-use crate::{
-    error::{Code, Error, Gone},
-    wire::{ERASED, EXPIRED, IDEMPOTENCY_REPLAYED},
-};
+use proof::error::{Code, Error, Gone};
 
 /// A response that is not a success.
 ///

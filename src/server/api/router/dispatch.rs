@@ -3,6 +3,12 @@
 use std::{net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 
 use axum::{Router, body::Body, response::IntoResponse};
+use base::{
+    access::{Need, Scope},
+    memory::Account,
+    steps::{Steps, noting},
+    trace::Answered,
+};
 use futures_util::FutureExt;
 use hyper::{
     Method, Request, Response,
@@ -10,29 +16,23 @@ use hyper::{
     service::Service,
 };
 use hyper_util::service::TowerToHyperService;
+use proof::error::Code;
 use tokio::time::Instant;
 
 use super::{lost, route};
-use crate::{
-    access::{Need, Scope},
-    api::{
-        app::App,
-        events::{
-            self,
-            refusal::{RefusalLog, Sender},
-        },
-        grpc,
-        guard::Caller,
-        http::{keys, ui},
-        loki,
-        request::{body::RequestBody, query},
-        response::problem::{Problem, Slug},
-        timing::slow::{Asked, SlowLog},
+use crate::api::{
+    app::App,
+    events::{
+        self,
+        refusal::{RefusalLog, Sender},
     },
-    error::Code,
-    memory::Account,
-    steps::{Steps, noting},
-    trace::Answered,
+    grpc,
+    guard::Caller,
+    http::{keys, ui},
+    loki,
+    request::{body::RequestBody, query},
+    response::problem::{Problem, Slug},
+    timing::slow::{Asked, SlowLog},
 };
 
 /// An app with its router: what each connection calls.
@@ -62,7 +62,7 @@ impl Server {
         // That a node is not ready is an answer to whoever asks for it, not an error.
         let is_probe = route::is_probe(request.method(), request.uri().path());
         let began = Instant::now();
-        let told = tracing::enabled!(target: crate::log_target!(), tracing::Level::DEBUG)
+        let told = tracing::enabled!(target: base::log_target!(), tracing::Level::DEBUG)
             .then(|| format!("{} {}", request.method(), request.uri().path()));
         let sender = Sender::of(&request);
         let is_key = !query::is_reserved(request.uri().path())
@@ -90,14 +90,14 @@ impl Server {
         let mut response = match answered {
             Ok(response) => response,
             Err(_) => {
-                crate::error!("a request handler panicked; the request was answered 500");
+                base::error!("a request handler panicked; the request was answered 500");
                 Problem::new(Code::Internal, "internal error: a request handler panicked; see the node's log")
                     .into_response()
             }
         };
         let (status, took) = (response.status().as_u16(), began.elapsed());
         if let Some(request) = told {
-            crate::debug!(status, ?took, "{request}");
+            base::debug!(status, ?took, "{request}");
         }
         if self.slow.is_on() {
             self.slow.note(asked, status, took, &steps);

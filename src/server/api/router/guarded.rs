@@ -7,14 +7,11 @@ use axum::{
     handler::Handler,
     response::{IntoResponse, Response},
 };
+use base::access::Need;
 use futures_util::future::Either;
 
-use crate::{
-    access::Need,
-    api::{
-        app::App, extensions::scope_of, guard::refusal, request::body::RequestBody,
-        response::problem::Problem,
-    },
+use crate::api::{
+    app::App, extensions::scope_of, guard::refusal, request::body::RequestBody, response::problem::Problem,
 };
 
 /// A handler behind the need of its route.

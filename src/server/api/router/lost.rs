@@ -3,12 +3,9 @@
 //! A read by position fails where it meets a lost record. A read by name cannot know whether such a record had that name.
 
 use axum::body::Body;
+use base::wire::{SCRIBE_LOST_RECORDS, SCRIBE_SEQ};
 use hyper::{Response, StatusCode};
-
-use crate::{
-    sealed::LostRecords,
-    wire::{SCRIBE_LOST_RECORDS, SCRIBE_SEQ},
-};
+use store::sealed::LostRecords;
 
 fn reads_by_name(route: &str, is_get: bool) -> bool {
     match route {

@@ -3,11 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::extract::{Request, State};
+use base::access::{Need, Scope};
 use futures_util::future::BoxFuture;
+use proof::{error::Code, types::VALUE_BYTES_MAX};
 
 use super::row::{Row, row};
 use crate::{
-    access::{Need, Scope},
     api::{
         app::{App, Reply},
         etcd::{
@@ -25,9 +26,7 @@ use crate::{
         },
         response::problem::Problem,
     },
-    error::Code,
     metrics::Operation,
-    types::VALUE_BYTES_MAX,
 };
 
 type Handler = fn(Call, Messages) -> BoxFuture<'static, Result<Answer>>;
@@ -280,7 +279,7 @@ mod tests {
 
     #[test]
     fn the_table_has_the_methods_of_the_proto_files() {
-        let pool = prost_reflect::DescriptorPool::decode(crate::wire::grpc::DESCRIPTORS).unwrap();
+        let pool = prost_reflect::DescriptorPool::decode(base::wire::grpc::DESCRIPTORS).unwrap();
         let mut described = BTreeSet::new();
         for service in pool.services() {
             let name = service.full_name();

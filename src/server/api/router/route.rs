@@ -13,10 +13,12 @@ use axum::{
     handler::Handler,
     response::{IntoResponse, Response},
 };
+use base::access::Need;
 use hyper::{
     Method,
     header::{ALLOW, CONNECTION},
 };
+use proof::error::Code;
 
 use super::{
     call,
@@ -24,23 +26,19 @@ use super::{
     methods,
     row::{Row, row},
 };
-use crate::{
-    access::Need,
-    api::{
-        app::App,
-        etcd, events,
-        extensions::Scoped,
-        grpc,
-        guard::refusal,
-        http::{
-            access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs,
-            records, reload, retention, scan, seal, segment_file, segments, status, stream_proofs,
-            stream_settings, tiles, ui, verify, watch,
-        },
-        loki,
-        response::problem::Problem,
+use crate::api::{
+    app::App,
+    etcd, events,
+    extensions::Scoped,
+    grpc,
+    guard::refusal,
+    http::{
+        access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs, records,
+        reload, retention, scan, seal, segment_file, segments, status, stream_proofs, stream_settings, tiles,
+        ui, verify, watch,
     },
-    error::Code,
+    loki,
+    response::problem::Problem,
 };
 
 /// What the routes of a stream begin with. Each is a [`sender_row`].
@@ -318,6 +316,7 @@ where
 mod tests {
     use std::{collections::BTreeSet, time::Duration};
 
+    use engine::node::StartNote;
     use hyper::{Request, StatusCode};
 
     use super::*;
@@ -328,7 +327,6 @@ mod tests {
             router::dispatch::Server,
         },
         metrics::Metrics,
-        node::StartNote,
     };
 
     /// The table says which methods a path has; its handlers decide. They have to say the same.

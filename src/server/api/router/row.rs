@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use axum::{handler::Handler, routing::MethodRouter};
+use base::access::Need;
 
 use super::guarded::Guarded;
-use crate::{access::Need, api::app::App};
+use crate::api::app::App;
 
 /// A path of the server's own, and what answers there. Each method states what it needs, or it cannot be added.
 pub(crate) struct Row {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use base::steps::Steps;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::steps::Steps;
 
 /// The step in which the server waits for what the client is still sending; no part of how slow the server is.
 pub(crate) const CLIENT: &str = "client";
@@ -61,7 +60,7 @@ impl SlowLog {
             steps.iter().map(|step| (step.name, step.took)).chain([("rest", took.saturating_sub(known))]);
         let waited: Vec<String> = steps.map(|(name, time)| format!("{name} {time:.1?}")).collect();
         let (waited, unsaid) = (waited.join(", "), (unsaid > 0).then_some(unsaid));
-        crate::warn!(method, route, key_bytes, status, ?took, waited, unsaid, "a slow request");
+        base::warn!(method, route, key_bytes, status, ?took, waited, unsaid, "a slow request");
     }
 }
 

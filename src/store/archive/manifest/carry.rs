@@ -14,17 +14,17 @@
 //! This module does not own the objects' contents: they were verified by the restore that made this node.
 
 use bytes::Bytes;
-
-use super::{Fork, Manifest, Own, Tip, checkpoint_size};
-use crate::{
-    archive::{
-        ObjectRef,
-        entry::Entry,
-        layout::{self, Epoch},
-        store::{Put, Trouble},
-    },
+use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, Seq},
+};
+
+use super::{Fork, Manifest, Own, Tip, checkpoint_size};
+use crate::archive::{
+    ObjectRef,
+    entry::Entry,
+    layout::{self, Epoch},
+    store::{Put, Trouble},
 };
 
 impl Manifest {
@@ -84,7 +84,7 @@ impl Manifest {
                 match self.carry_notes(&earlier, last.end_seq).await {
                     // What is signed there stays there, and the new cluster signs all of it anew.
                     Err(error) if error.code() == Code::Corrupt => {
-                        crate::warn!(%error, "a checkpoint of the epoch before is not taken over");
+                        base::warn!(%error, "a checkpoint of the epoch before is not taken over");
                     }
                     carried => carried?,
                 }
@@ -122,7 +122,7 @@ impl Manifest {
                     shared[at].object = own;
                 }
             } else if !is_there || self.edition_of(&object.name()).await? > Some(edition) {
-                crate::warn!(
+                base::warn!(
                     object = %object.name(),
                     archive = self.store.place(),
                     "the archive lacks an object, or some of its records: its segment, and those behind it, are archived again"

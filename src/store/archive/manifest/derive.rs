@@ -7,13 +7,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Result},
+    types::SegmentId,
+};
 
 use super::{EPOCHS_MAX, Manifest};
 use crate::{
     archive::{Cold, Entry, Epoch, ObjectRef, Trouble, layout, name::Name},
-    error::{Code, Result},
     segment::SegmentSummary,
-    types::SegmentId,
 };
 
 /// The names of the entries that were derived.
@@ -42,12 +44,13 @@ impl Manifest {
         };
         let name = layout::entry(self.epoch, id);
         self.store.put_again(&name, Bytes::copy_from_slice(&entry.encode()).into()).await?;
-        crate::warn!(archive = self.store.place(), entry = %name, "the manifest had lost an entry; wrote it again");
+        base::warn!(archive = self.store.place(), entry = %name, "the manifest had lost an entry; wrote it again");
         self.entry(id).await
     }
 
     /// The entry behind the manifest's last one, if this epoch has uploaded that segment's object.
-    pub(crate) async fn derive_behind_end(&self, id: SegmentId) -> Result<Option<Entry>> {
+    #[doc(hidden)]
+    pub async fn derive_behind_end(&self, id: SegmentId) -> Result<Option<Entry>> {
         if self.object_names(self.epoch, id).await?.is_empty() {
             return Ok(None);
         }
@@ -55,7 +58,8 @@ impl Manifest {
     }
 
     /// Whether a restored cluster has carried all entries over. Entry 0 is the last of them, and objects come later.
-    pub(crate) async fn has_begun(&self) -> Result<bool> {
+    #[doc(hidden)]
+    pub async fn has_begun(&self) -> Result<bool> {
         if self.derived.is_none() {
             return Ok(self.entry(SegmentId(0)).await?.is_some());
         }

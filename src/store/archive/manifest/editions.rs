@@ -7,6 +7,10 @@
 //! An entry only ever moves to a later edition, and only earlier editions are deleted. So a former leader that is late harms nothing.
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
 
 use super::{EPOCHS_MAX, Manifest};
 use crate::{
@@ -18,12 +22,10 @@ use crate::{
         object,
         store::Swap,
     },
-    error::{Code, Error, Result},
     segment::{
         SegmentHead,
         format::{self, HEADER_BYTES},
     },
-    types::SegmentId,
 };
 
 impl Manifest {

@@ -9,14 +9,15 @@
 //! Entries are chained by digests: where one is the same in both, all before it are. So a listing tells how far an epoch
 //! goes, and a few entries where it parts, however long it is.
 
-use super::{EPOCHS_MAX, Manifest};
-use crate::{
-    archive::{
-        entry::Entry,
-        layout::{self, Epoch},
-    },
+use proof::{
     error::{Code, Error, Result},
     types::{SegmentId, Seq},
+};
+
+use super::{EPOCHS_MAX, Manifest};
+use crate::archive::{
+    entry::Entry,
+    layout::{self, Epoch},
 };
 
 /// How far an earlier epoch is this ledger, and how far it goes.

@@ -7,12 +7,13 @@ use std::{
 };
 
 use aws_sdk_s3::primitives::{ByteStream, SdkBody};
+use base::runtime::without_blocking_others;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 use md5::{Digest, Md5};
 
-use crate::{archive::store::Body, runtime::without_blocking_others};
+use crate::archive::store::Body;
 
 /// Bytes that are in memory at once.
 const PIECE_BYTES: u32 = 256 << 10;

@@ -19,6 +19,7 @@ use aws_sdk_s3::{
     types::StorageClass,
 };
 use aws_smithy_http_client::tls::TlsContext;
+use base::config::S3Config;
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -43,7 +44,6 @@ use super::{
         Swap, Trouble, Version,
     },
 };
-use crate::config::S3Config;
 
 mod body;
 mod client;

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use base::config::{ExtraConfig, S3Config, Secret};
+
 use super::Provider;
-use crate::{
-    archive::store::{Result, StoreError, Trouble},
-    config::{ExtraConfig, S3Config, Secret},
-};
+use crate::archive::store::{Result, StoreError, Trouble};
 
 /// How an S3-compatible store is reached.
 #[derive(Clone, Debug)]

@@ -110,7 +110,7 @@ impl State {
         self.failure = loaded.as_ref().err().cloned();
         let credentials = loaded.map(Some).unwrap_or_else(|why| {
             self.valid().inspect(|_| {
-                crate::warn!(%why, "renewing the archive's credentials failed; the previous ones stay in use");
+                base::warn!(%why, "renewing the archive's credentials failed; the previous ones stay in use");
             })
         });
         self.cached =

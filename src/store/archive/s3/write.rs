@@ -88,7 +88,7 @@ impl S3Store {
     /// From now on this process looks before it writes.
     fn goes_without(&self, condition: Condition) {
         if !self.unknown.of(condition).swap(true, Relaxed) {
-            crate::warn!(
+            base::warn!(
                 place = self.place,
                 ?condition,
                 "the object store answers 501 to a condition of a write: until the next start this node looks before it \

@@ -15,17 +15,18 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
-
-use crate::{
+use base::{
     data_dir::{SmallFile, files::COLD_ACCESS_FILE},
     env::{Io, read_small},
+};
+use parking_lot::Mutex;
+use proof::{
     error::Result,
     proof::leaf::Leaf,
-    sealed::Sealed,
-    segment::Segment,
     types::{ACCESS_KEY_PREFIX, Op, Record, SegmentId, Seq, TimestampMs},
 };
+
+use crate::{sealed::Sealed, segment::Segment};
 
 /// Several times what the most keys with the longest grants take.
 const FILE_BYTES_MAX: u64 = 256 << 20;

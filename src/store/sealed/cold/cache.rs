@@ -18,18 +18,20 @@ use std::{
     },
 };
 
-use bytes::Bytes;
-use parking_lot::Mutex;
-
-use super::ring::{Reservation, Ring};
-use crate::{
+use base::{
     data_dir::files::COLD_CACHE_FILE,
     env::{File, Io, OpenMode},
-    error::{Error, Result},
     runtime::{HEAVY_BYTES, without_blocking_others},
-    segment::{ColdBlocks, remove},
+};
+use bytes::Bytes;
+use parking_lot::Mutex;
+use proof::{
+    error::{Error, Result},
     types::ColdBlock,
 };
+
+use super::ring::{Reservation, Ring};
+use crate::segment::{ColdBlocks, remove};
 
 /// How much of the disk copies may take.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -134,7 +136,7 @@ impl ColdCache {
     /// Removes what an earlier process has left.
     ///
     /// # Errors
-    /// [`Code::Io`](crate::error::Code::Io).
+    /// [`Code::Io`](proof::error::Code::Io).
     pub fn clear(&self) -> Result<()> {
         remove(&*self.io, &self.path)
     }
@@ -208,7 +210,7 @@ impl ColdCache {
             }
             Err(error) if !self.has_warned.swap(true, Relaxed) => {
                 let error = Error::io(format!("writing {}", self.path.display()), &error);
-                crate::warn!(%error, "cannot cache blocks from the archive; each read downloads them again");
+                base::warn!(%error, "cannot cache blocks from the archive; each read downloads them again");
             }
             Err(_) => {}
         }
@@ -295,8 +297,10 @@ impl fmt::Debug for ColdCache {
 
 #[cfg(test)]
 mod tests {
+    use base::sim::SimIo;
+    use proof::types::SegmentId;
+
     use super::*;
-    use crate::{sim::SimIo, types::SegmentId};
 
     fn block(block: u32) -> ColdBlock {
         ColdBlock { segment: SegmentId(3), block }

@@ -6,13 +6,16 @@
 //!   a crash before: the file counts, .tmp goes   └─ here: the file counts, the stub goes  └─ the stub counts
 //! ```
 
+use base::env::OpenMode;
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+
 use crate::{
     archive::writer::Writer,
-    env::OpenMode,
-    error::{Code, Error, Result},
     sealed::Sealed,
     segment::{Segment, StubObject, file_name, remove, stub_name, unfinished},
-    types::SegmentId,
 };
 
 impl Sealed {

@@ -27,9 +27,17 @@ use std::{
     time::Duration,
 };
 
+use base::{
+    memory::Limit,
+    runtime::{Tasks, without_blocking_others},
+};
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Lost, Result},
+    types::{ColdBlock, Seq},
+};
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, watch},
@@ -49,12 +57,8 @@ use crate::{
         object::{check_archive_is_there, read},
         progress::Failure,
     },
-    error::{Code, Error, Lost, Result},
-    memory::Limit,
-    runtime::{Tasks, without_blocking_others},
     sealed::Sealed,
     segment::{ColdBlocks, Segment, StubObject},
-    types::{ColdBlock, Seq},
 };
 
 /// Downloads at once, and under the lowest memory limit. Each holds the stored bytes of one run.
@@ -538,7 +542,7 @@ impl Inner {
             describe: describe.clone(),
             is_silence,
         }) {
-            crate::warn!("{describe}; further errors are not logged until a download succeeds");
+            base::warn!("{describe}; further errors are not logged until a download succeeds");
         }
         Error::new(Code::Unavailable, describe).retry_after(REST)
     }

@@ -5,13 +5,13 @@
 
 use std::sync::{Arc, Weak};
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use super::cache::PinnedBlock;
-use crate::{
+use proof::{
     error::{Code, Error, Result},
     types::{ColdBlock, VALUE_BYTES_MAX},
 };
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::cache::PinnedBlock;
 
 /// The memory of a node without a memory limit.
 pub(super) const MEMORY_BYTES_MAX: usize = 128 << 20;

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::types::ColdBlock;
+use proof::types::ColdBlock;
 
 /// Hands out space in the cache's file; the oldest blocks make way.
 #[derive(Debug)]
@@ -125,10 +125,10 @@ impl Ring {
 
 #[cfg(test)]
 mod tests {
+    use proof::types::SegmentId;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::types::SegmentId;
 
     proptest! {
         /// Every copy that the ring knows is, byte for byte, what was written last.

@@ -5,14 +5,14 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use base::threads::budget;
+use proof::{error::Result, types::Seq};
+use search::piece_filter::{Builder, Outlined, Outliner};
+
 use super::{Check, SearchFilters, Stored};
 use crate::{
-    error::Result,
-    piece_filter::{Builder, Outlined, Outliner},
     sealed::ListedSegment,
     segment::{Caching, EventLines, RecordWalk, Segment, format::LEVEL_STREAMS},
-    threads::budget,
-    types::Seq,
 };
 
 /// The positions of a version 1 segment that are outlined in one step.
@@ -35,7 +35,7 @@ impl Build {
     /// leave `free_bytes_min` free.
     ///
     /// # Errors
-    /// [`Code::DiskFull`](crate::error::Code::DiskFull), and as [`ListedSegment::open`].
+    /// [`Code::DiskFull`](proof::error::Code::DiskFull), and as [`ListedSegment::open`].
     pub fn start(
         filters: &SearchFilters,
         segment: Arc<ListedSegment>,

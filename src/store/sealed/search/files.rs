@@ -7,16 +7,18 @@ use std::{
     sync::Arc,
 };
 
+use base::env::{File, OpenMode};
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+use search::piece_filter::Head;
 
 use super::{SearchFilters, Stored};
 use crate::{
-    env::{File, OpenMode},
-    error::{Code, Error, Result},
-    piece_filter::Head,
     sealed::{ListedSegment, Sealed},
     segment::remove,
-    types::SegmentId,
 };
 
 /// The name of a file until it is complete. One is written at a time.
@@ -111,7 +113,7 @@ impl SearchFilters {
         });
         if let Some(error) = found.as_ref().err().filter(|error| error.kind() == ErrorKind::InvalidData) {
             let path = self.path(id);
-            crate::warn!(path = %path.display(), %error, "a search filter is discarded; no record is affected");
+            base::warn!(path = %path.display(), %error, "a search filter is discarded; no record is affected");
             let _ = self.io.remove(&path);
         }
         self.set(id, found.unwrap_or(Stored::Missing))

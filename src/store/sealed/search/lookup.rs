@@ -8,11 +8,11 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use search::piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan, VERSIONS};
 
 use super::{Check, SearchFilters, Stored, files::Opened};
 use crate::{
     archive::{layout, store::RANGE_BYTES_MAX},
-    piece_filter::{Candidates, HEAD_PREFIX_BYTES, Head, Lookup, Plan, VERSIONS},
     sealed::{ListedSegment, Sealed, cold::fetch::RemoteBlocks},
 };
 

@@ -1,4 +1,4 @@
-//! The [filters](crate::piece_filter) of sealed segments, in `search/segment-N`.
+//! The [filters](search::piece_filter) of sealed segments, in `search/segment-N`.
 //!
 //! ```text
 //!  sealed, or doubted by a lookup ─► due ─► examined ─► Missing ─► built, or fetched ─► Whole ─► cut to its Head
@@ -20,16 +20,13 @@ use std::{
     },
 };
 
+use base::{data_dir::files::SEARCH_DIR, env::Io};
 use parking_lot::Mutex;
+use proof::types::{SegmentId, Seq};
+use search::query::SettingsTable;
 
 pub use self::{build::Build, files::Check};
 use super::{ListedSegment, Sealed, may_have_keyed_events};
-use crate::{
-    data_dir::files::SEARCH_DIR,
-    env::Io,
-    query::SettingsTable,
-    types::{SegmentId, Seq},
-};
 
 /// With this much waiting to be stored, a further file is dropped and built again later.
 const OFFERED_BYTES_MAX: usize = 8 << 20;

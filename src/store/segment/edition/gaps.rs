@@ -9,16 +9,16 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
+use base::threads::budget;
 use bytes::{Buf, Bytes};
-
-use crate::{
+use proof::{
     error::Result,
     proof::{Hash, frontier::Frontier, growth::Growth, hash::node_hash, leaf::Leaf, tile::TILE_HEIGHT},
     retention::Removed,
-    segment::{Caching, RecordWalk, SUBTREE_LEAVES, Segment},
-    threads::budget,
     types::Seq,
 };
+
+use crate::segment::{Caching, RecordWalk, SUBTREE_LEAVES, Segment};
 
 const ROW_BYTES: usize = 36;
 
@@ -123,7 +123,8 @@ impl Segment {
     }
 
     /// The root of the tree at a size within this segment or at one of its ends.
-    pub(crate) fn root_at(&self, size: u64) -> Result<Hash> {
+    #[doc(hidden)]
+    pub fn root_at(&self, size: u64) -> Result<Hash> {
         let mut tree = Growth::from_frontier(&Frontier::decode(&self.summary().frontier_before)?);
         let tiles = (size / SUBTREE_LEAVES - tree.size() / SUBTREE_LEAVES) as usize;
         self.subtrees()?

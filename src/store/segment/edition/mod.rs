@@ -19,7 +19,9 @@ mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use base::memory::Meter;
 use bytes::Bytes;
+use proof::{error::Result, retention::Removed, stream_name::StreamName, types::Seq};
 
 pub(super) use self::{gaps::Gaps, removals::Removals};
 use super::{
@@ -28,7 +30,6 @@ use super::{
     contents::Kind,
     format::{self, HEADER_BYTES},
 };
-use crate::{error::Result, memory::Meter, retention::Removed, stream_name::StreamName, types::Seq};
 
 /// What the footer of an edition adds.
 #[derive(Clone, Copy, Debug)]
@@ -106,7 +107,8 @@ impl Segment {
     }
 
     /// The key of a record whose value may be gone.
-    pub(crate) fn key_of_removed(&self, seq: Seq) -> Result<Bytes> {
+    #[doc(hidden)]
+    pub fn key_of_removed(&self, seq: Seq) -> Result<Bytes> {
         Ok(self.remains_of(seq, Meter::NONE)?.record.key)
     }
 

@@ -14,8 +14,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut, Bytes};
-
-use crate::{
+use proof::{
     proof::Hash,
     retention::{Erased, Removed},
 };

@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use super::ToRemove;
-use crate::{
+use base::sim::SimRng;
+use proof::{
     error::Gone,
     proof::{Hash, frontier::Frontier},
-    segment::{
-        Packing, Segment, StubObject,
-        events::tests::{FIRST, draw, leaf_of, open, sender_of, stream_of, write},
-    },
-    sim::SimRng,
     types::{Op, Record},
+};
+
+use super::ToRemove;
+use crate::segment::{
+    Packing, Segment, StubObject,
+    events::tests::{FIRST, draw, leaf_of, open, sender_of, stream_of, write},
 };
 
 fn rewritten(file: &[u8], records: &ToRemove, pins: &BTreeSet<u64>) -> Vec<u8> {
@@ -21,7 +22,7 @@ fn rewritten(file: &[u8], records: &ToRemove, pins: &BTreeSet<u64>) -> Vec<u8> {
     out
 }
 
-fn packed(pack: impl FnOnce(&mut Vec<u8>) -> crate::Result<()>) -> Segment {
+fn packed(pack: impl FnOnce(&mut Vec<u8>) -> proof::Result<()>) -> Segment {
     let mut out = Vec::new();
     pack(&mut out).unwrap();
     open(&out).unwrap()

@@ -6,21 +6,22 @@ use std::{
     ops::Range,
 };
 
-use super::{Removals, ToRemove, removals::RemovedValue};
-use crate::{
+use base::threads::budget;
+use proof::{
     error::{Code, Error, Result},
     proof::Hash,
-    segment::{
-        Caching, EventBlock, KeptBlocks, Packing, Segment,
-        block_index::Block,
-        contents::Kind,
-        events::{Run, SendersBuilder},
-        output::Output,
-        record_block::{RecordBlock, RecordBlockView, Row, ValuePlace},
-        writer::archive,
-    },
     stream_name::{is_event, own_prefix},
-    threads::budget,
+};
+
+use super::{Removals, ToRemove, removals::RemovedValue};
+use crate::segment::{
+    Caching, EventBlock, KeptBlocks, Packing, Segment,
+    block_index::Block,
+    contents::Kind,
+    events::{Run, SendersBuilder},
+    output::Output,
+    record_block::{RecordBlock, RecordBlockView, Row, ValuePlace},
+    writer::archive,
 };
 
 impl Segment {

@@ -12,12 +12,13 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use proof::types::TimestampMs;
 
 use super::{
     put_varint, take_varint, take_varints,
     values::{ValueAt, Values},
 };
-use crate::{segment::INLINE_VALUE_BYTES_MAX, types::TimestampMs};
+use crate::segment::INLINE_VALUE_BYTES_MAX;
 
 /// The most bytes of a block, as [`BlockBuilder::bytes`] counts. Audit events take twice the disk in blocks of 16 KiB.
 pub const EVENT_BLOCK_BYTES: usize = 256 << 10;

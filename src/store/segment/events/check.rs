@@ -3,13 +3,13 @@
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use bytes::Bytes;
-
-use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
-use crate::{
+use proof::{
     error::Result,
-    segment::{LEAF_HASH_BYTES, Segment, block_index::Block, contents::Kind},
     types::{Op, TimestampMs},
 };
+
+use super::{Content, EventEncoder, KeptBlocks, Senders, encoder::Encoded};
+use crate::segment::{LEAF_HASH_BYTES, Segment, block_index::Block, contents::Kind};
 
 const OTHER_BLOCKS: &str = "events, runs, senders or streams are not those of the records";
 

@@ -6,6 +6,11 @@
 use std::{borrow::Cow, mem, sync::Arc};
 
 use bytes::Bytes;
+use proof::{
+    proof::{Hash, stream::Pages},
+    stream_name::{is_stream_prefix, own_prefix},
+    types::{Op, Seq, TimestampMs},
+};
 
 use super::{
     STREAMS_PER_BLOCK, StreamPart,
@@ -16,12 +21,7 @@ use super::{
     streams,
     values::{ValueAt, Values},
 };
-use crate::{
-    proof::{Hash, stream::Pages},
-    segment::{INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, SUBTREE_LEAVES, contents::Kind},
-    stream_name::{is_stream_prefix, own_prefix},
-    types::{Op, Seq, TimestampMs},
-};
+use crate::segment::{INLINE_VALUE_BYTES_MAX, LEAF_HASH_BYTES, SUBTREE_LEAVES, contents::Kind};
 
 /// With more streams in a segment, batches of their pages would take too much memory.
 const BATCHED_STREAMS_MAX: usize = 16;

@@ -5,13 +5,14 @@ use std::{
     ops::{Deref, Range},
 };
 
-use super::{KeptBlocks, StreamPart};
-use crate::{
+use proof::{
     error::{Error, Result},
-    segment::{Caching, KeyEntry, Segment, StoredKeys, Version},
     stream_name::{SEQ_DIGITS, first_position_from, key_of, seq_in_key},
     types::{Op, Seq},
 };
+
+use super::{KeptBlocks, StreamPart};
+use crate::segment::{Caching, KeyEntry, Segment, StoredKeys, Version};
 
 impl Segment {
     /// The position that a key names, if the segment has a keyless event of that key there.

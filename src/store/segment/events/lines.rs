@@ -2,19 +2,18 @@
 
 use std::{ops::Range, sync::Arc};
 
+use base::{memory::Meter, threads::budget};
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    stream_name::{is_stream_prefix, own_prefix, seq_in_key},
+    types::{Op, Seq},
+};
 
 use super::{KeptBlocks, Run};
-use crate::{
-    error::Result,
-    memory::Meter,
-    segment::{
-        Caching, Segment,
-        record_block::{RecordBlockView, Row, ValuePlace},
-    },
-    stream_name::{is_stream_prefix, own_prefix, seq_in_key},
-    threads::budget,
-    types::{Op, Seq},
+use crate::segment::{
+    Caching, Segment,
+    record_block::{RecordBlockView, Row, ValuePlace},
 };
 
 /// Reads each event of a segment once.

@@ -2,23 +2,23 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
+use base::sender::{Sender, SenderRuns};
 use bytes::Bytes;
 use hashbrown::HashMap;
+use proof::{
+    error::{Error, Result},
+    types::{ColdBlock, Seq},
+};
 
 use super::{
     EventBlock, PieceHashes, Run, STREAMS_PER_BLOCK, Senders, StreamBlock, StreamPart, Stripe, pieces,
 };
-use crate::{
-    error::{Error, Result},
-    segment::{
-        Caching, Segment,
-        cache::{BlockKey, Part, WalkPermit},
-        contents::Kind,
-        directory::ByRecord,
-        lost,
-    },
-    sender::{Sender, SenderRuns},
-    types::{ColdBlock, Seq},
+use crate::segment::{
+    Caching, Segment,
+    cache::{BlockKey, Part, WalkPermit},
+    contents::Kind,
+    directory::ByRecord,
+    lost,
 };
 
 /// What a walk has decoded of one stripe. Where streams take turns, every step needs all of the stripe's blocks, so a long

@@ -3,13 +3,13 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
-
-use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
-use crate::{
+use proof::{
     error::Result,
-    segment::{Caching, Segment, directory::ByRecord},
     types::{ColdBlock, Seq},
 };
+
+use super::{EventBlock, KeptBlocks, Run, Senders, StreamPart};
+use crate::segment::{Caching, Segment, directory::ByRecord};
 
 /// Events of one stream at consecutive positions, within one block.
 #[derive(Clone, Debug)]

@@ -10,9 +10,9 @@
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use proof::proof::stream::is_same_sender;
 
 use super::{put_varint, take_varint, take_varints};
-use crate::proof::stream::is_same_sender;
 
 /// The senders of the stripe that is being written.
 #[derive(Debug, Default)]

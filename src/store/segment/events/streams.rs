@@ -11,8 +11,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-
-use crate::{
+use proof::{
     stream_name::is_stream_prefix,
     types::{Seq, TimestampMs},
 };

@@ -7,18 +7,20 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
-
-use crate::{
+use base::{
     env::{Io, OpenMode, read_small},
-    error::Code,
-    piece_filter::Builder,
-    proof::{Hash, growth::Growth, leaf::Leaf},
-    segment::*,
     sim::{SimIo, SimRng},
+};
+use bytes::Bytes;
+use proof::{
+    error::Code,
+    proof::{Hash, growth::Growth, leaf::Leaf},
     stream_name::StreamName,
     types::{LogId, LogIndex, Op, Record, SegmentId, Seq},
 };
+use search::piece_filter::Builder;
+
+use crate::segment::*;
 
 pub const FIRST: u64 = 65_400;
 
@@ -146,7 +148,7 @@ fn filter_from_file(file: &[u8]) -> Builder {
     builder
 }
 
-pub fn open(bytes: &[u8]) -> crate::Result<Segment> {
+pub fn open(bytes: &[u8]) -> proof::Result<Segment> {
     let (io, path) = (SimIo::new(1), Path::new("/d/segment"));
     io.create_dir_all(Path::new("/d")).unwrap();
     let file = io.open(path, OpenMode::Buffered).unwrap();

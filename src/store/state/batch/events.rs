@@ -6,13 +6,13 @@
 use std::{ops::Range, sync::OnceLock};
 
 use bytes::Bytes;
-
-use super::{BatchView, Draft, OpHead};
-use crate::{
+use proof::{
     error::Result,
     stream_name::{SEQ_DIGITS, StreamName, seq_digits},
     types::Seq,
 };
+
+use super::{BatchView, Draft, OpHead};
 
 /// The mark in the head of an event.
 pub(super) const EVENT: u8 = 1;

@@ -3,6 +3,11 @@
 use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::SEQ_DIGITS,
+    types::{Op, Seq, TimestampMs},
+};
 use rkyv::rancor;
 
 use super::{
@@ -10,12 +15,7 @@ use super::{
     events::{EVENT, EventKeys},
     senders,
 };
-use crate::{
-    error::{Code, Error, Result},
-    state::{entry::KIND_BATCH, prefetch::prefetch, shares::Owner},
-    stream_name::SEQ_DIGITS,
-    types::{Op, Seq, TimestampMs},
-};
+use crate::state::{entry::KIND_BATCH, prefetch::prefetch, shares::Owner};
 
 /// What one comparison of keys reads at once.
 const KEY_BYTES_PREFETCHED: usize = 32;

@@ -1,11 +1,14 @@
 //! Scans that skip dead ranges against a list of all records, and how many keys they look at.
 
-use super::*;
-use crate::{
+use base::{
     env::Rng,
-    index::KeyRange,
     memory::Meter,
     sim::{SimIo, SimRng},
+};
+
+use super::*;
+use crate::{
+    index::KeyRange,
     state::{
         StateOptions, Values,
         batch::{Batch, BatchView, Draft},
@@ -104,7 +107,7 @@ fn list(state: &State, from: u32, to: u32, position: Seq, limit: usize) -> Vec<S
 #[test]
 fn reads_of_any_position_agree_with_the_records() {
     const KEYS: u32 = 200;
-    let (seeds, mut skipped) = (crate::sim::seed_count(30), 0);
+    let (seeds, mut skipped) = (base::sim::seed_count(30), 0);
     for seed in 0..seeds {
         let (rng, mut ledger) = (SimRng::new(seed), Ledger::new(TINY));
         let below = |end: u32| (rng.next_u64() % u64::from(end)) as u32;

@@ -1,16 +1,14 @@
 //! The dispatcher against a model: a list of all keys, searched from each watcher's position.
 
+use base::sim::SimIo;
 use futures_util::FutureExt;
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::*;
-use crate::{
-    sim::SimIo,
-    state::{
-        StateOptions,
-        batch::{Batch, BatchView, Draft},
-        tests::sealed_on,
-    },
+use crate::state::{
+    StateOptions,
+    batch::{Batch, BatchView, Draft},
+    tests::sealed_on,
 };
 
 fn state(hash_seed: u64) -> Arc<State> {

@@ -3,10 +3,13 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    types::{Op, Seq},
+};
 
 use super::{Action, Bounds, Guard, TXN_DELETES_MAX, Txn, Write};
 use crate::{
-    error::Result,
     segment::Note,
     state::{
         Run,
@@ -14,7 +17,6 @@ use crate::{
         memtable::Source,
         outcome::{Skipped, Why},
     },
-    types::{Op, Seq},
 };
 
 /// The most records that apply goes through for all ranges of one transaction: some milliseconds.

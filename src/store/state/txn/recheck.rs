@@ -6,14 +6,14 @@
 use std::{cmp::Ordering, collections::BTreeSet};
 
 use bytes::Bytes;
+use proof::{
+    error::Result,
+    types::{Op, Seq},
+};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::Bounds;
-use crate::{
-    error::Result,
-    state::{Run, records::NO_SEQ},
-    types::{Op, Seq},
-};
+use crate::state::{Run, records::NO_SEQ};
 
 /// The most versions of one key that apply walks back.
 const VERSIONS_MAX: u64 = 1 << 12;

@@ -2,13 +2,14 @@
 
 use std::{cmp::Ordering, collections::BTreeMap};
 
+use base::sim::SimIo;
 use bytes::Bytes;
+use proof::types::{LogId, LogIndex, Op, Seq};
 use proptest::{collection::vec, prelude::*};
 
 use super::*;
 use crate::{
     segment::Note,
-    sim::SimIo,
     state::{
         State, StateOptions,
         batch::{Batch, BatchView},
@@ -18,7 +19,6 @@ use crate::{
         settings::Settings,
         tests::{seal, sealed_on},
     },
-    types::{LogId, LogIndex, Op, Seq},
 };
 
 const TERM: u64 = 3;
@@ -422,7 +422,7 @@ fn transactions_notes_and_leases_are_those_of_the_golden_files() {
     replica.seal_and_restart();
     let segment = &replica.state.sealed().segments()[0].open().unwrap();
     let mut bytes = vec![0; segment.summary().file_bytes as usize];
-    let file = replica.state.sealed().io().open(segment.path(), crate::env::OpenMode::Read).unwrap();
+    let file = replica.state.sealed().io().open(segment.path(), base::env::OpenMode::Read).unwrap();
     file.read_at(&mut bytes, 0).unwrap();
     check("segment-txns-v1.seg", &bytes);
 }

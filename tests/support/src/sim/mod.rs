@@ -11,5 +11,5 @@ pub use self::{
     cable::{Cable, MARK, Spoiling},
     cluster::Cluster,
     machine::{Machine, MemberClock, address, config},
-    seeds::{fault_points, for_each_seed, seed_count, seed_range, seeds},
+    seeds::{fault_points, for_all_seeds, for_each_seed, seed_count, seed_range, seeds},
 };

@@ -12,12 +12,24 @@ use std::{
 };
 
 use axum::{body::Body, response::Response};
+use base::{
+    memory::{Budget, Reservation, Share},
+    sender::{Sender, SenderRuns},
+    wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
+};
 use bytes::Bytes;
+use engine::read::{LentRecord, Record, detached};
 use http_body_util::StreamBody;
 use hyper::{
     HeaderMap,
     body::Frame,
     header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue, TRAILER, VARY},
+};
+use proof::{
+    error::{Code, Error},
+    retention::Removed,
+    time::{Iso, LastIso},
+    types::{Op, Seq, TimestampMs},
 };
 use tokio::{task::JoinSet, time::Instant};
 
@@ -25,24 +37,14 @@ use super::{
     compress::Compressor,
     search::{PAGE_TIME_MAX, Search, split},
 };
-use crate::{
-    api::{
-        app::{App, Reply},
-        ops::{blocking::on_thread, cursor::Cursor, retention::Marks},
-        response::{
-            document::{Document, Next, Pieces},
-            json,
-            problem::Problem,
-        },
+use crate::api::{
+    app::{App, Reply},
+    ops::{blocking::on_thread, cursor::Cursor, retention::Marks},
+    response::{
+        document::{Document, Next, Pieces},
+        json,
+        problem::Problem,
     },
-    error::{Code, Error},
-    memory::{Budget, Reservation, Share},
-    read::{LentRecord, Record, detached},
-    retention::Removed,
-    sender::{Sender, SenderRuns},
-    time::{Iso, LastIso},
-    types::{Op, Seq, TimestampMs},
-    wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
 };
 
 /// Bytes of lines that are written in one turn on a blocking thread.
@@ -182,7 +184,7 @@ impl Transfer {
             if let Err(problem) = self.read().await
                 && problem.slug() != Code::Overloaded.slug()
             {
-                crate::warn!(
+                base::warn!(
                     next = self.source.left().start.0,
                     reason = problem.detail(),
                     "an export of records failed"

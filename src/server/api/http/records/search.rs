@@ -2,30 +2,32 @@
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
+use base::{
+    access::{Act, Need, Purpose, Scope},
+    memory::{Portion, Share},
+    sender::{Sender, SenderRuns},
+};
+use engine::read::{
+    Record,
+    search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use search::query::{self, Clock, LogQuery, Selector, TimeField, View, quote};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::{
-    access::{Act, Need, Purpose, Scope},
-    api::{
-        app::App,
-        ops::{
-            self,
-            cursor::check_start,
-            search::{parse, while_admitted},
-        },
-        request::query::Query,
-        response::problem::Problem,
+use crate::api::{
+    app::App,
+    ops::{
+        self,
+        cursor::check_start,
+        search::{parse, while_admitted},
     },
-    error::{Code, Error, Result},
-    memory::{Portion, Share},
-    query::{self, Clock, LogQuery, Selector, TimeField, View, quote},
-    read::{
-        Record,
-        search::{Filter, Hit, Hits, Order, Searcher, TimeCursor},
-    },
-    sender::{Sender, SenderRuns},
-    types::Seq,
+    request::query::Query,
+    response::problem::Problem,
 };
 
 /// With any of these, a request is a search.

@@ -9,6 +9,7 @@ use std::{
 };
 
 use axum::response::IntoResponse;
+use base::memory::attach;
 use bytes::Bytes;
 use h2::{Error, Reason, RecvStream, SendStream, server::SendResponse};
 use hyper::{
@@ -22,15 +23,12 @@ use super::{
     Connection, SEND_BYTES_MAX,
     inbox::{Inbox, InboxBody},
 };
-use crate::{
-    api::{
-        grpc::{Dialect, status::Failure},
-        listener::conn::answer,
-        request::query::parse_digits,
-        response::problem::Problem,
-        timing::pace::least,
-    },
-    memory::attach,
+use crate::api::{
+    grpc::{Dialect, status::Failure},
+    listener::conn::answer,
+    request::query::parse_digits,
+    response::problem::Problem,
+    timing::pace::least,
 };
 
 /// What an open stream takes beside its head and bodies: its task, its handler, h2's state.

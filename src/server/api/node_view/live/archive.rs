@@ -1,10 +1,10 @@
 //! The archive as status and metrics show it.
 
+use engine::node::NodeInfo;
+use store::{archive::progress::Failure, sealed::SealedSizes};
+
 use super::{ms, numbers::plain};
-use crate::{
-    api::node_view::ArchiveStatus, archive::progress::Failure, metrics::Stat, node::NodeInfo,
-    sealed::SealedSizes,
-};
+use crate::{api::node_view::ArchiveStatus, metrics::Stat};
 
 /// `archive` in the status.
 pub(super) fn status(node: &NodeInfo) -> ArchiveStatus {

@@ -2,16 +2,18 @@
 //!
 //! Takes what [`NodeInfo`] gathers, gives names, what they mean, and values; owns no number itself.
 
+use engine::{
+    node::{NodeInfo, Reason},
+    witness::Standing,
+};
 use hdrhistogram::Histogram;
+use replication::pipeline::gauge::Reading;
+use store::wal::WalMetrics;
 
 use super::archive;
 use crate::{
     api::node_view::{MemberView, NodeView},
     metrics::{MetricsSnapshot, Stat, Times},
-    node::{NodeInfo, Reason},
-    pipeline::gauge::Reading,
-    wal::WalMetrics,
-    witness::Standing,
 };
 
 /// All of them, as of now.

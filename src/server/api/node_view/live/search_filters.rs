@@ -1,7 +1,9 @@
 //! The metrics `scribe_search_…` about the filters that searches skip by.
 
+use engine::node::NodeInfo;
+
 use super::numbers::plain;
-use crate::{metrics::Stat, node::NodeInfo};
+use crate::metrics::Stat;
 
 pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
     let sizes = node.search_filter_sizes();

@@ -1,0 +1,46 @@
+//! Wires [retention](proof::retention) into a node.
+
+use std::time::Duration;
+
+use super::{Node, NodeInfo};
+use crate::{
+    archiver::{editions::ArchivedEditions, room::Room},
+    retention::{NodeParts, Retainer},
+};
+
+impl Node {
+    /// The node's retention.
+    #[must_use]
+    pub fn retainer(&self) -> Retainer {
+        let (info, for_time) = (&self.info, self.info.clone());
+        let parts = NodeParts {
+            identity: info.identity.clone(),
+            consensus: info.consensus.clone(),
+            state: info.state.clone(),
+            wal: info.wal.clone(),
+            ingest: info.ingest.clone(),
+            others: info.others.clone(),
+            repairs: info.repairs.clone(),
+            archive: info.archive.clone(),
+            clock: info.clock.clone(),
+            ledger_clock: Box::new(move || for_time.ledger_time().now_ms),
+            retention: info.retention.clone(),
+        };
+        Retainer::new(parts, self.reader.clone())
+    }
+
+    pub(super) fn start_retention(&mut self, archive: Option<ArchivedEditions>, room: Room) {
+        if !self.info.identity.embedded {
+            self.tasks.push(self.watch.spawn("retention-files", self.retainer().run_member(archive, room)));
+            self.tasks.push(self.watch.spawn("retention", self.retainer().run_leader()));
+        }
+    }
+}
+
+impl NodeInfo {
+    /// The time left of the last notice, and for how long removed bytes have been waiting to leave. None where retention is not in use.
+    #[must_use]
+    pub fn retention_times(&self) -> Option<(Duration, Duration)> {
+        self.retention.times(|| self.ledger_time().now_ms)
+    }
+}

@@ -1,0 +1,64 @@
+//! Clears a member's log of removed values.
+//!
+//! Any file of the log may hold them, because files are used again without being wiped. So the log goes on in a new file, the leader
+//! seals, and the purge deletes all earlier files.
+
+use std::{io, time::Duration};
+
+use proof::{
+    error::{Error, Result},
+    retention::Retention,
+    types::LogIndex,
+};
+use store::wal::Wal;
+use tokio::{sync::oneshot, time::Instant};
+
+use super::NodeParts;
+
+/// When files that could not be deleted are tried again.
+const RETRY: Duration = Duration::from_secs(600);
+
+/// Positions are those of versions that removed records.
+#[derive(Default)]
+pub(super) struct LogClearing {
+    pub rotated: Option<u64>,
+    pub cleared: Option<u64>,
+    rotated_at: Option<Instant>,
+}
+
+impl LogClearing {
+    pub async fn step(&mut self, wal: &Wal, state: &Retention) -> Result<()> {
+        let is_waiting = wal.retired().borrow().is_some();
+        if is_waiting && self.rotated_at.is_some_and(|at| at.elapsed() < RETRY) {
+            return Ok(());
+        }
+        if !is_waiting {
+            // A removal is done only after every member has cleared its log, so a restart does not repeat that.
+            self.rotated = self.rotated.max(state.done.map(|done| done.removal));
+            self.cleared = self.rotated;
+        }
+        if self.cleared < state.last_removal {
+            rotate(wal).await.map_err(|error| Error::io("beginning a new file of the log", &error))?;
+            (self.rotated, self.rotated_at) = (state.last_removal, Some(Instant::now()));
+        }
+        Ok(())
+    }
+}
+
+/// Lets the retired files go once every member has their entries. Nothing is done before an absent member returns, and without those
+/// entries it would have to fetch segments and restart.
+pub(super) fn purge_retired_log(node: &NodeParts) {
+    let is_everywhere = |end: &LogIndex| {
+        let mut others =
+            node.consensus.positions().members.into_keys().filter(|id| *id != node.consensus.id());
+        others.all(|id| node.others.newest(id).is_some_and(|vitals| vitals.applied > end.0))
+    };
+    let retired = *node.wal.retired().borrow();
+    node.consensus.purge_early(retired.filter(is_everywhere));
+}
+
+async fn rotate(wal: &Wal) -> io::Result<()> {
+    let (tell, told) = oneshot::channel();
+    wal.rotate(Box::new(move |result| drop(tell.send(result))))?;
+    told.await.map_err(io::Error::other)?
+}

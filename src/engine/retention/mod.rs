@@ -1,0 +1,164 @@
+//! Carries out [retention](proof::retention): expiry, holds and erasure.
+//!
+//! ```text
+//!  changes: policy, request ─► leader: what is due ─► a version that removes ─► sealed, attested, archived
+//!                                                                                        │
+//!  a version: done ◄─ leader: deletes old objects ◄─ all report ◄─ member: segment by segment, then log and caches
+//! ```
+//!
+//! Every step compares files with what the records demand, so each can be repeated after a crash. Where anything is in doubt the
+//! data stays, and `status` says why.
+
+mod changes;
+mod due;
+mod leader;
+mod log;
+mod member;
+mod records;
+mod segment;
+mod status;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use base::{
+    config::ExtraConfig,
+    data_dir::identity::Identity,
+    env::Clock,
+    runtime::{HEAVY_BYTES, without_blocking_others},
+};
+use parking_lot::Mutex;
+use proof::{
+    error::Result,
+    retention::Retention,
+    types::{NodeId, TimestampMs},
+};
+use replication::{
+    cluster::vitals::{PeerVitals, RetentionReport},
+    pipeline::ingest::Ingest,
+    raft::Consensus,
+    transfer::repair::Repairs,
+};
+use store::{archive::Progress, state::State, wal::Wal};
+
+pub use self::{
+    due::{Amount, Next},
+    status::{ErasureStatus, Status},
+};
+use crate::{
+    archiver::{editions::ArchivedEditions, room::Room},
+    read::{Reader, retry_after_repair},
+};
+
+/// What a node's tasks and requests share.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    settings: ExtraConfig,
+    /// The newest that has been read.
+    state: Mutex<Arc<Retention>>,
+    erasures: Mutex<Arc<records::Erasures>>,
+    searched: Mutex<due::Searched>,
+    report: Mutex<RetentionReport>,
+}
+
+impl Shared {
+    pub(crate) fn new(settings: &ExtraConfig) -> Arc<Self> {
+        let (state, erasures, searched, report) = Default::default();
+        Arc::new(Self { settings: settings.clone(), state, erasures, searched, report })
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.settings.retention || self.state.lock().seq.is_some()
+    }
+
+    /// For the vitals.
+    pub(crate) fn report(&self) -> Option<RetentionReport> {
+        self.is_in_use().then(|| self.report.lock().clone())
+    }
+}
+
+/// The parts of a node that retention works with.
+pub(crate) struct NodeParts {
+    pub identity: Identity,
+    pub consensus: Consensus,
+    pub state: Arc<State>,
+    pub wal: Wal,
+    pub ingest: Ingest,
+    pub others: PeerVitals,
+    pub repairs: Repairs,
+    pub archive: Arc<Progress>,
+    pub clock: Arc<dyn Clock>,
+    pub ledger_clock: Box<dyn Fn() -> TimestampMs + Send + Sync>,
+    pub retention: Arc<Shared>,
+}
+
+impl NodeParts {
+    /// The time that a record would get now.
+    fn ledger_now_ms(&self) -> TimestampMs {
+        (self.ledger_clock)()
+    }
+}
+
+impl fmt::Debug for NodeParts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeParts").field("identity", &self.identity).finish_non_exhaustive()
+    }
+}
+
+/// A node's retention: its state, and the changes that an operator can make. Cheap to clone. Calls fail as reads and writes do.
+#[derive(Clone, Debug)]
+pub struct Retainer {
+    node: Arc<NodeParts>,
+    reader: Reader,
+}
+
+impl Retainer {
+    pub(crate) fn new(node: NodeParts, reader: Reader) -> Self {
+        Self { node: Arc::new(node), reader }
+    }
+
+    /// The task of every member, which rewrites its files.
+    pub(crate) async fn run_member(self, archive: Option<ArchivedEditions>, room: Room) {
+        member::Member::new(segment::Rewriter { retainer: self, archive, room }).run().await;
+    }
+
+    /// The task that records what is due while this member leads.
+    pub(crate) async fn run_leader(self) {
+        leader::run(self).await;
+    }
+
+    fn shared(&self) -> &Shared {
+        &self.node.retention
+    }
+
+    /// Whether retention is on, or has been.
+    #[must_use]
+    pub fn is_in_use(&self) -> bool {
+        self.shared().is_in_use()
+    }
+
+    /// Between two steps of a task.
+    fn pause(&self) -> Duration {
+        Duration::from_millis(if self.is_in_use() { 200 } else { 2_000 })
+    }
+
+    fn check_interval(&self) -> Duration {
+        Duration::from_secs(self.shared().settings.retention_check_secs)
+    }
+
+    /// Runs a read of the disk, and again after a repair or a download.
+    async fn read<T>(&self, read: impl Fn() -> Result<T>) -> Result<T> {
+        retry_after_repair(Some(&self.node.repairs), || {
+            std::future::ready(without_blocking_others(HEAVY_BYTES, &read))
+        })
+        .await
+    }
+
+    /// What each member says of itself, learners and this one included; nothing if it does not answer.
+    fn reports(&self) -> Vec<(NodeId, Option<RetentionReport>)> {
+        let report = |id| match id == self.node.consensus.id() {
+            true => self.shared().report(),
+            false => self.node.others.newest(id)?.retention,
+        };
+        self.node.consensus.positions().members.into_keys().map(|id| (id, report(id))).collect()
+    }
+}

@@ -1,0 +1,190 @@
+//! Brings one segment in line with the records.
+//!
+//! ```text
+//! a file   ─► next edition, verified ─► in its place ─► the leader uploads it
+//! a stub   ─► the leader: download, next edition, verified, upload ─► each member: download, verified ─► a new stub and filter
+//! ```
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use base::{options::Consistency, threads::behind_others};
+use proof::{
+    error::{Code, Error, Result},
+    types::SegmentId,
+};
+use replication::transfer::install::Incoming;
+use store::{
+    archive::{ObjectRef, fetched, writer::Writer},
+    sealed::{ListedSegment, Sealed, search::Build},
+    segment::{BlockCache, Segment, ToRemove},
+};
+
+use super::{Retainer, records::Records};
+use crate::archiver::{
+    editions::{ArchivedEditions, check_copy},
+    room::Room,
+};
+
+pub(super) struct Rewriter {
+    pub retainer: Retainer,
+    pub archive: Option<ArchivedEditions>,
+    pub room: Room,
+}
+
+impl Rewriter {
+    fn sealed(&self) -> &Arc<Sealed> {
+        self.retainer.node.state.sealed()
+    }
+
+    fn listed(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
+        self.sealed()
+            .segment(id)
+            .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed here yet")))
+    }
+
+    pub fn archive(&self) -> Result<&ArchivedEditions> {
+        let why = "the records are in an archive that this member does not write to: check its credentials and storage.tiering.enable_auto_archival";
+        self.archive.as_ref().ok_or_else(|| Error::new(Code::Conflict, why))
+    }
+
+    /// Removes what `goal` demands from this member's copy, and from the object if it `uploads`. Gives the copy's edition.
+    pub async fn bring_in_line(&self, id: SegmentId, goal: &Records, uploads: bool) -> Result<u32> {
+        if self.listed(id)?.flags().is_salvaged {
+            return Ok(0);
+        }
+        let own = self.retainer.read(|| self.listed(id)?.open()).await?;
+        if let Some(damage) = self.unlawful(&own).await? {
+            self.sealed().note_unlawful(id, own.edition());
+            return Err(damage.of_damage(Some(id)));
+        }
+        let demand = goal.demand(&own)?;
+        if own.holds_any(&demand)? {
+            self.rewrite(&own, demand, uploads).await.inspect_err(|error| {
+                if error.code() == Code::DiskFull {
+                    self.room.release_reserve();
+                }
+            })?;
+        }
+        let listed = self.listed(id)?;
+        if listed.edition() > 0 {
+            self.retainer.node.state.forget_recent(listed.summary().end_seq);
+            self.sealed().search_filters().remove_stale(&listed)?;
+            self.sealed().remove_set_aside(id)?;
+        }
+        if uploads {
+            self.upload(&listed).await?;
+        }
+        Ok(listed.edition())
+    }
+
+    /// The damage of a segment that lacks more than the newest records allow.
+    async fn unlawful(&self, segment: &Segment) -> Result<Option<Error>> {
+        if segment.edition() == 0 || self.retainer.records().await?.cover(segment)? {
+            return Ok(None);
+        }
+        self.retainer.reader.barrier(Consistency::Linearizable).await?;
+        let what = format!(
+            "{} lacks records that no retention policy or erasure request covers",
+            segment.path().display()
+        );
+        Ok((!self.retainer.records().await?.cover(segment)?).then(|| Error::new(Code::Corrupt, what)))
+    }
+
+    async fn rewrite(&self, own: &Segment, demand: ToRemove, uploads: bool) -> Result<()> {
+        let (id, positions) = (own.summary().id(), own.summary().head.first_seq..own.summary().end_seq);
+        // Before the lock, because a read may wait for a repair.
+        let pins = self.retainer.read(|| self.retainer.reader.pins(&positions)).await?;
+        let _alone = self.sealed().lock_file(id).await;
+        let listed = self.listed(id)?;
+        match listed.stub() {
+            None => self.rewrite_file(listed, demand, pins).await,
+            Some(_) => self.rewrite_stub(listed, demand, uploads.then_some(pins)).await,
+        }
+    }
+
+    async fn rewrite_file(
+        &self,
+        listed: Arc<ListedSegment>,
+        demand: ToRemove,
+        pins: BTreeSet<u64>,
+    ) -> Result<()> {
+        let (sealed, id) = (self.sealed(), listed.summary().id());
+        let incoming = Incoming::create(sealed.io(), sealed.dir(), id)?;
+        let (target, source, old) = (incoming.clone(), sealed.clone(), listed.clone());
+        let written = behind_others(move || {
+            let mut out = Writer::new(target.file.clone());
+            source.reopen(&old)?.write_edition(&demand, &pins, &mut out)?;
+            out.finish().map_err(|error| Error::io(format!("writing {}", target.path.display()), &error))?;
+            check_copy(&target.open()?, &old)
+        });
+        incoming.discard_on_error(written.await?)?;
+        sealed.expect_edition(&listed)?;
+        incoming.install()?;
+        sealed.replace(id)
+    }
+
+    /// Only the leader has `pins`, and makes the edition.
+    async fn rewrite_stub(
+        &self,
+        listed: Arc<ListedSegment>,
+        demand: ToRemove,
+        pins: Option<BTreeSet<u64>>,
+    ) -> Result<()> {
+        let (archive, sealed, id) = (self.archive()?, self.sealed().clone(), listed.summary().id());
+        let not_yet = || {
+            Error::new(
+                Code::Unavailable,
+                format!("the leader has not rewritten the object of segment {id} yet"),
+            )
+        };
+        let (entry, edition) = archive.entry(&listed).await?;
+        if pins.is_none() && edition <= Some(listed.edition()) {
+            return Err(not_yet());
+        }
+        let (mut object, mut copy) = (entry.object, archive.fetch(&listed, entry.object).await?);
+        self.unlawful(&copy).await?.map_or(Ok(()), Err)?;
+        if copy.holds_any(&demand)? {
+            let (pins, old) = (pins.ok_or_else(not_yet)?, listed.clone());
+            let written = behind_others(move || {
+                let file = fetched::spool(|mut out| copy.write_edition(&demand, &pins, &mut out))?;
+                let edition = Segment::from_file(file, copy.path(), BlockCache::scratch())?;
+                check_copy(&edition, &old).map(|()| Arc::new(edition))
+            });
+            object = archive.replace(entry, written.await??).await?;
+            copy = archive.fetch(&listed, object).await?;
+        }
+        let (incoming, _) =
+            self.retainer.read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object)).await?;
+        sealed.expect_edition(&listed)?;
+        incoming.install()?;
+        sealed.replace_stub(id)?;
+        let (listed, free_bytes_min) = (self.listed(id)?, self.room.short_below_bytes());
+        if let Err(error) =
+            behind_others(move || Build::from_object(sealed.search_filters(), listed, copy, free_bytes_min))
+                .await?
+        {
+            base::warn!(segment = %id, %error, "a rewritten segment has no search filter");
+        }
+        Ok(())
+    }
+
+    /// Makes sure that the manifest names this member's edition, or a later lawful one.
+    async fn upload(&self, listed: &Arc<ListedSegment>) -> Result<()> {
+        let archive = self.archive()?;
+        let (entry, edition) = archive.entry(listed).await?;
+        if edition == Some(listed.edition()) {
+            return Ok(());
+        }
+        if edition > Some(listed.edition()) {
+            let Some(error) = self.unlawful(&*archive.fetch(listed, entry.object).await?).await? else {
+                return Ok(());
+            };
+            base::error!(%error, "an object of the archive is replaced by this member's copy");
+        }
+        let own = match listed.stub() {
+            Some(stub) => archive.fetch(listed, ObjectRef::of_stub(listed.summary().id(), stub)).await?,
+            None => listed.open()?,
+        };
+        archive.replace(entry, own).await.map(drop)
+    }
+}

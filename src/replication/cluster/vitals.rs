@@ -1,0 +1,335 @@
+//! How the members are, as each says of itself: asked once a second, remembered for whoever looks.
+//!
+//! ```text
+//!  keep_asking ── Question::Vitals ──► segments ─► what the node says of itself
+//!      └─► Others ─► status pages, metrics
+//! ```
+//!
+//! Takes answers, gives the newest of each member and how old it is; the time in them goes to `raft::clocks`. It
+//! decides nothing: who leads and who is counted on is Raft's to know. JSON, so that versions may add fields.
+
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
+
+use base::{env::Network, planted::is_planted};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use proof::{
+    error::{Code, Error, Result},
+    proof::note::Note,
+    types::{NodeId, TimestampMs},
+};
+use serde::{Deserialize, Serialize};
+use store::tree::Cosigned;
+use tokio::time::{Instant, sleep};
+
+use super::{message::Question, peer::Peer};
+use crate::raft::{Consensus, Member, Positions};
+
+/// Between two questions to a member, and how long each may take.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Of a member that has been silent for so long nobody says that it is well.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+
+/// The most bytes of an answer that are read.
+const ANSWER_BYTES_MAX: usize = 64 << 10;
+
+/// The version of every release that does not report its own.
+const UNREPORTED_VERSION: &str = "0.1.0";
+
+/// How far a member has come that is so far behind that it fetches segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CatchingUp {
+    /// Segments that are in place.
+    pub segments: u64,
+    /// How many the leader has listed so far.
+    pub of: u64,
+    /// Bytes fetched since the catch-up began.
+    pub bytes: u64,
+}
+
+/// Something that does not work, as one word and as a sentence.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Trouble {
+    /// A stable name.
+    pub what: String,
+    /// For people.
+    pub why: String,
+}
+
+/// What a member says of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Vitals {
+    /// Why it cannot do its work; nothing when it can.
+    pub trouble: Option<String>,
+    /// One past the last log entry that it has applied.
+    pub applied: u64,
+    /// Progress, while the member fetches segments.
+    pub catching_up: Option<CatchingUp>,
+    /// What its own clock shows; nothing from a version that does not tell.
+    pub clock_ms: Option<TimestampMs>,
+    /// Why it takes no writes; nothing while it does.
+    pub no_writes: Option<Trouble>,
+    /// Why it cannot archive; nothing while it can, or is not to.
+    pub no_archive: Option<Trouble>,
+    /// What is free on the disk of its log; nothing from a version or a system that does not tell.
+    pub disk_free_bytes: Option<u64>,
+    /// While it leads: the newest checkpoints that witnesses have cosigned.
+    pub cosigned: Vec<String>,
+    /// Whether it asks clients for credentials; nothing while it starts, and from a version that does not tell.
+    pub authentication: Option<bool>,
+    /// One past the last record that it has applied; 0 while it starts.
+    pub records: u64,
+    /// The member's second port for clients; nothing without one, while it starts, and from a version that does not tell.
+    pub grpc_port: Option<u16>,
+    /// While it leads: how far ledger time is ahead of its clock; nothing from a version that does not tell.
+    pub ledger_offset_ms: Option<i64>,
+    /// The version of its program; nothing from 0.1.0.
+    pub version: Option<String>,
+    /// How far it is with retention; nothing where that is not in use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention: Option<RetentionReport>,
+}
+
+/// How far a member is with retention. Positions are those of versions that removed records.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RetentionReport {
+    /// The id of its archive; empty without one, and nothing until the archive has answered.
+    pub archive: Option<String>,
+    /// The removal for which it has rotated its log.
+    pub rotated: Option<u64>,
+    /// The entry that has to be sealed for the log's earlier files to go.
+    pub needs_sealed: Option<u64>,
+    /// None of its files holds what was removed up to this version.
+    pub cleared: Option<u64>,
+    /// Why it is not further.
+    pub waits_for: Option<String>,
+    /// While it leads: why records that are due stay.
+    pub blocked: Option<String>,
+}
+
+impl Vitals {
+    /// The answer to [`Question::Vitals`].
+    ///
+    /// # Errors
+    /// [`Code::Internal`] when memory is short.
+    pub(super) fn encode(&self) -> Result<Bytes> {
+        let json = serde_json::to_vec(self);
+        json.map(Bytes::from).map_err(|error| Error::new(Code::Internal, error.to_string()))
+    }
+
+    fn decode(answer: &[u8]) -> Option<Self> {
+        (answer.len() <= ANSWER_BYTES_MAX).then(|| serde_json::from_slice(answer).ok()).flatten()
+    }
+}
+
+/// What was heard of a member.
+#[derive(Clone, Debug)]
+struct LastReport {
+    /// Its last words.
+    vitals: Option<Vitals>,
+    /// Entries that were known here to be committed when it was asked, and that it had not applied when it answered.
+    lag: u64,
+    /// When it spoke, or was asked for the first time.
+    at: Instant,
+}
+
+/// What is known of the other members. Cheap to clone; all clones are the same.
+#[derive(Clone, Debug, Default)]
+pub struct PeerVitals(Arc<Mutex<BTreeMap<NodeId, LastReport>>>);
+
+impl PeerVitals {
+    /// Whether a member can do its work; `None` when nothing is known yet.
+    #[must_use]
+    pub fn is_healthy(&self, id: NodeId) -> Option<bool> {
+        let others = self.0.lock();
+        let heard = others.get(&id)?;
+        match (heard.at.elapsed() < SILENCE_MAX, &heard.vitals) {
+            (true, Some(vitals)) => Some(vitals.trouble.is_none()),
+            (true, None) => None,
+            (false, _) => Some(false),
+        }
+    }
+
+    /// What a member last said, unless that was long ago.
+    #[must_use]
+    pub fn newest(&self, id: NodeId) -> Option<Vitals> {
+        let others = self.0.lock();
+        others.get(&id).filter(|heard| heard.at.elapsed() < SILENCE_MAX)?.vitals.clone()
+    }
+
+    /// The version that a member runs; `None` while it does not answer, since it may come back as another.
+    #[must_use]
+    pub fn version(&self, id: NodeId) -> Option<String> {
+        Some(self.newest(id)?.version.unwrap_or_else(|| UNREPORTED_VERSION.into()))
+    }
+
+    /// How long ago a member last answered; `None` when it has not since this node started.
+    #[must_use]
+    pub fn last_contact(&self, id: NodeId) -> Option<Duration> {
+        self.0.lock().get(&id).filter(|heard| heard.vitals.is_some()).map(|heard| heard.at.elapsed())
+    }
+
+    /// Whether a member asked clients for credentials when it last spoke, however long ago.
+    #[must_use]
+    pub fn authenticates(&self, id: NodeId) -> Option<bool> {
+        self.0.lock().get(&id)?.vitals.as_ref()?.authentication
+    }
+
+    /// The second port that a member named when it last spoke, however long ago.
+    #[must_use]
+    pub fn grpc_port(&self, id: NodeId) -> Option<u16> {
+        self.0.lock().get(&id)?.vitals.as_ref()?.grpc_port
+    }
+
+    /// How many entries a member lacked when it was last heard of, unless that was long ago: of those that this member
+    /// knew to be committed then, because it has heard of others since.
+    #[must_use]
+    pub fn lag(&self, id: NodeId) -> Option<u64> {
+        let others = self.0.lock();
+        let heard = others.get(&id).filter(|heard| heard.at.elapsed() < SILENCE_MAX)?;
+        heard.vitals.is_some().then_some(heard.lag)
+    }
+
+    /// Notes an answer, or that there was none, to a question that was asked when so many entries were `committed`.
+    fn note(&self, id: NodeId, committed: u64, answer: Option<Vitals>) {
+        let mut others = self.0.lock();
+        let heard =
+            others.entry(id).or_insert_with(|| LastReport { vitals: None, lag: 0, at: Instant::now() });
+        if let Some(vitals) = answer {
+            let lag = committed.saturating_sub(vitals.applied);
+            *heard = LastReport { vitals: Some(vitals), lag, at: Instant::now() };
+        }
+    }
+
+    /// Forgets whoever is no member any more.
+    fn keep(&self, members: &BTreeMap<NodeId, Member>) {
+        self.0.lock().retain(|id, _| members.contains_key(id));
+    }
+}
+
+/// Asks all other members, again and again, until its task is ended.
+pub async fn keep_asking(
+    me: NodeId,
+    consensus: Consensus,
+    network: Arc<dyn Network>,
+    others: PeerVitals,
+    cosigned: Cosigned,
+) {
+    loop {
+        let Positions { members, voters, committed, .. } = consensus.positions();
+        let (clocks, round_trips) = (consensus.clocks(), consensus.round_trips());
+        clocks.follow(me, &voters, |id| members.contains_key(&id));
+        let trusts_others = !is_planted(consensus.sabotage().trust_own_clock);
+        let asked = members.iter().filter(|(id, _)| **id != me).map(|(id, member)| {
+            let (network, others, cosigned) = (&network, &others, &cosigned);
+            async move {
+                let asked = Instant::now();
+                let mut answer = ask(&**network, *id, member).await;
+                if answer.is_some() {
+                    round_trips.note(*id, asked.elapsed());
+                }
+                if let Some(clock_ms) = answer.as_ref().and_then(|vitals| vitals.clock_ms)
+                    && trusts_others
+                {
+                    clocks.note(*id, clock_ms, asked.elapsed());
+                }
+                for note in answer.iter_mut().flat_map(|vitals| mem::take(&mut vitals.cosigned)) {
+                    // Verifiers check it; what is no checkpoint helps none of them.
+                    let _ = Note::parse(note.as_bytes()).map(|note| cosigned.add(&note));
+                }
+                others.note(*id, committed, answer);
+            }
+        });
+        join_all(asked).await;
+        round_trips.follow(&voters, |id| members.contains_key(&id));
+        clocks.log_changes();
+        others.keep(&members);
+        sleep(PAUSE).await;
+    }
+}
+
+/// Asks one member now; nothing if it does not answer within a second.
+pub async fn ask(network: &dyn Network, id: NodeId, member: &Member) -> Option<Vitals> {
+    let member = Peer { network, id, address: &member.raft_addr };
+    Vitals::decode(&member.ask(&Question::Vitals, PAUSE).await.ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn vitals_read_back_and_other_bytes_do_not_panic(
+            trouble in prop::option::of(".{0,40}"), applied: u64,
+            catching_up in prop::option::of((any::<u64>(), any::<u64>(), any::<u64>())), clock_ms: Option<u64>,
+            no_writes in prop::option::of((".{0,9}", ".{0,40}")), disk_free_bytes: Option<u64>,
+            bytes in prop::collection::vec(any::<u8>(), 0..60),
+        ) {
+            let catching_up = catching_up.map(|(segments, of, bytes)| CatchingUp { segments, of, bytes });
+            let no_writes = no_writes.map(|(what, why)| Trouble { what, why });
+            let no_archive = no_writes.clone();
+            let cosigned = trouble.clone().into_iter().collect();
+            let vitals = Vitals {
+                trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
+                authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
+                version: Some("0.1.1".into()),
+                retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),
+            };
+            prop_assert_eq!(Vitals::decode(&vitals.encode().unwrap()), Some(vitals));
+            let _ = Vitals::decode(&bytes);
+        }
+    }
+
+    #[test]
+    fn a_newer_member_may_say_more_and_an_older_one_less() {
+        let read = |json: &str| Vitals::decode(json.as_bytes()).unwrap();
+        assert_eq!(read(r#"{"applied":7,"mood":"fine"}"#), Vitals { applied: 7, ..Vitals::default() });
+        assert_eq!(Vitals::decode(&vec![b' '; ANSWER_BYTES_MAX + 1]), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_version_is_known_while_the_member_answers() {
+        let others = PeerVitals::default();
+        others.note(2, 0, Vitals::decode(br#"{"version":"0.1.7"}"#));
+        others.note(3, 0, Vitals::decode(br#"{"applied":7}"#));
+        others.note(4, 0, None);
+        let versions = || [2, 3, 4].map(|id| others.version(id));
+        assert_eq!(versions(), [Some("0.1.7".into()), Some("0.1.0".into()), None]);
+        sleep(SILENCE_MAX).await;
+        assert_eq!(versions(), [None, None, None]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_is_no_good_sign() {
+        let others = PeerVitals::default();
+        assert_eq!(others.is_healthy(2), None, "never asked");
+        others.note(2, 9, None);
+        assert_eq!(others.is_healthy(2), None, "asked just now");
+        others.note(3, 9, Some(Vitals { applied: 5, ..Vitals::default() }));
+        others.note(4, 0, Some(Vitals { trouble: Some("no leader is known".into()), ..Vitals::default() }));
+        assert_eq!((others.is_healthy(3), others.is_healthy(4)), (Some(true), Some(false)));
+        assert_eq!(others.newest(3).map(|vitals| vitals.applied), Some(5));
+        assert_eq!(
+            (others.lag(2), others.lag(3), others.lag(4), others.lag(7)),
+            (None, Some(4), Some(0), None)
+        );
+        // It has seen more than this member had when it asked.
+        others.note(3, 9, Some(Vitals { applied: 11, ..Vitals::default() }));
+        assert_eq!(others.lag(3), Some(0));
+        sleep(SILENCE_MAX).await;
+        others.note(3, 20, None);
+        assert_eq!((others.is_healthy(2), others.is_healthy(3)), (Some(false), Some(false)));
+        assert_eq!((others.newest(3), others.lag(3)), (None, None));
+        assert_eq!((others.last_contact(2), others.last_contact(3)), (None, Some(SILENCE_MAX)));
+        others.keep(&BTreeMap::from([(3, Member::default())]));
+        assert_eq!((others.is_healthy(2), others.is_healthy(3)), (None, Some(false)));
+    }
+}

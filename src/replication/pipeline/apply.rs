@@ -1,0 +1,123 @@
+//! Stage 4, apply: gives committed entries their meaning, in log order.
+//!
+//! Takes entries' bytes from Raft's state machine, on every member alike, gives outcomes. This module never waits: a
+//! state machine that blocks would hold up elections.
+
+use std::sync::Arc;
+
+use base::{runtime::entry_work, trace::Timeline};
+use bytes::Bytes;
+use proof::{
+    error::{Code, Error, Result},
+    types::LogId,
+};
+use store::state::{
+    State,
+    archived::Archived,
+    attestation::{ATTESTATION_LEVEL, Attestation},
+    batch::BatchView,
+    entry::{KIND_ARCHIVED, KIND_BATCH, KIND_FORWARDED, KIND_SEAL, KIND_SEALED, KIND_SETTINGS, KIND_SIGNER},
+    forwarded::{FORWARDED_LEVEL, Mark},
+    outcome::Outcome,
+    settings::Settings,
+    signers::Enrolment,
+};
+
+use super::{gauge::Gauge, worker::Notifier};
+use crate::raft::Replica;
+
+/// The stage.
+#[derive(Debug)]
+pub struct Apply {
+    state: Arc<State>,
+    gauge: Arc<Gauge>,
+    prove: Notifier,
+    feature_level: u32,
+    unsealed_bytes_max: u64,
+    timeline: Timeline,
+}
+
+impl Apply {
+    /// Applies to `state` and wakes `prove`; a ledger of a higher feature level than this member's is not understood.
+    /// More than `unsealed_bytes_max` that are in no segment yet make the member full.
+    #[must_use]
+    pub fn new(
+        state: Arc<State>,
+        gauge: Arc<Gauge>,
+        prove: Notifier,
+        feature_level: u32,
+        unsealed_bytes_max: u64,
+    ) -> Self {
+        Self { state, gauge, prove, feature_level, unsealed_bytes_max, timeline: Timeline::default() }
+    }
+
+    /// The same, noting its work for traces.
+    #[must_use]
+    pub fn with_timeline(self, timeline: Timeline) -> Self {
+        Self { timeline, ..self }
+    }
+
+    fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
+        match entry.first() {
+            Some(&KIND_BATCH) => entry_work(entry.len(), || self.state.apply(&BatchView::open(entry)?)),
+            Some(&KIND_FORWARDED) if self.feature_level >= FORWARDED_LEVEL => {
+                let (mark, batch) = Mark::split(&entry)?;
+                entry_work(entry.len(), || self.state.apply_forwarded(&mark, &BatchView::open(batch)?))
+            }
+            Some(&KIND_SETTINGS) => {
+                let settings = Settings::decode(&entry)?;
+                settings.check_known(self.feature_level)?;
+                self.state.apply_settings(settings);
+                Ok(Outcome::default())
+            }
+            Some(&KIND_SEALED) if self.feature_level >= ATTESTATION_LEVEL => {
+                self.state.apply_attestation(&Attestation::decode(&entry)?)?;
+                Ok(Outcome::default())
+            }
+            Some(&KIND_SIGNER) if self.feature_level >= ATTESTATION_LEVEL => {
+                self.state.apply_enrolment(Enrolment::decode(&entry)?);
+                Ok(Outcome::default())
+            }
+            Some(&KIND_ARCHIVED) if self.feature_level >= ATTESTATION_LEVEL => {
+                self.state.apply_archived(Archived::decode(&entry)?);
+                Ok(Outcome::default())
+            }
+            Some(&KIND_SEAL) => {
+                self.state.apply_seal();
+                Ok(Outcome::default())
+            }
+            kind => Err(Error::new(
+                Code::Corrupt,
+                format!(
+                    "an entry of unknown kind {kind:?}: it was written by a newer scribe-node, or it is damaged"
+                ),
+            )),
+        }
+    }
+}
+
+impl Replica for Apply {
+    fn apply(&self, entry: Bytes) -> Result<Outcome> {
+        let _stay = self.gauge.enter(1, entry.len() as u64);
+        let Some(timer) = self.timeline.start() else { return self.apply_by_kind(entry) };
+        let first = self.state.applied();
+        let outcome = self.apply_by_kind(entry);
+        timer.applied(first..self.state.applied());
+        outcome
+    }
+
+    fn timeline(&self) -> Timeline {
+        self.timeline.clone()
+    }
+
+    fn end_entry(&self, id: LogId, bytes: u64, membership: &dyn Fn() -> Result<Vec<u8>>) -> Result<()> {
+        self.state.end_entry(id, bytes, membership)?;
+        self.timeline.end_entry(id.index.0);
+        self.prove.notify();
+        Ok(())
+    }
+
+    fn is_full(&self) -> bool {
+        self.state.is_full(self.unsealed_bytes_max)
+    }
+}

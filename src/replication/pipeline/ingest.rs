@@ -1,0 +1,271 @@
+//! Stage 1, ingest: admits a client's write by bytes, or refuses it before anything is proposed.
+//!
+//! Takes requests from the servers, gives them to `batch`, and hands the caller its answer. It owns the byte budget of
+//! the pipeline: a request asks for room before its body is read and gives the room back when it is answered, so memory
+//! is bounded however slow the disk is; and it waits while too much is applied and not yet sealed, so that apply never
+//! has to.
+
+use std::{
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use base::{
+    options::Condition,
+    runtime::entry_work,
+    steps::{self, waiting},
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::Seq,
+};
+use store::{state::batch::Draft, wal::Wal};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    backpressure::Backpressure,
+    budget::{Budget, Reservation},
+    disk_space::check_log,
+    end_segment::EndSegment,
+    founding::Founding,
+    gauge::{Gauge, Stay},
+    message::{Size, ToBatch, Write, Written},
+    stage::Inbox,
+    waiting_room::WaitingRoom,
+};
+use crate::raft::Consensus;
+
+/// What a request costs beside its bytes: its task, its channels, its place in tables.
+pub(super) const REQUEST_OVERHEAD_BYTES: usize = 512;
+
+/// The entrance of the pipeline. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Ingest(Arc<Admission>);
+
+#[derive(Debug)]
+struct Admission {
+    budget: Arc<Budget>,
+    waiting_room: WaitingRoom,
+    stopping: AtomicBool,
+    wal: Wal,
+    consensus: Consensus,
+    batch: Inbox<ToBatch>,
+    gauge: Arc<Gauge>,
+    unsealed: Backpressure,
+    end_segment: EndSegment,
+    founding: OnceLock<Founding>,
+}
+
+/// Requests that lay out their own entry. Smaller ones may share an entry, and many larger ones at once would take much memory.
+const PREPARED_BYTES: std::ops::Range<usize> = 256 << 10..4 << 20;
+
+/// Room in the pipeline for one request; given back when it is answered or given up.
+#[derive(Debug)]
+pub struct Permit {
+    room: Reservation,
+    admission: Arc<Admission>,
+    stay: Stay,
+}
+
+impl Ingest {
+    /// An entrance with a budget of `bytes_max`.
+    #[must_use]
+    pub fn new(
+        bytes_max: usize,
+        wal: Wal,
+        consensus: Consensus,
+        batch: Inbox<ToBatch>,
+        gauge: Arc<Gauge>,
+        unsealed: Backpressure,
+        end_segment: EndSegment,
+    ) -> Self {
+        let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
+        Self(Arc::new(Admission {
+            budget,
+            waiting_room: WaitingRoom::new(bytes_max),
+            stopping,
+            wal,
+            consensus,
+            batch,
+            gauge,
+            unsealed,
+            end_segment,
+            founding: OnceLock::new(),
+        }))
+    }
+
+    /// From now on `founding` decides whether the first record may be written.
+    pub fn guard_first_record(&self, founding: Founding) {
+        let _ = self.0.founding.set(founding);
+    }
+
+    /// Why the ledger's first record is refused, if it is.
+    #[must_use]
+    pub fn first_record_refusal(&self) -> Option<String> {
+        self.0.founding.get()?.refusal()
+    }
+
+    /// Waits until it is known whether the ledger may get its first record.
+    ///
+    /// # Errors
+    /// [`Code::Unavailable`] while its archive holds another ledger; nothing was written.
+    pub async fn check_first_record(&self) -> Result<()> {
+        self.0.check_first_record().await
+    }
+
+    /// Asks for room before a body is read. `bytes` is what is known of its size, 0 if nothing is.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`], [`Code::DiskFull`] or [`Code::Unavailable`], each with a
+    /// delay after which to retry; nothing was written.
+    pub fn permit(&self, bytes: usize) -> Result<Permit> {
+        self.0.check_open()?;
+        let bytes = bytes.saturating_add(REQUEST_OVERHEAD_BYTES);
+        let room = self.0.budget.room(bytes)?;
+        Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, bytes as u64) })
+    }
+
+    /// Room for one small record of the ledger's own, outside the budget: a bulk load may hold all of that.
+    ///
+    /// # Errors
+    /// [`Code::DiskFull`] or [`Code::Unavailable`]; nothing was written.
+    pub fn own_permit(&self) -> Result<Permit> {
+        self.0.check_open()?;
+        let room = Budget::new(Size::SMALL_BYTES_MAX).room(0)?;
+        Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, 0) })
+    }
+
+    /// Writes one record of the ledger's own, and returns its position. Fails as any write does.
+    pub async fn put_reserved(&self, key: &[u8], value: &[u8], condition: Option<Condition>) -> Result<Seq> {
+        let mut draft = Draft::new();
+        draft.put_reserved(key, value)?;
+        condition.into_iter().for_each(|condition| draft.set_condition(condition));
+        Ok(self.permit(draft.bytes())?.submit(draft).await?.first_seq)
+    }
+
+    pub(super) fn waiting_room(&self) -> &WaitingRoom {
+        &self.0.waiting_room
+    }
+
+    /// Whether it refuses every request, because the node stops.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.0.stopping.load(Ordering::Acquire)
+    }
+
+    /// Whether segments find room on the disk, or need none yet.
+    ///
+    /// # Errors
+    /// [`Code::DiskFull`]; writes are refused then.
+    pub fn check_disk(&self) -> Result<()> {
+        self.0.unsealed.check_disk()
+    }
+
+    /// Whether writes wait until more is sealed.
+    #[must_use]
+    pub fn has_backpressure(&self) -> bool {
+        self.0.unsealed.is_full()
+    }
+
+    /// Ends the open segment; see [`EndSegment::end`].
+    ///
+    /// # Errors
+    /// Those of ending the segment, and of [`Ingest::permit`].
+    pub async fn end_segment(&self) -> Result<Seq> {
+        self.0.check_open()?;
+        self.0.check_first_record().await?;
+        self.0.end_segment.end().await
+    }
+
+    /// Refuses every request from here on; those admitted go on.
+    pub fn close(&self) {
+        self.0.stopping.store(true, Ordering::Release);
+    }
+}
+
+impl Admission {
+    async fn check_first_record(&self) -> Result<()> {
+        match self.founding.get().filter(|founding| !founding.is_over()) {
+            // Boxed, so that the future of an ordinary write stays small.
+            Some(founding) => Box::pin(founding.check()).await,
+            None => Ok(()),
+        }
+    }
+
+    fn check_open(&self) -> Result<()> {
+        if self.stopping.load(Ordering::Acquire) {
+            return Err(Error::new(Code::Unavailable, "the node is stopping; nothing was written")
+                .retry_after(Duration::from_secs(1)));
+        }
+        if let Some(stall) = self.consensus.stall() {
+            return Err(stall.into());
+        }
+        match check_log(&self.wal) {
+            // A follower with a full disk still admits writes: they go into the leader's log, so the leader's disk decides.
+            Err(why) if why.code() == Code::DiskFull && !self.consensus.is_leader() => Ok(()),
+            checked => checked,
+        }
+    }
+}
+
+impl Permit {
+    /// Makes sure the permit covers `bytes` in all: called as a body of unknown size is decoded.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`] when the budget is used up; [`Code::TooLarge`] when it never suffices.
+    pub fn cover(&mut self, bytes: usize) -> Result<()> {
+        let more = self.room.grow_to(bytes.saturating_add(REQUEST_OVERHEAD_BYTES))?;
+        if more > 0 {
+            self.stay.grow(0, more as u64);
+        }
+        Ok(())
+    }
+
+    /// Hands the request over and waits until it is on a quorum's disks and applied. Giving up waiting
+    /// does not take the request back.
+    ///
+    /// # Errors
+    /// [`Code::PreconditionFailed`], [`Code::IdempotencyMismatch`], [`Code::IdempotencyFull`]; the refusals
+    /// of [`Ingest::permit`] while it is provably not in the log; [`Code::OutcomeUnknown`] otherwise.
+    pub async fn submit(mut self, mut draft: Draft) -> Result<Written> {
+        if draft.is_empty() {
+            return Err(Error::new(Code::Malformed, "the request holds no operations"));
+        }
+        self.admission.check_first_record().await?;
+        self.cover(draft.bytes())?;
+        // Each request hashes and copies for itself: `batch` is one task for all.
+        if draft.lacks_content_hash() {
+            entry_work(draft.bytes(), || draft.keep_content_hash());
+        }
+        if PREPARED_BYTES.contains(&draft.bytes()) {
+            entry_work(draft.bytes(), || draft.prepare_entry());
+        }
+        waiting("room", self.admission.unsealed.wait_for_room(Size::of(draft.bytes()))).await?;
+        let (reply, answer) = oneshot::channel();
+        let since = steps::are_noted().then(Instant::now);
+        let write = Write { draft, reply, room: self.room, stay: self.stay };
+        if self.admission.batch.send(ToBatch::Write(write)).is_err() {
+            return Err(Error::new(Code::Unavailable, "the node is stopping; nothing was written")
+                .retry_after(Duration::from_secs(1)));
+        }
+        let lost = |_| Err(Error::new(Code::OutcomeUnknown, "the node stopped before it could answer"));
+        let answer = answer.await.unwrap_or_else(lost);
+        if let Some(since) = since {
+            match answer {
+                Ok(Written { first_seq, count, replayed, proposed }) => {
+                    steps::add("batch", since, proposed);
+                    steps::add("replicate", proposed, Instant::now());
+                    if !replayed {
+                        steps::wrote(first_seq..Seq(first_seq.0 + count));
+                    }
+                }
+                // The request may have been in no entry.
+                Err(_) => steps::add("pipeline", since, Instant::now()),
+            }
+        }
+        answer
+    }
+}

@@ -1,0 +1,258 @@
+//! The way in: the story of one record, a chapter a file.
+//!
+//! ```text
+//!            permit               ≤ ops, bytes          ≤ 4 entries in flight, ≤ 64 far apart
+//!  client ──────────► ingest ─────────────────► batch ─────────────────────────► replicate
+//!  the room a request    │ ≤ pipeline.ingest_bytes_max                               │ Raft: log, sync,
+//!  holds is given back   │ of requests, from here                                    │ quorum
+//!  with its answer       ▼ to the answer                                             ▼
+//!                      answer ◄──────────────────────────────────────────────────── apply
+//!                      (nobody waits from here on)                              │ applied records
+//!                                                                                    ▼
+//!   segments ◄── index ◄── files ── seal ◄─────────────── full and proven ──────── prove ──► checkpoints
+//!                     │               ≤ storage.unsealed_bytes_max in memory, or writes wait
+//!                     └──────► archive ──► objects in a store, one segment at a time, on the leader
+//! ```
+//!
+//! Positions, in this order always: proposed ≥ committed ≥ applied ≥ proven ≥ sealed ≥ archived.
+//! With `ledger.key_proofs`, [`map`] follows apply too. [`search_filters`] follows seal.
+//!
+//! A stage knows its messages and the handle of the next stage, never another stage. Only `batch` has a
+//! queue; what may wait in it is bounded in bytes by the permits of `ingest`.
+
+mod age;
+pub mod apply;
+pub mod background;
+pub mod backpressure;
+pub mod batch;
+pub mod budget;
+pub mod disk_space;
+pub mod end_segment;
+pub mod entry_clock;
+pub mod forward;
+pub mod founding;
+mod full_disk;
+pub mod gathering;
+pub mod gauge;
+mod hand_over;
+pub mod index;
+pub mod ingest;
+mod lone_writer;
+pub mod map;
+pub mod message;
+mod no_quorum;
+pub mod prove;
+pub mod replicate;
+pub mod seal;
+pub mod search_filters;
+pub mod stage;
+mod stalled;
+pub mod waiting_room;
+pub mod worker;
+
+use std::sync::{Arc, atomic::AtomicBool};
+
+use base::{
+    config::Config,
+    env::Network,
+    runtime::{Task, Tasks},
+    trace::Timeline,
+};
+use hdrhistogram::Histogram;
+use store::{state::State, wal::Wal};
+use tokio::sync::watch;
+
+use self::{
+    backpressure::Backpressure,
+    batch::BatchStage,
+    disk_space::DiskSpace,
+    end_segment::EndSegment,
+    entry_clock::EntryClock,
+    forward::{Accept, Forward, Numbers, Proposer},
+    gauge::{Gauge, Reading},
+    ingest::Ingest,
+    replicate::Replicate,
+    stage::Running,
+};
+use crate::raft::{Boundaries, Consensus};
+
+/// The gauges of all stages, made before the stages so that replay is measured, too.
+#[derive(Clone, Debug)]
+pub struct Gauges {
+    ingest: Arc<Gauge>,
+    batch: Arc<Gauge>,
+    replicate: Arc<Gauge>,
+    /// For [`apply::Apply`], which Raft drives.
+    pub apply: Arc<Gauge>,
+    prove: Arc<Gauge>,
+    seal: Arc<Gauge>,
+    index: Arc<Gauge>,
+    /// For the [archiver](engine::archiver).
+    pub archive: Arc<Gauge>,
+    /// When the stages worked on which records; off unless traces are on.
+    pub timeline: Timeline,
+}
+
+impl Default for Gauges {
+    fn default() -> Self {
+        Self {
+            ingest: Gauge::new("ingest"),
+            batch: Gauge::new("batch"),
+            replicate: Gauge::new("replicate"),
+            apply: Gauge::new("apply"),
+            prove: Gauge::new("prove"),
+            seal: Gauge::new("seal"),
+            index: Gauge::new("index"),
+            archive: Gauge::new("archive"),
+            timeline: Timeline::default(),
+        }
+    }
+}
+
+impl Gauges {
+    /// What every stage holds, in the order records meet them.
+    #[must_use]
+    pub fn read(&self) -> Vec<Reading> {
+        self.all().map(|gauge| gauge.read()).into()
+    }
+
+    /// How long things stayed in every stage, in microseconds, in the same order.
+    #[must_use]
+    pub fn stays_us(&self) -> Vec<(&'static str, Histogram<u64>)> {
+        self.all().map(|gauge| (gauge.name(), gauge.stays_us())).into()
+    }
+
+    fn all(&self) -> [&Arc<Gauge>; 8] {
+        let Self { ingest, batch, replicate, apply, prove, seal, index, archive, timeline: _ } = self;
+        [ingest, batch, replicate, apply, prove, seal, index, archive]
+    }
+}
+
+/// The running stages.
+#[derive(Debug)]
+pub struct Pipeline {
+    ingest: Ingest,
+    clock: Arc<EntryClock>,
+    accept: Accept,
+    batch: Running,
+    /// What brings new entries; ends first.
+    proposing: [Task; 2],
+    /// What answers those who would wait too long.
+    answering: [Task; 3],
+}
+
+/// What the stages up to the answer stand on.
+#[derive(Debug)]
+pub struct PipelineDeps {
+    /// The log, asked whether it takes writes.
+    pub wal: Wal,
+    /// Where entries are proposed.
+    pub consensus: Consensus,
+    /// What entries are applied to.
+    pub state: Arc<State>,
+    /// Tells of every segment that is sealed.
+    pub boundaries: Boundaries,
+    /// The way to the other members.
+    pub network: Arc<dyn Network>,
+    /// Who hears of a panic.
+    pub tasks: Tasks,
+    /// Whether the next segment has no room on the disk.
+    pub disk_is_full: Arc<AtomicBool>,
+    /// Tells this life of the member's process from all others.
+    pub life: u64,
+}
+
+impl Pipeline {
+    /// Wires the stages, last first, and starts them on the current runtime.
+    #[must_use]
+    pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
+        let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life } = deps;
+        let Config { pipeline, limits, storage, .. } = config;
+        let (inbox, queue) = stage::inbox();
+        let clock = Arc::new(EntryClock::new(consensus.clocks().clone(), limits.clock_skew_max_ms));
+        let age =
+            age::end_old_segments(consensus.clone(), state.clone(), clock.clone(), storage.segment_age());
+        let age = tasks.spawn("age", age);
+        let unsealed = Backpressure::new(state.clone(), boundaries, disk_is_full, storage.unsealed_bytes_max);
+        let (lost, watch_lost) = watch::channel(false);
+        let proposer =
+            Proposer::new(consensus.clone(), state.clone(), clock.clone(), wal.clone(), watch_lost);
+        let room = DiskSpace::new(wal.clone(), unsealed.clone());
+        let accept = Accept::serve(&*network, proposer.clone(), unsealed.clone(), room.clone());
+        let bounds = forward::Bounds {
+            leader_patience: config.consensus.leader_patience,
+            outcome_patience: limits.write_timeout,
+        };
+        let numbers = Numbers::new(consensus.id(), life, state.clone());
+        let forward = Forward::new(network, proposer, numbers, bounds);
+        let hand_over = hand_over::hand_over_to_better(consensus.clone(), room, forward.clone());
+        let hand_over = tasks.spawn("hand-over", hand_over);
+        let end_segment = EndSegment::new(
+            consensus.clone(),
+            state.clone(),
+            forward.clone(),
+            unsealed.clone(),
+            limits.write_timeout,
+        );
+        let gauge = gauges.replicate.clone();
+        let replicate = Replicate::new(
+            consensus.clone(),
+            state,
+            clock.clone(),
+            forward,
+            inbox.clone(),
+            gauge,
+            tasks.clone(),
+        );
+        let batch = BatchStage::new(
+            pipeline.into(),
+            consensus.round_trips().clone(),
+            replicate,
+            gauges.batch.clone(),
+        );
+        let batch = stage::spawn(batch, queue, &tasks);
+        let full_disk = tasks.spawn("full-disk", full_disk::answer_who_waits(wal.clone(), inbox.clone()));
+        let patience = config.consensus.leader_patience;
+        let no_quorum = no_quorum::answer_who_waits(consensus.clone(), patience, lost, inbox.clone());
+        let no_quorum = tasks.spawn("no-quorum", no_quorum);
+        let stalled = tasks.spawn("stalled", stalled::answer_who_waits(consensus.clone(), inbox.clone()));
+        let gauge = gauges.ingest.clone();
+        let ingest =
+            Ingest::new(pipeline.ingest_bytes_max, wal, consensus, inbox, gauge, unsealed, end_segment);
+        Self {
+            ingest,
+            clock,
+            accept,
+            batch,
+            proposing: [age, hand_over],
+            answering: [full_disk, no_quorum, stalled],
+        }
+    }
+
+    /// The entrance.
+    #[must_use]
+    pub fn ingest(&self) -> Ingest {
+        self.ingest.clone()
+    }
+
+    /// What gives entries their time while this member leads.
+    #[must_use]
+    pub fn clock(&self) -> Arc<EntryClock> {
+        self.clock.clone()
+    }
+
+    /// Waits until a stage has stopped and says why, if there is a why.
+    pub async fn stopped(&self) -> Option<String> {
+        self.batch.stopped().await
+    }
+
+    /// Refuses new requests, answers those admitted, stops.
+    pub async fn stop(self) -> Option<String> {
+        drop(self.proposing);
+        self.ingest.close();
+        self.accept.close();
+        let why = self.batch.stop().await;
+        drop(self.answering);
+        why
+    }
+}

@@ -1,0 +1,176 @@
+//! Admission for senders that drop what is refused: their requests wait for room instead.
+//!
+//! Half-read bodies that all wait for more room would block each other. So together they hold only a quarter of the
+//! pipeline's budget, and one request at a time, the one that has waited longest, may grow beyond that share and finish.
+
+use std::{sync::Arc, time::Duration};
+
+use proof::error::{Code, Error, Result};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout},
+};
+
+use super::ingest::{Ingest, Permit};
+
+/// How long a request waits in all. OpenTelemetry's exporters give up after 10 s.
+pub const WAIT_MAX: Duration = Duration::from_secs(8);
+
+/// The pause between two tries of what gives no signal when it is over.
+const RETRY_PAUSE: Duration = Duration::from_millis(10);
+
+/// Bytes that a request may hold without queueing behind large ones; also the unit of the share.
+const UNIT_BYTES: usize = 32 << 10;
+
+/// What waiting requests share.
+#[derive(Debug)]
+pub(super) struct WaitingRoom {
+    budget_bytes: usize,
+    share: Arc<Semaphore>,
+    overdraft: Arc<Semaphore>,
+}
+
+impl WaitingRoom {
+    pub fn new(budget_bytes: usize) -> Self {
+        let share = Arc::new(Semaphore::new(share_units(budget_bytes)));
+        Self { budget_bytes, share, overdraft: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+const fn share_units(budget_bytes: usize) -> usize {
+    budget_bytes / 4 / UNIT_BYTES
+}
+
+/// How long a request may still wait. The time that its sender takes is not counted.
+#[derive(Clone, Copy, Debug)]
+pub struct Patience(Duration);
+
+impl Default for Patience {
+    fn default() -> Self {
+        Self(WAIT_MAX)
+    }
+}
+
+impl Patience {
+    /// What is left for a request that has waited already.
+    #[must_use]
+    pub const fn after(waited: Duration) -> Self {
+        Self(WAIT_MAX.saturating_sub(waited))
+    }
+
+    /// Counts the time since a refused attempt began, and pauses. False when no time is left for another attempt.
+    pub async fn pause(&mut self, attempt_began: Instant) -> bool {
+        sleep(RETRY_PAUSE.min(self.0)).await;
+        self.0 = self.0.saturating_sub(attempt_began.elapsed());
+        !self.0.is_zero()
+    }
+
+    /// Repeats `attempt` until it succeeds.
+    ///
+    /// # Errors
+    /// The last attempt's, when the time is over or waiting cannot help.
+    pub async fn retry<T>(&mut self, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        loop {
+            match attempt() {
+                Err(error) if error.code() != Code::TooLarge && self.pause(Instant::now()).await => {}
+                result => return result,
+            }
+        }
+    }
+}
+
+/// One request's place in the waiting room; keep it until the request is answered.
+#[derive(Debug)]
+pub struct Seat {
+    /// What is left of the request's time.
+    pub patience: Patience,
+    ingest: Ingest,
+    permit: Option<Permit>,
+    covered_bytes: usize,
+    share: Vec<OwnedSemaphorePermit>,
+    overdraft: Option<OwnedSemaphorePermit>,
+}
+
+impl Seat {
+    /// A request that holds nothing yet.
+    #[must_use]
+    pub fn new(ingest: Ingest, patience: Patience) -> Self {
+        Self { patience, ingest, permit: None, covered_bytes: 0, share: Vec::new(), overdraft: None }
+    }
+
+    /// The most that one request can ever be given.
+    #[must_use]
+    pub fn bytes_max(&self) -> usize {
+        self.ingest.waiting_room().budget_bytes.saturating_sub(super::ingest::REQUEST_OVERHEAD_BYTES)
+    }
+
+    /// Waits until the request may hold `bytes` in all.
+    ///
+    /// # Errors
+    /// As [`Ingest::permit`], after the wait.
+    pub async fn cover(&mut self, bytes: usize) -> Result<()> {
+        if bytes > self.covered_bytes {
+            self.permit = Some(self.take_permit(bytes).await?);
+        }
+        Ok(())
+    }
+
+    /// As [`Seat::cover`], for a request that holds room already. False if it would have to wait.
+    pub fn try_cover(&mut self, bytes: usize) -> bool {
+        if bytes <= self.covered_bytes {
+            return true;
+        }
+        let (more, mut units) = (bytes / UNIT_BYTES - self.covered_bytes / UNIT_BYTES, None);
+        if more > 0 && self.overdraft.is_none() {
+            let share = Arc::clone(&self.ingest.waiting_room().share);
+            let Ok(taken) = share.try_acquire_many_owned(more as u32) else { return false };
+            units = Some(taken);
+        }
+        if self.permit.as_mut().is_none_or(|permit| permit.cover(bytes).is_err()) {
+            return false;
+        }
+        self.share.extend(units);
+        self.covered_bytes = bytes;
+        true
+    }
+
+    /// Waits for the permit to submit a draft of `bytes` with.
+    ///
+    /// # Errors
+    /// As [`Seat::cover`].
+    pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
+        // A request that never fits is refused at once, and a node that stops does not keep senders from the others.
+        if bytes > self.bytes_max() || self.ingest.is_closed() {
+            return self.ingest.permit(bytes);
+        }
+        self.grow_share(bytes).await?;
+        self.covered_bytes = self.covered_bytes.max(bytes);
+        match self.permit.take() {
+            Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
+            None => self.patience.retry(|| self.ingest.permit(bytes)).await,
+        }
+    }
+
+    async fn grow_share(&mut self, bytes: usize) -> Result<()> {
+        let more = (bytes / UNIT_BYTES).saturating_sub(self.covered_bytes / UNIT_BYTES);
+        if more == 0 || self.overdraft.is_some() {
+            return Ok(());
+        }
+        let WaitingRoom { budget_bytes, share, overdraft } = self.ingest.waiting_room();
+        let fits = bytes / UNIT_BYTES <= share_units(*budget_bytes);
+        let granted = async {
+            tokio::select! {
+                biased;
+                units = Arc::clone(share).acquire_many_owned(more as u32), if fits => self.share.extend(units),
+                turn = Arc::clone(overdraft).acquire_owned() => self.overdraft = turn.ok(),
+            }
+        };
+        let began = Instant::now();
+        let granted = timeout(self.patience.0, granted).await;
+        self.patience.0 = self.patience.0.saturating_sub(began.elapsed());
+        granted.map_err(|_| {
+            let why = "too many events are being written (pipeline.ingest_bytes_max); nothing was written";
+            Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
+        })
+    }
+}

@@ -1,0 +1,169 @@
+//! What this member answers to the others' Raft messages.
+//!
+//! Takes requests from the [`Network`] seam's lanes `Urgent` and `Append`, gives them to openraft, and its answers
+//! back.
+//!
+//! A member that is full lets its leader wait with entries, and only with those: it still votes, still hears
+//! heartbeats, and the leader's quorum goes on without it.
+
+use std::{fmt, io, sync::Arc, time::Duration};
+
+use base::env::{Lane, Network, PeerHandler};
+use openraft::{Raft, async_runtime::watch::WatchReceiver, raft::AppendEntriesResponse};
+use parking_lot::Mutex;
+use proof::types::NodeId;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+use super::{
+    Stall, TypeConfig,
+    catch_up::Behind,
+    follower_acks::FollowerAcks,
+    gone::SHORT_LEASE_LEVEL,
+    read_index::ReadIndex,
+    rpc::{Reply, Request},
+    state_machine::{Replica, StateMachine},
+    tie_break::TieBreak,
+};
+
+/// How long a leader waits for a member that is full before it is told so, and how often that member looks.
+const ROOM_PATIENCE: Duration = Duration::from_secs(1);
+const ROOM_PAUSE: Duration = Duration::from_millis(10);
+
+/// What every answer may ask.
+struct Deps {
+    raft: Raft<TypeConfig, StateMachine>,
+    reads: ReadIndex,
+    behind: Behind,
+    replica: Arc<dyn Replica>,
+    acks: Arc<FollowerAcks>,
+    /// Held by whoever waits for room, so that entries go on in the order they came.
+    room: tokio::sync::Mutex<()>,
+    gates: Gates,
+    network: Arc<dyn Network>,
+}
+
+/// What keeps a request from reaching openraft.
+pub struct Gates {
+    pub leases: Leases,
+    pub ties: Arc<TieBreak>,
+    pub stall: watch::Receiver<Option<Stall>>,
+}
+
+/// Leases that this member has granted and openraft does not know of: until they are over it votes for nobody, since its
+/// vote could elect another while a leader still reads under one of them.
+pub struct Leases {
+    /// How long the longest lasts that any version of this program reads under.
+    pub longest: Duration,
+    /// When the last of them is over. Before a restart this member may have granted one, which its own clock has
+    /// forgotten.
+    pub end: Mutex<Option<Instant>>,
+}
+
+/// Answers from now on.
+pub fn serve(
+    network: Arc<dyn Network>,
+    raft: &Raft<TypeConfig, StateMachine>,
+    reads: &ReadIndex,
+    behind: Behind,
+    replica: Arc<dyn Replica>,
+    acks: Arc<FollowerAcks>,
+    gates: Gates,
+) {
+    let (raft, reads, room) = (raft.clone(), reads.clone(), tokio::sync::Mutex::new(()));
+    let deps = Deps { raft, reads, behind, replica, acks, room, gates, network: network.clone() };
+    let deps = Arc::new(deps);
+    network.serve(Lane::Urgent, handler(deps.clone(), Lane::Urgent));
+    network.serve(Lane::Append, handler(deps, Lane::Append));
+}
+
+/// From now on whoever asks is told to ask again later: consensus is about to stop.
+pub fn stop(network: &dyn Network) {
+    let stopping: PeerHandler = Arc::new(|_, _| {
+        let why = io::Error::new(io::ErrorKind::NotConnected, "this member is stopping");
+        Box::pin(std::future::ready(Err(why)))
+    });
+    network.serve(Lane::Urgent, stopping.clone());
+    network.serve(Lane::Append, stopping);
+}
+
+fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
+    Arc::new(move |from, request| {
+        let deps = deps.clone();
+        Box::pin(async move {
+            let Deps { raft, reads, behind, gates: Gates { leases, ties, stall }, .. } = &*deps;
+            // Requests would pile up in memory for as long as the disk hangs.
+            if stall.borrow().as_ref().is_some_and(|stall| stall.is_log) {
+                return Err(io::Error::new(io::ErrorKind::NotConnected, "this member's log is stalled"));
+            }
+            let may_vote = leases.end.lock().is_none_or(|end| Instant::now() >= end);
+            let not_yet = || {
+                io::Error::new(io::ErrorKind::NotConnected, "this member has granted a lease that may last")
+            };
+            let failed = |error: &dyn fmt::Display| io::Error::other(error.to_string());
+            let reply = match Request::decode(&request).map_err(io::Error::other)? {
+                // A leader that hands over has given its own lease up.
+                Request::Vote(ask) if !may_vote && !ask.leadership_transfer => return Err(not_yet()),
+                Request::PreVote(_) if !may_vote => return Err(not_yet()),
+                Request::PreVote(ask) if ties.drops(from, (ask.vote.leader_id.term, ask.last_log_id)) => {
+                    return Err(io::Error::other("this member stands for the same term"));
+                }
+                Request::Vote(ask) => Reply::Vote(raft.vote(ask).await.map_err(|e| failed(&e))?),
+                Request::PreVote(ask) => Reply::Vote(raft.pre_vote(ask).await.map_err(|e| failed(&e))?),
+                Request::Append(append) => {
+                    // What says nothing new on the lane of entries is about those before it, which may still wait.
+                    if lane == Lane::Append {
+                        deps.wait_for_room(!append.entries.is_empty()).await?;
+                    }
+                    let answer = raft.append_entries(append).await.map_err(|e| failed(&e))?;
+                    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
+                        deps.acks.note_leader();
+                        deps.note_long_lease(from);
+                    }
+                    Reply::Append(answer)
+                }
+                Request::TransferLeader(ask) => {
+                    let taken = raft.handle_transfer_leader(ask).await.map_err(|e| failed(&e))?;
+                    Reply::TransferLeader(taken.map_err(|why| why.to_string()))
+                }
+                Request::CatchUp(ask) => {
+                    let known = raft.metrics().borrow_watched().vote;
+                    Reply::CatchUp(behind.answer(known, ask))
+                }
+                Request::ReadIndex => Reply::ReadIndex(reads.get_as_leader().await.ok()),
+            };
+            reply.encode().map_err(io::Error::other)
+        })
+    })
+}
+
+impl Deps {
+    /// A leader of an older version reads under a lease that openraft does not keep for it here any more.
+    fn note_long_lease(&self, leader: NodeId) {
+        if self.network.feature_level(leader).is_some_and(|level| level < SHORT_LEASE_LEVEL) {
+            *self.gates.leases.end.lock() = Some(Instant::now() + self.gates.leases.longest);
+        }
+    }
+
+    /// Waits until those before it have gone on, and for room if it needs any.
+    ///
+    /// # Errors
+    /// `WouldBlock` when there is none for a while: the leader tries again after a pause.
+    async fn wait_for_room(&self, needs_room: bool) -> io::Result<()> {
+        let _in_order = self.room.lock().await;
+        if !needs_room {
+            return Ok(());
+        }
+        let deadline = Instant::now() + ROOM_PATIENCE;
+        while self.replica.is_full() {
+            if Instant::now() >= deadline {
+                let why = "this member's segments are written more slowly than records come";
+                return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
+            }
+            sleep(ROOM_PAUSE).await;
+        }
+        Ok(())
+    }
+}

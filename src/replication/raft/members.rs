@@ -1,0 +1,200 @@
+//! Who belongs to the group: its members, and the ways to change them.
+//!
+//! Takes changes on the member that leads and makes them entries of the log; openraft takes a group through a joint
+//! membership where voters change (Ongaro's thesis, section 4.3).
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use base::planted::is_planted;
+use openraft::{
+    ChangeMembers,
+    errors::{ClientWriteError, RaftError},
+    raft::Precondition,
+};
+use proof::{
+    error::{Code, Error, Result},
+    types::NodeId,
+};
+use store::state::boundary::Boundary;
+use tokio::time::{Instant, sleep};
+
+use super::{Consensus, Refusal, TypeConfig, codec, error_text};
+
+/// One member: where it is reached, and what it is there for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// Node traffic.
+    pub raft_addr: String,
+    /// Clients.
+    pub http_addr: String,
+    /// Which of the directories with its id it is, so that another one that claims the id is known; 0 = not known.
+    pub incarnation: u64,
+    /// Whether it never becomes a voter: it serves reads.
+    pub stays_learner: bool,
+}
+
+/// A change of the membership.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds a member that does not vote, or writes down that one is reached elsewhere.
+    Add(NodeId, Member),
+    /// Makes these members voters, beside those that are.
+    Promote(BTreeSet<NodeId>),
+    /// Makes these members the voters, and no others; who does not vote any more leaves.
+    Replace(BTreeSet<NodeId>),
+    /// Takes members out.
+    Remove(BTreeSet<NodeId>),
+}
+
+/// The members that a segment's boundary names, for whoever needs them before consensus runs.
+///
+/// # Errors
+/// [`Code::Corrupt`] when it names none.
+pub fn members_in(boundary: &Boundary) -> Result<BTreeMap<NodeId, Member>> {
+    let (membership, _) = codec::decode_stored_membership(&boundary.membership)?;
+    Ok(membership.membership().nodes().map(|(id, member)| (*id, member.clone())).collect())
+}
+
+/// Entries that an heir may lack: nothing new is proposed meanwhile, so it has them soon.
+pub const HEIR_BEHIND_MAX: u64 = 64;
+
+/// Between two looks whether leadership has passed.
+const PAUSE: Duration = Duration::from_millis(5);
+
+impl Consensus {
+    /// Makes a change and waits until it is in force.
+    ///
+    /// # Errors
+    /// Who leads, where this member does not; what the outcome is unknown for.
+    pub async fn change(&self, change: Change) -> std::result::Result<(), Refusal> {
+        let still_leads = self.confirmed_lead().await?;
+        self.finish_what_was_begun().await;
+        // A leader that has been taken out leads until it has told the others. openraft's core does not survive a change
+        // that is given to it then.
+        if self.raft.is_leader() && !self.raft.voter_ids().any(|voter| voter == self.me) {
+            return Err(Refusal::NotLeader { leader: None });
+        }
+        let (changes, keeps_who_leaves) = match change {
+            Change::Add(id, member) if self.member(id).is_some() => {
+                (ChangeMembers::SetNodes(BTreeMap::from([(id, member)])), true)
+            }
+            Change::Add(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
+            Change::Promote(ids) => (ChangeMembers::AddVoterIds(ids), true),
+            Change::Replace(ids) => (ChangeMembers::ReplaceAllVoters(ids), false),
+            Change::Remove(ids) => {
+                let voters: BTreeSet<NodeId> =
+                    self.raft.voter_ids().filter(|voter| ids.contains(voter)).collect();
+                let removed = match voters.is_empty() {
+                    true => ChangeMembers::RemoveNodes(ids),
+                    false => ChangeMembers::RemoveVoters(voters),
+                };
+                (removed, false)
+            }
+        };
+        let result = self.raft.change_membership_if(changes, keeps_who_leaves, still_leads).await;
+        result.map(drop).map_err(|error| match error {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
+                Refusal::NotLeader { leader: forward.leader_id }
+            }
+            other => Refusal::Unknown(error_text::of_change(&other)),
+        })
+    }
+
+    /// Waits until this leader has applied an entry of its own term; what holds as long as it leads in that term.
+    ///
+    /// A leader that was lost between the two steps of a change may have the second one in its log. Whoever follows it
+    /// and changes the voters back in one step would commit by a quorum that shares nobody with that leader's. An entry of
+    /// the new term on a quorum of both keeps the lost leader from being elected (Ongaro, "bug in single-server membership
+    /// changes", 2015).
+    pub(super) async fn confirmed_lead(
+        &self,
+    ) -> std::result::Result<Option<Precondition<TypeConfig>>, Refusal> {
+        if is_planted(self.sabotage.change_unconfirmed) {
+            return Ok(None);
+        }
+        let index = self.reads.get_as_leader().await.map_err(|leader| Refusal::NotLeader { leader })?;
+        // Nothing was proposed.
+        self.wait_applied(index).await.map_err(|_| Refusal::NotLeader { leader: None })?;
+        Ok(Some(Precondition::CommittedLeaderId { committed_leader_id: index.leader_id }))
+    }
+
+    /// A member by its id.
+    #[must_use]
+    pub fn member(&self, id: NodeId) -> Option<Member> {
+        super::member(&self.raft, id)
+    }
+
+    /// Whether a member answers what this leader sends from now on, heartbeats at least.
+    pub async fn answers(&self, id: NodeId) -> bool {
+        id == self.me || self.acks.wait_for(id, self.silence_max).await
+    }
+
+    /// Whether a member has the log up to this entry now: it says so to what this leader sends from now on. What it has
+    /// said before may be lost.
+    pub async fn still_has(&self, id: NodeId, index: u64) -> bool {
+        self.acks.wait_kept(id, index, self.silence_max).await
+    }
+
+    /// Hands leadership to another voter and waits until it leads.
+    ///
+    /// # Errors
+    /// [`Code::Conflict`] when it does not answer this leader: nothing is changed then. [`Code::NoQuorum`] when it has
+    /// not taken leadership within `patience`; then this one may still lead, or yet another.
+    pub async fn transfer_leadership(&self, to: NodeId, patience: Duration) -> Result<()> {
+        let refused = |why: String| Error::new(Code::NoQuorum, why).retry_after(Duration::from_millis(500));
+        if self.raft.is_leader() && !self.answers(to).await {
+            let why = format!("member {to} does not answer, so it cannot lead: leadership stays where it is");
+            return Err(Error::new(Code::Conflict, why));
+        }
+        let give_up = Instant::now() + patience;
+        while self.raft.is_leader() {
+            let stopped = |_| refused("consensus has stopped".into());
+            self.raft.trigger().transfer_leader(to).await.map_err(stopped)?;
+            let next_try = Instant::now() + patience / 4;
+            while self.raft.is_leader() && Instant::now() < next_try {
+                sleep(PAUSE).await;
+            }
+            if self.raft.is_leader() && Instant::now() >= give_up {
+                return Err(refused(format!("member {to} did not take leadership over")));
+            }
+        }
+        loop {
+            match self.leader() {
+                Some((leader, _)) if leader == to => return Ok(()),
+                Some((leader, _)) if leader != self.me => {
+                    return Err(refused(format!("member {leader} leads now, not member {to}")));
+                }
+                _ if Instant::now() >= give_up => {
+                    return Err(refused(format!(
+                        "member {to} did not take leadership over, and nobody leads"
+                    )));
+                }
+                _ => sleep(PAUSE).await,
+            }
+        }
+    }
+
+    /// Leaves leadership, if it is this member's, to the voter that has most of the log, and to one whose clock is right
+    /// rather than to another that has about all of it, too; returns at once where nobody else votes.
+    pub async fn hand_over(&self, patience: Duration) {
+        if !self.raft.is_leader() {
+            return;
+        }
+        let positions = self.positions();
+        let others = positions
+            .replicated
+            .into_iter()
+            .filter(|(id, _)| *id != self.me && positions.voters.contains(id));
+        let fitness = |(id, has): &(NodeId, u64)| {
+            let has_about_all = has.saturating_add(HEIR_BEHIND_MAX) >= positions.proposed;
+            (self.is_answered_by(*id), has_about_all, self.clocks.vouches_for(*id), *has)
+        };
+        let Some((heir, _)) = others.max_by_key(fitness) else { return };
+        if let Err(error) = self.transfer_leadership(heir, patience).await {
+            base::warn!(%error, heir, "leadership transfer failed; the remaining members will elect a leader");
+        }
+    }
+}

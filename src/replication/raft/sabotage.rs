@@ -1,0 +1,46 @@
+//! Bugs that simulations plant, to see whether they find them.
+
+use base::planted::Planted;
+
+/// Bugs of a member among others; empty in a release. The log has its own
+/// ([`store::wal::Sabotage`]).
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Sabotage {
+    /// A leader answers read barriers without asking the others whether it still leads.
+    pub skip_read_round: Planted,
+    /// A reader who comes while a round is on its way takes that round's answer.
+    pub join_running_round: Planted,
+    /// A leader answers reads under a lease without looking at the lease.
+    pub skip_lease: Planted,
+    /// A follower answers reads without asking the leader.
+    pub read_anywhere: Planted,
+    /// Reads do not wait until the entry that they need is applied.
+    pub skip_apply_wait: Planted,
+    /// A member that was just started votes, whatever lease it may have granted before.
+    pub vote_in_lease: Planted,
+    /// A vote counts before it is on disk, and is lost with the power.
+    pub skip_vote_sync: Planted,
+    /// A leader changes the members before an entry of its own term is applied.
+    pub change_unconfirmed: Planted,
+    /// Nobody finishes a change of the voters whose leader was lost half-way.
+    pub leave_joint: Planted,
+    /// A leader that was started again leads on in its term.
+    pub lead_on: Planted,
+    /// Entries of a leader count before they are on disk.
+    pub skip_append_sync: Planted,
+    /// A start applies the last entry that it replays twice.
+    pub replay_twice: Planted,
+    /// Nobody remembers which entries members have forwarded.
+    pub forget_forwarded: Planted,
+    /// Entries that come from other members get a time of an hour later.
+    pub stamp_wrong_time: Planted,
+    /// A member goes by its own clock, whatever the others say.
+    pub trust_own_clock: Planted,
+    /// A start remembers no answers by idempotency key.
+    pub forget_answers: Planted,
+    /// Fetched segments are put in place as they came.
+    pub skip_verification: Planted,
+    /// Events expire one segment too far.
+    pub expire_too_far: Planted,
+}

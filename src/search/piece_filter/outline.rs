@@ -1,0 +1,144 @@
+//! What the head of a filter says about a segment's labels and own times. It is stored as an rkyv archive.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use proof::types::Seq;
+use rkyv::{Archive, Deserialize, Serialize, rancor};
+
+use crate::query::{Clock, LabelSet, SettingsTable};
+
+/// The labels and own times of one segment. The default says nothing.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outline {
+    /// The streams that have events with labels or metadata, sorted by name.
+    pub streams: Vec<StreamLabels>,
+    /// Whether all other streams have only plain events.
+    pub has_all_streams: bool,
+    /// The settings that counted for the segment's streams.
+    pub(super) rules: Vec<Rule>,
+    /// None unless a rule has a time field.
+    pub(super) zones: Vec<StoredZone>,
+}
+
+/// The label sets of one stream in one segment.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub struct StreamLabels {
+    /// The stream's name.
+    pub name: String,
+    pub(super) sets: Vec<Vec<u8>>,
+    /// Whether all sets had room.
+    pub is_complete: bool,
+}
+
+impl StreamLabels {
+    /// An empty set stands for the events without labels.
+    pub fn sets(&self) -> impl Iterator<Item = LabelSet<'_>> {
+        self.sets.iter().map(|set| LabelSet(set.into()))
+    }
+}
+
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub(super) struct Rule {
+    pub pattern: String,
+    pub time_field: Option<String>,
+    pub time_zone: Option<String>,
+}
+
+/// Consecutive positions with about a stripe of events.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct StoredZone {
+    pub positions: Range<u64>,
+    pub arrival_ns: Range<i64>,
+    pub times: Vec<RuleTimes>,
+}
+
+/// The own times of the events of one rule in one zone.
+#[derive(Archive, Serialize, Deserialize, Clone, Debug, PartialEq, Eq)]
+pub(super) struct RuleTimes {
+    pub rule: u16,
+    pub own_ns: Option<Range<i64>>,
+    pub has_unreadable: bool,
+}
+
+/// Positions whose wanted events have their times within a range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Zone {
+    /// The positions.
+    pub positions: Range<Seq>,
+    /// The times, in nanoseconds since 1970.
+    pub times: Range<i64>,
+}
+
+impl Zone {
+    /// The zone with the times that both `all` and `wanted` have, if there are any.
+    pub fn within(
+        positions: Range<Seq>,
+        all: impl IntoIterator<Item = Range<i64>>,
+        wanted: &Range<i64>,
+    ) -> Option<Self> {
+        let shared = all
+            .into_iter()
+            .map(|times| times.start.max(wanted.start)..times.end.min(wanted.end))
+            .filter(|times| !times.is_empty());
+        Some(Self { positions, times: shared.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))? })
+    }
+
+    /// The nanoseconds from the start of one millisecond to the end of another.
+    #[must_use]
+    pub fn arrival_ns(first_ms: u64, last_ms: u64) -> Range<i64> {
+        let ns = |ms: u64| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
+        ns(first_ms)..ns(last_ms.saturating_add(1))
+    }
+}
+
+impl Outline {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        rkyv::to_bytes::<rancor::Failure>(self).map(|bytes| bytes.to_vec()).unwrap_or_default()
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        rkyv::from_bytes::<Self, rancor::Failure>(bytes).ok()
+    }
+
+    /// Whether it has the times that `settings` ask for, of one of the segment's streams.
+    #[must_use]
+    pub fn has_times_of(&self, stream: &str, settings: &SettingsTable) -> bool {
+        self.rule_of(stream, settings).is_some()
+    }
+
+    /// The zones in which these streams of the segment may have `wanted` times; none if the outline cannot tell.
+    pub fn zones<'a>(
+        &self,
+        streams: impl Iterator<Item = &'a str>,
+        settings: &SettingsTable,
+        wanted: &Range<i64>,
+    ) -> Option<Vec<Zone>> {
+        let rules: BTreeSet<_> =
+            streams.map(|stream| self.rule_of(stream, settings)).collect::<Option<_>>()?;
+        let zone = |zone: &StoredZone| {
+            let times = || zone.times.iter().filter(|times| rules.contains(&Some(times.rule.into())));
+            let own = times()
+                .filter_map(|times| times.own_ns.clone())
+                .map(|own| own.start..own.end.saturating_add(Clock::NUMBER_MAX_NS));
+            let arrival = (rules.contains(&None) || times().any(|times| times.has_unreadable))
+                .then(|| zone.arrival_ns.clone());
+            Zone::within(Seq(zone.positions.start)..Seq(zone.positions.end), own.chain(arrival), wanted)
+        };
+        (!self.zones.is_empty()).then(|| self.zones.iter().filter_map(zone).collect())
+    }
+
+    /// The rule that has a stream's times, or `Some(None)` if the stream goes by arrival.
+    fn rule_of(&self, stream: &str, settings: &SettingsTable) -> Option<Option<usize>> {
+        let Some((_, now)) = settings.of(stream).filter(|(_, now)| now.time_field.is_some()) else {
+            return Some(None);
+        };
+        let ranked = self
+            .rules
+            .iter()
+            .enumerate()
+            .filter_map(|(at, rule)| Some((SettingsTable::rank(&rule.pattern, stream)?, at)));
+        let (_, at) = ranked.max()?;
+        let then = &self.rules[at];
+        (then.time_field == now.time_field && then.time_zone == now.time_zone).then_some(Some(at))
+    }
+}

@@ -1,0 +1,223 @@
+//! What a valid query probably does not mean, judged by the fields that a sample of its streams really has.
+
+use base::spelling::nearest;
+
+use super::{
+    FieldSample, Query, Selector, View,
+    fields::is_of_envelope,
+    log::{Expected, Format, LogQuery, SENDER, STREAM, Stage, TextTest, is_reserved},
+    sample::Field,
+};
+
+/// Names that are looked at, and warnings that are given.
+const USES_MAX: usize = 32;
+const WARNINGS_MAX: usize = 3;
+
+/// Grafana groups by these on its own.
+const OPTIONAL: [&str; 3] = ["level", "detected_level", "__error_details__"];
+
+/// A place where a query names a field.
+#[derive(Clone, Debug)]
+struct Use {
+    name: String,
+    test: Option<TextTest>,
+    is_in_selector: bool,
+    /// Whether a stage before it can make fields.
+    is_parsed: bool,
+}
+
+/// The fields that a query names, to be compared with a sample.
+#[derive(Clone, Debug)]
+pub struct Advisor {
+    log: LogQuery,
+    uses: Vec<Use>,
+    is_empty: bool,
+}
+
+impl Query {
+    /// None if a sample could say nothing about the result, which `is_empty` or not.
+    #[must_use]
+    pub fn advisor(&self, is_empty: bool) -> Option<Advisor> {
+        let (log, mut uses) = (self.log()?, Vec::new());
+        let mut add = |name: &str, test: Option<&TextTest>, is_in_selector, is_parsed| {
+            // A result shows that the fields which have to match exist.
+            let is_doubtful = is_empty || test.is_none_or(|test| test.is_negated);
+            if is_doubtful && !is_reserved(name.as_bytes()) && uses.len() < USES_MAX {
+                uses.push(Use { name: name.to_owned(), test: test.cloned(), is_in_selector, is_parsed });
+            }
+        };
+        log.selector.0.iter().for_each(|(name, test)| add(name, Some(test), true, false));
+        let mut is_parsed = false;
+        for stage in &log.stages {
+            match stage {
+                Stage::Filter(filter) => filter
+                    .conditions()
+                    .into_iter()
+                    .filter(|(_, test)| is_empty || test.is_some())
+                    .for_each(|(name, test)| add(name, test, false, is_parsed)),
+                Stage::Drop(_) | Stage::Keep(_) | Stage::Line(_) | Stage::Decolorize => {}
+                _ => {
+                    stage.reads().into_iter().for_each(|name| add(name, None, false, is_parsed));
+                    is_parsed = true;
+                }
+            }
+        }
+        if let Self::Metric(metric) = self
+            && let Some(part) = metric.parts().into_iter().find(|part| part.range().is_some())
+        {
+            let unwrapped = part.range().and_then(|range| range.unwrap.clone()).filter(|_| is_empty);
+            let names = part.named_labels().into_iter().chain(unwrapped.map(|(name, _)| name));
+            names
+                .filter(|name| !OPTIONAL.contains(&name.as_str()))
+                .for_each(|name| add(&name, None, false, is_parsed));
+        }
+        (!uses.is_empty()).then(|| Advisor { log: log.clone(), uses, is_empty })
+    }
+
+    /// Names a sender that the query may fail to exclude.
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        let name = self.log()?.conditions().find_map(|condition| match condition {
+            (SENDER, Some(TextTest { expected: Expected::Text(name), is_negated: true }))
+                if !name.is_empty() && !name.contains('#') =>
+            {
+                Some(name)
+            }
+            _ => None,
+        })?;
+        Some(format!(
+            "sender!={name:?} does not exclude a key from `scribe access create`, whose name ends in #ID; \
+             a pattern such as sender!~\"ann(#.*)?\" does"
+        ))
+    }
+
+    /// Which of the ledger's labels may have been taken for a field of the events.
+    #[must_use]
+    pub fn advice_if_empty(&self) -> Option<String> {
+        let log = self.log()?;
+        if log.uses_sender() {
+            let advice = "an API key's name ends in #ID, as in sender=~\"ann#.*\"; an event's own field is sender_extracted";
+            return Some(advice.to_owned());
+        }
+        let parsed = log.stages.iter().skip_while(|stage| !matches!(stage, Stage::Extract(Format::Json)));
+        let name = parsed
+            .flat_map(Stage::reads)
+            .find(|name| is_reserved(name.as_bytes()) && !name.starts_with('_'))?;
+        Some(format!("{name} is the ledger's own label; an event's field of that name is {name}_extracted"))
+    }
+}
+
+impl LogQuery {
+    fn conditions(&self) -> impl Iterator<Item = (&str, Option<&TextTest>)> {
+        let of_stages = self.stages.iter().flat_map(|stage| {
+            if let Stage::Filter(filter) = stage { filter.conditions() } else { Vec::new() }
+        });
+        self.selector.0.iter().map(|(name, test)| (name.as_str(), Some(test))).chain(of_stages)
+    }
+}
+
+impl Advisor {
+    /// The events to sample: those of the selector, and if there are none, those of its streams.
+    #[must_use]
+    pub fn selectors(&self) -> Vec<Selector> {
+        let mut all = vec![self.log.selector.clone(); 1 + usize::from(self.log.selector.has_labels())];
+        all.iter_mut().skip(1).for_each(|streams| streams.0.retain(|(name, _)| name == STREAM));
+        all
+    }
+
+    /// An empty sample, which runs the query's stages but removes no field.
+    #[must_use]
+    pub fn sample(&self) -> FieldSample {
+        let mut log = self.log.clone();
+        log.stages.retain(|stage| !matches!(stage, Stage::Drop(_) | Stage::Keep(_)));
+        FieldSample::new(&log)
+    }
+
+    /// What the sample says about the query's fields.
+    #[must_use]
+    pub fn warnings(&self, sample: &FieldSample) -> Vec<String> {
+        let mut warnings: Vec<_> = self
+            .uses
+            .iter()
+            .filter(|_| sample.is_telling())
+            .filter_map(|used| self.warning(used, sample))
+            .collect();
+        warnings.dedup();
+        warnings.truncate(WARNINGS_MAX);
+        warnings
+    }
+
+    fn warning(&self, used: &Use, sample: &FieldSample) -> Option<String> {
+        let Use { name, is_in_selector, is_parsed, .. } = used;
+        let is_renamed =
+            self.log.stages.iter().any(|stage| matches!(stage, Stage::Rename { old, .. } if old == name));
+        let is_of_push = sample.has_pushed && *is_parsed && is_of_envelope(name);
+        let is_line = self.log.view == View::Line;
+        let Some(field) = sample.fields.get(name) else {
+            return (!is_renamed && !is_of_push).then(|| missing(used, sample));
+        };
+        let parser = field.parsers.first().unwrap_or(&"json");
+        if *is_in_selector && !field.is_label {
+            let stage = if field.is_metadata { String::new() } else { format!("| {parser} ") };
+            Some(format!(
+                "{name} is a field and not a label, so it is empty in a selector: filter by {stage}| {name}=…"
+            ))
+        } else if *is_in_selector
+            || is_renamed
+            || is_of_push
+            || *is_parsed && field.is_in_result
+            || is_line && (field.is_label || field.is_metadata)
+        {
+            other_case(used, field).filter(|_| self.is_empty)
+        } else if !is_line && sample.has_pushed {
+            Some(format!(
+                "{name} is a field of pushed entries, which a query sees with view=line, or --view line"
+            ))
+        } else {
+            Some(format!("no | {parser} comes before the field {name}, so it is empty in every event"))
+        }
+    }
+}
+
+fn other_case(Use { name, test, .. }: &Use, field: &Field) -> Option<String> {
+    let Some(TextTest { expected: Expected::Text(wanted), is_negated: false }) = test else { return None };
+    let lower = (!field.values.contains(wanted)).then(|| wanted.to_lowercase())?;
+    let other = field.values.iter().find(|value| value.to_lowercase() == lower)?;
+    Some(format!("case counts, and {name} has the value {other:?}"))
+}
+
+fn missing(Use { name, is_parsed, is_in_selector, .. }: &Use, sample: &FieldSample) -> String {
+    let lower = name.to_lowercase();
+    let names = || {
+        sample
+            .fields
+            .iter()
+            .filter(|(_, field)| field.is_label || !is_in_selector)
+            .map(|(name, _)| name.as_str())
+    };
+    let is_end_of = |other: &&str| {
+        other
+            .to_lowercase()
+            .strip_suffix(&lower)
+            .is_some_and(|start| start.is_empty() || start.ends_with('_'))
+    };
+    let array = sample.in_arrays.get(name).or_else(|| {
+        sample.in_arrays.iter().find(|(other, _)| is_end_of(&other.as_str())).map(|(_, path)| path)
+    });
+    let advice = if let Some(other) = names().filter(is_end_of).min_by_key(|other| other.len()) {
+        format!("; did you mean {other}?")
+    } else if let Some(outer) = sample.in_strings.get(name) {
+        format!("; it is in the JSON within {outer}: use | json | line_format \"{{{{.{outer}}}}}\" | json")
+    } else if let Some(path) = array {
+        format!("; | json skips arrays: use | json {name}={}", super::quote(path))
+    } else {
+        nearest(name, names()).map_or_else(String::new, |other| format!("; did you mean {other}?"))
+    };
+    let advice = if advice.is_empty() && !is_in_selector && !is_parsed {
+        ", and no | json or | logfmt comes before it".to_owned()
+    } else {
+        advice
+    };
+    let what = if *is_in_selector { "label" } else { "field" };
+    format!("none of the {} sampled events has the {what} {name}{advice}", sample.events)
+}

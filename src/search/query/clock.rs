@@ -1,0 +1,114 @@
+//! The time by which a search selects, orders and counts an event: its own where its stream has a time field, else its arrival.
+
+use std::sync::Arc;
+
+use proof::error::Result;
+
+use super::{Event, SettingsTable, StreamSettings, TimeField};
+
+/// Events whose own time could not be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Unreadable {
+    /// The position of one, and what it has in the field.
+    example: Option<(u64, String)>,
+}
+
+impl Unreadable {
+    /// Keeps an example, if there is no better one.
+    pub fn note_example(&mut self, seq: u64, field: &TimeField) {
+        if self.example.as_ref().is_none_or(|(_, value)| value.is_empty()) {
+            self.example = Some((seq, field.last_value()));
+        }
+    }
+
+    /// A warning that shows one of them.
+    #[must_use]
+    pub fn warning(&self, are_left_out: bool) -> Option<String> {
+        let (seq, value) = self.example.as_ref()?;
+        let fate = if are_left_out { "are left out" } else { "take their time of arrival" };
+        let cause = if value.is_empty() {
+            "lacks the field".to_owned()
+        } else {
+            format!("has {value:?}; a time without a zone needs time_zone, or --time-zone")
+        };
+        Some(format!("events without a readable time {fate}: the one at position {seq} {cause}"))
+    }
+}
+
+/// Tells the times of events.
+#[derive(Clone, Debug, Default)]
+pub struct Clock {
+    settings: Arc<SettingsTable>,
+    /// Whether an event without a readable time has none, instead of its arrival.
+    leaves_out: bool,
+    is_numbered: bool,
+    /// The last stream, and its field.
+    last: (String, Option<TimeField>),
+    unreadable: Unreadable,
+}
+
+impl Clock {
+    /// The most that [`Clock::numbered`] adds to a time.
+    pub const NUMBER_MAX_NS: i64 = 999_999;
+
+    /// By the streams' settings.
+    #[must_use]
+    pub fn new(settings: Arc<SettingsTable>) -> Self {
+        Self { settings, ..Self::default() }
+    }
+
+    /// By one field of all streams. An event without a readable time is left out.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](proof::error::Code::Malformed) for an invalid path or zone.
+    pub fn of_field(path: &str, zone: Option<&str>) -> Result<Self> {
+        let settings = StreamSettings {
+            time_field: Some(path.into()),
+            time_zone: zone.map(Into::into),
+            columns: Vec::new(),
+        };
+        Ok(Self { leaves_out: true, ..Self::new(Arc::new(SettingsTable::default().with("*", settings)?)) })
+    }
+
+    /// Puts the last digits of an event's position into those below a millisecond that its time lacks: Loki's clients page by time.
+    #[must_use]
+    pub fn numbered(self) -> Self {
+        Self { is_numbered: true, ..self }
+    }
+
+    /// Which stream has which field.
+    #[must_use]
+    pub const fn settings(&self) -> &Arc<SettingsTable> {
+        &self.settings
+    }
+
+    /// The time of an event that arrived at `arrival_ns`. If its own is unreadable, the error has the one that it takes instead.
+    pub fn time_ns(&mut self, event: &Event<'_>, arrival_ns: i64) -> Result<i64, Option<i64>> {
+        let (stream, field) = &mut self.last;
+        if stream != event.stream {
+            event.stream.clone_into(stream);
+            *field = self.settings.of(stream).and_then(|(_, settings)| settings.reader().ok()?);
+        }
+        let Some(field) = field else { return Ok(arrival_ns) };
+        let time = field.read(event.line).and_then(|time| {
+            let number = if self.is_numbered {
+                event.seq % time.unit_ns.min(Self::NUMBER_MAX_NS as u64 + 1)
+            } else {
+                0
+            };
+            Some(time.usable_ns()? + number as i64)
+        });
+        time.ok_or((!self.leaves_out).then_some(arrival_ns))
+    }
+
+    /// Notes that the last event matters to the result, and had no readable time.
+    pub fn note_unreadable(&mut self, seq: u64) {
+        self.last.1.iter().for_each(|field| self.unreadable.note_example(seq, field));
+    }
+
+    /// See [`Unreadable::warning`].
+    #[must_use]
+    pub fn warning(&self) -> Option<String> {
+        self.unreadable.warning(self.leaves_out)
+    }
+}

@@ -1,0 +1,327 @@
+//! Counts events for a metric query.
+//!
+//! The starts and ends of all windows cut time into intervals. An event is added to one cell, that of its series and
+//! interval, however many windows cover it; `windows` then slides the window over the cells.
+
+use std::ops::Range;
+
+use hashbrown::HashMap;
+use proof::error::Result;
+
+use super::{
+    matcher::{Event, Matcher},
+    metric::{Function, Grouping, LogRange, MetricQuery, Operation, Reducer, Source},
+    plan::Output,
+    refusal,
+    samples::{self, Budget, SERIES_MAX, Series},
+    windows::{Cell, Slider},
+};
+
+/// The most steps between the first sample and the last.
+pub const STEPS_MAX: i64 = 11_000;
+
+/// What a series and a cell take beside the labels, with their share of tables that have just grown.
+const SERIES_BYTES: usize = 160;
+const CELL_BYTES: usize = 80;
+
+/// What an unwrapped value takes, with spare capacity and its copy in a window.
+const VALUE_BYTES: usize = 32;
+
+/// The times of the samples: `start_ns + k * step_ns`, up to and including `end_ns`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Steps {
+    /// The first sample's time.
+    pub start_ns: i64,
+    /// Equal to `start_ns` for an instant query.
+    pub end_ns: i64,
+    /// Ignored for an instant query.
+    pub step_ns: i64,
+}
+
+impl Steps {
+    pub(super) fn times(self) -> Result<Vec<i64>> {
+        let (start, step) = (i128::from(self.start_ns), i128::from(self.step_ns));
+        let count = match i128::from(self.end_ns) - start {
+            0 => 0,
+            ..0 => return Err(refusal("end is before start")),
+            _ if step <= 0 => return Err(refusal("step must be greater than 0")),
+            span => span / step,
+        };
+        if count > STEPS_MAX.into() {
+            let advice = "use a larger step or a shorter time range";
+            return Err(refusal(format!(
+                "the query has {count} steps, and the limit is {STEPS_MAX}: {advice}"
+            )));
+        }
+        Ok((0..=count).map(|index| (start + index * step) as i64).collect())
+    }
+}
+
+/// The state of one metric query while events are added, in any order.
+#[derive(Debug)]
+pub struct Counter {
+    source: Source,
+    /// None for a constant.
+    matcher: Option<Matcher>,
+    /// An innermost `sum` is applied while counting, so its input series never exist.
+    grouping: Grouping,
+    /// The labels that operations group by.
+    named: Vec<String>,
+    operations: Vec<Operation>,
+    times: Vec<i64>,
+    /// The intervals of each sample.
+    windows: Vec<Range<usize>>,
+    edges: Vec<i64>,
+    is_wanted: Vec<bool>,
+    last_interval: usize,
+    key: Vec<u8>,
+    series: HashMap<Vec<u8>, usize>,
+    /// Events and their bytes, by interval and series.
+    cells: HashMap<(usize, usize), (u64, u64)>,
+    /// See [`Cell::values`].
+    values: HashMap<(usize, usize), Vec<f64>>,
+    budget: Budget,
+}
+
+impl Counter {
+    /// A counter for one of the [parts](MetricQuery::parts) of a query, that takes about `memory_max` bytes at most, its result included.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
+    pub fn new(query: &MetricQuery, steps: Steps, memory_max: usize) -> Result<Self> {
+        let (grouping, operations) = query.innermost_grouping();
+        let named = query.named_labels();
+        let mut read = if let Grouping::By(names) = &grouping { names.clone() } else { named.clone() };
+        read.extend(query.range().and_then(|range| Some(range.unwrap.clone()?.0)));
+        let output =
+            if matches!(grouping, Grouping::By(_)) { Output::Only(read) } else { Output::AllAnd(read) };
+        let times = steps.times()?;
+        // A sample counts `(time - range, time]`. A constant has no edges, and so empty windows.
+        let bounds = |time: i64| {
+            query.range().map(|LogRange { range_ns, offset_ns, .. }| {
+                let time = time.saturating_sub(*offset_ns);
+                [time.saturating_sub(range_ns - 1), time.saturating_add(1)]
+            })
+        };
+        let mut edges: Vec<_> = times.iter().filter_map(|time| bounds(*time)).flatten().collect();
+        edges.sort_unstable();
+        edges.dedup();
+        let mut is_wanted = Vec::new();
+        let mut windows = Vec::with_capacity(times.len());
+        for &time_ns in &times {
+            let [start, end] =
+                bounds(time_ns).unwrap_or_default().map(|bound| edges.partition_point(|edge| *edge < bound));
+            is_wanted.resize(start.max(is_wanted.len()), false);
+            is_wanted.resize(end, true);
+            windows.push(start..end);
+        }
+        Ok(Self {
+            source: query.source.clone(),
+            matcher: query.log().map(|log| Matcher::new(log, &output)),
+            grouping,
+            named,
+            times,
+            values: HashMap::new(),
+            operations: operations.to_vec(),
+            windows,
+            edges,
+            is_wanted,
+            last_interval: 0,
+            key: Vec::new(),
+            series: HashMap::new(),
+            cells: HashMap::new(),
+            budget: Budget::new(memory_max),
+        })
+    }
+
+    /// Ascending times in nanoseconds. Events of interval `i`, `[edges[i], edges[i + 1])`, are in the same samples.
+    /// Empty for a query that counts no events.
+    #[must_use]
+    pub fn edges(&self) -> &[i64] {
+        &self.edges
+    }
+
+    /// Whether any sample covers an interval.
+    #[must_use]
+    pub fn is_wanted(&self, interval: usize) -> bool {
+        self.is_wanted.get(interval) == Some(&true)
+    }
+
+    /// False if the number of plain events of each stream decides their part of the result.
+    #[must_use]
+    pub fn needs_lines(&self) -> bool {
+        matches!(&self.source, Source::Events(range) if range.function == Function::Bytes || range.unwrap.is_some())
+            || self.matcher.as_ref().is_some_and(|matcher| !matcher.reads_only_stream())
+    }
+
+    /// Whether events with labels or metadata from their shipper have to be [added](Self::add) one by one in any case.
+    #[must_use]
+    pub fn needs_labels(&self) -> bool {
+        self.matcher.as_ref().is_some_and(Matcher::reads_labels)
+    }
+
+    /// Whether a filter or a grouping reads [`Event::sender`].
+    #[must_use]
+    pub fn uses_sender(&self) -> bool {
+        self.matcher.as_ref().is_some_and(Matcher::reads_sender)
+    }
+
+    /// What picks the events and their labels; none for a constant.
+    pub const fn matcher(&mut self) -> Option<&mut Matcher> {
+        self.matcher.as_mut()
+    }
+
+    /// About how much memory the counts take so far.
+    #[must_use]
+    pub const fn memory_bytes(&self) -> usize {
+        self.budget.spent()
+    }
+
+    /// Counts an event, if it matches and a sample covers its time.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](proof::error::Code::Malformed) beyond [`SERIES_MAX`] or a limit on memory or work.
+    pub fn add(&mut self, time_ns: i64, event: &Event<'_>) -> Result<()> {
+        self.add_times(time_ns, event, 1)
+    }
+
+    /// Counts events of one stream and interval. Only for a counter that does not [need lines](Self::needs_lines).
+    ///
+    /// # Errors
+    /// As [`add`](Self::add).
+    pub fn add_count(&mut self, time_ns: i64, stream: &str, events: u64) -> Result<()> {
+        debug_assert!(!self.needs_lines());
+        if events == 0 {
+            return Ok(());
+        }
+        self.add_times(time_ns, &Event { stream, seq: 0, sender: b"", line: b"" }, events)
+    }
+
+    /// The series that have samples, sorted by their labels. A large result takes long: call this where blocking is allowed.
+    ///
+    /// # Errors
+    /// As [`add`](Self::add), and for too many samples.
+    pub fn finish(mut self) -> Result<Vec<Series>> {
+        let mut keys = vec![Vec::new(); self.series.len().max(1)];
+        for (key, series) in self.series {
+            keys[series] = key;
+        }
+        if let Source::Events(range) = &self.source
+            && range.function == Function::Absent
+        {
+            let labels = std::collections::BTreeMap::from_iter(range.log.selector.equalities());
+            labels.iter().for_each(|(name, value)| {
+                samples::push_label(&mut keys[0], name.as_bytes(), value.as_bytes())
+            });
+        }
+        let numbers = samples::sort_and_merge(&mut keys);
+        let cells = self.cells.into_iter().map(|(at @ (interval, series), (events, bytes))| Cell {
+            interval,
+            series: numbers[series],
+            events,
+            bytes,
+            values: self.values.remove(&at).unwrap_or_default(),
+        });
+        let mut slider = Slider::new(cells.collect());
+        samples::evaluate(&self.operations, &self.times, keys, self.budget, |step, vector| {
+            Ok((slider.advance(&self.windows[step]) || step == 0).then(|| match &self.source {
+                Source::Events(range) => slider.read(range, vector),
+                Source::Constant(value) => {
+                    *vector = vec![(0, *value)];
+                    1
+                }
+                Source::Join(_) => unreachable!("a counter is for one part of a query"),
+            }))
+        })
+    }
+
+    fn add_times(&mut self, time_ns: i64, event: &Event<'_>, times: u64) -> Result<()> {
+        let Some(interval) = self.interval_of(time_ns) else { return Ok(()) };
+        let (Some(matcher), Source::Events(range)) = (&mut self.matcher, &self.source) else { return Ok(()) };
+        let Some((fields, line_bytes)) = matcher.fields(event)? else { return Ok(()) };
+        let (function, unwrapped) = (range.function, range.unwrap.as_ref().map_or("", |(name, _)| name));
+        let value = range.unwrap.as_ref().and_then(|(name, unit)| unit.parse(fields.get(name)));
+        if range.unwrap.is_some() && value.is_none() {
+            return Ok(());
+        }
+        self.key.clear();
+        match &self.grouping {
+            Grouping::By(by) => by
+                .iter()
+                .for_each(|name| samples::push_label(&mut self.key, name.as_bytes(), fields.get(name))),
+            without => fields
+                .listed(&self.named)
+                .filter(|label| without.keeps(label.name) && label.name != unwrapped.as_bytes())
+                .for_each(|label| samples::push_label(&mut self.key, label.name, label.value)),
+        }
+        let series = match self.series.get(&self.key) {
+            Some(series) => *series,
+            None => self.new_series()?,
+        };
+        let known = self.cells.len();
+        let (events, bytes) = self.cells.entry((interval, series)).or_default();
+        *events += times;
+        *bytes += line_bytes as u64;
+        if let Some(value) = value {
+            let values = self.values.entry((interval, series)).or_default();
+            match (function, values.first_mut()) {
+                (Function::Values(reducer), Some(total)) => *total = reducer.fold(*total, value.to_f64()),
+                (_, first) => {
+                    self.budget.spend(VALUE_BYTES + first.map_or(CELL_BYTES, |_| 0))?;
+                    values.push(value.to_f64());
+                }
+            }
+        }
+        self.budget.spend((self.cells.len() - known) * CELL_BYTES)
+    }
+
+    fn new_series(&mut self) -> Result<usize> {
+        let series = self.series.len();
+        // A further operation may still reduce the series, as `topk` does.
+        if series == SERIES_MAX && self.operations.is_empty() {
+            return Err(samples::too_many_series());
+        }
+        self.budget.spend(SERIES_BYTES + self.key.len())?;
+        self.series.insert(self.key.clone(), series);
+        Ok(series)
+    }
+
+    fn interval_of(&mut self, time_ns: i64) -> Option<usize> {
+        let last = self.edges.get(self.last_interval..self.last_interval + 2);
+        if !last.is_some_and(|edges| (edges[0]..edges[1]).contains(&time_ns)) {
+            self.last_interval = self.edges.partition_point(|edge| *edge <= time_ns).checked_sub(1)?;
+        }
+        self.is_wanted(self.last_interval).then_some(self.last_interval)
+    }
+}
+
+impl MetricQuery {
+    /// The labels that events are counted by, and the operations that are left after that.
+    fn innermost_grouping(&self) -> (Grouping, &[Operation]) {
+        let all = self.operations.as_slice();
+        let commutes = |function, reducer| match function {
+            Function::Count | Function::Bytes => reducer == Reducer::Sum,
+            _ => function == Function::Values(reducer) && reducer != Reducer::Avg,
+        };
+        match (self.range(), all) {
+            (Some(LogRange { function: Function::Absent, .. }), _) => (Grouping::By(Vec::new()), all),
+            (Some(LogRange { grouping: Some(grouping), .. }), _) => (grouping.clone(), all),
+            (Some(range), [Operation::Aggregate(reducer, grouping), outer @ ..])
+                if commutes(range.function, *reducer) =>
+            {
+                (grouping.clone(), outer)
+            }
+            _ => (Grouping::Without(Vec::new()), all),
+        }
+    }
+
+    /// The labels that the first `by` names.
+    pub(super) fn named_labels(&self) -> Vec<String> {
+        match (self.range().and_then(|range| range.grouping.as_ref()), self.operations.first()) {
+            (Some(Grouping::By(names)), _) | (_, Some(Operation::Aggregate(_, Grouping::By(names)))) => {
+                names.clone()
+            }
+            _ => Vec::new(),
+        }
+    }
+}

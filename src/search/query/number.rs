@@ -1,0 +1,95 @@
+//! Numbers, durations and sizes in queries and fields.
+
+use std::cmp::Ordering;
+
+use proof::duration::{parse_logql_ns, scaled};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Comparison {
+    Equal,
+    NotEqual,
+    Less,
+    LessOrEqual,
+    Greater,
+    GreaterOrEqual,
+}
+
+impl Comparison {
+    pub const fn holds(self, order: Ordering) -> bool {
+        match self {
+            Self::Equal => order.is_eq(),
+            Self::NotEqual => order.is_ne(),
+            Self::Less => order.is_lt(),
+            Self::LessOrEqual => order.is_le(),
+            Self::Greater => order.is_gt(),
+            Self::GreaterOrEqual => order.is_ge(),
+        }
+    }
+}
+
+/// Integers compare exactly: as floats, two ids of 64 bits could be equal.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Number {
+    Integer(i128),
+    /// Finite.
+    Float(f64),
+}
+
+impl Number {
+    pub fn parse(text: &[u8]) -> Option<Self> {
+        let text = str::from_utf8(text).ok()?;
+        let float = || text.parse().ok().filter(|float: &f64| float.is_finite()).map(Self::Float);
+        text.parse().ok().map(Self::Integer).or_else(float)
+    }
+
+    pub const fn to_f64(self) -> f64 {
+        match self {
+            Self::Integer(integer) => integer as f64,
+            Self::Float(float) => float,
+        }
+    }
+
+    pub fn compare(self, other: Self) -> Ordering {
+        match (self, other) {
+            (Self::Integer(left), Self::Integer(right)) => left.cmp(&right),
+            _ => self.to_f64().partial_cmp(&other.to_f64()).unwrap_or(Ordering::Equal),
+        }
+    }
+}
+
+/// How a text is read as a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Unit {
+    None,
+    /// `1m30s`, as seconds.
+    Duration,
+    /// `1.5 MiB`, as bytes.
+    Bytes,
+}
+
+impl Unit {
+    /// The work for each byte of a text.
+    pub const fn byte_work(self) -> usize {
+        if matches!(self, Self::None) { 2 } else { 20 }
+    }
+
+    pub fn parse(self, text: &[u8]) -> Option<Number> {
+        match self {
+            Self::None => Number::parse(text),
+            Self::Duration => {
+                let (sign, text) = text.strip_prefix(b"-").map_or((1.0, text), |text| (-1.0, text));
+                Some(Number::Float(sign * parse_logql_ns(str::from_utf8(text).ok()?)? as f64 / 1e9))
+            }
+            Self::Bytes => parse_bytes(str::from_utf8(text).ok()?).map(Number::Integer),
+        }
+    }
+}
+
+fn parse_bytes(text: &str) -> Option<i128> {
+    let text = text.strip_suffix(['b', 'B']).unwrap_or(text);
+    let (base, text) = text.strip_suffix(['i', 'I']).map_or((1_000_i128, text), |text| (1_024, text));
+    match "kmgtpe".find(text.chars().next_back()?.to_ascii_lowercase()) {
+        Some(at) => scaled(text[..text.len() - 1].trim_end(), base.pow(at as u32 + 1)),
+        None => scaled(text.trim_end(), 1).filter(|_| base == 1_000),
+    }
+}

@@ -1,0 +1,125 @@
+//! What the ledger knows about the events of a stream: where their time is, and which fields to show.
+
+use std::collections::BTreeMap;
+
+use proof::error::Result;
+use serde::{Deserialize, Serialize};
+
+use super::{Selector, TimeField, fields::Path, refusal};
+
+/// The key of the record that has all settings. It lies among the API keys, which released clients expect to be hidden, and
+/// of which a member keeps copies when their segment goes cold.
+pub const SETTINGS_KEY: &[u8] = b"\0scribe\0access/stream-settings";
+
+const PATTERNS_MAX: usize = 256;
+const COLUMNS_MAX: usize = 32;
+const PATH_BYTES_MAX: usize = 256;
+const TABLE_BYTES_MAX: usize = 128 << 10;
+
+/// The settings of a stream, or of all streams with a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct StreamSettings {
+    /// The path of the JSON field that has an event's own time.
+    pub time_field: Option<String>,
+    /// The zone of times that name none, such as `Europe/Berlin`.
+    pub time_zone: Option<String>,
+    /// The paths of the fields that a table of the events should show.
+    pub columns: Vec<String>,
+}
+
+impl StreamSettings {
+    /// What reads the events' times.
+    #[doc(hidden)]
+    pub fn reader(&self) -> Result<Option<TimeField>> {
+        self.time_field
+            .as_deref()
+            .map(|path| TimeField::parse(path)?.in_zone(self.time_zone.as_deref()))
+            .transpose()
+    }
+
+    fn check(&self) -> Result<()> {
+        if self.reader()?.is_none() && self.time_zone.is_some() {
+            return Err(refusal("a time zone needs a time field"));
+        }
+        if self.columns.len() > COLUMNS_MAX
+            || self.columns.iter().chain(&self.time_field).any(|path| path.len() > PATH_BYTES_MAX)
+        {
+            return Err(refusal(format!(
+                "a stream has at most {COLUMNS_MAX} columns, and a path at most {PATH_BYTES_MAX} bytes"
+            )));
+        }
+        match self.columns.iter().find(|path| Path::parse(path).is_none()) {
+            Some(path) => Err(refusal(format!("the column {path:?} is not a valid path: {}", Path::SYNTAX))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// All settings by their patterns. A pattern is a stream's name, or a prefix and `*`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SettingsTable(pub BTreeMap<String, StreamSettings>);
+
+impl SettingsTable {
+    /// The pattern that counts for a stream, and its settings: the name, or else the longest prefix.
+    #[must_use]
+    pub fn of(&self, stream: &str) -> Option<(&String, &StreamSettings)> {
+        let ranked = self.0.iter().filter_map(|entry| Some((Self::rank(entry.0, stream)?, entry)));
+        ranked.max_by_key(|(rank, _)| *rank).map(|(_, entry)| entry)
+    }
+
+    /// Of the patterns that cover a stream, the one with the highest rank counts.
+    pub(crate) fn rank(pattern: &str, stream: &str) -> Option<usize> {
+        match pattern.strip_suffix('*') {
+            Some(prefix) => stream.starts_with(prefix).then_some(prefix.len()),
+            None => (pattern == stream).then_some(usize::MAX),
+        }
+    }
+
+    /// Whether any stream has a time field.
+    #[must_use]
+    pub fn has_times(&self) -> bool {
+        self.0.values().any(|settings| settings.time_field.is_some())
+    }
+
+    /// Whether a stream that the selector chooses may have a time field.
+    #[must_use]
+    pub fn has_times_for(&self, selector: &Selector) -> bool {
+        match selector.only_stream() {
+            Some(stream) => self.of(stream).is_some_and(|(_, settings)| settings.time_field.is_some()),
+            None => self.0.iter().any(|(pattern, settings)| {
+                settings.time_field.is_some()
+                    && (pattern.ends_with('*') || selector.matches(pattern) != Ok(false))
+            }),
+        }
+    }
+
+    /// Fails for anything but a pattern.
+    pub fn check_pattern(pattern: &str) -> Result<()> {
+        proof::retention::check_pattern(pattern)
+    }
+
+    /// Replaces the settings of a pattern.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid settings, or too many.
+    pub fn with(mut self, pattern: &str, settings: StreamSettings) -> Result<Self> {
+        Self::check_pattern(pattern)?;
+        settings.check()?;
+        self.0.insert(pattern.to_owned(), settings);
+        if self.0.len() > PATTERNS_MAX || self.encode().len() > TABLE_BYTES_MAX {
+            let limits = format!("{PATTERNS_MAX} patterns and {} KiB", TABLE_BYTES_MAX >> 10);
+            return Err(refusal(format!(
+                "the settings of all streams have at most {limits}: join some by a prefix, such as app-*"
+            )));
+        }
+        Ok(self)
+    }
+
+    /// The value of the record.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+}

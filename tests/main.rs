@@ -1,0 +1,8 @@
+//! The quick tests outside the crates, which a plain `cargo test` runs. The heavy ones are in `system/`.
+
+mod architecture;
+mod config;
+mod documents;
+mod http;
+mod released;
+mod three_nodes;

@@ -1,0 +1,293 @@
+//! Retention on simulated members, through power cuts and changes of leader.
+//!
+//! Above all: a record that no policy or request covers is always readable and provable. And at `done`, no file holds what was removed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::catch_unwind,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use scribe_ledger::{
+    env::{Io, read_small},
+    error::Code,
+    memory::Meter,
+    node::Node,
+    read::retry_after_repair,
+    retention::{Hold, Policy, Rule},
+    segment::{BlockCache, Segment, ToRemove, file_name},
+    sim::{self, SimIo},
+    state::batch::EventDraft,
+    types::{SegmentId, Seq},
+    verify::{Plan, Progress},
+};
+use support::sim::for_all_seeds;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::group::Group;
+
+const STREAMS: [&str; 4] = ["audit", "log-a", "log-b", "log-kept"];
+const AGE: Duration = Duration::from_secs(8);
+const NOTICE: Duration = Duration::from_secs(3);
+
+struct Event {
+    stream: &'static str,
+    value: String,
+    sent: Instant,
+    /// From when on it may be gone. Only what the test has asked for decides that.
+    free_from: Option<Instant>,
+}
+
+struct World {
+    group: Group,
+    events: BTreeMap<Seq, Event>,
+    /// Whether `log-b` is on hold.
+    is_held: bool,
+    erased: BTreeSet<Seq>,
+    sent: u64,
+}
+
+impl World {
+    async fn start(seed: u64, members: u64, local_bytes_max: u64, is_buggy: bool) -> Self {
+        let mut group = Group::tiered(seed, members, true, local_bytes_max).await;
+        for at in 0..group.machines.len() {
+            group.stop(at).await.unwrap();
+            let machine = &mut group.machines[at];
+            (machine.extra.retention, machine.extra.digest_secs, machine.extra.scrub_secs) =
+                (true, Some(1), 20);
+            (machine.extra.retention_notice_secs, machine.extra.retention_check_secs) = (NOTICE.as_secs(), 2);
+            machine.sabotage.expire_too_far = is_buggy;
+        }
+        group.tend_until_settled().await;
+        Self { group, events: BTreeMap::new(), is_held: false, erased: BTreeSet::new(), sent: 0 }
+    }
+
+    fn any(&self, count: usize) -> usize {
+        self.group.rng.below(count as u64) as usize
+    }
+
+    fn any_node(&self) -> Option<&Node> {
+        self.group.nodes[self.any(self.group.nodes.len())].as_ref()
+    }
+
+    async fn append(&mut self, stream: &'static str) {
+        let count = 1 + self.any(if stream == "log-a" && self.group.rng.one_in(10) { 300 } else { 6 }) as u64;
+        let values = Vec::from_iter((self.sent..self.sent + count).map(|number| format!("<v{number:06}>")));
+        self.sent += count;
+        let (mut draft, sent) = (EventDraft::new(&stream.parse().unwrap()), Instant::now());
+        values.iter().for_each(|value| draft.push(value.as_bytes()).unwrap());
+        let Some(permit) = self.any_node().and_then(|node| node.ingest().permit(0).ok()) else { return };
+        let Ok(Ok(written)) = timeout(Duration::from_secs(1), permit.submit(draft.finish())).await else {
+            return;
+        };
+        let free_from = (stream == "log-a" || stream == "log-b" && !self.is_held).then(|| sent + AGE);
+        self.events.extend((written.first_seq.0..).map(Seq).zip(values.into_iter().map(|value| Event {
+            stream,
+            value,
+            sent,
+            free_from,
+        })));
+    }
+
+    async fn set_policy(&mut self, is_held: bool) {
+        let rule = |streams: &str, keep_secs| Rule { streams: streams.into(), keep_secs };
+        let (rules, asked) =
+            (vec![rule("log-*", Some(AGE.as_secs())), rule("log-kept", None)], Instant::now());
+        let holds = Vec::from_iter(is_held.then(|| Hold { name: "case".into(), streams: "log-b".into() }));
+        loop {
+            self.group.tend().await;
+            let Some(retainer) = self.any_node().map(Node::retainer) else { continue };
+            let policy = Policy {
+                rules: rules.clone(),
+                holds: holds.clone(),
+                origin: retainer.origin(None, "test".into()),
+            };
+            match timeout(Duration::from_secs(5), retainer.set_policy(policy, None)).await {
+                Ok(Ok(_)) => break,
+                other => assert!(asked.elapsed() < self.group.patience, "{other:?}"),
+            }
+            sleep(Duration::from_millis(100)).await;
+        }
+        self.is_held = is_held;
+        for event in self.events.values_mut().filter(|event| event.stream == "log-b") {
+            event.free_from = match is_held {
+                true => event.free_from.filter(|from| *from <= Instant::now()),
+                false => event.free_from.or(Some((asked + NOTICE).max(event.sent + AGE))),
+            };
+        }
+    }
+
+    async fn erase(&mut self) {
+        let kept = Vec::from_iter(
+            self.events.iter().filter(|(_, event)| event.stream == "audit").map(|(seq, _)| *seq),
+        );
+        let Some((&seq, retainer)) =
+            kept.get(self.any(kept.len() + 1)).zip(self.any_node().map(Node::retainer))
+        else {
+            return;
+        };
+        self.events.get_mut(&seq).unwrap().free_from.get_or_insert(Instant::now() + NOTICE);
+        let request = retainer.request_erasure([seq.0].into(), retainer.origin(None, "test".into()));
+        if let Ok(Ok(_)) = timeout(Duration::from_secs(5), request).await {
+            self.erased.insert(seq);
+        }
+    }
+
+    /// Reads one in so many events, and gives the values that are gone.
+    async fn check(&self, node: &Node, one_in: u64) -> BTreeSet<Vec<u8>> {
+        let (reader, proofs, repairs, mut gone) =
+            (node.reader(), node.proofs(), node.repairs(), BTreeSet::new());
+        for (&seq, event) in self.events.range(..proofs.size()).filter(|_| self.group.rng.one_in(one_in)) {
+            let read = || async {
+                proofs.inclusion(seq, proofs.size(), Meter::NONE).and_then(|_| reader.record(seq))
+            };
+            match retry_after_repair(Some(&repairs), read).await {
+                Ok(record) => assert_eq!(record.unwrap().value, event.value),
+                Err(error) => {
+                    let is_free = event.free_from.is_some_and(|from| from <= Instant::now());
+                    assert!(
+                        is_free && error.removal().is_some(),
+                        "a kept event of {} is gone: {error}",
+                        event.stream
+                    );
+                    gone.insert(event.value.clone().into_bytes());
+                }
+            }
+        }
+        gone
+    }
+
+    async fn finish(&mut self) {
+        self.group.tend_until_settled().await;
+        sleep(3 * AGE).await;
+        let began = Instant::now();
+        loop {
+            self.group.tend_until_settled().await;
+            let status = self.group[0].retainer().status().await.unwrap();
+            if status.state.pending_since_ms.is_none()
+                && status.next.is_empty()
+                && status.state.requests.is_empty()
+            {
+                break;
+            }
+            assert!(began.elapsed() < self.group.patience, "{status:?}");
+            sleep(Duration::from_millis(100)).await;
+        }
+        // What was deleted must not come back after a power cut either.
+        let mut left = BTreeMap::new();
+        for at in 0..self.group.nodes.len() {
+            self.group.power_cut(at).await;
+        }
+        self.group.tend_until_settled().await;
+        self.group.machines.iter().for_each(|machine| values_in(&machine.disk, &mut left));
+        values_in(&self.group.disks[0].archive, &mut left);
+        for node in self.group.running() {
+            let gone = self.check(node, 1).await;
+            for (seq, event) in &self.events {
+                let (value, must_go) =
+                    (event.value.as_bytes(), event.stream == "log-a" || self.erased.contains(seq));
+                assert!(gone.contains(value) || !must_go, "{seq} of {} is still there", event.stream);
+                assert_eq!(gone.contains(value), !left.contains_key(value), "{seq} in {:?}", left.get(value));
+            }
+            assert_eq!((node.repairs().unrepaired(), node.info().damaged_in_archive()), (0, vec![]));
+        }
+        self.verify(0).unwrap();
+    }
+
+    fn verify(&self, at: usize) -> scribe_ledger::Result<()> {
+        Plan::open(Arc::new(self.group.machines[at].disk.clone()), Path::new("/ledger"))?
+            .verify(&[], 1, &Progress::default())
+            .map(drop)
+    }
+}
+
+/// Finds the events' values in all files of a disk, also in compressed segments.
+fn values_in(disk: &SimIo, found: &mut BTreeMap<Vec<u8>, PathBuf>) {
+    for path in disk.paths() {
+        let bytes = match Segment::open(disk, &path, BlockCache::scratch()) {
+            Ok(segment) if segment.stub().is_none() => {
+                segment.file_part(0..segment.summary().file_bytes).unwrap().to_vec()
+            }
+            _ => read_small(disk, &path, u64::MAX).unwrap(),
+        };
+        for value in bytes.array_windows::<9>().filter(|value| value.starts_with(b"<v")) {
+            found.insert(value.to_vec(), path.clone());
+        }
+    }
+}
+
+fn play(seed: u64, is_buggy: bool) {
+    sim::runtime(seed).block_on(async {
+        let mut world =
+            World::start(seed, if seed % 4 == 3 { 1 } else { 3 }, (seed / 4 + seed) % 2, is_buggy).await;
+        world.set_policy(false).await;
+        for _ in 0..150 {
+            world.append(STREAMS[world.any(STREAMS.len())]).await;
+            let is_whole = world.group.nodes.iter().all(Option::is_some);
+            let victim = world
+                .group
+                .leader()
+                .filter(|_| world.any(2) == 0)
+                .unwrap_or(world.any(world.group.nodes.len()));
+            match world.any(30) {
+                0 => world.set_policy(!world.is_held).await,
+                1 | 2 => world.erase().await,
+                3..=5 if is_whole => world.group.power_cut(victim).await,
+                6..=8 => world.group.tend().await,
+                _ => {}
+            }
+            sleep(Duration::from_millis(world.group.rng.below(500))).await;
+            if let Some(node) = world.any_node() {
+                world.check(node, 10).await;
+            }
+        }
+        world.finish().await;
+    });
+}
+
+#[test]
+fn kept_records_stay_readable_and_provable_and_removed_ones_leave_every_file() {
+    // This is the only code that destroys data on purpose, so no run plays fewer seeds.
+    for_all_seeds(20, |seed| play(seed, false));
+}
+
+#[test]
+fn an_expiry_that_goes_one_segment_too_far_is_found() {
+    let is_found = |seed| {
+        catch_unwind(|| play(seed, true))
+            .is_err_and(|why| why.downcast_ref::<String>().is_some_and(|why| why.contains("a kept event")))
+    };
+    assert!((0..20).any(is_found));
+}
+
+#[test]
+fn an_edition_that_no_record_covers_fails_verification_and_is_repaired() {
+    for erases in [false, true] {
+        sim::runtime(0).block_on(async {
+            let mut world = World::start(0, 1, 0, false).await;
+            world.append("audit").await;
+            world.append("log-a").await;
+            world.set_policy(false).await;
+            world.finish().await;
+            world.group.stop(0).await.unwrap();
+
+            let (disk, path) =
+                (&world.group.machines[0].disk, Path::new("/ledger/segments").join(file_name(SegmentId(0))));
+            let (mut forged, mut records) = (Vec::new(), ToRemove::default());
+            records.erased.extend(world.events.keys().take(erases.into()).map(|seq| (*seq, 99)));
+            records.expired.extend((!erases).then(|| "audit".parse().unwrap()));
+            Segment::open(disk, &path, BlockCache::scratch())
+                .unwrap()
+                .write_edition(&records, &BTreeSet::new(), &mut forged)
+                .unwrap();
+            let file = disk.open(&path, scribe_ledger::env::OpenMode::Buffered).unwrap();
+            file.set_len(0).and_then(|()| file.write_at(&forged, 0)).and_then(|()| file.sync()).unwrap();
+
+            let error = world.verify(0).unwrap_err();
+            assert!(error.code() == Code::Corrupt && error.message().ends_with("covers that"), "{error}");
+            world.finish().await;
+        });
+    }
+}

@@ -1,0 +1,7 @@
+//! Storage, the archive and whole clusters under crashes, damage and simulated faults.
+//! `./dev.sh system --test faults` builds the programs, and runs these tests.
+
+mod archive;
+mod s3_server;
+mod simulation;
+mod storage;

@@ -1,0 +1,144 @@
+//! Searches by the events' own times against a plain model: with old and new filters, and in the archive.
+
+use serde_json::json;
+use support::{
+    process::{Node, Spec},
+    wait::wait_until,
+};
+
+use crate::search::{
+    command_line::{Site, append},
+    loki::{data, entries, path},
+    records::count_names,
+};
+
+const EPOCH: u64 = 1_700_000_000;
+const EVENTS: u64 = 1_200;
+const ALL: (&str, &str) = ("query", "{stream=`old`}");
+
+/// The second of the event at a position. Later segments have earlier times, ten events share one, and the last has none.
+fn second(seq: u64) -> u64 {
+    EPOCH + (3 - seq / 300) * 1_000 + seq * 7 % 30
+}
+
+fn by_records(node: &Node, order: &str) -> Vec<u64> {
+    let (mut found, mut cursor) = (Vec::new(), String::new());
+    loop {
+        let page = node
+            .get(&format!("/api/v1/records?stream=old&by=time&limit=173&order={order}{cursor}"))
+            .is(200)
+            .json();
+        found
+            .extend(page["records"].as_array().unwrap().iter().map(|record| record["seq"].as_u64().unwrap()));
+        let Some(next) = page["cursor"].as_str() else { return found };
+        cursor = format!("&cursor={next}");
+    }
+}
+
+/// How many events were read for the newest five before the second 1,005.
+fn check(node: &Node) -> u64 {
+    let mut expected: Vec<_> = (0..EVENTS).collect();
+    expected.sort_by_key(|seq| second(*seq));
+    expected.push(EVENTS);
+    assert_eq!(by_records(node, "asc"), expected);
+    expected.reverse();
+    assert_eq!(by_records(node, "desc"), expected);
+
+    let end = (EPOCH + 1_005).to_string();
+    let count = data(
+        node.get(&path("query", &[("query", "sum(count_over_time({stream=`old`}[3s]))"), ("time", &end)])),
+    );
+    assert_eq!(count["result"][0]["value"][1], "30");
+    let newest = data(node.get(&path("query_range", &[ALL, ("start", "1"), ("end", &end), ("limit", "5")])));
+    let times = expected
+        .iter()
+        .skip(1)
+        .filter(|seq| second(**seq) < EPOCH + 1_005)
+        .map(|seq| second(*seq) * 1_000_000_000 + seq);
+    assert!(entries(&newest["result"]).iter().map(|(time, _)| *time).eq(times.take(5)), "{newest}");
+    newest["stats"]["summary"]["totalLinesProcessed"].as_u64().unwrap()
+}
+
+#[test]
+fn answers_follow_the_setting_wherever_the_events_are() {
+    let home = tempfile::tempdir().unwrap();
+    let archive = home.path().join("archive");
+    let spec = Spec::new(home.path(), 1).with(&[("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())]);
+    let node = spec.start_ready();
+    let seal = |node: &Node| drop(node.post("/api/v1/seal", &json!({})).is(200));
+    let set = |node: &Node, field: &str| {
+        drop(
+            node.call("PUT", "/api/v1/streams/old", &[], json!({"time_field": field}).to_string().as_bytes())
+                .is(200),
+        )
+    };
+    for first in (0..EVENTS).step_by(300) {
+        append(
+            &node,
+            "old",
+            &(first..first + 300)
+                .map(|seq| format!("{{\"t\":{},\"n\":{}}}\n", second(seq), seq + 1))
+                .collect::<String>(),
+        );
+        seal(&node);
+    }
+    append(&node, "old", r#"{"t":"soon"}"#);
+    set(&node, "t");
+    seal(&node);
+    wait_until("the filters are built anew", || check(&node) == 300);
+    let lately = node.get(&path("query_range", &[ALL])).is(200).json();
+    assert!(
+        entries(&lately["data"]["result"]).len() == 1
+            && lately["warnings"][0].as_str().unwrap().contains("soon"),
+        "{lately}"
+    );
+    assert_eq!(
+        entries(&data(node.get(&path("query_range", &[ALL, ("by", "arrival")])))["result"]).len(),
+        100
+    );
+    append(&node, "new", "a");
+    seal(&node);
+    node.stop();
+
+    let spec =
+        spec.with(&[("STORAGE_TIERING_LOCAL_BYTES_MAX", "1"), ("STORAGE_TIERING_AGE_THRESHOLD_SECS", "0")]);
+    let node = spec.start_ready();
+    wait_until("the files have left", || count_names(&node.spec.dir, ".seg") == 1);
+    // The settings are in a cold segment now.
+    let away = home.path().join("away");
+    std::fs::rename(&archive, &away).unwrap();
+    assert_eq!(node.get("/api/v1/streams/old").is(200).json()["time_field"], "t");
+    set(&node, "n");
+    node.stop();
+    std::fs::rename(&away, &archive).unwrap();
+    let node = spec.start_ready();
+    assert!(by_records(&node, "asc").into_iter().eq(0..=EVENTS));
+    set(&node, "t");
+    check(&node);
+}
+
+#[test]
+fn the_command_line_goes_by_the_setting() {
+    let site = Site::start();
+    let [late, early] = ["{\"t\":\"2020-03-02 01:00:00\"}\n", "{\"t\":\"2020-03-01 01:00:00\"}\n"];
+    append(&site.node, "old", &[late, early].concat());
+    let count = ["search", "sum(count_over_time({stream=`old`}[1d]))", "--until", "2020-03-02"];
+    site.scribe(&count, 1);
+    assert!(
+        site.scribe(&[&count[..], &["--time-field", "t", "--time-zone", "+02:00"]].concat(), 0)
+            .0
+            .ends_with(" 1\n")
+    );
+    site.says(&["streams", "set", "old", "--time-field", "t"], 0, "needs time_zone");
+    site.scribe(&["streams", "set", "old", "--time-zone", "Europe/Berlin"], 0);
+    assert!(site.scribe(&["search", "2020"], 0).0.starts_with("2020-03-01T00:00:00.000Z"));
+    assert!(site.scribe(&count, 0).0.ends_with(" 1\n"));
+    assert_eq!(site.found(&["2020", "--arrival"]), [late, early].concat());
+    assert_eq!(site.scribe(&["export", "--stream", "old", "--values"], 0).0, [late, early].concat());
+    assert_eq!(
+        site.scribe(&["export", "--stream", "old", "--values", "--by", "time"], 0).0,
+        [early, late].concat()
+    );
+    site.scribe(&["streams", "unset", "old"], 0);
+    assert_eq!(site.found(&["2020"]), [late, early].concat());
+}

@@ -1,0 +1,59 @@
+//! The project's own programs as clients of https.
+
+use crate::tls::site::{AS_CLIENT, Site, https, scribe};
+
+#[test]
+fn large_values_pass_both_ways() {
+    let Some(site) = Site::new() else { return };
+    let node = site.start("");
+    site.ok("head -c 9000001 /dev/urandom > value");
+    site.ok(&scribe(&node, "put k --file value"));
+    site.ok(&scribe(&node, "get k | cmp - value"));
+    site.ok(&format!("curl -s --http2 --cacert certs/ca.pem {} | cmp - value", https(&node, "/k")));
+}
+
+#[test]
+fn without_cacert_the_systems_roots_are_trusted() {
+    let Some(site) = Site::new() else { return };
+    let node = site.start("");
+    for command in ["put k v", "verify", "monitor", "backup --to copy"] {
+        site.ok(&format!("SSL_CERT_FILE=certs/ca.pem SCRIBE_SERVER={} scribe {command}", https(&node, "")));
+    }
+}
+
+#[test]
+fn https_to_a_plain_node_is_explained() {
+    let Some(site) = Site::new() else { return };
+    site.says(&scribe(&site.start_with(1, ""), "health"), 4, "does not speak TLS");
+}
+
+#[test]
+fn the_load_generator_speaks_mutual_tls() {
+    let Some(site) = Site::new() else { return };
+    let node = site.start("require_client_cert = true");
+    let load = |what: &str| {
+        format!("scribe-loadgen {what} --connections 2 --cacert certs/ca.pem --url {}", https(&node, ""))
+    };
+    site.says(&load("put --count 1"), 1, "requires a client certificate");
+    for what in
+        ["put --count 100", "put --count 100 --http 2", "bulk --count 400 --batch 200 --value-bytes 40000"]
+    {
+        site.ok(&load(&format!("{what} --verify --cert certs/client.pem --cert-key certs/client.key")));
+    }
+}
+
+#[test]
+fn a_member_is_added_by_its_https_address() {
+    let Some(site) = Site::new() else { return };
+    let toml = format!(
+        "{}require_client_cert = true\n[security.auth]\nenabled = true\ncertificates = ['CN=client:admin']\n\
+         [cluster]\nsecret = 'of this test'\nencryption = 'required'",
+        site.settings
+    );
+    let (one, two) = (site.start_with(1, &toml), site.start_with(2, &toml));
+    let add = format!(
+        "{AS_CLIENT} -H 'Content-Type: application/json' -d '{{\"node_id\":2,\"rpc_addr\":\"{0}\",\"api_addr\":\"{0}\"}}'",
+        two.spec.http
+    );
+    assert_eq!(site.status(&https(&one, "/add-learner"), &add), 200);
+}

@@ -1,0 +1,275 @@
+//! The cases of retention: expired events before a range, and erased ones within it.
+//!
+//! The stream has two events in a sealed segment, then a policy that keeps events for a day, then two more events. Every
+//! notice is an hour.
+
+use scribe_ledger::{
+    proof::{Hash, leaf::Leaf, receipt::Receipt, stream::ProvenDigest},
+    retention::{
+        Change, Hold, Horizon, Horizons, Origin, Policy, RETENTION_KEY, Request, Retention, Rule, Version,
+    },
+    types::{Op, Seq},
+};
+use serde_json::{Value as Json, json};
+
+use super::{Vectors, at, iso, with_json, with_text};
+use crate::verify::mock_ledger::{Bound, Files, Ledger, STREAM, member, witness};
+
+const DAY_SECS: u64 = 86_400;
+
+/// Positions.
+const EXPIRED_BEFORE: u64 = 2;
+const POLICY: u64 = 2;
+const SECRET: u64 = 3;
+const REQUEST: u64 = 5;
+
+/// A ledger with retention. A dishonest operator edits its state.
+#[derive(Clone)]
+struct Retaining {
+    ledger: Ledger,
+    state: Retention,
+    /// The versions that an export gives, each under the checkpoint that ends with it.
+    versions: Vec<(String, Receipt)>,
+    /// How long the witness takes to cosign a version.
+    witness_ms: u64,
+}
+
+fn origin(reason: &str) -> Origin {
+    Origin { by: Some("ops".to_owned()), reason: reason.to_owned(), notice_secs: 3_600 }
+}
+
+fn policy(keep_secs: u64, holds: Vec<Hold>) -> Change {
+    let rules = vec![Rule { streams: "aud*".to_owned(), keep_secs: Some(keep_secs) }];
+    Change::Policy(Policy { rules, holds, origin: origin("a day is enough") })
+}
+
+fn hold() -> Change {
+    policy(DAY_SECS, vec![Hold { name: "case-17".to_owned(), streams: STREAM.to_owned() }])
+}
+
+fn expire() -> Change {
+    Change::Expire(Horizons([("aud*".to_owned(), Horizon { before: EXPIRED_BEFORE, time_ms: at(2) })].into()))
+}
+
+impl Retaining {
+    /// The ledger at hour 3, whose second event has this time.
+    fn with_policy(second_ms: u64) -> Self {
+        let mut ledger = Ledger::new();
+        ledger.append(at(1), "ann", "old");
+        ledger.append(second_ms, "ann", "old");
+        ledger.seal();
+        let mut new = Self { ledger, state: Retention::default(), versions: Vec::new(), witness_ms: 2_000 };
+        new.write(at(3), policy(DAY_SECS, Vec::new()));
+        new.ledger.append(at(3), "ann", "secret");
+        new.ledger.append(at(3), "bob", "kept");
+        new
+    }
+
+    /// The ledger at hour 6, with a request for this position.
+    fn with_request(seq: u64) -> Self {
+        let mut new = Self::with_policy(at(2));
+        new.versions.clear();
+        let (seqs, streams) = ([seq].into(), [STREAM.to_owned()].into());
+        new.write(at(6), Change::Request(Request { seqs, streams, origin: origin("a password") }));
+        new
+    }
+
+    fn write(&mut self, ms: u64, change: Change) {
+        let (index, version) = (self.ledger.size(), Version { before: self.state.clone(), change });
+        let value = version.encode();
+        self.ledger.put(ms, RETENTION_KEY, &value);
+        self.state = version.apply(index, ms);
+        let all = self.ledger.by_leaves(Bound::Open, Bound::Open, None);
+        let manifest: Json = serde_json::from_slice(&all["evidence.json"]).unwrap();
+        let receipt = Receipt {
+            leaf: Leaf::of(Op::Put, Seq(index), ms, RETENTION_KEY, &value).encode(),
+            index,
+            hashes: serde_json::from_value(manifest["last_proof"].clone()).unwrap(),
+            checkpoint: self.ledger.checkpoint(Some(ms + self.witness_ms)),
+        };
+        self.versions.push((String::from_utf8(value).unwrap(), receipt));
+    }
+
+    /// Makes a change that is judged at this time. An export leaves out the tick before it.
+    fn change(mut self, ms: u64, change: Change) -> Self {
+        self.write(ms, Change::Tick);
+        self.versions.pop();
+        self.write(ms, change);
+        self
+    }
+
+    fn edited(mut self, edit: impl FnOnce(&mut Self)) -> Self {
+        edit(&mut self);
+        self
+    }
+
+    /// The bundle of the last two events.
+    fn export(mut self) -> Files {
+        self.ledger.round(at(30), Some(at(30) + 2_000));
+        let files = self.ledger.by_digests(Bound::Seq(EXPIRED_BEFORE), Bound::Open, &[0]);
+        let proven = |(value, receipt): (String, Receipt)| ProvenDigest::new(value, receipt.to_string());
+        let versions: Vec<_> = self.versions.into_iter().map(proven).collect();
+        with_json(&files, "proof.json", |proof| proof["retention"] = json!(versions))
+    }
+
+    /// The same, with a mark for the secret.
+    fn export_erased(self) -> Files {
+        let mark = format!(r#"{{"request":{REQUEST},"value_sha256":"{}"}}"#, Hash::of(b"secret"));
+        let marked = format!(r#"null,"value_b64":null,"sender":"ann","erased":{mark}"#);
+        let files = with_text(&self.export(), "records.ndjson", |text| {
+            text.replace(r#""secret","value_b64":null,"sender":"ann""#, &marked)
+        });
+        with_json(&files, "evidence.json", |manifest| manifest["version"] = 3.into())
+    }
+}
+
+fn removal(seq: u64, kind: &str, hours: u64, reason: &str) -> Json {
+    json!([{ "seq": seq, "kind": kind, "time": iso(hours), "by": "ops", "reason": reason }])
+}
+
+pub fn erasures(vectors: &mut Vectors) {
+    let erase = |ledger: Retaining| ledger.change(at(7), Change::Erase(REQUEST));
+    let asked = Retaining::with_request(SECRET);
+    let lawful = erase(asked.clone());
+    let (accepted, files) = ("K --accept-removals 99", lawful.clone().export_erased());
+    let witnessed = format!("{accepted} W --since {}", iso(3));
+    let mut verdict = json!({
+        "verified": null, "version": 3, "records": 2, "senders": { "ann": 1, "bob": 1 }, "expired_before": null,
+        "expired_records": 0, "erased_records": 1, "removals": removal(REQUEST, "erasure", 6, "a password"),
+    });
+    vectors
+        .bundle("v3-erased", files.clone())
+        .case("lawful, and not accepted", "K", 3, "--accept-removals 5", verdict.clone())
+        .open("accepted too little", "K --accept-removals 4", "--accept-removals 5")
+        .open("accepted, but without a key", "--accept-removals 5", "who made this")
+        .open(
+            "nothing ties its versions to a kept checkpoint",
+            &format!("{accepted} --checkpoint v3-erased/checkpoint"),
+            "no proof between",
+        )
+        .misuse("no position", "K --accept-removals all", "--accept-removals");
+    verdict["ends"] = lawful.ledger.cut(4).into();
+    vectors.holds("accepted", "K --accept-removals 5", verdict.clone()).holds(
+        "witnessed",
+        &witnessed,
+        verdict,
+    );
+
+    let uncovered = "no erasure request covers";
+    let tick = asked.clone().change(at(6), Change::Tick);
+    let twice = lawful.clone().edited(|lawful| lawful.versions.extend(tick.versions.last().cloned()));
+    let held = erase(asked.clone().change(at(6), hold()).edited(|held| drop(held.versions.pop())));
+    for (name, what, ledger, says) in [
+        (
+            "v3-no-request",
+            "nothing covers the mark",
+            asked.clone().edited(|it| it.versions.clear()),
+            uncovered,
+        ),
+        (
+            "v3-other-position",
+            "the request names another event",
+            erase(Retaining::with_request(SECRET + 1)),
+            uncovered,
+        ),
+        (
+            "v3-in-notice",
+            "erased 1 ms early",
+            asked.clone().change(at(7) - 1, Change::Erase(REQUEST)),
+            "is not over",
+        ),
+        ("v3-twice", "a cosigned tick hides a forged erasure at its position", twice, "given twice"),
+        ("v3-held", "the stream is on hold", held, uncovered),
+    ] {
+        vectors.bundle(name, ledger.export_erased()).wrong(what, accepted, says);
+    }
+    let (hash, other) = (Hash::of(b"secret").to_string(), Hash::of(b"other").to_string());
+    vectors
+        .bundle("v3-other-hash", with_text(&files, "records.ndjson", |text| text.replace(&hash, &other)))
+        .wrong("the mark is of another value", accepted, "records.ndjson");
+    vectors
+        .bundle("v2-marked", with_json(&files, "evidence.json", |manifest| manifest["version"] = 2.into()))
+        .wrong("version 2 has no marks", accepted, "formatting");
+
+    let late = erase(asked.clone().edited(|asked| asked.witness_ms = at(49) - at(0)));
+    vectors
+        .bundle("v3-witnessed-late", late.export_erased())
+        .open("the erasure may be backdated", &witnessed, "did not cosign retention record")
+        .holds("if that is accepted", &format!("{witnessed} --within 3d"), json!({ "erased_records": 1 }));
+    let retired = erase(asked.edited(|asked| asked.ledger.signer = member(2)));
+    vectors.bundle("v3-retired", retired.edited(|it| it.ledger.signer = member(1)).export_erased()).open(
+        "only a removed member signed the erasure",
+        "--keys keys.json --accept-removals 99",
+        "only retired keys",
+    );
+    let forged = lawful.edited(|lawful| {
+        lawful.versions[1].1.checkpoint = lawful.ledger.checkpoint(None);
+        lawful.versions[1].1.checkpoint.add(witness(1).cosign("another text\n", at(7) / 1_000));
+    });
+    vectors.bundle("v3-forged-cosignature", forged.export_erased()).wrong(
+        "the witness signed something else",
+        &witnessed,
+        "not over this text",
+    );
+}
+
+pub fn expiries(vectors: &mut Vectors) {
+    let kept = Retaining::with_policy(at(2));
+    let lawful = kept.clone().change(at(26), expire());
+    let earlier = format!("K --since {}", iso(1));
+    let accepted = format!("{earlier} --accept-removals 99");
+    let verdict = json!({
+        "verified": null, "version": 2, "records": 2, "expired_before": EXPIRED_BEFORE, "expired_records": 2,
+        "erased_records": 0, "removals": removal(POLICY, "policy", 3, "a day is enough"),
+    });
+    let untouched = json!({ "expired_before": EXPIRED_BEFORE, "expired_records": 0, "removals": [] });
+    vectors
+        .bundle("v2-expired", lawful.clone().export())
+        .holds("asked from behind them", "K --since 2", untouched)
+        .case("asked from earlier", &earlier, 3, "--accept-removals 2", verdict.clone())
+        .open("accepted too little", &format!("{earlier} --accept-removals 1"), "--accept-removals 2")
+        .holds("accepted", &format!("{earlier} --accept-removals 2"), verdict.clone())
+        .holds("witnessed", &format!("{accepted} W"), verdict)
+        .open(
+            "no chain leads over them",
+            &format!("{accepted} --after {}", kept.ledger.cut(1)),
+            "have expired",
+        );
+
+    let young = Retaining::with_policy(at(2) + 1).change(at(26), expire());
+    let shorter = kept.clone().edited(|kept| kept.state.policies[1].policy.rules[0].keep_secs = Some(60));
+    let hasty =
+        kept.clone().change(at(6), policy(60, Vec::new())).edited(|it| drop(it.state.policies.remove(0)));
+    let held = kept.clone().change(at(6), hold()).change(at(26), expire());
+    for (name, what, ledger, says) in [
+        (
+            "v2-expired-no-policy",
+            "the policy is not shown",
+            lawful.edited(|it| drop(it.versions.remove(0))),
+            "begins after",
+        ),
+        ("v2-expired-young", "an event is 1 ms younger than its horizon says", young, "begins after"),
+        (
+            "v2-expired-other-policy",
+            "the state has a shorter age than the record",
+            shorter.change(at(6), expire()),
+            "begins after",
+        ),
+        (
+            "v2-expired-in-notice",
+            "the state drops the longer age at once",
+            hasty.change(at(6), expire()),
+            "begins after",
+        ),
+        ("v2-expired-held", "the stream is on hold", held, "do not let"),
+    ] {
+        vectors.bundle(name, ledger.export()).wrong(what, &accepted, says);
+    }
+    let future_ms = at(24 * 365 * 900);
+    let ahead = kept.edited(|kept| kept.state.time_ms = future_ms).change(future_ms, expire());
+    vectors.bundle("v2-expired-ahead", ahead.export()).open(
+        "any event is due in the future",
+        &accepted,
+        "dated ahead",
+    );
+}
