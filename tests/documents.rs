@@ -1,4 +1,4 @@
-//! Links in the documents lead somewhere: to a file, and to a heading in it. Every alert is explained and tested.
+//! Links in the documents lead somewhere: to a file, and to a heading in it. Paths exist as written. Every alert is explained and tested.
 
 use std::{
     collections::BTreeSet,
@@ -58,6 +58,67 @@ fn links_lead_somewhere() {
         }
     }
     assert!(broken.is_empty(), "links that lead nowhere:\n{}", broken.join("\n"));
+}
+
+/// Whether a code span names a file or folder of the repository, be it by its whole path or not.
+fn is_source_path(root: &Path, span: &str) -> bool {
+    const TOP: [&str; 11] = [
+        "benches",
+        "clients",
+        "configs",
+        "docs",
+        "examples",
+        "loadgen",
+        "packaging",
+        "proto",
+        "scripts",
+        "src",
+        "tests",
+    ];
+    // Patterns and placeholders such as COMMIT are no paths.
+    if !span.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-./".contains(c)) {
+        return false;
+    }
+    let is_in_a_crate =
+        || fs::read_dir(root.join("src")).unwrap().any(|dir| dir.unwrap().path().join(span).exists());
+    match span.split_once('/') {
+        _ if span.ends_with(".rs") || span.ends_with(".py") => true,
+        Some((top, _)) if TOP.contains(&top) => true,
+        // `index/` alone may be the folder of a data directory.
+        Some((top, rest)) => !top.is_empty() && !rest.is_empty() && is_in_a_crate(),
+        None => false,
+    }
+}
+
+/// The paths in a document's code spans that exist neither from the top of the repository nor beside the document.
+fn missing_paths<'a>(root: &Path, document: &Path, text: &'a str) -> Vec<&'a str> {
+    let spans = prose(text).flat_map(|line| line.split('`').skip(1).step_by(2));
+    let exists = |path: &str| root.join(path).exists() || document.with_file_name(path).exists();
+    spans.filter(|span| is_source_path(root, span) && !exists(span)).collect()
+}
+
+#[test]
+fn file_paths_exist_as_written() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let others = ["scripts", "clients/vectors"].map(|dir| root.join(dir).join("README.md")).to_vec();
+    let mut missing = Vec::new();
+    for document in [documents(root, false), documents(&root.join("docs"), true), others].concat() {
+        // The changelog tells of earlier releases.
+        if !document.ends_with("CHANGELOG.md") {
+            let text = fs::read_to_string(&document).unwrap();
+            let paths = missing_paths(root, &document, &text);
+            missing.extend(paths.iter().map(|path| format!("{}: {path}", document.display())));
+        }
+    }
+    assert!(missing.is_empty(), "write these from the top of the repository:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn a_shortened_or_outdated_path_is_found() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let text = "`src/store/wal/writer.rs`, `wal/writer.rs`, `read/search/`, `src/engine/raft/`, `text/plain`, `/tile/0`";
+    let missing = missing_paths(root, &root.join("README.md"), text);
+    assert_eq!(missing, ["wal/writer.rs", "read/search/", "src/engine/raft/"]);
 }
 
 #[test]

@@ -21,7 +21,7 @@
 //! Takes files through the seam of `env`, or a server's answers as bytes, and gives a verdict that names the first
 //! thing that is wrong. This module changes nothing in a directory that it checks, takes no lock and runs no stage. Of
 //! the project it uses `proof` (hashes, proofs, signatures), `segment` (the file format), `archive` (objects and their
-//! names), `key_map` (runs of key hashes), `env` (the disk), `evidence`, `retention` and `stream_name`, and nothing that a server runs:
+//! names), `key_map` (runs of key hashes), `env` (the disk), `data_dir`, and nothing that a server runs:
 //! `tests/architecture.rs` sees to it.
 
 mod answers;

@@ -295,11 +295,6 @@ impl Server {
         plan.at = Some((plan.requests + after + 1, done, what));
     }
 
-    /// Whether what was to happen still is.
-    pub fn is_to_happen(&self) -> bool {
-        self.plan.lock().unwrap().at.is_some()
-    }
-
     /// Nothing is to happen any more.
     pub fn forget(&self) {
         self.plan.lock().unwrap().at = None;

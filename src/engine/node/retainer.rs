@@ -1,4 +1,4 @@
-//! Wires [retention](proof::retention) into a node.
+//! Wires [retention](crate::retention) into a node.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
 //! A forger who knows the format: every hash is right and what it covers is not. Nothing may panic, whatever is
-//! read. (Damage that hashes catch, and the model, are in `tests/storage/segment.rs`.)
+//! read. (Damage that hashes catch, and the model, are in `tests/system/storage/segment.rs`.)
 
 use std::{fs, path::Path, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! What only this program does. The workspace's `tests/verify/evidence_vectors.rs` compares it with `scribe verify`.
+//! What only this program does. The workspace's `tests/system/verify/evidence_vectors.rs` compares it with `scribe verify`.
 
 use std::{
     fs::{self, File, Permissions},

@@ -4,7 +4,6 @@ use std::{
     fmt::Write,
     fs,
     io::{BufRead, Read},
-    path::Path,
     process::{Command, Output},
 };
 

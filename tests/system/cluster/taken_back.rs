@@ -50,7 +50,7 @@ fn a_member_that_has_what_others_have_lost_stops_instead_of_following_them() {
     trio.nodes[away].get("/answered7").is(404);
 
     trio.nodes[keeps] = trio.nodes[keeps].spec.start();
-    // In a debug build an assertion of openraft's finds it first, which is a panic; tests/storage/raft_log.rs tries ours.
+    // In a debug build an assertion of openraft's finds it first, which is a panic; tests/system/storage/raft_log.rs tries ours.
     assert_eq!(trio.nodes[keeps].wait_ended(), Some(if cfg!(debug_assertions) { 4 } else { 1 }));
     if !cfg!(debug_assertions) {
         let said = trio.nodes[keeps].said();

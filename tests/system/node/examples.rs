@@ -3,7 +3,7 @@
 
 extern crate scribe_ledger as hyra_scribe_ledger;
 
-use std::{net::TcpListener, path::Path, process::Command};
+use std::{net::TcpListener, process::Command};
 
 use scribe_ledger::Ledger;
 use support::{Server, Setup, node};

@@ -5,7 +5,7 @@
 //! Three real nodes in one process, on simulated disks, clocks and cables. A copy diverges on its way: one bit of a value
 //! in what the leader sends to one member.
 //!
-//! `SIM_SEED=… cargo test --test simulation attest` plays one seed again.
+//! `SIM_SEED=… ./dev.sh system --test faults simulation::attest` plays one seed again.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Duration};
 

@@ -2,7 +2,7 @@
 //! nothing that was promised may be missing, changed or invented.
 //!
 //! One seed is one history of several lives of the same disk. A seed that fails is played again, byte for
-//! byte, with `SIM_SEED=… cargo test --test simulation single_node`; `SIM_SEEDS=…` sets how many are tried.
+//! byte, with `SIM_SEED=… ./dev.sh system --test faults simulation::single_node`; `SIM_SEEDS=…` sets how many are tried.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -525,7 +525,7 @@ fn nothing_promised_is_lost() {
             }
             Err(broken) => {
                 panic!(
-                    "seed {seed}: {broken}\nplay it again: SIM_SEED={seed} cargo test --test simulation single_node"
+                    "seed {seed}: {broken}\nplay it again: SIM_SEED={seed} ./dev.sh system --test faults simulation::single_node"
                 )
             }
         }

@@ -6,8 +6,8 @@
 //! completed: everything acknowledged is there, in order, with the right bytes; nothing is invented;
 //! nothing has holes.
 //!
-//! `WAL_RUNS=1000000 cargo test --release --test storage wal_crash::histories` runs more seeds (10,000 otherwise),
-//! `WAL_SEED=17 cargo test --test storage wal_crash::histories -- --nocapture` replays one.
+//! `WAL_RUNS=1000000 cargo test --release --test faults storage::wal_crash::histories` runs more seeds (10,000 otherwise),
+//! `WAL_SEED=17 ./dev.sh system --test faults storage::wal_crash::histories -- --nocapture` replays one.
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
@@ -543,7 +543,7 @@ fn histories_survive() {
     for seed in seeds {
         if let Err(what) = run(seed, Sabotage::default()) {
             panic!(
-                "seed {seed}: {what}\nreplay: WAL_SEED={seed} cargo test --test storage wal_crash::histories -- --nocapture"
+                "seed {seed}: {what}\nreplay: WAL_SEED={seed} ./dev.sh system --test faults storage::wal_crash::histories -- --nocapture"
             );
         }
     }

@@ -1,7 +1,7 @@
 //! Clocks that are wrong, jump and are set right while members start, stop and lead by turns: every write is taken, and
 //! time goes on. Where only one is wrong, entries keep to the time of the majority, and somebody else leads.
 //!
-//! `SIM_SEED=… cargo test --test simulation replication::clocks` plays one seed again.
+//! `SIM_SEED=… ./dev.sh system --test faults simulation::replication::clocks` plays one seed again.
 
 use std::{ops::RangeInclusive, time::Duration};
 

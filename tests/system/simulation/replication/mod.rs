@@ -2,7 +2,7 @@
 //! keep. Leaders are cut off, messages are lost, the power goes everywhere at once, and afterwards all three
 //! hold the same ledger with everything in it that was answered.
 //!
-//! `SIM_SEED=… cargo test --test simulation replication` plays one seed again.
+//! `SIM_SEED=… ./dev.sh system --test faults simulation::replication` plays one seed again.
 
 mod clocks;
 mod full;

@@ -9,7 +9,7 @@
 //!                                                                  an order that explains every answer
 //! ```
 //!
-//! `SIM_SEED=… cargo test --test simulation storms::storms` plays one seed again, `SIM_SEEDS=…` so many from
+//! `SIM_SEED=… ./dev.sh system --test faults simulation::storms::storms` plays one seed again, `SIM_SEEDS=…` so many from
 //! `SIM_SEED_FIRST` on.
 
 mod checks;
@@ -98,7 +98,7 @@ fn storms_lose_nothing_and_confuse_nobody() {
                 // The others need not go on.
                 next.store(seeds.end, Relaxed);
                 panic!(
-                    "seed {seed}: {why}\nplay it again: SIM_SEED={seed} cargo test --test simulation storms::storms"
+                    "seed {seed}: {why}\nplay it again: SIM_SEED={seed} ./dev.sh system --test faults simulation::storms::storms"
                 )
             });
             answered.fetch_add(summary.answered, Relaxed);
