@@ -383,6 +383,7 @@ mod tests {
         (dir, path)
     }
 
+    /// A script sets its traps before this: it may be stopped as soon as it has said it.
     const READY: &str = r#"echo '{"message":"ready","http_addr":"127.0.0.1:7"}'"#;
 
     fn alive(pid: u32) -> bool {
@@ -391,7 +392,7 @@ mod tests {
 
     #[test]
     fn a_node_is_started_found_and_stopped() {
-        let script = format!("echo starting; {READY}; trap 'exit 0' TERM; while :; do sleep 0.01; done");
+        let script = format!("echo starting; trap 'exit 0' TERM; {READY}; while :; do sleep 0.01; done");
         let (_dir, path) = program(&script);
         let nodes = Nodes::new(&path, Some("odd")).unwrap();
         let node = nodes.start().unwrap();
@@ -425,7 +426,7 @@ mod tests {
         let error = nodes.stop(&node).unwrap_err();
         assert!(error.contains("ended by itself") && error.contains("disk on fire"), "{error}");
 
-        let (_dir, path) = program(&format!("{READY}; trap 'exit 9' TERM; while :; do sleep 0.01; done"));
+        let (_dir, path) = program(&format!("trap 'exit 9' TERM; {READY}; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
         let node = nodes.start().unwrap();
         assert!(nodes.stop(&node).unwrap_err().contains("did not stop as it should"));
@@ -433,7 +434,7 @@ mod tests {
 
     #[test]
     fn all_started_nodes_end_together() {
-        let (_dir, path) = program(&format!("{READY}; trap 'exit 0' TERM; while :; do sleep 0.01; done"));
+        let (_dir, path) = program(&format!("trap 'exit 0' TERM; {READY}; while :; do sleep 0.01; done"));
         let nodes = Nodes::new(&path, None).unwrap();
         let pids = [nodes.start().unwrap().pid, nodes.start().unwrap().pid];
         nodes.clone().stop_all();

@@ -205,8 +205,14 @@ mod tests {
             ))
         };
         let status = ok("{\"version\":\"9.9.9\",\"profile\":\"odd\"}");
-        let url = serve(vec![counters(5), counters(12), status]);
-        let mut watch = ServerWatch::begin(vec![(url.clone(), None)], ANSWER_TIME_MAX);
+        // The first reading waits for a second at most, which a busy machine can miss.
+        let begin = |_| {
+            let url = serve(vec![counters(5), counters(12), status.clone()]);
+            let watch = ServerWatch::begin(vec![(url.clone(), None)], ANSWER_TIME_MAX);
+            watch.servers[0].before.scrape.is_some().then_some((url, watch))
+        };
+        let (url, mut watch) = (0..60).find_map(begin).expect("the counters are read");
+        watch.answer_time = Duration::from_secs(60);
         // Long enough for the kernel's clock of processor time.
         watch.began -= Duration::from_secs(1);
         let costs = watch.finish();

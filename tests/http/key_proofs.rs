@@ -29,10 +29,10 @@ fn proven(client: &mut Client, key: &str, to: Option<u64>, limit: usize) -> (u64
         None => (KeyQuery::newest(hash, 0), String::new()),
         Some(to) => (KeyQuery::before(hash, to), format!("&to={to}")),
     };
-    let answer = client.get(&format!("{}?limit={limit}{until}", path_of(key))).is(200);
+    let answer = client.get_proven(&format!("{}?limit={limit}{until}", path_of(key))).is(200);
     let proof: KeyProof = serde_json::from_slice(&answer.body).unwrap();
     let leaves = proof.check(&query).unwrap().records(|seq| {
-        let inclusion = client.get(&format!("/api/v1/proofs/inclusion/{seq}")).is(200).json();
+        let inclusion = client.get_proven(&format!("/api/v1/proofs/inclusion/{seq}")).is(200).json();
         let hex = inclusion["leaf"].as_str()?;
         let bytes = (0..hex.len()).step_by(2).map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap());
         Leaf::decode(&bytes.collect::<Vec<_>>()).ok()

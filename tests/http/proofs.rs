@@ -30,7 +30,13 @@ use scribe_ledger::{
     types::Op,
 };
 use serde_json::Value;
-use support::{Server, Setup, client::Client, node, programs, sse::Watcher, wait::wait_for};
+use support::{
+    Server, Setup,
+    client::{CHECKPOINT_WAIT, Client},
+    node, programs,
+    sse::Watcher,
+    wait::{NEVER, outwait, wait_for},
+};
 
 /// Seals a segment every 64 records or so.
 const SMALL_SEGMENTS: &str = "4KiB";
@@ -42,7 +48,7 @@ fn keys(client: &mut Client) -> Vec<VerifierKey> {
 
 /// The newest checkpoint, its signature checked.
 fn checkpoint(client: &mut Client, keys: &[VerifierKey]) -> Checkpoint {
-    let answer = client.get("/checkpoint").is(200);
+    let answer = client.get_proven("/checkpoint").is(200);
     assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
     assert_eq!(answer.header("cache-control"), Some("max-age=1"));
     Checkpoint::open(&Note::parse(&answer.body).unwrap(), keys).unwrap().0
@@ -50,7 +56,7 @@ fn checkpoint(client: &mut Client, keys: &[VerifierKey]) -> Checkpoint {
 
 /// The newest checkpoint once it covers `size` records. Every answer of the server waits for that a little.
 fn checkpoint_of(client: &mut Client, keys: &[VerifierKey], size: u64) -> Checkpoint {
-    client.get(&format!("/api/v1/proofs/consistency?from=0&to={size}")).is(200);
+    client.get_proven(&format!("/api/v1/proofs/consistency?from=0&to={size}")).is(200);
     let newest = checkpoint(client, keys);
     assert!(newest.size() >= size, "{newest:?}");
     newest
@@ -120,7 +126,7 @@ fn a_record_is_proven_as_soon_as_it_is_written() {
     for n in 0..20 {
         let written = client.put(&format!("/key-{}", n % 7), format!("value {n}")).is(201).json();
         let seq = written["seq"].as_u64().unwrap();
-        client.get(&format!("/api/v1/proofs/inclusion/{seq}")).is(200);
+        client.get_proven(&format!("/api/v1/proofs/inclusion/{seq}")).is(200);
         let newest = checkpoint_of(&mut client, &keys, seq + 1);
         let leaf = leaf(&mut client, seq);
         check_inclusion(&mut client, &leaf, &newest);
@@ -333,7 +339,8 @@ fn a_key_is_verified_by_whoever_asks() {
     client.put("/a/b", "old").is(201);
     write_batch(&mut client, 1, 300);
     let check = |client: &mut Client, value: Option<&str>| {
-        let answer = client.get("/verify/a%2Fb").is(200).json();
+        let is_early = |answer: &Value| answer["error"].as_str().is_some_and(|why| why.contains("ask again"));
+        let answer = outwait(CHECKPOINT_WAIT, is_early, || client.get("/verify/a%2Fb").is(200).json());
         assert_eq!((&answer["verified"], &answer["error"]), (&true.into(), &Value::Null), "{answer}");
         assert_eq!(
             (&answer["key"], &answer["op"]),
@@ -378,13 +385,13 @@ fn questions_beyond_the_tree_are_refused() {
         ("consistency?from=0&to=6", 400),
         ("consistency?from=6", 400),
     ] {
-        let answer = client.get(&format!("/api/v1/proofs/{path}"));
+        let answer = client.get_proven(&format!("/api/v1/proofs/{path}"));
         answer.is_problem(status, if status == 404 { "not-found" } else { "malformed" });
     }
     for path in
         ["inclusion/4?size=5", "consistency?from=0&to=0", "consistency?from=5", "consistency?from=3&to=3"]
     {
-        client.get(&format!("/api/v1/proofs/{path}")).is(200);
+        client.get_proven(&format!("/api/v1/proofs/{path}")).is(200);
     }
 }
 
@@ -432,7 +439,9 @@ fn a_watch_goes_from_segments_into_what_is_new() {
 /// when it goes on.
 #[test]
 fn a_slow_watcher_costs_one_stretch() {
-    let server = node::start(&Setup { segment_size: Some("1MiB"), ..Setup::default() });
+    // The watcher must not be timed out, however long the writes take.
+    let server =
+        node::start(&Setup { segment_size: Some("1MiB"), read_timeout: Some(NEVER), ..Setup::default() });
     let mut client = server.client();
     let value = "x".repeat(32 << 10);
     let lines: String = (0..64).map(|n| format!("{{\"key\":\"k{n}\",\"value\":\"{value}\"}}\n")).collect();

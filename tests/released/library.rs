@@ -128,6 +128,7 @@ async fn a_client_that_checks_what_it_is_told() -> std::result::Result<(), Box<d
 
     let known: Vec<VerifierKey> = keys(client.get_json("/api/v1/keys").await?)?;
     let size = 5;
+    support::wait::wait_until("the node signs", || node.tree().is_some());
     let note = loop {
         let note = client.get_bytes("/checkpoint").await?;
         let parsed = Note::parse(&note)?;

@@ -5,11 +5,11 @@ use std::{fs, path::Path};
 use scribe_ledger::proof::Hash;
 use serde_json::Value;
 use support::{
-    client::Answer,
+    client::{Answer, CHECKPOINT_WAIT},
     process::{Node, Spec},
     programs::{exits_with, scribe},
     unpacked::unpack_of,
-    wait::wait_until,
+    wait::{outwait, wait_until},
 };
 
 use crate::released::{V0_1_2, stored::text};
@@ -28,7 +28,9 @@ fn get(node: &Node, dir: &Path, path: &str) -> Answer {
 
 /// Compares the answers that `make-retention` kept.
 fn answers_as_then(node: &Node, dir: &Path) {
-    let get = |path: &str| get(node, dir, path);
+    let get = |path: &str| {
+        outwait(CHECKPOINT_WAIT, |answer: &Answer| answer.status == 503, || get(node, dir, path))
+    };
     for line in read(dir, "answers.txt").lines() {
         let (path, hash) = line.split_once(' ').unwrap();
         assert_eq!(Hash::of(&get(path).is(200).body).to_string(), hash, "{path}");

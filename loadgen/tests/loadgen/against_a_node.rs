@@ -144,9 +144,9 @@ async fn a_node_that_is_stopped_for_a_second_shows_in_an_open_loop() {
     let child = start(&words);
     wait_until_async("the run is under way", || fs::metadata(&journal).is_ok_and(|file| file.len() > 3_000))
         .await;
-    node.signal("STOP");
+    node.pause();
     tokio::time::sleep(Duration::from_secs(1)).await;
-    node.signal("CONT");
+    node.go_on();
     let report = json(&end_of(child).await);
     assert!(report["write_latency_us"]["p99_9"].as_u64() > Some(950_000), "{}", report["write_latency_us"]);
     assert_eq!((&report["records"], &report["errors"]), (&2_000.into(), &serde_json::json!({})));
@@ -239,7 +239,8 @@ async fn a_run_that_cannot_be_read_back_says_so() {
     let url = node.url();
     let (journal, page) = (dir.path().join("journal"), dir.path().join("page.html"));
     let (journal, page) = (journal.to_str().unwrap(), page.to_str().unwrap());
-    let words = "put --duration 1 --stall 500ms --verify --connections 4 --json";
+    // Only the silence after the kill ends it.
+    let words = "put --duration 600 --stall 3s --verify --connections 4 --json";
     let more = ["--url", &url, "--journal", journal, "--report", page];
     let child = start(&words.split(' ').chain(more).collect::<Vec<_>>());
     wait_until_async("the run is under way", || fs::metadata(journal).is_ok_and(|file| file.len() > 3_000))

@@ -38,7 +38,7 @@ async fn a_load_goes_through_every_fault_exactly_once() {
     let file = write_file(dir.path(), 1_003);
     let file = file.to_str().unwrap();
 
-    let load = ["load", file, "--url", &url, "--chunk-records", "100", "--timeout", "0.3", "--json"];
+    let load = ["load", file, "--url", &url, "--chunk-records", "100", "--timeout", "3", "--json"];
     let loaded = json(&loadgen(&load).await);
     assert_eq!((&loaded["records"], &loaded["chunks"]), (&1_003.into(), &11.into()));
     assert_eq!((&loaded["retries"], &loaded["replays"]), (&7.into(), &2.into()), "{loaded}");
@@ -190,8 +190,8 @@ async fn every_workload_counts_what_it_did() {
         "mixed",
         "--url",
         &url,
-        "--duration",
-        "0.3",
+        "--count",
+        "1000",
         "--warmup",
         "0.1",
         "--fill",

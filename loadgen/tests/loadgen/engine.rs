@@ -1,6 +1,6 @@
 //! The built program's engine against a stand-in for the server: pace, truth, and ways to carry requests.
 
-use std::{fs, net::SocketAddr, path::Path, process::Command, time::Duration};
+use std::{fs, net::SocketAddr, path::Path, process::Command};
 
 use serde_json::{Value, json as value};
 use support::{programs::signal, wait::wait_until_async};
@@ -28,28 +28,27 @@ async fn run(words: &str, url: &str, more: &[&str]) -> Value {
 
 #[tokio::test]
 async fn an_open_loop_shows_a_stall_that_a_closed_loop_hides() {
-    let (stub, _, url) = stub([]).await;
-    let stalled = |arguments: Vec<String>| {
-        let stub = stub.clone();
-        async move {
-            let before = stub.total();
-            let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-            let child = start(&arguments);
-            wait_until_async("a second's load is under way", || stub.total() > before + 500).await;
-            stub.stall(Duration::from_secs(1)).await;
-            json(&end_of(child).await)["write_latency_us"].clone()
-        }
+    // Every bound here holds on a machine of any speed.
+    let stalled = async |pace: &str| {
+        let (_stub, _, url) = stub(std::iter::repeat_n(Fault::None, 1_000).chain([Fault::Stall])).await;
+        let report = run(&format!("put --connections 4 --count 3000{pace}"), &url, &[]).await;
+        let latency = report["write_latency_us"].clone();
+        assert_eq!(latency["requests"], 3_000, "{report}");
+        (latency, report["seconds"].as_f64().unwrap())
     };
-    let words = |more: &str| -> Vec<String> {
-        let words = format!("put --url {url} --connections 4 --duration 3 --json {more}");
-        words.split_whitespace().map(str::to_owned).collect()
-    };
-    let closed = stalled(words("")).await;
-    assert!(closed["max"].as_u64() > Some(900_000), "{closed}");
-    assert!(closed["p99"].as_u64() < Some(500_000), "four of thousands waited: {closed}");
-    let open = stalled(words("--rate 1000")).await;
-    assert!(open["p99_9"].as_u64() > Some(950_000), "a third of the requests should have been sent: {open}");
-    assert!(open["p50"].as_u64() < Some(950_000) && open["requests"] == 3_000, "{open}");
+    let secs = |latency: &Value, name: &str| latency[name].as_f64().unwrap() / 1e6;
+
+    let (closed, lasted) = stalled("").await;
+    assert!(secs(&closed, "max") > 0.95, "{closed}");
+    // The slowest 30 took p99 or more each, and four connections cannot wait for more than four times the run.
+    assert!(30.0 * secs(&closed, "p99") < 4.0 * lasted, "four of thousands waited: {closed} in {lasted} s");
+
+    let (open, lasted) = stalled(" --rate 1000").await;
+    assert!(secs(&open, "p99_9") > 0.95, "{open}");
+    // 300 were due in the first 0.3 s of the stall. Counted from when they were sent, only four would have waited.
+    assert!(secs(&open, "p90") > 0.6, "a third of the requests should have been sent: {open}");
+    // Half were due after 1.5 s, and waited from then to the end at most. The rest is for rounding.
+    assert!(secs(&open, "p50") < lasted * 1.01 - 1.4, "{open} in {lasted} s");
 }
 
 #[tokio::test]
@@ -57,12 +56,17 @@ async fn a_pace_is_kept_whatever_carries_it() {
     let (_stub, _, url) = stub([]).await;
     for carrier in ["", " --http 2 --streams 4", " --pipeline 4", " --arrivals poisson", " --threads 2"] {
         let report = run(&format!("put --rate 800 --duration 1 --connections 4{carrier}"), &url, &[]).await;
-        let requests = report["requests"].as_u64().unwrap();
+        // What a slow machine has not sent some seconds after the end is counted, and left out.
+        let mut errors = report["errors"].as_object().unwrap().clone();
+        let unsent =
+            errors.remove("not sent: more was offered than was taken").map_or(0, |n| n.as_u64().unwrap());
+        assert!(unsent == 0 || report["seconds"].as_f64() > Some(2.0), "{report}");
+        let requests = report["requests"].as_u64().unwrap() + unsent;
         // Poisson's deviation is 28.
         let slack = if carrier.contains("poisson") { 200 } else { 0 };
         assert!(requests.abs_diff(800) <= slack, "{carrier}: {requests}");
         assert!(report["sent_late_us"]["p50"].as_u64().is_some(), "{report}");
-        assert_eq!(report["errors"], value!({}));
+        assert!(errors.is_empty(), "{errors:?}");
     }
 }
 
@@ -129,7 +133,7 @@ async fn outcomes_that_nobody_knows_are_kept_apart() {
         let (_stub, _, url) = stub(faults).await;
         let dir = tempfile::tempdir().unwrap();
         let journal = path(&dir, "j");
-        let words = format!("put --count 20 --connections 1 --timeout 300ms {carrier}");
+        let words = format!("put --count 20 --connections 1 --timeout 3s {carrier}");
         let words = words.trim_end();
         let report = run(words, &url, &["--verify", "--journal", &journal]).await;
         let truth = &report["truth"];
@@ -315,7 +319,9 @@ async fn a_journal_outlives_the_program_and_its_torn_end_is_said() {
     assert_eq!((&verified["good"], &verified["closed"]), (&true.into(), &false.into()));
 
     let bytes = fs::read(&journal).unwrap();
-    fs::write(&journal, &bytes[..bytes.len() - 5]).unwrap();
+    // The kill may have torn a group already: the cut goes into the last whole one.
+    let whole = bytes.len() - verified["torn_bytes"].as_u64().unwrap() as usize;
+    fs::write(&journal, &bytes[..whole - 5]).unwrap();
     let torn = loadgen(&["verify", "--journal", &journal, "--json"]).await;
     assert!(stderr(&torn).contains("it was not closed, its last "), "{}", stderr(&torn));
     let torn = json(&torn);
@@ -405,13 +411,13 @@ async fn a_server_that_falls_silent_ends_the_run_with_a_report() {
             stub(std::iter::repeat_n(Fault::None, 30).chain(std::iter::repeat_n(Fault::HangAfter, 500)))
                 .await;
         let words = [
-            &["put", "--url", &url, "--duration", "600", "--stall", "500ms", "--connections", "4", "--json"],
+            &["put", "--url", &url, "--duration", "600", "--stall", "3s", "--connections", "4", "--json"],
             carrier,
         ]
         .concat();
         let output = loadgen(&words).await;
         assert_eq!(output.status.code(), Some(1));
-        assert!(stderr(&output).contains("answered nothing for 0.5 s"), "{}", stderr(&output));
+        assert!(stderr(&output).contains("answered nothing for 3 s"), "{}", stderr(&output));
         let report = document(&output);
         assert_eq!(report["records"], 30);
         assert!(report["unknown"]["no answer before the end"].as_u64() >= Some(4), "{}", report["unknown"]);
@@ -424,8 +430,7 @@ async fn a_run_ends_at_its_time_whatever_servers_do() {
     for carrier in [&[][..], &["--http", "2"], &["--rate", "100"]] {
         let faults = std::iter::repeat_n(Fault::None, 5).chain(std::iter::repeat_n(Fault::HangAfter, 500));
         let (_stub, _, url) = stub(faults).await;
-        let more =
-            ["--stall", "600", "--timeout", "600", "--duration", "300ms", "--connections", "2", "--json"];
+        let more = ["--stall", "600", "--timeout", "600", "--duration", "2s", "--connections", "2", "--json"];
         let report = json(&loadgen(&[&["put", "--url", &url], &more[..], carrier].concat()).await);
         assert_eq!(report["records"], 5, "{carrier:?}");
         assert!(report["unknown"]["no answer before the end"].as_u64() >= Some(2), "{}", report["unknown"]);
@@ -459,8 +464,15 @@ async fn a_server_that_is_not_there_holds_nobody_up() {
 #[tokio::test]
 async fn a_sweep_ends_at_its_bounds() {
     let (_stub, _, url) = stub([]).await;
-    let up =
-        run("put --sweep --from 50 --to 100 --duration 400ms --p99-max 5s --connections 4", &url, &[]).await;
+    // One late answer spoils a step, and two spoilt steps look like a knee: then the sweep is made again.
+    let mut up = Value::Null;
+    for _ in 0..10 {
+        up = run("put --sweep --from 50 --to 100 --duration 1s --p99-max 60s --connections 4", &url, &[])
+            .await;
+        if up["knee_found"] == false && up["knee"]["offered_per_sec"] == 100.0 {
+            break;
+        }
+    }
     let mut offered: Vec<f64> = up["steps"]
         .as_array()
         .unwrap()

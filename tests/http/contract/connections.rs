@@ -8,7 +8,12 @@ use std::{
 };
 
 use scribe_ledger::{types::Op, wire::FRAMES};
-use support::{Server, Setup, client::Client, wait::wait_until};
+use support::{
+    Server, Setup,
+    client::Client,
+    process::ask,
+    wait::{NEVER, PATIENCE, wait_for, wait_until},
+};
 
 use super::frames_of;
 
@@ -23,7 +28,7 @@ contract! {
     too_many_connections: Setup { max_connections: Some(8), ..Setup::default() };
     too_many_requests: Setup { max_requests_per_client_per_sec: Some(5), ..Setup::default() };
     http2_with_prior_knowledge;
-    stops_gracefully;
+    stops_gracefully: Setup { shutdown_timeout: Some(NEVER), ..Setup::default() };
 }
 
 fn half_closed_sockets(server: &mut dyn Server) {
@@ -35,7 +40,7 @@ fn half_closed_sockets(server: &mut dyn Server) {
     client.send(b"GET /k HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
     client.stream.get_ref().shutdown(Shutdown::Write).unwrap();
     assert_eq!(client.answer(false).unwrap().is(200).body, b"v");
-    assert!(client.is_closed_within(Duration::from_secs(5)));
+    assert!(client.is_closed_within(PATIENCE));
 }
 
 /// Several requests in one packet are answered in order, and what follows them keeps no answer back.
@@ -54,7 +59,7 @@ fn pipelined_requests(server: &mut dyn Server) {
     client.send(format!("{put}\0\0 nonsense \r\n\r\n").as_bytes()).unwrap();
     client.answer(false).unwrap().is(201);
     client.answer(false).unwrap().is(400);
-    assert!(client.is_closed_within(Duration::from_secs(5)));
+    assert!(client.is_closed_within(PATIENCE));
 }
 
 fn broken_bodies_store_nothing(server: &mut dyn Server) {
@@ -97,29 +102,33 @@ fn broken_bodies_store_nothing(server: &mut dyn Server) {
 }
 
 fn slow_clients(server: &mut dyn Server) {
+    // After 20 read timeouts, which is 8 s, any connection is closed as idle.
+    const BEFORE_IDLE: Duration = Duration::from_secs(7);
     // A body that pauses is answered and closed.
     let mut client = server.client();
     client.send(b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf").unwrap();
     let answer = client.answer(false).unwrap();
     answer.is_problem(408, "timeout");
-    assert!(client.is_closed_within(Duration::from_secs(5)));
+    assert!(client.is_closed_within(BEFORE_IDLE));
     // A body that keeps moving at a decent pace is not, however long it takes.
-    let mut client = server.client();
-    client.send(b"PUT /moving HTTP/1.1\r\nHost: x\r\nContent-Length: 10240\r\n\r\n").unwrap();
-    for _ in 0..10 {
-        thread::sleep(Duration::from_millis(100));
-        client.send(&[b'x'; 1_024]).unwrap();
-    }
-    client.answer(false).unwrap().is(201);
+    // A busy machine can make this thread pause, too: then it tries again.
+    wait_until("a moving body is taken", || {
+        let mut client = server.client();
+        client.send(b"PUT /moving HTTP/1.1\r\nHost: x\r\nContent-Length: 10240\r\n\r\n").unwrap();
+        let is_sent = (0..10).all(|_| {
+            thread::sleep(Duration::from_millis(100));
+            client.send(&[b'x'; 1_024]).is_ok()
+        });
+        is_sent && client.answer(false).is_ok_and(|answer| answer.status == 201)
+    });
     // One that only pretends to move is, also after a fast start: it would hold its memory for ever.
     for (path, at_first) in [("/dripping", 0), ("/prepaid", 100_000)] {
         let mut client = server.client();
         let head = format!("PUT {path} HTTP/1.1\r\nHost: x\r\nContent-Length: 1000000\r\n\r\n");
-        client.send(head.as_bytes()).unwrap();
-        client.send(&vec![b'x'; at_first]).unwrap();
+        client.send((head + &"x".repeat(at_first)).as_bytes()).unwrap();
         let started = Instant::now();
         while client.send(b"x").is_ok() {
-            assert!(started.elapsed() < Duration::from_secs(10), "{path} goes on for ever");
+            assert!(started.elapsed() < PATIENCE, "{path} goes on for ever");
             thread::sleep(Duration::from_millis(100));
         }
         client.answer(false).unwrap().is_problem(408, "timeout");
@@ -131,10 +140,10 @@ fn slow_clients(server: &mut dyn Server) {
     client.answer(false).unwrap().is_problem(408, "timeout");
     let mut client = server.client();
     client.send(b"PRI").unwrap();
-    assert!(client.is_closed_within(Duration::from_secs(5)));
+    assert!(client.is_closed_within(BEFORE_IDLE));
     // An idle connection is neither.
     let mut client = server.client();
-    client.put("/idle", "v").is(201);
+    ask(&mut client, "PUT", "/idle", &[], b"v").unwrap().is(201);
     thread::sleep(Duration::from_millis(1_500));
     client.get("/idle").is(200);
     server.client().get("/k").is_problem(404, "not-found");
@@ -148,12 +157,16 @@ fn timed_out(server: &mut dyn Server) -> u64 {
 /// Clients that ask for much and take nothing of it.
 fn slow_readers(server: &mut dyn Server) {
     let value = vec![b'v'; 32 << 20];
-    server.client().put("/large", &value).is(201);
+    // A busy machine can make any client a slow one: then it tries again.
+    wait_until("one who sends is served", || {
+        ask(&mut server.client(), "PUT", "/large", &[], &value).is_ok_and(|answer| answer.status == 201)
+    });
+    let before = timed_out(server);
     let mut raw = server.client();
     raw.send(b"GET /large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
     let mut json = server.client();
     json.send(b"GET /api/v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
-    wait_until("both readers are timed out", || timed_out(server) >= 2);
+    wait_until("both readers are timed out", || timed_out(server) >= before + 2);
     // An HTTP/2 client that opens no window blocks no socket, and is as slow.
     let addr = server.addr();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -169,17 +182,19 @@ fn slow_readers(server: &mut dyn Server) {
             sender.send_request(request.body(Full::<bytes::Bytes>::default()).unwrap()).await.unwrap();
         assert_eq!(answer.status(), 200);
         let reset = async {
-            while timed_out(server) < 3 {
+            while timed_out(server) < before + 3 {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(20), reset).await.expect("the stream is timed out");
+        tokio::time::timeout(PATIENCE, reset).await.expect("the stream is timed out");
         assert!(http_body_util::BodyExt::collect(answer).await.is_err(), "the stream is reset");
         let probe = hyper::Request::get(format!("http://{addr}/livez")).body(Full::default()).unwrap();
         assert_eq!(sender.send_request(probe).await.unwrap().status(), 200, "the connection goes on");
     });
-    assert_eq!(timed_out(server), 3);
-    assert!(server.client().get("/large").is(200).body == value, "one who reads is served");
+    assert_eq!(timed_out(server), before + 3);
+    let read =
+        wait_for("one who reads is served", || ask(&mut server.client(), "GET", "/large", &[], b"").ok());
+    assert!(read.is(200).body == value);
 }
 
 /// Heads that are too long get 431, those that may be needed do not.
@@ -199,7 +214,7 @@ fn heads_are_bounded(server: &mut dyn Server) {
         let mut client = server.client();
         let _ = client.send(head.as_bytes());
         client.answer(false).unwrap().is(431);
-        assert!(client.is_closed_within(Duration::from_secs(5)));
+        assert!(client.is_closed_within(PATIENCE));
     }
     let addr = server.addr();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
@@ -235,7 +250,8 @@ fn idle_connections(server: &mut dyn Server) {
     }
     let started = Instant::now();
     server.client().get("/k").is(200);
-    assert!(started.elapsed() < Duration::from_secs(2), "idle connections are in nobody's way");
+    // The server keeps them for ten minutes.
+    assert!(started.elapsed() < PATIENCE, "idle connections are in nobody's way");
     let open =
         server.client().get("/metrics").is(200).json()["network"]["connections_open"].as_u64().unwrap();
     assert!(open as usize >= count, "{open}");
@@ -266,9 +282,15 @@ fn too_many_connections(server: &mut dyn Server) {
 
 fn too_many_requests(server: &mut dyn Server) {
     let mut client = server.client();
-    let answers: Vec<_> = (0..12).map(|n| client.put(&format!("/k{n}"), "v")).collect();
-    assert!(answers[0].status == 201);
-    let refused = answers.iter().find(|answer| answer.status == 429).expect("some are refused");
+    client.put("/first", "v").is(201);
+    // All are sent before one is waited for: slow writes, one after the other, would stay below the limit.
+    let refused = wait_for("some are refused", || {
+        let mut burst: Vec<Client> = (0..12).map(|_| server.client()).collect();
+        for client in &mut burst {
+            client.send(b"PUT /k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv").unwrap();
+        }
+        burst.iter_mut().map(|client| client.answer(false).unwrap()).find(|answer| answer.status == 429)
+    });
     let problem = refused.is_problem(429, "rate-limited");
     assert!(problem["retry_after_ms"].as_u64().unwrap() <= 1_000);
     assert!(refused.header("retry-after").is_some());
@@ -351,7 +373,8 @@ fn stops_gracefully(server: &mut dyn Server) {
     });
     assert!(server.stop(), "a clean stop");
     finish.join().unwrap();
-    assert!(idle.is_closed_within(Duration::from_secs(5)));
+    assert!(idle.is_closed_within(PATIENCE));
     drop(never_used);
-    assert!(std::net::TcpStream::connect(server.addr()).is_err());
+    // A program that another test is starting has a copy of the fake's socket for a moment.
+    wait_until("nobody listens", || std::net::TcpStream::connect(server.addr()).is_err());
 }

@@ -9,15 +9,22 @@ use serde_json::{Value, json};
 use support::{
     Server, Setup,
     client::Client,
+    process::ask,
     sse::{Sent, Watcher},
+    wait::{NEVER, PATIENCE},
 };
 
 contract! {
     watches;
     watches_are_refused;
     a_watch_outlives_quiet_times: Setup { read_timeout: Some(Duration::from_millis(400)), ..Setup::default() };
-    a_watch_ends_with_the_server;
-    a_watch_that_is_not_read_holds_up_no_stop;
+    a_watch_ends_with_the_server: without_timeouts();
+    a_watch_that_is_not_read_holds_up_no_stop: without_timeouts();
+}
+
+/// No timeout ends a watch that a stop waits for.
+fn without_timeouts() -> Setup {
+    Setup { read_timeout: Some(NEVER), shutdown_timeout: Some(NEVER), ..Setup::default() }
 }
 
 fn watches(server: &mut dyn Server) {
@@ -81,12 +88,13 @@ fn watches_are_refused(server: &mut dyn Server) {
 /// comments keep proxies awake, and tell a client that the server is there.
 fn a_watch_outlives_quiet_times(server: &mut dyn Server) {
     let mut watcher = Watcher::start(server.addr(), "/api/v1/watch", &[]).unwrap();
-    watcher.patience(Duration::from_secs(5));
+    // Our client takes a longer silence for a lost server.
+    watcher.patience(Duration::from_secs(15));
     for _ in 0..3 {
         assert!(matches!(watcher.next(), Sent::Comment(_)));
     }
     // Many times the windows in which the client had to take something.
-    server.client().put("/k", "v").is(201);
+    ask(&mut server.client(), "PUT", "/k", &[], b"v").unwrap().is(201);
     assert_eq!(watcher.event().0, 0);
 }
 
@@ -97,7 +105,7 @@ fn a_watch_ends_with_the_server(server: &mut dyn Server) {
     watchers.iter_mut().for_each(|watcher| assert_eq!(watcher.event().0, 0));
     let began = std::time::Instant::now();
     assert!(server.stop());
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
     for watcher in &mut watchers {
         let last = std::iter::from_fn(|| Some(watcher.next())).find(|sent| !matches!(sent, Sent::Comment(_)));
         assert_eq!(last, Some(Sent::End));
@@ -130,6 +138,6 @@ fn a_watch_that_is_not_read_holds_up_no_stop(server: &mut dyn Server) {
     });
     let began = Instant::now();
     assert!(server.stop(), "a clean stop");
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
     drop(unread);
 }

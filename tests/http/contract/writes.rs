@@ -1,16 +1,13 @@
 //! Conditions, retries, batches and the sizes of values.
 
-use std::{
-    io::Write,
-    time::{Duration, Instant},
-};
+use std::{io::Write, time::Instant};
 
 use scribe_ledger::{
     types::Op,
     wire::{FRAMES, NDJSON, push_frame},
 };
 use serde_json::json;
-use support::{Server, Setup};
+use support::{Server, Setup, wait::PATIENCE};
 
 use super::{VALUE_BYTES_MAX, b64, frames_of};
 
@@ -193,11 +190,12 @@ fn batch_codings(server: &mut dyn Server) {
         post(&plain).is_problem(400, "malformed");
         post(b"").is_problem(400, "malformed");
         // A bomb: 1 GiB of zeros would be; 100 MiB shows the same and builds faster. The limit is 1 MiB.
-        let started = Instant::now();
         let mut bomb = Vec::new();
         push_frame(&mut bomb, Op::Put, b"bomb", &vec![0; 50 << 20]).unwrap();
-        post(&coded(coding, &bomb)).is_problem(413, "too-large");
-        assert!(started.elapsed() < Duration::from_secs(20), "{coding}");
+        let bomb = coded(coding, &bomb);
+        let started = Instant::now();
+        post(&bomb).is_problem(413, "too-large");
+        assert!(started.elapsed() < PATIENCE, "{coding}");
     }
     for bad in ["br", "deflate", "gzip, gzip"] {
         let headers = [("Content-Type", FRAMES), ("Content-Encoding", bad)];
@@ -228,7 +226,7 @@ fn sizes_of_values(server: &mut dyn Server) {
         client.send(format!("{head}1\r\nv\r\n0\r\n\r\n").as_bytes()).unwrap();
         let answer = client.answer(false).unwrap();
         assert!(matches!(answer.status, 400 | 501), "{coding}: {answer:?}");
-        assert!(client.is_closed_within(Duration::from_secs(5)));
+        assert!(client.is_closed_within(PATIENCE));
         server.client().get("/coded").is_problem(404, "not-found");
     }
     // Without a length the server finds out on the way.

@@ -2,13 +2,19 @@
 
 use std::{thread, time::Duration};
 
-use support::{process::call, trio::Trio};
+use support::{client::Answer, process::call, trio::Trio, wait::outwait};
 
 use super::{
     STREAM,
     protocols::{export, logs},
     start, values,
 };
+
+/// A node keeps a sender waiting for some seconds only. One that it refuses after those sends again.
+#[track_caller]
+fn patiently(send: impl FnMut() -> Answer) -> Answer {
+    outwait(Duration::from_secs(4), |answer: &Answer| matches!(answer.status, 429 | 503), send)
+}
 
 #[test]
 fn senders_wait_for_room_and_for_the_rate_limit() {
@@ -21,7 +27,7 @@ fn senders_wait_for_room_and_for_the_rate_limit() {
     let send = || call(addr, Duration::from_mins(1), "POST", STREAM, &[], body.as_bytes()).unwrap();
     thread::scope(|scope| {
         for _ in 0..24 {
-            scope.spawn(|| assert_eq!(send().is(200).json()["count"], 400));
+            scope.spawn(|| assert_eq!(patiently(send).is(200).json()["count"], 400));
         }
     });
 }
@@ -29,10 +35,12 @@ fn senders_wait_for_room_and_for_the_rate_limit() {
 #[test]
 fn a_sender_outlasts_an_election_and_is_refused_without_a_quorum() {
     let mut trio = Trio::start(&[]);
-    let (leader, [first, second]) = (trio.leader(), trio.followers());
-    trio.nodes[first].call("POST", STREAM, &[], b"before").is(200);
+    // One look: the leader may change before a second.
+    let leader = trio.leader();
+    let [first, second] = [(leader + 1) % 3, (leader + 2) % 3];
+    patiently(|| trio.nodes[first].call("POST", STREAM, &[], b"before")).is(200);
     trio.nodes[leader].kill();
-    trio.nodes[first].call("POST", STREAM, &[], b"during").is(200);
+    patiently(|| trio.nodes[first].call("POST", STREAM, &[], b"during")).is(200);
     assert_eq!(values(&trio.nodes[second]), ["before", "during"]);
 
     trio.nodes[second].kill();

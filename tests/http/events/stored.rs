@@ -75,6 +75,7 @@ fn answers(node: &Node) -> Vec<(String, u16, String)> {
 
 #[track_caller]
 fn has_answers(node: &Node, expected: &[(String, u16, String)]) {
+    wait_until("all is proven", || node.tree().is_some_and(|(size, _)| size >= 1_024));
     for (now, then) in answers(node).iter().zip(expected) {
         assert_eq!(now, then);
     }

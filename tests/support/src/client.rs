@@ -8,6 +8,11 @@ use std::{
 
 use serde_json::Value;
 
+use crate::wait::outwait;
+
+/// The least that a server waits for a checkpoint before it says to ask again.
+pub const CHECKPOINT_WAIT: Duration = Duration::from_millis(100);
+
 /// One connection, kept alive as long as the server does.
 pub struct Client {
     pub stream: BufReader<TcpStream>,
@@ -84,6 +89,12 @@ impl Client {
 
     pub fn get(&mut self, path: &str) -> Answer {
         self.call("GET", path, &[], b"")
+    }
+
+    /// A GET that needs a checkpoint, for which the server waits only briefly.
+    #[track_caller]
+    pub fn get_proven(&mut self, path: &str) -> Answer {
+        outwait(CHECKPOINT_WAIT, |answer: &Answer| answer.status == 503, || self.get(path))
     }
 
     pub fn put(&mut self, path: &str, body: impl AsRef<[u8]>) -> Answer {

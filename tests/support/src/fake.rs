@@ -308,6 +308,7 @@ pub struct FakeServer {
 pub fn start(setup: &Setup) -> FakeServer {
     let mut limits = LimitsConfig::default();
     limits.read_timeout = setup.read_timeout.unwrap_or(limits.read_timeout);
+    limits.shutdown_timeout = setup.shutdown_timeout.unwrap_or(limits.shutdown_timeout);
     limits.max_batch_request_bytes = setup.max_batch_request_bytes.unwrap_or(limits.max_batch_request_bytes);
     limits.max_connections = setup.max_connections.unwrap_or(limits.max_connections);
     limits.write_timeout = setup.write_timeout.unwrap_or(limits.write_timeout);
@@ -355,6 +356,7 @@ impl Server for FakeServer {
 
     fn stop(&mut self) -> bool {
         drop(self.stop.take());
+        crate::wait::wait_until("the server ends", || self.thread.iter().all(JoinHandle::is_finished));
         self.thread.take().is_some_and(|thread| thread.join().unwrap())
     }
 }

@@ -20,6 +20,7 @@ pub fn start_in(dir: &Path, setup: &Setup) -> Node {
     spec.ulimit = setup.locked_kib_max.map(|kib| format!("-l {kib}"));
     for (name, value) in [
         ("LIMITS_READ_TIMEOUT", setup.read_timeout.map(|time| format!("{}ms", time.as_millis()))),
+        ("LIMITS_SHUTDOWN_TIMEOUT", setup.shutdown_timeout.map(|time| format!("{}ms", time.as_millis()))),
         ("LIMITS_MAX_BATCH_REQUEST_BYTES", setup.max_batch_request_bytes.map(|n| n.to_string())),
         ("LIMITS_MAX_CONNECTIONS", setup.max_connections.map(|n| n.to_string())),
         (

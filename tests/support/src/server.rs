@@ -10,6 +10,7 @@ use crate::client::Client;
 #[derive(Clone, Debug, Default)]
 pub struct Setup {
     pub read_timeout: Option<Duration>,
+    pub shutdown_timeout: Option<Duration>,
     pub max_batch_request_bytes: Option<usize>,
     pub max_connections: Option<usize>,
     pub max_requests_per_client_per_sec: Option<u32>,

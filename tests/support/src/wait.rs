@@ -7,6 +7,9 @@ use tokio::time::Instant;
 /// Far more than anything here takes on an idle machine: others may be using this one.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
+/// For a server's timeout that must not strike. Whatever waits for it outlasts [`PATIENCE`].
+pub const NEVER: Duration = Duration::from_mins(30);
+
 /// The pause between two looks.
 pub const STEP: Duration = Duration::from_millis(20);
 
@@ -27,6 +30,16 @@ pub fn wait_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 #[track_caller]
 pub fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
     wait_for(what, || holds().then_some(()));
+}
+
+/// Asks again while a server gives up after its own time, which a slow machine can use up. An answer that came in less than
+/// `waits` is returned whatever it says: that server has not waited.
+#[track_caller]
+pub fn outwait<T>(waits: Duration, gave_up: impl Fn(&T) -> bool, mut ask: impl FnMut() -> T) -> T {
+    wait_for("the server gets it done in its own time", || {
+        let began = Instant::now();
+        Some(ask()).filter(|answer| !gave_up(answer) || began.elapsed() < waits)
+    })
 }
 
 /// Moves an archive from `away` back to `place`, where a running node may be creating a new one at any moment.

@@ -56,7 +56,8 @@ fn authentication_is_switched_on_by_a_whole_reload_and_not_by_a_faulty_one() {
     });
     // Without an error, so that a client with a key just calls again.
     assert!(!watch.rest().contains("event:"));
-    assert!(node.said().contains("a secret has changed") && !node.said().contains(ROOT));
+    node.wait_says("a secret has changed");
+    assert!(!node.said().contains(ROOT));
 }
 
 #[test]

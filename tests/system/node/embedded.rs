@@ -348,7 +348,7 @@ fn write_until_killed(dir: OsString) {
                         batch.put(format!("{key}/{part}"), &key).unwrap();
                     }
                     let appended = ledger.apply_batch(batch).unwrap();
-                    // One write of a whole line, which the other threads cannot part.
+                    // The other threads cannot part a line, but the kill can.
                     eprintln!("answered {key} {} {}", appended.first_seq, appended.last_seq);
                 }
             })
@@ -364,7 +364,7 @@ fn a_ledger_killed_in_the_middle_of_writes_keeps_every_answer() {
     }
     let dir = tempfile::tempdir().unwrap();
     let mut answered: Vec<(String, u64, u64)> = Vec::new();
-    for life in 1..=3 {
+    for _ in 0..3 {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
@@ -376,15 +376,18 @@ fn a_ledger_killed_in_the_middle_of_writes_keeps_every_answer() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        for line in BufReader::new(child.stderr.take().unwrap()).lines() {
-            // What was cut off by its end was not told.
-            let Ok(line) = line else { break };
-            let words: Vec<&str> = line.split(' ').collect();
+        let (mut said, mut line) = (BufReader::new(child.stderr.take().unwrap()), String::new());
+        // Counted from here: any number of lines may have followed the last kill.
+        let enough = answered.len() + 150;
+        // A line that the kill cut short was not told.
+        while said.read_line(&mut line).unwrap() > 0 && line.ends_with('\n') {
+            let words: Vec<&str> = line.trim_end().split(' ').collect();
             let ["answered", key, first, last] = words[..] else { panic!("{line}") };
             answered.push((key.to_owned(), first.parse().unwrap(), last.parse().unwrap()));
-            if answered.len() == life * 150 {
+            if answered.len() == enough {
                 child.kill().unwrap();
             }
+            line.clear();
         }
         child.wait().unwrap();
     }

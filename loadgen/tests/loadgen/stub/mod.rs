@@ -39,6 +39,8 @@ pub enum Fault {
     RefuseAfter,
     /// Its first half is stored and the connection breaks: a torn batch.
     BreakHalfWay,
+    /// A single write is stored, and then nothing at all is answered for a second.
+    Stall,
 }
 
 #[derive(Default)]
@@ -134,7 +136,7 @@ impl Stub {
     }
 
     /// Answers nothing for a while, as a stopped process.
-    pub async fn stall(&self, time: Duration) {
+    async fn stall(&self, time: Duration) {
         let closed = self.gate.write().await;
         tokio::time::sleep(time).await;
         drop(closed);
@@ -203,7 +205,7 @@ async fn after(fault: Fault) -> Result<(), Response> {
             let problem = json!({"type": "outcome-unknown", "detail": "the leader went away"});
             Err((StatusCode::GATEWAY_TIMEOUT, Json(problem)).into_response())
         }
-        Fault::None | Fault::Refuse | Fault::BreakBefore => Ok(()),
+        Fault::None | Fault::Refuse | Fault::BreakBefore | Fault::Stall => Ok(()),
     }
 }
 
@@ -224,6 +226,9 @@ async fn write(
         }
         ledger.put(key.clone().into_bytes(), value)
     };
+    if fault == Fault::Stall {
+        stub.stall(Duration::from_secs(1)).await;
+    }
     after(fault).await?;
     let headers = [("scribe-seq", seq.to_string()), ("etag", format!("\"{seq}\""))];
     Ok((StatusCode::CREATED, headers, Json(json!({"key": key, "seq": seq}))).into_response())
