@@ -7,8 +7,8 @@
 //!
 //! Why: uploading is packing, hashing, a request, reading back and comparing; a cold read is a look at the index, a
 //! request, a decompression and a hash. Parts of it would add up to less than the whole. The S3 server takes its share of
-//! the same processors and the same disk, so its figure is a floor. Run with `cargo bench --bench archive`, or with
-//! `-- RECORDS` for another size; the disk is that of `TMPDIR`. It prints, and compares nothing.
+//! the same processors and the same disk, so its figure is a floor. Run `cargo build --release`, then `cargo bench --bench
+//! archive`, with `-- RECORDS` for another size; the disk is that of `TMPDIR`. It prints, and compares nothing.
 
 #![expect(clippy::print_stdout, reason = "figures are all that it is for")]
 #![expect(clippy::disallowed_methods, reason = "real processes take real time")]

@@ -2,8 +2,10 @@
 
 use std::{net::SocketAddr, path::Path};
 
+use serde_json::Value;
+
 pub use crate::process::Node;
-use crate::{Server, Setup, process::Spec};
+use crate::{Server, Setup, client::Client, process::Spec, wait::wait_for};
 
 /// Starts a node on a directory of its own and waits for its "ready".
 pub fn start(setup: &Setup) -> Node {
@@ -54,4 +56,13 @@ impl Server for Node {
         self.terminate();
         self.wait_ended() == Some(0)
     }
+}
+
+fn segments(client: &mut Client) -> Vec<Value> {
+    client.get("/api/v1/segments").is(200).json().as_array().unwrap().clone()
+}
+
+/// Waits until the node has sealed so many segments.
+pub fn wait_for_segments(client: &mut Client, count: usize) -> Vec<Value> {
+    wait_for(&format!("{count} segments"), || Some(segments(client)).filter(|all| all.len() >= count))
 }

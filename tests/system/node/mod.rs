@@ -5,3 +5,4 @@ mod embedded;
 mod examples;
 mod kill;
 mod process;
+mod watchers;
