@@ -4,8 +4,7 @@
 mod binary;
 pub mod tar;
 #[cfg(test)]
-#[expect(dead_code, reason = "tests of other crates include this file, and use the rest")]
-mod testing;
+pub(crate) mod testing;
 
 /// The most compressions and archives around one text. A compressed file can contain itself.
 pub const DEPTH_MAX: usize = 6;

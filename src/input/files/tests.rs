@@ -1,9 +1,5 @@
-#[path = "../events/container/testing.rs"]
-#[expect(dead_code, reason = "other tests use the rest")]
-mod testing;
-
-use self::testing::{gzip, lz4, noise, tar, zstd};
 use super::*;
+use crate::events::container::testing::{gzip, lz4, noise, tar, zstd};
 
 fn members(file: &[u8]) -> Result<Vec<(Option<String>, String)>, String> {
     let mut members = Vec::new();
