@@ -15,7 +15,7 @@
 //! ```
 //!
 //! Requests and replies are opaque bytes to [`transport`]. Who belongs to the cluster is
-//! [`membership`](engine::membership)'s to decide and Raft's to know: [`transport`] asks a hook.
+//! `engine::membership`'s to decide and Raft's to know: [`transport`] asks a hook.
 
 pub mod answer;
 pub mod attest;

@@ -87,7 +87,7 @@ pub struct Gauges {
     prove: Arc<Gauge>,
     seal: Arc<Gauge>,
     index: Arc<Gauge>,
-    /// For the [archiver](engine::archiver).
+    /// For the archiver.
     pub archive: Arc<Gauge>,
     /// When the stages worked on which records; off unless traces are on.
     pub timeline: Timeline,
