@@ -44,6 +44,7 @@ pub fn exits_with(output: &Output, code: i32) -> String {
 /// Sends a signal, such as `"TERM"`, to a process that the test has started.
 #[track_caller]
 pub fn signal(pid: u32, name: &str) {
-    let status = Command::new("kill").args(["-s", name, &pid.to_string()]).status().unwrap();
+    // The shell's own `kill`: a minimal system has no program of that name.
+    let status = Command::new("sh").args(["-c", &format!("kill -s {name} {pid}")]).status().unwrap();
     assert!(status.success(), "kill -s {name} {pid}");
 }
