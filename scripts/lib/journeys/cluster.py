@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from local_nodes import BIN, Node, free_port
+from slow_disk import SlowDisk
 
 from journeys.bucket import Bucket
 from journeys.machine import CLIENTS, IS_ISOLATED, Network, control_group, mount_disk
@@ -70,6 +71,7 @@ class Member:
         self.disk.mkdir()
         if disk_mib and IS_ISOLATED:
             mount_disk(stack, self.disk, disk_mib)
+        self.slow_disk = SlowDisk(cluster.run.home, str(number)) if cluster.has_slow_disks else None
         self.group = control_group(stack, str(number), MEMORY_MIB)
         # Before its group and its disk are removed.
         stack.callback(cluster.processes.end_all)
@@ -86,7 +88,8 @@ class Member:
             "network.raft_listen_addr": self._host.for_members,
         }
         command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, PROGRAMS)
-        self._process = self.cluster.spawn(f"member{self.id}", [*self.group, *self._host.launcher, *command, *flags])
+        launcher = [*self.group, *self._host.launcher, *(self.slow_disk.launcher if self.slow_disk else ())]
+        self._process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
 
     @property
     def process(self) -> subprocess.Popen[bytes]:
@@ -157,8 +160,16 @@ class Member:
 class Cluster:
     """Ready for calls once it is made. With `disk_mib`, each member has a volume that can be filled."""
 
-    def __init__(self, run: Run, size: int, settings: dict[str, object], disk_mib: int | None = None) -> None:
-        self.run, home = run, run.home
+    def __init__(
+        self,
+        run: Run,
+        size: int,
+        settings: dict[str, object],
+        disk_mib: int | None = None,
+        has_slow_disks: bool = False,
+    ) -> None:
+        """With `has_slow_disks`, each member has a `slow_disk`, which is fast until it gets a limit."""
+        self.run, home, self.has_slow_disks = run, run.home, has_slow_disks
         self.network, self.processes = Network(run.stack), Processes(home)
         self.bucket = Bucket(run.stack, self.network.own_address)
         self.ca, self.keys_file = home / "certs/ca.pem", home / "keys.json"

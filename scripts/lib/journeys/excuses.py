@@ -30,6 +30,8 @@ class Spell:
     ends_tails: bool = False
     # Whether any read may be refused.
     stops_reads: bool = False
+    # Whether any call, at any member, may be slow or refused.
+    slows_all: bool = False
     # The tenant whose reads may be refused.
     tenant: str | None = None
     began: float = field(default_factory=time.monotonic)
@@ -72,7 +74,7 @@ class Excuses:
         """Whether a call had to succeed: its member and a quorum were sound, and had had time for an election."""
         spells = self.during(began, ended)
         failed = {spell.member for spell in spells if spell.member}
-        if call.member in failed or 2 * len(failed) >= len(self._members):
+        if call.member in failed or 2 * len(failed) >= len(self._members) or any(spell.slows_all for spell in spells):
             return False
         if any(spell.member and spell.began > began - self._bounds.settle for spell in spells):
             return False

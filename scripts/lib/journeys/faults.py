@@ -11,9 +11,13 @@ from journeys.cluster import Cluster, Member
 from journeys.costly import SLOW_TO_PARSE, Greed, costly_calls
 from journeys.excuses import Excuses, Spell
 from journeys.oracle import Stream, Tenant
+from journeys.shippers import Shippers
 from journeys.web import RECORDS, url
 
 MEMBER_AWAY = frozenset({"no-quorum", "unavailable", "outcome-unknown"})
+TOO_SLOW = MEMBER_AWAY | {"overloaded"}
+# Around what the ordinary callers need, and below what the shippers add.
+SLOW_KIB_PER_SEC = [256, 512, 1024]
 
 
 @dataclass(frozen=True)
@@ -26,10 +30,17 @@ class Target:
     greedy: Tenant
     noise: Stream
     draw: random.Random
+    shippers: Shippers
 
     def excuse(self, spell: Spell) -> None:
         """Call this before the fault acts."""
         self.excuses.spells.append(spell)
+
+    def slow_down(self, part: str) -> int:
+        """Choose and excuse the bytes a second of a part. A slow follower must not delay calls to the others."""
+        kib, leads = self.draw.choice(SLOW_KIB_PER_SEC), self.member.status().get("role") != "follower"
+        self.excuse(Spell(f"the {part} of {self.member} carries {kib} KiB/s", TOO_SLOW, self.member, slows_all=leads))
+        return kib << 10
 
 
 @contextmanager
@@ -85,7 +96,32 @@ def costly_queries(target: Target) -> Iterator[None]:
         greed.leave()
 
 
+@contextmanager
+def narrow_link(target: Target) -> Iterator[None]:
+    target.cluster.network.narrow(target.member.id, target.slow_down("link"))
+    yield
+    target.cluster.network.widen(target.member.id)
+
+
+@contextmanager
+def slow_disk(target: Target) -> Iterator[None]:
+    assert target.member.slow_disk is not None
+    target.member.slow_disk.limit(target.slow_down("disk"))
+    yield
+    target.member.slow_disk.limit(None)
+
+
+@contextmanager
+def retrying_shippers(target: Target) -> Iterator[None]:
+    count = target.draw.choice([12, 24, 48])
+    target.excuse(Spell(f"{count} shippers send and retry", frozenset({"overloaded"})))
+    target.shippers.start(count, target.cluster.members)
+    yield
+    target.shippers.finish()
+
+
 Fault = Callable[[Target], AbstractContextManager[None]]
 # Of a pair, the earlier one comes first.
 FAULTS: list[Fault] = [partition, kill, pause, full_disk, absent_archive, costly_queries]
 NEED_NAMESPACES: list[Fault] = [partition, full_disk]
+SLOW_PARTS: list[Fault] = [narrow_link, slow_disk]

@@ -38,11 +38,27 @@ class Host:
     launcher: tuple[str, ...] = ()
 
 
+def tc(command: str, launcher: tuple[str, ...] = ()) -> None:
+    subprocess.run([*launcher, "tc", *command.split()], check=True)
+
+
+def can_be_slow() -> bool:
+    """Whether this machine has what narrow links and slow disks need."""
+    trial = ["unshare", "-n", "tc", *f"qdisc add dev lo root {token_bucket(1 << 20)}".split()]
+    return IS_ISOLATED and bool(shutil.which("cc")) and subprocess.run(trial, capture_output=True).returncode == 0
+
+
+def token_bucket(bytes_per_sec: int) -> str:
+    """Like a router, it queues packets for 100 ms and drops the rest. The rate counts their headers."""
+    return f"tbf rate {bytes_per_sec}bps burst {max(bytes_per_sec // 100, 16 << 10)} latency 100ms"
+
+
 class Network:
     """One bridge between this process and the members, and another among them. Without namespaces, loopback."""
 
     def __init__(self, stack: ExitStack) -> None:
         self._stack, self.own_address = stack, f"{CLIENTS}.254" if IS_ISOLATED else "127.0.0.1"
+        self._launchers: dict[int, tuple[str, ...]] = {}
         if IS_ISOLATED:
             # A bridge without an address of its own takes that of a port, and changes it as ports come.
             ip("link add name clients address 02:00:00:00:00:01 up type bridge", "link add name members up type bridge")
@@ -57,7 +73,7 @@ class Network:
         holder = self._stack.enter_context(subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
         assert holder.stdout is not None
         holder.stdout.readline()
-        launcher = ("nsenter", f"--net=/proc/{holder.pid}/ns/net")
+        launcher = self._launchers[number] = ("nsenter", f"--net=/proc/{holder.pid}/ns/net")
         for bridge, net in [("clients", CLIENTS), ("members", MEMBERS)]:
             port = f"{bridge}{number}"
             ip(f"link add name {port} up master {bridge} type veth peer name {bridge} netns {holder.pid}")
@@ -72,6 +88,28 @@ class Network:
 
     def mend(self, number: int) -> None:
         ip(f"link set members{number} master members")
+
+    def narrow(self, number: int, bytes_per_sec: int) -> None:
+        """Limit what this member sends to all others, and what it gets from them. Clients and the bucket stay fast."""
+        tc(f"qdisc add dev members{number} root {token_bucket(bytes_per_sec)}")
+        tc(f"qdisc add dev members root {token_bucket(bytes_per_sec)}", self._launchers[number])
+
+    def widen(self, number: int) -> None:
+        tc(f"qdisc del dev members{number} root")
+        tc("qdisc del dev members root", self._launchers[number])
+
+    def bytes_to(self, number: int) -> int:
+        """Return what the other members have sent over this member's link, with the packets' headers."""
+        return self._counters(number)[8]
+
+    def bytes_from(self, number: int) -> int:
+        return self._counters(number)[0]
+
+    def _counters(self, number: int) -> list[int]:
+        rows = (line.partition(":") for line in Path("/proc/net/dev").read_text().splitlines())
+        return next(
+            list(map(int, counters.split())) for name, _, counters in rows if name.strip() == f"members{number}"
+        )
 
 
 def mount_disk(stack: ExitStack, path: Path, mebibytes: int) -> None:

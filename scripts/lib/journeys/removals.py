@@ -8,10 +8,11 @@ import random
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import Cluster
+from journeys.cluster import Cluster, Member
 from journeys.events import new_id
 from journeys.excuses import Call, Excuses
 from journeys.report import expect, wait_for
@@ -23,18 +24,36 @@ RETENTION: dict[str, object] = {
     "ledger.retention_check_secs": 1,
 }
 DONE_SECS = 90
-BLOCK_BYTES_MAX = 2 << 20
+PIECE_BYTES = 1 << 20
+# From this feature level on, a cluster compresses the log's entries. The padding makes a request large enough for that.
+LEVEL_PACKED, PACKED_PADDING = 10, 4 << 10
 LOGS, VAULT = "ops-logs", "ops-vault"
 
 
-def with_frames_decoded(content: bytes) -> bytes:
-    """Append what all zstd frames in some bytes hold, without any knowledge of the product's formats."""
-    zstd, out, parts = ctypes.CDLL("libzstd.so.1"), ctypes.create_string_buffer(BLOCK_BYTES_MAX), [content]
+class Buffer(ctypes.Structure):
+    """Both ZSTD_inBuffer and ZSTD_outBuffer."""
+
+    _fields_ = (("start", ctypes.c_void_p), ("size", ctypes.c_size_t), ("position", ctypes.c_size_t))
+
+
+def frames_decoded(content: bytes) -> bytes:
+    """Return what all zstd frames in some bytes hold, without any knowledge of the product's formats.
+
+    A frame may have any size. Of one that a crash has cut off, the whole blocks count.
+    """
+    zstd, room, parts = ctypes.CDLL("libzstd.so.1"), ctypes.create_string_buffer(PIECE_BYTES), []
+    zstd.ZSTD_createDStream.restype, zstd.ZSTD_decompressStream.restype = ctypes.c_void_p, ctypes.c_ssize_t
+    stream = ctypes.c_void_p(zstd.ZSTD_createDStream())
     for magic in re.finditer(re.escape(b"\x28\xb5\x2f\xfd"), content):
-        frame = content[magic.start() :][:BLOCK_BYTES_MAX]
-        size = max(zstd.ZSTD_findFrameCompressedSize(frame, ctypes.c_size_t(len(frame))), 0)
-        size = zstd.ZSTD_decompress(out, ctypes.c_size_t(len(out)), frame, ctypes.c_size_t(size))
-        parts.append(ctypes.string_at(out, max(size, 0)))
+        at, wanted = magic.start(), zstd.ZSTD_initDStream(stream)
+        # Given no more than it asks for, the decoder hands out each block before it looks at the next.
+        while wanted > 0 and (piece := content[at : at + wanted]):
+            source = Buffer(ctypes.cast(ctypes.c_char_p(piece), ctypes.c_void_p), len(piece), 0)
+            sink = Buffer(ctypes.addressof(room), len(room), 0)
+            wanted = zstd.ZSTD_decompressStream(stream, ctypes.byref(sink), ctypes.byref(source))
+            parts.append(ctypes.string_at(room, sink.position))
+            at += source.position
+    zstd.ZSTD_freeDStream(stream)
     return b"".join(parts)
 
 
@@ -45,6 +64,13 @@ class Remains:
         self.cluster = cluster
         # Backups and restored directories.
         self.copies: list[Path] = []
+
+        def has_own_level() -> bool:
+            status = cluster.leader().status()
+            return all(row["feature_level_max"] == status["feature_level"] for row in status["members"])
+
+        # The form of the log's entries depends on the level.
+        wait_for(cluster.run.bounds.heal, "the ledger has its members' feature level", has_own_level)
 
     def status(self) -> dict[str, Any]:
         answers = (member.door().call("/api/v1/retention") for member in self.cluster.members)
@@ -65,8 +91,23 @@ class Remains:
             for path in root.rglob("*"):
                 with suppress(IsADirectoryError, FileNotFoundError):
                     contents[str(path)] = path.read_bytes()
-        decoded = {name: with_frames_decoded(content) for name, content in contents.items()}
+        decoded = {name: content + frames_decoded(content) for name, content in contents.items()}
         return [name for name, content in decoded.items() if any(word.encode() in content for word in words)]
+
+    def check_in_logs(self, word: str) -> None:
+        """Show that the search sees a word in each member's log, and inside a zstd frame if entries are compressed."""
+        is_packed = self.cluster.leader().status()["feature_level"] >= LEVEL_PACKED
+
+        def has_word(member: Member) -> bool:
+            for path in (member.disk / "data/wal").glob("wal-*"):
+                with suppress(FileNotFoundError):
+                    if word.encode() in (frames_decoded(path.read_bytes()) if is_packed else path.read_bytes()):
+                        return True
+            return False
+
+        for member in self.cluster.members:
+            expected = f"the search finds the text in {'a compressed entry of ' * is_packed}the log of {member}"
+            wait_for(self.cluster.run.bounds.heal, expected, partial(has_word, member))
 
     def check_gone(self, *words: str) -> None:
         holders = self.holders_of(*words)
@@ -82,6 +123,8 @@ class Operator(Remains):
         self._expiring = new_id(self._draw)
         self._kept: set[int] = set()
         self._secrets: dict[int, str] = {}
+        self._post_expiring()
+        self.check_in_logs(self._expiring)
         done = cluster.scribe(cluster.admin, cluster.members, "retention", "set", LOGS, "3s", "--reason", "logs")
         expect(done.returncode == 0, "that the policy is set", done.stderr)
 
@@ -89,13 +132,18 @@ class Operator(Remains):
         member, body = self._excuses.choose(self._draw, is_careful=True), "\n".join(map(json.dumps, documents))
         answer = member.door().call(path, body.encode(), {"Content-Type": "application/json"})
         # An erasure reads its records first, perhaps from the archive.
-        call = Call("retention", "ops", member, is_write="/events/" in path)
+        is_write = "/events/" in path
+        # Events without an idempotency key get a closed connection where their outcome is unknown.
+        call = Call("retention", "ops", member, is_write=is_write, may_break=is_write)
         return answer if self._excuses.judge(call, answer) else None
 
-    def work(self) -> None:
-        secret = new_id(self._draw)
+    def _post_expiring(self) -> None:
         self._post(f"/api/v1/events/{LOGS}", *({"word": self._expiring, "line": line} for line in range(300)))
-        if stored := self._post(f"/api/v1/events/{VAULT}", {"word": "kept"}, {"word": secret}):
+
+    def work(self) -> None:
+        secret, pad = new_id(self._draw), "x" * self._draw.choice([0, PACKED_PADDING])
+        self._post_expiring()
+        if stored := self._post(f"/api/v1/events/{VAULT}", {"word": "kept"}, {"word": secret, "pad": pad}):
             self._kept.add(stored.json()["first_seq"])
             if self._post("/api/v1/erasures", {"seqs": [stored.json()["last_seq"]], "reason": "leak"}):
                 self._secrets[stored.json()["last_seq"]] = secret

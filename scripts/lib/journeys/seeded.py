@@ -13,14 +13,15 @@ from journeys.costly import store_noise
 from journeys.crew import Crew
 from journeys.events import TIME_FIELD, draw_events
 from journeys.excuses import Excuses
-from journeys.faults import FAULTS, NEED_NAMESPACES, Fault, Target, partition
-from journeys.machine import IS_ISOLATED
+from journeys.faults import FAULTS, NEED_NAMESPACES, SLOW_PARTS, Fault, Target, partition, retrying_shippers
+from journeys.machine import IS_ISOLATED, can_be_slow
 from journeys.oracle import Stream, Tenant
 from journeys.protocols import PROTOCOLS
 from journeys.readers import Reader
 from journeys.removals import RETENTION, Operator
 from journeys.report import expect
 from journeys.senders import Sender, store
+from journeys.shippers import Shippers
 
 SETTINGS: dict[str, object] = {
     "storage.segment_size": "1MiB",
@@ -36,7 +37,7 @@ BUCKET_DELAY = 0.02
 Step = tuple[Fault, float]
 
 
-def schedule(run: Run, draw: random.Random) -> list[list[Step]]:
+def schedule(run: Run, draw: random.Random, has_slow_parts: bool) -> list[list[Step]]:
     """Return pairs of faults, each with the seconds until the next step."""
     faults, bounds = [fault for fault in FAULTS if IS_ISOLATED or fault not in NEED_NAMESPACES], run.bounds
     draw.shuffle(faults)
@@ -48,9 +49,14 @@ def schedule(run: Run, draw: random.Random) -> list[list[Step]]:
         # A partition outlasts the time in which calls have to be refused and tails to end.
         pairs.append([(first, alone), (second, bounds.silence + 1 - alone if first is partition else 4)])
     # Then the second strikes while the cluster still reacts to the first.
-    for _ in range(0 if run.is_short else 2):
+    for _ in range(0 if run.is_short else 1 if has_slow_parts else 2):
         first, second = draw.sample(faults, 2)
         pairs.append([(first, draw.random()), (second, bounds.settle + 2)])
+    # One slow part meets the shippers, and the other meets any fault.
+    if has_slow_parts:
+        for part, second in zip(draw.sample(SLOW_PARTS, 2), [retrying_shippers, draw.choice(faults)]):
+            secs = 10 if second is retrying_shippers else 4
+            pairs.insert(draw.randint(0, len(pairs)), [(part, bounds.settle + 2), (second, secs)])
     return pairs
 
 
@@ -59,7 +65,9 @@ class Journey:
 
     def __init__(self, run: Run, seed: int) -> None:
         self.run, self.report, self.seed, self.draw = run, run.report, seed, random.Random(seed)
-        self.cluster = cluster = Cluster(run, 3, SETTINGS | damage.SCRUB | RETENTION, DISK_MIB)
+        self.has_slow_parts = not run.is_short and can_be_slow()
+        self.cluster = cluster = Cluster(run, 3, SETTINGS | damage.SCRUB | RETENTION, DISK_MIB, self.has_slow_parts)
+        self.shippers = Shippers(cluster, "ops-shipped", request_bytes=48 << 10, pause_secs=1)
         self.excuses = Excuses(cluster)
         self.ann, self.bob = self.tenants = [Tenant(name, cluster.create_key(name), []) for name in ("ann", "bob")]
         self.streams = [tenant.add_stream(suffix) for tenant in self.tenants for suffix in ("audit", "app")]
@@ -137,10 +145,14 @@ class Journey:
         """Have two faults at once, each with a member of its own, and wait until those serve again."""
         leader, spells = self.cluster.leader(), self.excuses.spells
         by_role = sorted(self.cluster.members, key=lambda member: member is not leader)
-        first = len(spells)
+        first, members = len(spells), self.draw.sample(by_role, 2)
+        # Only a slow leader makes the shippers wait and retry, so it comes more often than by chance.
+        if pair[1][0] is retrying_shippers and self.draw.random() < 0.5:
+            members = by_role[:2]
         with ExitStack() as faults:
-            for (fault, secs), member in zip(pair, self.draw.sample(by_role, 2)):
-                faults.enter_context(fault(Target(self.cluster, self.excuses, member, self.bob, self.noise, self.draw)))
+            for (fault, secs), member in zip(pair, members):
+                target = Target(self.cluster, self.excuses, member, self.bob, self.noise, self.draw, self.shippers)
+                faults.enter_context(fault(target))
                 self.report.note(spells[-1].name + (", which led" if spells[-1].member is leader else ""))
                 self.hold(secs)
             for spell in spells[first:]:
@@ -176,6 +188,9 @@ class Journey:
             return all(archived >= sealed and state == "ok" and cold for archived, state, cold in archives())
 
         report.within(heal, "all is archived, and each member has cold segments", has_caught_up, archives)
+        if self.has_slow_parts:
+            acknowledged, stored = self.shippers.check()
+            report.note(f"of the shippers' {stored} stored requests, {acknowledged} were acknowledged")
         self.operator.check()
         damage.check_no_false_alarm(cluster)
         damage.check_repairs(cluster, damage.strike(cluster, self.draw))
@@ -213,7 +228,7 @@ def play(run: Run, seed: int) -> None:
     journey.start_tails()
     journey.start_callers()
     journey.hold(2)
-    for pair in schedule(run, journey.draw):
+    for pair in schedule(run, journey.draw, journey.has_slow_parts):
         journey.suffer(pair)
     journey.check_healing()
     journey.summarize()

@@ -63,21 +63,23 @@ class Line:
         self._key, self._timeout, self._is_hung_up = door.key, timeout, False
         self._socket: socket.socket | None = None
 
-    def request(self, path: str, body: bytes | None = None, headers: Mapping[str, str] = {}) -> HTTPResponse:
+    def request(
+        self, path: str, body: bytes | None = None, headers: Mapping[str, str] = {}, method: str = ""
+    ) -> HTTPResponse:
         self.connection.connect()
         self._socket = self.connection.sock
         self.connection.sock.settimeout(self._timeout)
         if self._is_hung_up:
             raise ConnectionAbortedError("the caller has left")
         headers = {"Authorization": f"Bearer {self._key}", **headers}
-        self.connection.request("GET" if body is None else "POST", path, body, headers)
+        self.connection.request(method or ("GET" if body is None else "POST"), path, body, headers)
         return self.connection.getresponse()
 
-    def call(self, path: str, body: bytes | None = None, headers: Mapping[str, str] = {}) -> Answer:
+    def call(self, path: str, body: bytes | None = None, headers: Mapping[str, str] = {}, method: str = "") -> Answer:
         began = time.monotonic()
         with closing(self):
             try:
-                response = self.request(path, body, headers)
+                response = self.request(path, body, headers, method)
                 return Answer(response.status, response.read(), began)
             except BROKEN as error:
                 return Answer(0, type(error).__name__.encode(), began)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import NamedTuple
 
 from journeys.cluster import Run
-from journeys.scenes import archive, bulk, cut_off, losses, queries, retention, scrub, volume
+from journeys.scenes import archive, bulk, cut_off, losses, queries, retention, scrub, slow, volume
 
 
 class Scene(NamedTuple):
@@ -16,6 +17,7 @@ class Scene(NamedTuple):
     about: str
     is_in_short: bool = False
     needs_namespaces: bool = False
+    has_slow_parts: bool = False
 
 
 SCENES = {
@@ -32,6 +34,10 @@ SCENES = {
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
     "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
     "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each step", is_in_short=True),
+    "S1": Scene(slow.converges, "a follower catches up over a narrow link", has_slow_parts=True),
+    "S2": Scene(partial(slow.overload, size=1), "a slow disk works for shippers that still wait", has_slow_parts=True),
+    "S3": Scene(partial(slow.overload, size=3), "so do the slow disks of three members", has_slow_parts=True),
+    "S4": Scene(slow.ready_means_answering, "a member far behind is not ready, nor relied on", has_slow_parts=True),
     "bulk": Scene(bulk.survive_faults, "bulk loads outlive a full disk and a kill of all", needs_namespaces=True),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }

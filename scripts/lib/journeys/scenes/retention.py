@@ -13,7 +13,7 @@ from typing import Any
 from journeys.cluster import Cluster, Key, Member, Run
 from journeys.damage import SCRUB
 from journeys.events import new_id, rfc3339
-from journeys.removals import RETENTION, Remains
+from journeys.removals import PACKED_PADDING, RETENTION, Remains
 from journeys.report import expect
 from journeys.web import RECORDS, url
 
@@ -85,7 +85,9 @@ def remove_and_prove(run: Run) -> None:
     site.export("first", KEPT, "--since", site.since, "--until", cut, key=site.keys["ann"])
     ends = site.verify("first", "--since", site.since)["ends"]
     site.send(LOGS, expiring, 300)
-    erased = site.send(KEPT, secret, 1)
+    erased = site.send(KEPT, secret, 1, PACKED_PADDING)
+    site.check_in_logs(expiring)
+    site.check_in_logs(secret)
     value = cluster.leader().door().call(url(RECORDS, from_=erased, limit=1)).json()["records"][0]["value"]
     site.scribe("put", "password", secret)
     old = cluster.leader().door().call("/api/v1/kv/password/history").json()["versions"][0]["seq"]
@@ -206,8 +208,9 @@ def kill_at_each_step(run: Run) -> None:
     for number, (step, is_reached) in enumerate(steps.items()):
         secret, bucket.is_locked = new_id(site.draw), True
         site.send(KEPT, "kept", 1_000)
+        seq = site.send(KEPT, secret, 1, PACKED_PADDING)
+        site.check_in_logs(secret)
         site.send(LOGS, secret, 300)
-        seq = site.send(KEPT, secret, 1)
         cluster.seal()
         segment = next(
             row["id"] for row in cluster.leader().door().call("/api/v1/segments").json() if seq < row["end_seq"]
