@@ -98,8 +98,13 @@ class Node:
         self.id, self.dir = node_id, place / str(node_id)
         self.dir.mkdir(parents=True)
         self.port, self.raft_port = free_port(), free_port()
-        self.url = f"http://127.0.0.1:{self.port}"
+        self.host, self.url = "127.0.0.1", f"http://127.0.0.1:{self.port}"
         self.address = f"127.0.0.1:{self.raft_port}" if round_trip is None else relay_to(self.raft_port, round_trip)
+
+    def move_to(self, for_clients: str, for_members: str) -> None:
+        """Use other addresses than loopback's, in a network namespace. The settings have to bind them."""
+        self.host, self.url = for_clients, f"http://{for_clients}:{self.port}"
+        self.address = f"{for_members}:{self.raft_port}"
 
     def configure(self, peers: list[str], more: dict[str, object] | None = None, programs: Path = BIN) -> list[str]:
         """Write the configuration file, without the settings that are None, and return the command that runs it."""
@@ -136,7 +141,7 @@ class Node:
 
     def ask(self, path: str, body: bytes | None = None, timeout: float = 3) -> tuple[int, str]:
         """Send a GET, or a PUT of the body. Status 0 is no answer."""
-        with suppress(OSError), closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout)) as connection:
+        with suppress(OSError), closing(http.client.HTTPConnection(self.host, self.port, timeout)) as connection:
             connection.request("GET" if body is None else "PUT", path, body)
             answer = connection.getresponse()
             return answer.status, answer.read().decode()
