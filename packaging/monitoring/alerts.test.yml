@@ -18,7 +18,7 @@ tests:
       - {series: 'scribe_build_info{job="scribe-ledger", instance="a", version="1.0.0"}', values: '1x180'}
       - {series: 'scribe_node_uptime_seconds{job="scribe-ledger", instance="a"}', values: '0+60x180'}
       - {series: 'scribe_members_healthy{job="scribe-ledger", instance="a", member="2"}', values: '1x180'}
-      - {series: 'scribe_members_lag{job="scribe-ledger", instance="a", member="2"}', values: '3x180'}
+      - {series: 'scribe_members_lag_seconds{job="scribe-ledger", instance="a", member="2"}', values: '3x180'}
       - {series: 'scribe_archive_lag_seconds{job="scribe-ledger", instance="a"}', values: '0+60x60 0+60x60 0+60x58'}
       - {series: 'scribe_proof_disputes_total{job="scribe-ledger", instance="a"}', values: '0x180'}
       - {series: 'scribe_errors_total{job="scribe-ledger", instance="a", type="not-found"}', values: '0+6000x180'}
@@ -133,7 +133,7 @@ tests:
   - name: a member stays behind
     interval: 1m
     input_series:
-      - {series: 'scribe_members_lag{job="scribe-ledger", instance="a", member="3"}', values: '20000x60'}
+      - {series: 'scribe_members_lag_seconds{job="scribe-ledger", instance="a", member="3"}', values: '90x60'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="ScribeMemberLags", alertstate="firing"}', eval_time: 14m}
       - expr: 'ALERTS{alertname="ScribeMemberLags", alertstate="firing"}'

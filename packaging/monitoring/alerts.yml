@@ -118,12 +118,12 @@ groups:
           runbook: "Start it, or see that the others reach its Raft port. If its data is lost, start it with --rejoin and a new id."
 
       - alert: ScribeMemberLags
-        expr: max by (job, member) (scribe_members_lag{job="scribe-ledger"}) > 10000
+        expr: max by (job, member) (scribe_members_lag_seconds{job="scribe-ledger"}) > 30
         for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.member }} is {{ $value }} log entries behind"
+          summary: "Member {{ $labels.member }} is {{ $value | humanizeDuration }} behind"
           runbook: "Compare its disk (scribe_wal_sync_duration_seconds) and its network with the others'. Leave the rest running: until it has caught up, one less may fail."
 
       - alert: ScribeLeaderChangesOften

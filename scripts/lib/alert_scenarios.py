@@ -79,8 +79,7 @@ def member_away(site: Site, watch: Watch) -> None:
     leader, follower, _ = site.cluster()
     watch.quiet()
     follower.stop()
-    for _ in range(10_100):
-        leader.put()
+    leader.put()
     watch.fires()
     follower.restart()
 

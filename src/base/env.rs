@@ -148,7 +148,7 @@ pub trait File: Debug + Send + Sync {
     }
     /// Cuts or grows (with zeros) the file to this size.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Grows an empty file to `len` zeros and reserves their blocks, durably, without writing them. False, with nothing done,
+    /// Grows the file with zeros to `len` and reserves their blocks, durably, without writing them. False, with nothing done,
     /// where the file system cannot.
     fn allocate(&self, len: u64) -> io::Result<bool> {
         let _ = len;
@@ -204,6 +204,12 @@ pub enum Lane {
 impl Lane {
     /// All lanes, by number.
     pub const ALL: [Self; 5] = [Self::Urgent, Self::Append, Self::Propose, Self::Control, Self::Fetch];
+
+    /// Whether its messages can be large enough to fill a link.
+    #[must_use]
+    pub const fn is_bulk(self) -> bool {
+        matches!(self, Self::Append | Self::Propose | Self::Fetch)
+    }
 }
 
 /// Stands for any node in [`Network::call`], where only an address is known.
@@ -241,7 +247,8 @@ pub trait Network: Debug + Send + Sync {
     /// Sends `request` to `peer`, or to [`ANYBODY`] at the address, and waits for its reply.
     ///
     /// The request is on its way, behind those sent before it on the lane, as soon as this returns: the future only
-    /// waits. Dropping it gives the reply up, not the request.
+    /// waits. Dropping it gives the reply up. On a [bulk lane](Lane::is_bulk) that also withdraws a request of which nothing
+    /// has been sent; the caller does not learn which it was.
     ///
     /// # Errors
     /// `NotConnected` when the peer provably has not seen the request; any other failure, after which it

@@ -13,4 +13,5 @@
 /// | 7 | segments of version 2: `LEVEL_STREAMS` |
 /// | 8 | settings of streams: `LEVEL_STREAM_SETTINGS`; `LEVEL_EVIDENCE_GRANT` |
 /// | 9 | records of retention, and segments of version 3: `LEVEL_RETENTION` |
-pub const FEATURE_LEVEL: u32 = 9;
+/// | 10 | packed entries in the log: `LEVEL_PACKED`; a follower says where its log ends: `HINT_LEVEL` |
+pub const FEATURE_LEVEL: u32 = 10;

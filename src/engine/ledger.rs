@@ -218,7 +218,7 @@ impl Ledger {
     }
 
     fn submit(&self, draft: Draft) -> Result<Written> {
-        let permit = self.ingest.permit(draft.bytes())?;
+        let permit = self.ingest.permit(draft.bytes())?.waiting_for_ever();
         // A write that has to wait for sealing sets timers, and the caller's thread may have no runtime.
         let _timers = self.running.as_ref().map(|running| running.runtime.enter());
         wait(permit.submit(draft))

@@ -19,6 +19,7 @@
  * @property {boolean | null} healthy
  * @property {number | null} [last_contact_ms]
  * @property {number | null} lag
+ * @property {number | null} [lag_ms]
  * @property {{ segments: number, of: number, bytes: number } | null} catching_up
  * @property {number | null} clock_ahead_ms
  * @property {number | null} [disk_free_bytes] Not said by a member of an older version.

@@ -21,6 +21,7 @@ import { bytes, count, counted, duration } from './units.js';
 /** Writes stop at 512 MiB, unless it is set otherwise. */
 const DISK_FREE_LOW = 2 * 2 ** 30;
 const LAG_HIGH = 10_000;
+const LAG_LONG_MS = 5_000;
 /** Requests wait for a write's way to the disks of a quorum. */
 const WAIT_LONG_MS = 5_000;
 /** Where it is not set otherwise, a segment is archived within an hour. */
@@ -135,9 +136,11 @@ function ofArchive({ state, error, damaged_segments: damaged, busy_ms: busy, una
  * @param {Member} member
  * @param {(what: string, todo: string) => void} slight
  */
-function ofMember({ node_id: id, healthy, lag, catching_up: catchingUp }, slight) {
+function ofMember({ node_id: id, healthy, lag, lag_ms: lagMs, catching_up: catchingUp, last_contact_ms: contactMs }, slight) {
   if (catchingUp) {
     slight(`Node ${id} is catching up`, 'Wait, and leave the others running: until it has caught up, one less may fail.');
+  } else if ((lagMs ?? 0) > LAG_LONG_MS && (contactMs ?? Infinity) < CONTACT_RECENT_MS) {
+    slight(`Node ${id} is ${duration(lagMs ?? 0)} behind`, 'Compare its disk and its network with the others’. Leave the rest running.');
   } else if (healthy !== false && (lag ?? 0) > LAG_HIGH) {
     slight(`Node ${id} is ${count(lag ?? 0)} log entries behind`, 'Compare its disk and its network with the others’. Leave the rest running.');
   }

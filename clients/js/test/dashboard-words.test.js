@@ -35,6 +35,7 @@ test('each trouble is told once, the gravest first, and nothing else is', () => 
   assert.match(of(others({ healthy: false, lag: 20_000 })).join(), /^Node 2 is down or unhealthy$/);
   assert.deepEqual(of(others({ healthy: null, lag: null, disk_free_bytes: null })), []);
   assert.deepEqual(of(others({ lag: 20_000 })), ['Node 2 is 20,000 log entries behind']);
+  assert.match(of(others({ healthy: false, lag: 9, lag_ms: 40_000, last_contact_ms: 100 })).join(), /Node 2 is 40 s\w* behind/);
   assert.deepEqual(of(others({ disk_free_bytes: 2 ** 30 })), ['The disk of node 2 has 1 GiB left']);
   const refused = { writes: { accepted: false, reason: 'no-quorum', detail: 'no leader is known' }, archive: { ...well.archive, state: 'away', error: 'no answer' } };
   assert.deepEqual(of(refused), ['This node is rejecting writes', 'Archiving is failing']);

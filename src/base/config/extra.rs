@@ -18,6 +18,8 @@ pub struct ExtraConfig {
     pub auth_subjects: Vec<String>,
     /// `storage.compression`: how this node compresses the segments that it seals.
     pub compression: Compression,
+    /// `wal.compression`: when this node compresses the log entries that it makes of its clients' writes.
+    pub wal_compression: WalCompression,
     /// `ledger.key_proofs`: whether the node keeps a key map and serves key proofs. Default false.
     pub key_proofs: bool,
     /// `ledger.digest_secs`: the seconds between two rounds of stream digests; 0 for none. Default `None`: every hour, once a
@@ -45,6 +47,7 @@ impl Default for ExtraConfig {
             s3_instance_metadata: false,
             auth_subjects: Vec::new(),
             compression: Compression::default(),
+            wal_compression: WalCompression::default(),
             key_proofs: false,
             digest_secs: None,
             memory_limit: 0,
@@ -67,6 +70,19 @@ pub enum Compression {
     /// zstd for the least disk.
     Best,
     /// No compression.
+    Off,
+}
+
+/// The values of `wal.compression`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum WalCompression {
+    /// While the cluster has another member.
+    #[default]
+    Auto,
+    /// Also on a single node.
+    On,
+    /// Never. The node still reads compressed entries.
     Off,
 }
 

@@ -35,7 +35,7 @@ mod witnesses;
 pub use self::{
     args::NodeArgs,
     environment::process_environment,
-    extra::{Compression, ExtraConfig},
+    extra::{Compression, ExtraConfig, WalCompression},
     layers::Settings,
     load::{run_config_command, run_config_command_within},
     reload::Reloaded,

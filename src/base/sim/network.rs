@@ -1,4 +1,4 @@
-//! A simulated network between the members of one process: it delays, loses, repeats, holds back and cuts.
+//! A simulated network between the members of one process: it delays, narrows, loses, repeats, holds back and cuts.
 //!
 //! ```text
 //! call ─► way (from, to, lane), in order ─► lost? ─► handler ─► lost? ─► answer
@@ -41,6 +41,39 @@ const DELAY_US_MAX: u64 = 2_000;
 /// When whoever waits hears that a message was lost, in microseconds: a connection breaks at the end of its patience.
 const NOTICED_AFTER_US: std::ops::Range<u64> = 50_000..300_000;
 
+/// The lanes of a narrow link take turns with so many bytes each, as connections do.
+const TURN_BYTES: usize = 4 << 10;
+
+/// One direction between two members.
+#[derive(Default)]
+struct Link {
+    /// 0 = no limit.
+    bytes_per_sec: AtomicU64,
+    carried_bytes: AtomicU64,
+    turn: tokio::sync::Mutex<()>,
+    /// By lane: a reply waits for those before it on its connection.
+    replies: [tokio::sync::Mutex<()>; Lane::ALL.len()],
+}
+
+impl Link {
+    /// Lets the time pass that so many bytes take.
+    async fn carry(&self, bytes: usize) {
+        self.carried_bytes.fetch_add(bytes as u64, Relaxed);
+        for from in (0..bytes).step_by(TURN_BYTES) {
+            let turn_us = (bytes - from).min(TURN_BYTES) as u64 * 1_000_000;
+            let Some(turn_us) = turn_us.checked_div(self.bytes_per_sec.load(Relaxed)) else { return };
+            let _turn = self.turn.lock().await;
+            sleep(Duration::from_micros(turn_us)).await;
+        }
+    }
+
+    async fn carry_reply(&self, lane: Lane, bytes: usize) {
+        let is_narrow = self.bytes_per_sec.load(Relaxed) > 0;
+        let _in_order = if is_narrow { Some(self.replies[lane as usize].lock().await) } else { None };
+        self.carry(bytes).await;
+    }
+}
+
 /// The cables.
 #[derive(Clone)]
 pub struct SimNetwork(Arc<Inner>);
@@ -63,6 +96,7 @@ struct Inner {
     delay_us_max: AtomicU64,
     /// Half of it is added to every delay.
     round_trip: Mutex<Duration>,
+    links: Mutex<BTreeMap<(NodeId, NodeId), Arc<Link>>>,
     /// A queue for each way from one member to another.
     ways: Mutex<BTreeMap<(NodeId, NodeId, Lane), mpsc::UnboundedSender<Sent>>>,
 }
@@ -89,6 +123,7 @@ impl SimNetwork {
             delay_us_max: AtomicU64::new(DELAY_US_MAX),
             round_trip: Mutex::default(),
             feature_levels: Mutex::default(),
+            links: Mutex::default(),
             ways: Mutex::default(),
         }))
     }
@@ -117,6 +152,21 @@ impl SimNetwork {
     /// Moves all members so far apart.
     pub fn set_round_trip(&self, round_trip: Duration) {
         *self.0.round_trip.lock() = round_trip;
+    }
+
+    /// From now on `from` sends at most so many bytes a second to `to`, on all lanes together; 0 = no limit.
+    pub fn set_bandwidth(&self, from: NodeId, to: NodeId, bytes_per_sec: u64) {
+        self.between(from, to).bytes_per_sec.store(bytes_per_sec, Relaxed);
+    }
+
+    /// The bytes that `from` has sent to `to`.
+    #[must_use]
+    pub fn carried_bytes(&self, from: NodeId, to: NodeId) -> u64 {
+        self.between(from, to).carried_bytes.load(Relaxed)
+    }
+
+    fn between(&self, from: NodeId, to: NodeId) -> Arc<Link> {
+        self.0.links.lock().entry((from, to)).or_default().clone()
     }
 
     /// Holds back everything that a member sends and that is sent to it; it arrives when the time is over.
@@ -188,7 +238,13 @@ impl SimNetwork {
 
     /// Brings what is sent one way to its handler, in order.
     async fn carry(self, (from, to, lane): (NodeId, NodeId, Lane), mut queue: mpsc::UnboundedReceiver<Sent>) {
+        let (there, back) = (self.between(from, to), self.between(to, from));
         while let Some(Sent { arrives, request, reply }) = queue.recv().await {
+            // Only on a narrow link does a request wait to be sent.
+            if lane.is_bulk() && reply.is_closed() && there.bytes_per_sec.load(Relaxed) > 0 {
+                continue;
+            }
+            there.carry(request.len()).await;
             sleep_until(arrives).await;
             self.until_resumed(from, to).await;
             if !self.passes(from, to) || self.0.silent.lock().contains(&lane) {
@@ -202,7 +258,7 @@ impl SimNetwork {
             if lane == Lane::Urgent && self.once_in(&self.0.repeats_one_in) {
                 self.repeat(handler.clone(), from, request.clone());
             }
-            let (network, mut answer) = (self.clone(), handler(from, request));
+            let (network, back, mut answer) = (self.clone(), back.clone(), handler(from, request));
             // The first poll is this task's, so that handlers begin in order.
             let done = futures_util::poll!(&mut answer);
             tokio::spawn(async move {
@@ -210,6 +266,7 @@ impl SimNetwork {
                     std::task::Poll::Ready(result) => result,
                     std::task::Poll::Pending => answer.await,
                 };
+                back.carry_reply(lane, result.as_ref().map_or(0, Bytes::len)).await;
                 sleep(network.delay()).await;
                 network.until_resumed(to, from).await;
                 if network.passes(to, from) {

@@ -12,7 +12,7 @@ use rustls::{
 };
 
 use super::{
-    CertificateInfo, ClientTls, HTTP1, HTTP2, date, invalid,
+    CertificateInfo, ClientTls, HTTP1, HTTP2, date, invalid, now_secs,
     pem::PemFile,
     provider,
     revocation::{RevocationVerifier, Revocations},
@@ -148,9 +148,33 @@ impl ServerTls {
     }
 
     /// The next generation, if the settings or the contents of their files differ from this one's.
+    /// A certificate that is valid now is never replaced by one that is not.
     pub(super) fn successor(&self, settings: &TlsConfig) -> Result<Option<Self>> {
-        let is_same = *settings == self.settings && Files::read(settings)? == self.files;
-        (!is_same).then(|| Self::load(settings)).transpose()
+        if *settings == self.settings && Files::read(settings)? == self.files {
+            return Ok(None);
+        }
+        let (next, now_secs) = (Self::load(settings)?, now_secs());
+        match next.why_invalid(now_secs) {
+            Some(why) if self.why_invalid(now_secs).is_none() => Err(next.files.cert.error(why)),
+            _ => Ok(Some(next)),
+        }
+    }
+
+    /// Why clients refuse the chain at this time. The CA's own certificate is left out, since they use their copy of it.
+    fn why_invalid(&self, now_secs: i64) -> Option<String> {
+        let issuers = self.identity.cert.iter().skip(1).filter_map(|der| CertificateInfo::parse(der));
+        let intermediates = issuers.filter(|info| info.subject != info.issuer);
+        std::iter::once(self.leaf.clone()).chain(intermediates).find_map(|info| match now_secs {
+            now if now < info.not_before => Some(format!(
+                "the certificate {} is not valid before {}",
+                info.subject,
+                date(info.not_before)
+            )),
+            now if now > info.not_after => {
+                Some(format!("the certificate {} expired at {}", info.subject, date(info.not_after)))
+            }
+            _ => None,
+        })
     }
 
     /// The settings whose files differ in `next`.

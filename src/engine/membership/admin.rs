@@ -11,6 +11,7 @@
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use base::env::Network;
+use futures_util::future::join_all;
 use proof::{
     error::{Code, Error, Result},
     types::NodeId,
@@ -298,16 +299,18 @@ impl Admin {
                         "the last voter cannot leave: nobody would have the ledger".into(),
                     ));
                 }
+                let stay =
+                    positions.voters.iter().copied().filter(|voter| !members.contains(voter)).collect();
+                self.check_quorum(&stay).await.map_err(Err)?;
                 if members.contains(&self.me) {
                     // The next leader makes the change.
-                    let stay = positions.voters.iter().filter(|voter| !members.contains(voter));
-                    let stays = stay.max_by_key(|voter| self.consensus.is_answered_by(**voter));
-                    let Some(heir) = stays else { return Ok(()) };
+                    let fitness = |voter: &&NodeId| {
+                        (self.consensus.is_answered_by(**voter), positions.replicated.get(voter))
+                    };
+                    let Some(heir) = stay.iter().max_by_key(fitness) else { return Ok(()) };
                     self.consensus.transfer_leadership(*heir, self.patience).await.map_err(Err)?;
                     return Err(Ok(Refusal::NotLeader { leader: Some(*heir) }));
                 }
-                let stay = positions.voters.into_iter().filter(|voter| !members.contains(voter));
-                self.check_quorum(&stay.collect()).await.map_err(Err)?;
                 self.consensus.change(Change::Remove(members)).await.map_err(Ok)
             }
             ChangeRequest::Voters(ids) => {
@@ -334,21 +337,35 @@ impl Admin {
         }
     }
 
-    /// Refuses voters most of whom do not answer: the change could not be committed, nor could anything after it.
+    /// Refuses voters most of whom do not answer or lag: the change could not be committed, nor could anything after it.
     async fn check_quorum(&self, voters: &BTreeSet<NodeId>) -> Result<()> {
-        let mut silent = BTreeSet::new();
-        for voter in voters {
-            if !self.consensus.answers(*voter).await {
-                silent.insert(*voter);
+        let ask = async |voter: NodeId| {
+            let answers = self.consensus.answers(voter).await;
+            (voter, answers, answers && self.consensus.is_near_the_end(voter).await)
+        };
+        let (mut silent, mut slow) = (BTreeSet::new(), Vec::new());
+        for (voter, answers, is_near) in join_all(voters.iter().copied().map(ask)).await {
+            if !answers {
+                silent.insert(voter);
+            } else if !is_near {
+                slow.push(self.consensus.describe_lag(voter));
             }
         }
-        if silent.len() * 2 < voters.len() {
+        if (silent.len() + slow.len()) * 2 < voters.len() {
             return Ok(());
         }
-        Err(conflict(format!(
-            "there would be no quorum: of the voters that would be left, {voters:?}, these do not answer: {silent:?}; \
-             start them, or remove them first"
-        )))
+        let why = match silent.len() * 2 < voters.len() {
+            true => format!(
+                "writes would stop: the voters that would be left, {voters:?}, need a slow member for a quorum: {}; wait until it \
+                 has caught up, or remove it first",
+                slow.join(", ")
+            ),
+            false => format!(
+                "there would be no quorum: of the voters that would be left, {voters:?}, these do not answer: {silent:?}; \
+                 start them, or remove them first"
+            ),
+        };
+        Err(conflict(why))
     }
 
     async fn lead_add(&self, node: Report, stays_learner: bool) -> std::result::Result<(), Result<Refusal>> {
@@ -422,7 +439,7 @@ pub async fn promote_who_caught_up(consensus: Consensus) {
         let mut ready = BTreeSet::new();
         for (id, last) in positions.members.iter().filter_map(waits) {
             // A voter that lacks what it is thought to have would be missing from the quorum for ever.
-            if consensus.still_has(id, last).await {
+            if consensus.still_has(id, last).await && consensus.is_near_the_end(id).await {
                 ready.insert(id);
             }
         }

@@ -77,6 +77,7 @@ pub struct NodeInfo {
     pub(super) key_proofs: KeyProofs,
     pub(super) tree: Arc<Tree>,
     pub(super) others: PeerVitals,
+    pub(super) fetching: FetchProgress,
     pub(super) network: Arc<dyn Network>,
     pub(super) disputes: Arc<AtomicU64>,
     pub(super) repairs: Repairs,
@@ -386,11 +387,24 @@ impl NodeInfo {
         self.wal.disk()
     }
 
-    /// Whether it can do its work, reads at least.
+    /// Whether it can do its work, reads at least: what health checks answer.
     ///
     /// # Errors
     /// Why not.
     pub fn healthy(&self) -> Result<()> {
+        if let Some(progress) = self.fetching.get() {
+            let why = format!("this member is too far behind for the leader's log; {progress}");
+            return Err(Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1)));
+        }
+        self.in_service()?;
+        self.consensus.check_lag()
+    }
+
+    /// As [`NodeInfo::healthy`], whatever its lag: a member that is behind still passes writes on to the leader.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn in_service(&self) -> Result<()> {
         health(&self.consensus, &self.wal).map_err(|error| match (error.code(), self.wal.health()) {
             (Code::NoQuorum, WalHealth::DiskFull(why)) => {
                 let why = format!("disk full, so that this member cannot follow whoever leads: {why}");
@@ -462,6 +476,22 @@ impl NodeInfo {
         self.authentication.store(is_on, Relaxed);
     }
 
+    /// How far a member, this one or another, is behind the cluster; `None` when that is not known here.
+    #[must_use]
+    pub fn lag_of(&self, id: NodeId, positions: &Positions) -> Option<Duration> {
+        if id == self.identity.node_id {
+            return Some(self.consensus.lag());
+        }
+        // A leader knows it of a member that is away, too.
+        let of_log = positions.replicated.get(&id).and_then(|has| match has {
+            // The member has not answered since this one leads.
+            0 => self.others.last_applied(id),
+            has => Some(*has),
+        });
+        let of_log = of_log.map(|has| self.consensus.lag_at(has));
+        of_log.max(self.others.newest(id).and_then(|vitals| vitals.lag_ms).map(Duration::from_millis))
+    }
+
     /// What the other members say of themselves.
     #[must_use]
     pub fn others(&self) -> &PeerVitals {
@@ -522,7 +552,10 @@ pub(super) fn vitals(
         let trouble = match catching_up {
             Some(_) => Some("it is far behind and fetches segments".to_owned()),
             None if serving.get().is_none() => Some("it does not serve yet".to_owned()),
-            None => health(&consensus, &wal).err().map(|error| error.message().to_owned()),
+            None => health(&consensus, &wal)
+                .and_then(|()| consensus.check_lag())
+                .err()
+                .map(|error| error.message().to_owned()),
         };
         let trouble = trouble.or_else(|| Some(serving.get()?.check_keys().err()?.message().to_owned()));
         let clock_ms = Some(consensus.clocks().own_ms());
@@ -540,6 +573,7 @@ pub(super) fn vitals(
         Vitals {
             trouble,
             applied,
+            lag_ms: u64::try_from(consensus.lag().as_millis()).ok(),
             catching_up,
             clock_ms,
             no_writes,

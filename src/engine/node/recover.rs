@@ -377,7 +377,14 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
     fn replica(&self, state: &Arc<State>, prove: Notifier) -> Arc<Apply> {
         let apply = Gauges::default().apply;
         let unsealed_bytes_max = self.config.storage.unsealed_bytes_max;
-        Arc::new(Apply::new(state.clone(), apply, prove, FEATURE_LEVEL, unsealed_bytes_max))
+        Arc::new(Apply::new(
+            state.clone(),
+            apply,
+            prove,
+            FEATURE_LEVEL,
+            unsealed_bytes_max,
+            Default::default(),
+        ))
     }
 
     /// Applies all that the log holds and seals it; the last segment.

@@ -12,7 +12,7 @@ use super::{NodeInfo, watched_disk::WatchedDisk};
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
 
-/// For the log, and for one call to the disk.
+/// For the log, and for one call to the disk, besides the time that its bytes need on a slow disk.
 const DISK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For what sealing waits for out of sight, such as the index. One step of that can take many seconds on a busy machine.
@@ -48,10 +48,12 @@ pub async fn watch_storage(node: NodeInfo, disk: WatchedDisk, unsealed_bytes_max
             && !*node.wal.out_of_room().borrow();
         let seal_stood = seal.poll(writes_wait.then(|| node.sealed().0 + node.tree.size().0));
 
-        let is_log = log_stood >= DISK_TIMEOUT;
+        // Calls that pass a hanging one must not end the stall with their allowance.
+        let allowance = if node.consensus.stall().is_some() { Duration::ZERO } else { disk.allowance() };
+        let is_log = log_stood >= DISK_TIMEOUT + allowance;
         let why = match doing {
             _ if is_log => Some(format!("the write-ahead log has written nothing for over {DISK_TIMEOUT:?}")),
-            Some(doing) if call_stood >= DISK_TIMEOUT => {
+            Some(doing) if call_stood >= DISK_TIMEOUT + allowance => {
                 Some(format!("{doing} has taken over {DISK_TIMEOUT:?}"))
             }
             _ => (seal_stood >= SEAL_TIMEOUT)

@@ -48,12 +48,13 @@ use replication::{
         apply::Apply,
         background::{Background, BackgroundDeps},
         founding::Founding,
+        packing::OwnEntries,
         search_filters::BuildFilters,
     },
     raft::{Consensus, Consistency, Member, Positions, Sabotage, finish_changes, replace_who_is_gone},
     transfer::{
         catch_up::CatchUp,
-        fetch::{FetchOptions, Fetcher, Tiering},
+        fetch::{FetchOptions, Fetcher, Progress as FetchProgress, Tiering},
         from_archive::FromArchive,
         log_reset::LogReset,
         repair::Repairs,
@@ -65,6 +66,7 @@ use store::{
     sealed::cold::fetch::RemoteBlocks,
     state::{
         State,
+        batch::packed::tail_weight,
         settings::{FEATURE_LEVEL, Settings},
     },
     tree::{HighWater, HighWaterMark, Tree},
@@ -201,7 +203,8 @@ async fn attempt(
     let disk = WatchedDisk::new(env.io.clone(), &config.node.data_dir.join(WAL_DIR));
     let watched = Env { io: Arc::new(disk.clone()), ..env.clone() };
     let start = Start { env, config, bootstrap, options, began, identity, store, witnesses, disk };
-    let files = check_files(&watched, config, &start.identity, start.archive(), options.wal.clone()).await?;
+    let wal = WalOptions { tail_weight, ..options.wal.clone() };
+    let files = check_files(&watched, config, &start.identity, start.archive(), wal).await?;
     base::debug!("starting: segments and log are read, and nothing is missing");
     let storage = start.open_storage(files)?;
     let consensus = start.join_consensus(&storage).await?;
@@ -248,6 +251,7 @@ struct Storage {
     state: Arc<State>,
     tree: Arc<Tree>,
     gauges: Gauges,
+    own_entries: OwnEntries,
     /// Segments that `check_files` had to fetch again.
     repaired: u64,
 }
@@ -257,6 +261,7 @@ struct Joined {
     tasks: Vec<Task>,
     peers: PeerVitals,
     catch_up: CatchUp,
+    fetching: FetchProgress,
     vitals: Arc<VitalsSource>,
     /// Set when the node serves; `vitals` reports from it.
     serving: Arc<OnceLock<NodeInfo>>,
@@ -334,7 +339,18 @@ impl Start<'_> {
             tasks: &env.tasks,
         };
         let background = Background::start(deps, &gauges)?;
-        Ok(Storage { background, signer, mark, high_water, wal, state, tree, gauges, repaired })
+        Ok(Storage {
+            background,
+            signer,
+            mark,
+            high_water,
+            wal,
+            state,
+            tree,
+            gauges,
+            own_entries: OwnEntries::default(),
+            repaired,
+        })
     }
 
     async fn join_consensus(&self, storage: &Storage) -> Result<Consensus> {
@@ -346,6 +362,7 @@ impl Start<'_> {
             background.notifier.clone(),
             options.feature_level,
             config.storage.unsealed_bytes_max,
+            storage.own_entries.clone(),
         );
         let apply = Arc::new(apply.with_timeline(gauges.timeline.clone()));
         let founders = match self.bootstrap {
@@ -401,8 +418,9 @@ impl Start<'_> {
             .with_tiering(self.tiering())
             .reporting_to(damaged.clone());
 
-        let serving = Arc::<OnceLock<NodeInfo>>::default();
-        let vitals = vitals(&consensus, &storage.wal, fetcher.progress(), serving.clone());
+        let (serving, fetching) = (Arc::<OnceLock<NodeInfo>>::default(), fetcher.progress());
+        self.options.note.follow(fetching.clone());
+        let vitals = vitals(&consensus, &storage.wal, fetching.clone(), serving.clone());
         let weak_cosigner = cosigner.as_ref().map_or_else(Weak::new, Arc::downgrade);
         let patience = self.config.consensus.leader_patience;
         let leases = Arc::new(LeaseKeeper::new(self.env, consensus.clone(), storage.state.clone(), patience));
@@ -424,6 +442,7 @@ impl Start<'_> {
             tasks,
             peers,
             catch_up,
+            fetching,
             vitals,
             serving,
             repairs,
@@ -531,8 +550,15 @@ impl Start<'_> {
         let (checkpoints, cosigned) = (background.checkpoint.subscribe(), self.witnesses.cosigned.clone());
         let archive = archiver.progress.clone();
         pipeline.ingest().guard_first_record(Founding::new(state.clone(), archive.clone()));
-        let proofs =
-            Proofs::new(state.clone(), tree.clone(), checkpoints, signer.clone(), archive.clone(), cosigned);
+        let proofs = Proofs::new(
+            state.clone(),
+            tree.clone(),
+            checkpoints,
+            signer.clone(),
+            archive.clone(),
+            cosigned,
+            background.notifier.clone(),
+        );
         let info = NodeInfo {
             digests_fail: Arc::default(),
             retention: crate::retention::Shared::new(&self.options.extra),
@@ -548,6 +574,7 @@ impl Start<'_> {
             tree,
             key_proofs: KeyProofs::new(state.clone(), self.options.extra.key_proofs.then(Arc::default)),
             others: joined.peers,
+            fetching: joined.fetching,
             network: env.network.clone(),
             disputes: joined.disputes,
             repairs: joined.repairs,
@@ -619,6 +646,8 @@ impl Start<'_> {
             tasks: tasks.clone(),
             disk_is_full: storage.background.disk_is_full.clone(),
             life: rng.next_u64(),
+            compression: self.options.extra.wal_compression,
+            own_entries: storage.own_entries.clone(),
         };
         joined.tasks.extend([
             tasks.spawn("finish-changes", finish_changes(consensus.clone())),

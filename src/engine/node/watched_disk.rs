@@ -4,11 +4,26 @@ use std::{
     collections::BTreeMap,
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use base::env::{File, Io, OpenMode};
 use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The time of a smaller call says more about the disk's latency than about its rate.
+const MEASURED_BYTES_MIN: u64 = 128 << 10;
+
+/// A slower call has hung, and must not delay noticing the next hang.
+const BYTES_PER_SEC_MIN: f64 = 256.0 * 1024.0;
+
+/// A call may be so many times slower than the last one measured, because others share the disk with it.
+const SLOWER_MAX: f64 = 4.0;
+const ALLOWANCE_MAX: Duration = Duration::from_secs(55);
 
 /// Cheap to clone; all clones are the same.
 #[derive(Clone, Debug)]
@@ -23,6 +38,10 @@ struct Calls {
     begun: u64,
     begun_in_log: u64,
     pending: BTreeMap<u64, (&'static str, Arc<Path>)>,
+    /// What the pending calls have to put on the disk.
+    pending_bytes: u64,
+    /// Of the last large call.
+    secs_per_byte: f64,
 }
 
 impl WatchedDisk {
@@ -42,16 +61,40 @@ impl WatchedDisk {
         self.calls.lock().begun_in_log
     }
 
+    /// How long the bytes of the pending calls may take at the disk's measured rate. A slow disk is not a stalled one.
+    pub fn allowance(&self) -> Duration {
+        let calls = self.calls.lock();
+        let secs = calls.pending_bytes as f64 * calls.secs_per_byte * SLOWER_MAX;
+        Duration::from_secs_f64(secs.min(ALLOWANCE_MAX.as_secs_f64()))
+    }
+
     fn track<T>(&self, doing: &'static str, path: Arc<Path>, call: impl FnOnce() -> T) -> T {
+        self.track_bytes(doing, path, 0, call)
+    }
+
+    fn track_bytes<T>(
+        &self,
+        doing: &'static str,
+        path: Arc<Path>,
+        bytes: u64,
+        call: impl FnOnce() -> T,
+    ) -> T {
+        let began = (bytes >= MEASURED_BYTES_MIN).then(Instant::now);
         let number = {
             let calls = &mut *self.calls.lock();
             calls.begun += 1;
+            calls.pending_bytes += bytes;
             calls.begun_in_log += u64::from(path.parent() == Some(&*self.log_dir));
             calls.pending.insert(calls.begun, (doing, path));
             calls.begun
         };
         let result = call();
-        self.calls.lock().pending.remove(&number);
+        let calls = &mut *self.calls.lock();
+        calls.pending.remove(&number);
+        calls.pending_bytes -= bytes;
+        if let Some(began) = began {
+            calls.secs_per_byte = (began.elapsed().as_secs_f64() / bytes as f64).min(1.0 / BYTES_PER_SEC_MIN);
+        }
         result
     }
 }
@@ -76,7 +119,12 @@ impl Io for WatchedDisk {
             return self.io.open(path, mode);
         }
         let file = self.track("opening", path.into(), || self.io.open(path, mode))?;
-        Ok(Arc::new(WatchedFile { file, path: path.into(), disk: self.clone() }))
+        Ok(Arc::new(WatchedFile {
+            file,
+            path: path.into(),
+            disk: self.clone(),
+            unsynced_bytes: AtomicU64::new(0),
+        }))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -117,6 +165,8 @@ struct WatchedFile {
     file: Arc<dyn File>,
     path: Arc<Path>,
     disk: WatchedDisk,
+    /// What the next sync has to write.
+    unsynced_bytes: AtomicU64,
 }
 
 impl File for WatchedFile {
@@ -129,11 +179,15 @@ impl File for WatchedFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        self.disk.track("writing", self.path.clone(), || self.file.write_at(bytes, offset))
+        let (now, later) = if self.file.writes_through() { (bytes.len(), 0) } else { (0, bytes.len()) };
+        self.unsynced_bytes.fetch_add(later as u64, Relaxed);
+        self.disk.track_bytes("writing", self.path.clone(), now as u64, || self.file.write_at(bytes, offset))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.disk.track("syncing", self.path.clone(), || self.file.sync())
+        self.disk.track_bytes("syncing", self.path.clone(), self.unsynced_bytes.swap(0, Relaxed), || {
+            self.file.sync()
+        })
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -167,5 +221,18 @@ mod tests {
             assert_eq!(disk.oldest_call(), Some((1, "syncing /segments/1".to_owned())));
         });
         assert_eq!((disk.oldest_call(), disk.log_calls()), (None, 2));
+    }
+
+    /// Writes of 4 MiB to a disk of 1 MiB/s were taken for stalls, and everything in flight got 504.
+    #[test]
+    fn large_calls_to_a_slow_disk_get_the_time_that_their_bytes_need() {
+        let disk = WatchedDisk::new(Arc::new(SimIo::new(1)), Path::new("/wal"));
+        let allowed = |secs_per_mib: f64, bytes| {
+            disk.calls.lock().secs_per_byte = secs_per_mib / f64::from(1 << 20);
+            disk.track_bytes("writing", Path::new("/wal/1").into(), bytes, || disk.allowance().as_secs())
+        };
+        let cases = [(0.01, 4 << 20), (1.0, 4 << 20), (1.0, 4 << 10), (60.0, 4 << 20)];
+        assert_eq!(cases.map(|(secs_per_mib, bytes)| allowed(secs_per_mib, bytes)), [0, 16, 0, 55]);
+        assert_eq!(disk.allowance(), Duration::ZERO);
     }
 }

@@ -108,7 +108,7 @@ impl NodeInfo {
         if self.ingest.is_closed() {
             return Err(NoWrites::new(Reason::Stopping, "the node is stopping"));
         }
-        if let Err(error) = self.healthy() {
+        if let Err(error) = self.in_service() {
             let reason = match error.code() {
                 Code::NoQuorum => Reason::NoQuorum,
                 Code::DiskFull => Reason::DiskFull,

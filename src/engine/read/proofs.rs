@@ -27,6 +27,7 @@ use proof::{
     retention::Removed,
     types::{NodeId, Op, Record, SegmentId, Seq},
 };
+use replication::pipeline::worker::Notifier;
 use store::{
     archive::Progress,
     sealed::Segments,
@@ -45,6 +46,7 @@ pub struct Proofs {
     signer: Option<Signer>,
     archive: Arc<Progress>,
     cosigned: Cosigned,
+    prove: Notifier,
 }
 
 /// That a leaf is in a tree.
@@ -81,8 +83,9 @@ impl Proofs {
         signer: Option<Signer>,
         archive: Arc<Progress>,
         cosigned: Cosigned,
+        prove: Notifier,
     ) -> Self {
-        Self { state, tree, checkpoints, signer, archive, cosigned }
+        Self { state, tree, checkpoints, signer, archive, cosigned, prove }
     }
 
     /// The newest checkpoints that witnesses have cosigned.
@@ -213,6 +216,9 @@ impl Proofs {
     pub async fn covering(&self, size: Seq, patience: Duration) -> Option<Arc<Signed>> {
         let mut checkpoints = self.checkpoints.clone();
         let covers = |signed: &Option<Arc<Signed>>| signed.as_ref().is_some_and(|signed| signed.size >= size);
+        if !covers(&checkpoints.borrow()) {
+            self.prove.note_awaited();
+        }
         let newest = tokio::time::timeout(patience, checkpoints.wait_for(covers)).await;
         // Without a sender the node is stopping: nothing will be signed any more.
         newest.ok()?.ok()?.clone()

@@ -82,13 +82,18 @@ fn judge(error: Error) -> Result<Outcome> {
 }
 
 async fn check_local(repairs: &Repairs, proofs: &Proofs, listed: Arc<ListedSegment>) -> Result<Outcome> {
-    let read = || {
-        let (sealed, proofs, listed) = (repairs.sealed().clone(), proofs.clone(), listed.clone());
+    let read = async || {
+        let (sealed, proofs, id) = (repairs.sealed().clone(), proofs.clone(), listed.summary().id());
+        // Retention may have installed another edition since the pass listed the segment, or be doing so.
+        let alone = sealed.lock_file(id).await;
+        let listed = sealed.segment(id).unwrap_or_else(|| listed.clone());
         behind_others(move || {
             let segment = sealed.reopen(&listed)?;
+            drop(alone);
             let outcome = verify(&segment)?;
             check_root(&sealed, &proofs, &segment).map(|()| outcome)
         })
+        .await
     };
     let outcome = match read().await? {
         Err(damage) if damage.damaged_segment().is_some() => match repairs.repair(damage).await {

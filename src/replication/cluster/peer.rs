@@ -27,7 +27,7 @@ pub struct Peer<'a> {
 }
 
 impl Peer<'_> {
-    /// Sends the question at once; the future only waits for the answer.
+    /// Sends the question at once; the future only waits for the answer, and its timeout begins when it is first polled.
     ///
     /// # Errors
     /// [`Code::Unavailable`] when the member is not reached, fails, or does not answer `within` that time.

@@ -49,6 +49,13 @@ pub struct CatchingUp {
     pub bytes: u64,
 }
 
+impl std::fmt::Display for CatchingUp {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { segments, of, bytes } = self;
+        write!(f, "it is fetching segments: it has {segments} of {of}, and has received {} MiB", bytes >> 20)
+    }
+}
+
 /// Something that does not work, as one word and as a sentence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -67,6 +74,8 @@ pub struct Vitals {
     pub trouble: Option<String>,
     /// One past the last log entry that it has applied.
     pub applied: u64,
+    /// How far that is behind the cluster; nothing from a version that does not tell.
+    pub lag_ms: Option<u64>,
     /// Progress, while the member fetches segments.
     pub catching_up: Option<CatchingUp>,
     /// What its own clock shows; nothing from a version that does not tell.
@@ -180,6 +189,12 @@ impl PeerVitals {
         self.0.lock().get(&id)?.vitals.as_ref()?.authentication
     }
 
+    /// How many entries a member had applied when it last spoke, however long ago.
+    #[must_use]
+    pub fn last_applied(&self, id: NodeId) -> Option<u64> {
+        Some(self.0.lock().get(&id)?.vitals.as_ref()?.applied)
+    }
+
     /// The second port that a member named when it last spoke, however long ago.
     #[must_use]
     pub fn grpc_port(&self, id: NodeId) -> Option<u16> {
@@ -278,7 +293,7 @@ mod tests {
             let no_archive = no_writes.clone();
             let cosigned = trouble.clone().into_iter().collect();
             let vitals = Vitals {
-                trouble, applied, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
+                trouble, applied, lag_ms: clock_ms, catching_up, clock_ms, no_writes, no_archive, disk_free_bytes, cosigned,
                 authentication: Some(true), records: applied, grpc_port: Some(2379), ledger_offset_ms: Some(-1),
                 version: Some("0.1.1".into()),
                 retention: Some(RetentionReport { cleared: Some(applied), ..RetentionReport::default() }),

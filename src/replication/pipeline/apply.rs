@@ -15,15 +15,21 @@ use store::state::{
     State,
     archived::Archived,
     attestation::{ATTESTATION_LEVEL, Attestation},
-    batch::BatchView,
-    entry::{KIND_ARCHIVED, KIND_BATCH, KIND_FORWARDED, KIND_SEAL, KIND_SEALED, KIND_SETTINGS, KIND_SIGNER},
+    batch::{
+        BatchView,
+        packed::{LEVEL_PACKED, plain_len},
+    },
+    entry::{
+        KIND_ARCHIVED, KIND_BATCH, KIND_FORWARDED, KIND_PACKED, KIND_SEAL, KIND_SEALED, KIND_SETTINGS,
+        KIND_SIGNER,
+    },
     forwarded::{FORWARDED_LEVEL, Mark},
     outcome::Outcome,
     settings::Settings,
     signers::Enrolment,
 };
 
-use super::{gauge::Gauge, worker::Notifier};
+use super::{gauge::Gauge, packing::OwnEntries, worker::Notifier};
 use crate::raft::Replica;
 
 /// The stage.
@@ -34,6 +40,7 @@ pub struct Apply {
     prove: Notifier,
     feature_level: u32,
     unsealed_bytes_max: u64,
+    own_entries: OwnEntries,
     timeline: Timeline,
 }
 
@@ -47,8 +54,17 @@ impl Apply {
         prove: Notifier,
         feature_level: u32,
         unsealed_bytes_max: u64,
+        own_entries: OwnEntries,
     ) -> Self {
-        Self { state, gauge, prove, feature_level, unsealed_bytes_max, timeline: Timeline::default() }
+        Self {
+            state,
+            gauge,
+            prove,
+            feature_level,
+            unsealed_bytes_max,
+            own_entries,
+            timeline: Timeline::default(),
+        }
     }
 
     /// The same, noting its work for traces.
@@ -60,9 +76,13 @@ impl Apply {
     fn apply_by_kind(&self, entry: Bytes) -> Result<Outcome> {
         match entry.first() {
             Some(&KIND_BATCH) => entry_work(entry.len(), || self.state.apply(&BatchView::open(entry)?)),
+            Some(&KIND_PACKED) if self.feature_level >= LEVEL_PACKED => {
+                let entry = self.own_entries.take(&entry).unwrap_or(entry);
+                entry_work(plain_len(&entry), || self.state.apply(&BatchView::open(entry)?))
+            }
             Some(&KIND_FORWARDED) if self.feature_level >= FORWARDED_LEVEL => {
                 let (mark, batch) = Mark::split(&entry)?;
-                entry_work(entry.len(), || self.state.apply_forwarded(&mark, &BatchView::open(batch)?))
+                entry_work(plain_len(&entry), || self.state.apply_forwarded(&mark, &BatchView::open(batch)?))
             }
             Some(&KIND_SETTINGS) => {
                 let settings = Settings::decode(&entry)?;
@@ -98,7 +118,7 @@ impl Apply {
 
 impl Replica for Apply {
     fn apply(&self, entry: Bytes) -> Result<Outcome> {
-        let _stay = self.gauge.enter(1, entry.len() as u64);
+        let _stay = self.gauge.enter(1, plain_len(&entry) as u64);
         let Some(timer) = self.timeline.start() else { return self.apply_by_kind(entry) };
         let first = self.state.applied();
         let outcome = self.apply_by_kind(entry);
@@ -119,5 +139,9 @@ impl Replica for Apply {
 
     fn is_full(&self) -> bool {
         self.state.is_full(self.unsealed_bytes_max)
+    }
+
+    fn is_half_full(&self) -> bool {
+        self.state.unsealed_bytes() > self.unsealed_bytes_max / 2 && self.state.oldest_closed().is_some()
     }
 }

@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 use super::message::Size;
 use crate::raft::Boundaries;
 
-/// How long a writer waits for room.
+/// No writer waits longer for room.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long it waits before it looks whether the disk is full: then nobody knows how long that takes.
@@ -67,9 +67,9 @@ impl Backpressure {
     /// fills all there is.
     ///
     /// # Errors
-    /// [`Code::Overloaded`] when there is none for seconds: the disk takes segments more slowly than clients send
+    /// [`Code::Overloaded`] when there is none within `wait_max`: the disk takes segments more slowly than clients send
     /// records. [`Code::DiskFull`] when it takes none. Nothing was written.
-    pub async fn wait_for_room(&self, size: Size) -> Result<()> {
+    pub async fn wait_for_room(&self, size: Size, wait_max: Duration) -> Result<()> {
         let bytes_max = match size {
             Size::Small => self.bytes_max + self.bytes_max / KEPT_FOR_SMALL,
             Size::Large => self.bytes_max,
@@ -78,18 +78,21 @@ impl Backpressure {
             return Ok(());
         }
         // Boxed: a write that finds room does not carry it.
-        Box::pin(self.wait_below(bytes_max)).await
+        Box::pin(self.wait_below(bytes_max, wait_max.min(WAIT_MAX))).await
     }
 
-    async fn wait_below(&self, bytes_max: u64) -> Result<()> {
+    async fn wait_below(&self, bytes_max: u64, wait_max: Duration) -> Result<()> {
         let mut sealed = self.sealed.clone();
-        let deadline = Instant::now() + WAIT_MAX;
+        let deadline = Instant::now() + wait_max;
         loop {
             sealed.mark_unchanged();
             if !self.state.is_full(bytes_max) {
                 return Ok(());
             }
-            match timeout(LOOK_EVERY, sealed.changed()).await {
+            if Instant::now() >= deadline {
+                return Err(self.refusal(Code::Overloaded));
+            }
+            match timeout(LOOK_EVERY.min(deadline - Instant::now()), sealed.changed()).await {
                 Ok(Ok(())) => {}
                 // The node stops, and says so to whoever goes on.
                 Ok(Err(_)) => return Ok(()),
@@ -97,9 +100,6 @@ impl Backpressure {
                     return Err(self.refusal(Code::DiskFull));
                 }
                 Err(_) => {}
-            }
-            if Instant::now() >= deadline {
-                return Err(self.refusal(Code::Overloaded));
             }
         }
     }

@@ -50,8 +50,8 @@ impl Stage for BatchStage {
     fn take(&mut self, message: ToBatch) {
         let now = Instant::now();
         match message {
-            ToBatch::Settled(size) => {
-                self.gathering.settled(size, now);
+            ToBatch::Settled(ticket) => {
+                self.gathering.settled(ticket, now);
                 self.given_up = false;
                 if let Some(lone) = self.lone_writer.as_mut().filter(|_| !self.gathering.gathers()) {
                     lone.note_answer(now);
@@ -76,10 +76,11 @@ impl Stage for BatchStage {
         while let Some(closed) = self.gathering.close(now) {
             self.next.propose(closed).await;
         }
+        self.gathering.refuse_overdue(now);
     }
 
     fn wake_at(&self) -> Option<Instant> {
-        self.gathering.wake_at()
+        self.gathering.wake_at().into_iter().chain(self.gathering.overdue_at()).min()
     }
 
     fn awake_until(&self) -> Option<Instant> {

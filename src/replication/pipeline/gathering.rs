@@ -14,17 +14,16 @@
 //! Waiting for the entry in flight costs nothing while a disk is the limit. Between distant voters it would cost a second round
 //! trip. There entries close at a steady pace, and as many more may be in flight as the round trip is long.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use base::config::PipelineConfig;
-use proof::error::{Error, Result};
-use store::state::batch::{Batch, Draft};
-use tokio::{sync::oneshot, time::Instant};
+use proof::error::Error;
+use tokio::time::Instant;
 
 use super::{
-    budget::Reservation,
-    gauge::{Gauge, Stay},
-    message::{Closed, Size, Waiting, Write, Written},
+    gauge::Gauge,
+    message::{Closed, Size, Ticket, Write},
+    queue::{Queue, Queued},
 };
 use crate::raft::NEAR;
 
@@ -38,6 +37,8 @@ const TOOK_MAX: Duration = Duration::from_millis(5);
 const ENTRIES_PER_ROUND_TRIP: u32 = 10;
 /// Distance raises the entries in flight no further: a leader takes so many of one follower at a time.
 const FAR_INFLIGHT_MAX: usize = 64;
+/// The least time between two searches for overdue requests, each of which looks at all that wait.
+const OVERDUE_EVERY: Duration = Duration::from_millis(50);
 
 /// When an entry closes.
 #[derive(Clone, Copy, Debug)]
@@ -63,6 +64,28 @@ impl Bounds {
         let pace = Some(round_trip / ENTRIES_PER_ROUND_TRIP);
         Self { inflight_max, beside_small_max: (inflight_max / 4).max(1), pace, ..self }
     }
+
+    /// When a lane's next entry goes although it is not full, by linger or by pace.
+    fn due_at(&self, lane: &Queue) -> Option<Instant> {
+        let since = lane.since()?;
+        match self.linger {
+            Duration::ZERO => Some(lane.closed? + self.pace?),
+            linger => Some(since + linger),
+        }
+    }
+
+    /// Whether a lane has a next entry and room for it, where so many may be in flight.
+    fn may_go(&self, lane: &Queue, inflight_max: usize) -> bool {
+        lane.inflight < inflight_max && lane.next_fits(self.bytes_max)
+    }
+
+    /// Whether that entry is to go now.
+    fn is_due(&self, lane: &Queue, inflight_max: usize, now: Instant) -> bool {
+        let full = lane.ops >= self.ops_max || lane.bytes >= self.bytes_max;
+        let idle = lane.inflight == 0 && self.linger.is_zero();
+        let waited = self.due_at(lane).is_some_and(|at| now >= at);
+        self.may_go(lane, inflight_max) && (full || idle || waited)
+    }
 }
 
 impl From<&PipelineConfig> for Bounds {
@@ -78,88 +101,20 @@ impl From<&PipelineConfig> for Bounds {
     }
 }
 
-/// A request that waits for its entry to close.
-#[derive(Debug)]
-struct Gathered {
-    draft: Draft,
-    reply: oneshot::Sender<Result<Written>>,
-    room: Reservation,
-    since: Instant,
-    /// Its stay in this stage.
-    _stay: Stay,
-}
-
-/// Requests of one size.
-#[derive(Debug, Default)]
-struct Lane {
-    backlog: VecDeque<Gathered>,
-    ops: usize,
-    bytes: usize,
-    /// Its entries that are proposed and not answered.
-    inflight: usize,
-    /// When its last entry closed.
-    closed: Option<Instant>,
-}
-
-impl Lane {
-    const fn is_in_use(&self) -> bool {
-        self.inflight > 0 || self.ops > 0
-    }
-
-    /// When its next entry goes although it is not full, by linger or by pace.
-    fn due_at(&self, bounds: &Bounds) -> Option<Instant> {
-        let first = self.backlog.front()?;
-        match bounds.linger {
-            Duration::ZERO => Some(self.closed? + bounds.pace?),
-            linger => Some(first.since + linger),
-        }
-    }
-
-    /// Whether its next entry is to go, where so many may be in flight.
-    fn is_due(&self, bounds: &Bounds, inflight_max: usize, now: Instant) -> bool {
-        let full = self.ops >= bounds.ops_max || self.bytes >= bounds.bytes_max;
-        let idle = self.inflight == 0 && bounds.linger.is_zero();
-        let waited = self.due_at(bounds).is_some_and(|at| now >= at);
-        !self.backlog.is_empty() && self.inflight < inflight_max && (full || idle || waited)
-    }
-
-    /// Takes the next entry out.
-    fn take(&mut self, bounds: &Bounds, now: Instant) -> (Batch, Vec<Waiting>) {
-        let mut batch = Batch::default();
-        let mut waiting = Vec::new();
-        while let Some(first) = self.backlog.front() {
-            let (ops, bytes) = (first.draft.len(), first.draft.bytes());
-            // A first request always goes in, however large: one request is never split.
-            let over = batch.len() + ops > bounds.ops_max || batch.bytes() + bytes > bounds.bytes_max;
-            if !batch.is_empty() && (over || !batch.has_room(bytes)) {
-                break;
-            }
-            if let Some(Gathered { draft, reply, room, .. }) = self.backlog.pop_front() {
-                self.ops -= ops;
-                self.bytes -= bytes;
-                let op_count = u32::try_from(ops).unwrap_or(u32::MAX);
-                let first_op = batch.append(draft);
-                waiting.push(Waiting { first_op, op_count, reply, room });
-            }
-        }
-        self.inflight += 1;
-        self.closed = Some(now);
-        (batch, waiting)
-    }
-}
-
 /// What gathers. See the head of this file.
 #[derive(Debug)]
 pub struct Gathering {
     configured: Bounds,
     /// For the present round trip.
     bounds: Bounds,
-    small: Lane,
-    large: Lane,
+    small: Queue,
+    large: Queue,
     /// The most requests in one small entry of late: halved by each large one.
     crowd: usize,
     /// No large entry closes before this.
     large_from: Option<Instant>,
+    /// No deadline comes before this. It stays when its request leaves, so that a busy stage sets few timers.
+    overdue_at: Option<Instant>,
 }
 
 impl Gathering {
@@ -169,10 +124,11 @@ impl Gathering {
         Self {
             configured: bounds,
             bounds,
-            small: Lane::default(),
-            large: Lane::default(),
+            small: Queue::new(Size::Small),
+            large: Queue::new(Size::Large),
             crowd: 0,
             large_from: None,
+            overdue_at: None,
         }
     }
 
@@ -190,22 +146,23 @@ impl Gathering {
         }
     }
 
-    /// Takes a request in.
+    /// Takes a request in, or refuses it if it would wait too long.
     pub fn add(&mut self, write: Write, gauge: &Arc<Gauge>, now: Instant) {
         // Its stay in `ingest` ends here.
-        let Write { draft, reply, room, stay: _ } = write;
+        let Write { draft, reply, room, deadline, stay: _ } = write;
         let (ops, bytes) = (draft.len(), draft.bytes());
         // With one entry in flight at a time, the small ones would leave none to the large.
         let is_small = Size::of(bytes) == Size::Small && self.bounds.inflight_max > 1;
         let lane = if is_small { &mut self.small } else { &mut self.large };
-        lane.ops += ops;
-        lane.bytes += bytes;
         let stay = gauge.enter(ops as u64, bytes as u64);
-        lane.backlog.push_back(Gathered { draft, reply, room, since: now, _stay: stay });
+        lane.push(Queued { draft, reply, room, since: now, deadline, _stay: stay });
+        self.overdue_at = Some(self.overdue_at.map_or(deadline, |at| at.min(deadline)));
     }
 
     /// Takes the next entry out if it is time for it.
     pub fn close(&mut self, now: Instant) -> Option<Closed> {
+        self.small.drop_cancelled();
+        self.large.drop_cancelled();
         let (small_max, large_max) = self.inflight_max();
         self.large_from.take_if(|from| *from <= now);
         let Self { bounds, small, large, .. } = self;
@@ -213,29 +170,29 @@ impl Gathering {
         if inflight >= bounds.inflight_max {
             return None;
         }
-        let (lane, size) = if small.is_due(bounds, small_max, now) {
+        let (lane, size) = if bounds.is_due(small, small_max, now) {
             (small, Size::Small)
-        } else if self.large_from.is_none() && large.is_due(bounds, large_max, now) {
+        } else if self.large_from.is_none() && bounds.is_due(large, large_max, now) {
             (large, Size::Large)
         } else {
             return None;
         };
-        let since = lane.backlog.front().map_or(now, |oldest| oldest.since);
-        let (batch, waiting) = lane.take(bounds, now);
+        let since = lane.since().unwrap_or(now);
+        let (batch, waiting, ticket) = lane.take(bounds.ops_max, bounds.bytes_max, now);
         match size {
             Size::Small => self.crowd = self.crowd.max(waiting.len()),
             Size::Large => self.crowd /= 2,
         }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
-        Some(Closed { batch, waiting, alone, since, size })
+        Some(Closed { batch, waiting, alone, since, ticket })
     }
 
     /// An entry in flight has been answered.
-    pub fn settled(&mut self, size: Size, now: Instant) {
-        match size {
-            Size::Small => self.small.inflight -= 1,
+    pub fn settled(&mut self, ticket: Ticket, now: Instant) {
+        match ticket.size {
+            Size::Small => self.small.settled(ticket, now),
             Size::Large => {
-                self.large.inflight -= 1;
+                self.large.settled(ticket, now);
                 let took = self.large.closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
                 let distance = took * DISTANCE_FACTOR * self.crowd.min(CROWD as usize) as u32 / CROWD;
                 self.large_from = (self.crowd > 1).then(|| now + distance);
@@ -245,13 +202,22 @@ impl Gathering {
 
     /// Answers everybody who is in no entry yet.
     pub fn refuse_all(&mut self, why: &Error) {
-        for lane in [&mut self.small, &mut self.large] {
-            for Gathered { reply, .. } in lane.backlog.drain(..) {
-                // A caller that stopped waiting is not told.
-                let _ = reply.send(Err(why.clone()));
-            }
-            (lane.ops, lane.bytes) = (0, 0);
+        self.small.refuse_all(why);
+        self.large.refuse_all(why);
+    }
+
+    /// Refuses the requests whose deadline has come.
+    pub fn refuse_overdue(&mut self, now: Instant) {
+        if self.overdue_at.is_some_and(|at| at <= now) {
+            let deadlines = [self.small.refuse_overdue(now), self.large.refuse_overdue(now)];
+            self.overdue_at = deadlines.into_iter().flatten().min().map(|at| at.max(now + OVERDUE_EVERY));
         }
+    }
+
+    /// When [`Gathering::refuse_overdue`] may have something to do.
+    #[must_use]
+    pub const fn overdue_at(&self) -> Option<Instant> {
+        self.overdue_at
     }
 
     /// When the oldest request has waited long enough, or large ones have kept their distance.
@@ -260,11 +226,9 @@ impl Gathering {
         let Self { bounds, small, large, large_from, .. } = self;
         let (small_max, large_max) = self.inflight_max();
         // A lane that may have no more in flight is woken when an entry is settled.
-        let may_go = |lane: &Lane, max| {
-            !lane.backlog.is_empty() && lane.inflight < max && self.inflight() < bounds.inflight_max
-        };
-        let small = small.due_at(bounds).filter(|_| may_go(small, small_max));
-        let large = large_from.or(large.due_at(bounds)).filter(|_| may_go(large, large_max));
+        let may_go = |lane: &Queue, max| bounds.may_go(lane, max) && self.inflight() < bounds.inflight_max;
+        let small = bounds.due_at(small).filter(|_| may_go(small, small_max));
+        let large = large_from.or(bounds.due_at(large)).filter(|_| may_go(large, large_max));
         small.into_iter().chain(large).min()
     }
 
@@ -282,14 +246,21 @@ impl Gathering {
     /// Whether a request is in no entry yet.
     #[must_use]
     pub fn gathers(&self) -> bool {
-        !self.small.backlog.is_empty() || !self.large.backlog.is_empty()
+        self.small.since().is_some() || self.large.since().is_some()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proof::error::{Code, Result};
+    use store::state::batch::Draft;
+    use tokio::sync::oneshot;
+
     use super::*;
-    use crate::pipeline::budget::Budget;
+    use crate::{
+        pipeline::{budget::Budget, message::Written, waiting_room::WAIT_MAX},
+        raft::Window,
+    };
 
     const BOUNDS: Bounds = Bounds {
         ops_max: 4,
@@ -300,13 +271,29 @@ mod tests {
         pace: None,
     };
 
-    fn write_of(ops: usize, value: &[u8]) -> Write {
+    type Answer = oneshot::Receiver<Result<Written>>;
+
+    fn request(ops: usize, value: &[u8], now: Instant) -> (Write, Answer) {
         let mut draft = Draft::new();
         for _ in 0..ops {
             draft.put(b"key", value).unwrap();
         }
-        let (reply, _) = oneshot::channel();
-        Write { draft, reply, room: Budget::new(1).room(1).unwrap(), stay: Gauge::new("ingest").enter(1, 1) }
+        let (reply, answer) = oneshot::channel();
+        let (room, stay) = (Budget::new(1).room(1).unwrap(), Gauge::new("ingest").enter(1, 1));
+        (Write { draft, reply, room, deadline: now + WAIT_MAX, stay }, answer)
+    }
+
+    /// A request whose caller waits for ever.
+    fn write_of(ops: usize, value: &[u8]) -> Write {
+        let (write, answer) = request(ops, value, Instant::now());
+        std::mem::forget(answer);
+        write
+    }
+
+    /// For tests in which only the number of entries in flight matters.
+    fn ticket(size: Size) -> Ticket {
+        let flight = Window::new(Duration::ZERO, 0, 0..=0).send(0, Instant::now());
+        Ticket { size, flight, is_saturated: false }
     }
 
     fn write(ops: usize) -> Write {
@@ -335,7 +322,7 @@ mod tests {
         );
         gathering.add(write(9), &gauge, now);
         assert_eq!(closed_ops(gathering.close(now)), None, "two in flight: waits although full");
-        gathering.settled(Size::Small, now);
+        gathering.settled(ticket(Size::Small), now);
         assert_eq!(closed_ops(gathering.close(now)), Some(vec![(0, 9)]), "one request is never split");
         assert!(!gathering.gathers() && gathering.inflight() == 2);
         assert_eq!((gauge.read().depth, gauge.read().passed), (0, 14));
@@ -384,13 +371,13 @@ mod tests {
         now += Duration::from_secs(1);
         assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "the window is full");
         gathering.set_round_trip(Duration::from_millis(1));
-        (1..16).for_each(|_| gathering.settled(Size::Small, now));
+        (1..16).for_each(|_| gathering.settled(ticket(Size::Small), now));
         assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "near again");
     }
 
     /// What closes, one after the other, until nothing more does.
     fn sizes(gathering: &mut Gathering) -> Vec<Size> {
-        std::iter::from_fn(|| gathering.close(Instant::now())).map(|closed| closed.size).collect()
+        std::iter::from_fn(|| gathering.close(Instant::now())).map(|closed| closed.ticket.size).collect()
     }
 
     #[test]
@@ -403,13 +390,13 @@ mod tests {
         assert_eq!(sizes(&mut gathering), [Size::Large; 4], "they have it all for themselves");
         (0..3).for_each(|_| gathering.add(write(1), &gauge, now));
         assert_eq!(sizes(&mut gathering), []);
-        gathering.settled(Size::Large, now);
+        gathering.settled(ticket(Size::Large), now);
         assert_eq!(sizes(&mut gathering), [Size::Small], "all three");
-        (0..2).for_each(|_| gathering.settled(Size::Large, now));
+        (0..2).for_each(|_| gathering.settled(ticket(Size::Large), now));
         assert_eq!(sizes(&mut gathering), [], "one large one beside them is enough");
-        gathering.settled(Size::Large, now);
+        gathering.settled(ticket(Size::Large), now);
         assert_eq!(sizes(&mut gathering), [Size::Large]);
-        gathering.settled(Size::Small, now);
+        gathering.settled(ticket(Size::Small), now);
         assert_eq!(sizes(&mut gathering), [Size::Large], "nobody else is there any more");
     }
 
@@ -425,7 +412,7 @@ mod tests {
             let turns = (0..9).find(|_| {
                 gathering.add(write(1), &gauge, now);
                 let size = if gathering.small.inflight > 0 { Size::Small } else { Size::Large };
-                gathering.settled(size, now);
+                gathering.settled(ticket(size), now);
                 gathering.close(now).is_some_and(|closed| closed.batch.bytes() > Size::SMALL_BYTES_MAX)
             });
             assert!(turns.is_some(), "{inflight_max}");
@@ -439,13 +426,13 @@ mod tests {
         let took = Duration::from_millis(2);
         (0..2 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
         (0..20).for_each(|_| gathering.add(write_of(1, &[0; Size::SMALL_BYTES_MAX]), &gauge, now));
-        assert_eq!(gathering.close(now).unwrap().size, Size::Small);
-        gathering.settled(Size::Small, now);
+        assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Small);
+        gathering.settled(ticket(Size::Small), now);
         for part in [1, 2, 4, 8] {
-            assert_eq!(gathering.close(now).unwrap().size, Size::Large);
+            assert_eq!(gathering.close(now).unwrap().ticket.size, Size::Large);
             assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "one at a time");
             now += took;
-            gathering.settled(Size::Large, now);
+            gathering.settled(ticket(Size::Large), now);
             assert!(gathering.close(now).is_none());
             now += took * DISTANCE_FACTOR / part;
             assert_eq!(gathering.wake_at(), Some(now));
@@ -461,5 +448,57 @@ mod tests {
         gathering.add(write(1), &gauge, first);
         gathering.add(write(1), &gauge, later);
         assert_eq!(gathering.close(later).unwrap().since, first);
+    }
+
+    fn refusal(answer: &mut Answer) -> Option<Code> {
+        answer.try_recv().ok().map(|answer| answer.unwrap_err().code())
+    }
+
+    #[test]
+    fn a_request_is_refused_at_its_deadline_and_a_cancelled_one_is_dropped() {
+        let (mut gathering, gauge, start) = (Gathering::new(BOUNDS), Gauge::new("batch"), Instant::now());
+        gathering.add(write(1), &gauge, start);
+        let first = gathering.close(start).unwrap().ticket;
+        let mut add = |ops, secs| {
+            let (write, answer) = request(ops, b"value", start + Duration::from_secs(secs));
+            gathering.add(write, &gauge, start);
+            answer
+        };
+        // The second has waited elsewhere before.
+        let (mut late, mut early, cancelled) = (add(1, 5), add(1, 0), add(1, 5));
+        drop(cancelled);
+        gathering.refuse_overdue(start + WAIT_MAX - Duration::from_millis(1));
+        assert_eq!(refusal(&mut early), None);
+        let now = gathering.overdue_at().unwrap() + OVERDUE_EVERY;
+        gathering.refuse_overdue(now);
+        assert_eq!((refusal(&mut early), refusal(&mut late)), (Some(Code::Overloaded), None));
+        gathering.settled(first, now);
+        assert_eq!(closed_ops(gathering.close(now)), Some(vec![(0, 1)]));
+        assert!(!gathering.gathers());
+    }
+
+    #[test]
+    fn a_slow_disk_gets_few_entries_and_a_long_queue_refuses_at_once() {
+        let bounds = Bounds { ops_max: 1, inflight_max: 64, ..BOUNDS };
+        let (mut gathering, gauge, mut now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
+        let (mut in_flight, mut answers) = (std::collections::VecDeque::new(), Vec::new());
+        // Three requests of a mebibyte come every second, and the disk takes one.
+        for second in 0..60 {
+            let mut refused_at_once = 0;
+            for _ in 0..3 {
+                let (write, mut answer) = request(1, &[0; 1 << 20], now);
+                gathering.add(write, &gauge, now);
+                refused_at_once += u32::from(refusal(&mut answer).is_some());
+                answers.push(answer);
+            }
+            in_flight.extend(std::iter::from_fn(|| gathering.close(now)));
+            gathering.refuse_overdue(now);
+            assert!((1..=4).contains(&in_flight.len()), "{} in flight", in_flight.len());
+            now += Duration::from_secs(1);
+            let Closed { ticket, since, .. } = in_flight.pop_front().unwrap();
+            gathering.settled(ticket, now);
+            assert!(now - since <= WAIT_MAX + Duration::from_secs(4), "answered after {:?}", now - since);
+            assert!(second < 20 || refused_at_once == 2, "{refused_at_once} in second {second}");
+        }
     }
 }

@@ -14,7 +14,9 @@ use std::{
 };
 
 use base::{
+    config::Config,
     options::Condition,
+    planted::is_planted,
     runtime::entry_work,
     steps::{self, waiting},
 };
@@ -34,7 +36,7 @@ use super::{
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
     stage::Inbox,
-    waiting_room::WaitingRoom,
+    waiting_room::{WAIT_MAX, WaitingRoom},
 };
 use crate::raft::Consensus;
 
@@ -57,10 +59,14 @@ struct Admission {
     unsealed: Backpressure,
     end_segment: EndSegment,
     founding: OnceLock<Founding>,
+    /// How long a request waits for an entry, unless its permit says otherwise.
+    wait_max: Duration,
 }
 
 /// Requests that lay out their own entry. Smaller ones may share an entry, and many larger ones at once would take much memory.
 const PREPARED_BYTES: std::ops::Range<usize> = 256 << 10..4 << 20;
+
+const FOR_EVER: Duration = Duration::from_secs(365 * 86_400);
 
 /// Room in the pipeline for one request; given back when it is answered or given up.
 #[derive(Debug)]
@@ -68,13 +74,14 @@ pub struct Permit {
     room: Reservation,
     admission: Arc<Admission>,
     stay: Stay,
+    wait_max: Duration,
 }
 
 impl Ingest {
-    /// An entrance with a budget of `bytes_max`.
+    /// An entrance with a budget of `pipeline.ingest_bytes_max`.
     #[must_use]
     pub fn new(
-        bytes_max: usize,
+        config: &Config,
         wal: Wal,
         consensus: Consensus,
         batch: Inbox<ToBatch>,
@@ -82,6 +89,7 @@ impl Ingest {
         unsealed: Backpressure,
         end_segment: EndSegment,
     ) -> Self {
+        let bytes_max = config.pipeline.ingest_bytes_max;
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
         Self(Arc::new(Admission {
             budget,
@@ -94,6 +102,8 @@ impl Ingest {
             unsealed,
             end_segment,
             founding: OnceLock::new(),
+            // Requests also queue while a leader is elected.
+            wait_max: WAIT_MAX.max(config.consensus.leader_patience),
         }))
     }
 
@@ -125,7 +135,12 @@ impl Ingest {
         self.0.check_open()?;
         let bytes = bytes.saturating_add(REQUEST_OVERHEAD_BYTES);
         let room = self.0.budget.room(bytes)?;
-        Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, bytes as u64) })
+        Ok(self.permit_for(room, bytes))
+    }
+
+    fn permit_for(&self, room: Reservation, bytes: usize) -> Permit {
+        let stay = self.0.gauge.enter(1, bytes as u64);
+        Permit { room, admission: self.0.clone(), stay, wait_max: self.0.wait_max }
     }
 
     /// Room for one small record of the ledger's own, outside the budget: a bulk load may hold all of that.
@@ -135,7 +150,7 @@ impl Ingest {
     pub fn own_permit(&self) -> Result<Permit> {
         self.0.check_open()?;
         let room = Budget::new(Size::SMALL_BYTES_MAX).room(0)?;
-        Ok(Permit { room, admission: self.0.clone(), stay: self.0.gauge.enter(1, 0) })
+        Ok(self.permit_for(room, 0))
     }
 
     /// Writes one record of the ledger's own, and returns its position. Fails as any write does.
@@ -212,6 +227,18 @@ impl Admission {
 }
 
 impl Permit {
+    /// The same permit, whose request is refused if it is in no entry this long after it is submitted.
+    #[must_use]
+    pub fn waiting_at_most(self, wait_max: Duration) -> Self {
+        Self { wait_max, ..self }
+    }
+
+    /// The same permit, for a caller that has no timeout and would gain nothing from a refusal.
+    #[must_use]
+    pub fn waiting_for_ever(self) -> Self {
+        self.waiting_at_most(FOR_EVER)
+    }
+
     /// Makes sure the permit covers `bytes` in all: called as a body of unknown size is decoded.
     ///
     /// # Errors
@@ -225,7 +252,7 @@ impl Permit {
     }
 
     /// Hands the request over and waits until it is on a quorum's disks and applied. Giving up waiting
-    /// does not take the request back.
+    /// takes the request back only while it is in no entry.
     ///
     /// # Errors
     /// [`Code::PreconditionFailed`], [`Code::IdempotencyMismatch`], [`Code::IdempotencyFull`]; the refusals
@@ -243,10 +270,13 @@ impl Permit {
         if PREPARED_BYTES.contains(&draft.bytes()) {
             entry_work(draft.bytes(), || draft.prepare_entry());
         }
-        waiting("room", self.admission.unsealed.wait_for_room(Size::of(draft.bytes()))).await?;
+        let is_unbounded = is_planted(self.admission.consensus.sabotage().queue_for_ever);
+        let deadline = Instant::now() + if is_unbounded { FOR_EVER } else { self.wait_max };
+        waiting("room", self.admission.unsealed.wait_for_room(Size::of(draft.bytes()), self.wait_max))
+            .await?;
         let (reply, answer) = oneshot::channel();
         let since = steps::are_noted().then(Instant::now);
-        let write = Write { draft, reply, room: self.room, stay: self.stay };
+        let write = Write { draft, reply, room: self.room, deadline, stay: self.stay };
         if self.admission.batch.send(ToBatch::Write(write)).is_err() {
             return Err(Error::new(Code::Unavailable, "the node is stopping; nothing was written")
                 .retry_after(Duration::from_secs(1)));

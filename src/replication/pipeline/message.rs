@@ -16,6 +16,7 @@ use store::{
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{budget::Reservation, gauge::Stay};
+use crate::raft::Flight;
 
 /// What `batch` receives.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub enum ToBatch {
     /// ingest → batch: an admitted request.
     Write(Write),
     /// replicate → batch: an entry in flight has been answered.
-    Settled(Size),
+    Settled(Ticket),
     /// full disk, no quorum → batch: for some time nothing has got through. Whoever waits gets one of these.
     GiveUp {
         /// For what is in no entry yet.
@@ -53,6 +54,17 @@ impl Size {
     }
 }
 
+/// What `batch` knows an entry in flight by.
+#[derive(Clone, Copy, Debug)]
+pub struct Ticket {
+    /// Of which size its requests are.
+    pub size: Size,
+    /// Its place in the window of that size.
+    pub flight: Flight,
+    /// Whether requests stayed behind when it closed, so that its time tells how fast the queue moves.
+    pub is_saturated: bool,
+}
+
 /// An admitted request.
 #[derive(Debug)]
 pub struct Write {
@@ -62,6 +74,8 @@ pub struct Write {
     pub reply: oneshot::Sender<Result<Written>>,
     /// Its part of the byte budget.
     pub room: Reservation,
+    /// The request is refused if it is in no entry by then.
+    pub deadline: Instant,
     /// Its stay in `ingest`, which ends when `batch` takes it.
     pub stay: Stay,
 }
@@ -90,8 +104,8 @@ pub struct Closed {
     pub alone: bool,
     /// When the oldest of them came.
     pub since: Instant,
-    /// Of which size the requests are.
-    pub size: Size,
+    /// Goes back to `batch` when the entry is answered.
+    pub ticket: Ticket,
 }
 
 /// A request in a batch.
@@ -111,7 +125,7 @@ pub struct Waiting {
 #[derive(Debug)]
 pub struct InFlight {
     /// Of their entry.
-    pub size: Size,
+    pub ticket: Ticket,
     since: Instant,
     waiting: Vec<Waiting>,
     /// Of those who were answered before it was known what became of it: its bytes are still held.
@@ -121,8 +135,8 @@ pub struct InFlight {
 impl InFlight {
     /// These requests begin to wait.
     #[must_use]
-    pub fn new(size: Size, waiting: Vec<Waiting>) -> Self {
-        Self { size, since: Instant::now(), waiting, rooms: Vec::new() }
+    pub fn new(ticket: Ticket, waiting: Vec<Waiting>) -> Self {
+        Self { ticket, since: Instant::now(), waiting, rooms: Vec::new() }
     }
 
     /// Answers them by what became of it, if they still wait.
@@ -146,6 +160,13 @@ impl InFlight {
 pub fn disk_full(why: &DiskFull) -> Error {
     let message = format!("{why}; nothing was written; free some space, writes then resume by themselves");
     Error::new(Code::DiskFull, message).retry_after(FULL_DISK_RETRY)
+}
+
+/// The refusal of a write that has waited, or would wait, too long for an entry.
+#[must_use]
+pub fn queue_too_long() -> Error {
+    let why = "writes arrive faster than the disks or the links between members carry them; nothing was written; retry later";
+    Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
 }
 
 /// What is told of a write that waits in the log for a disk that is full.

@@ -41,7 +41,9 @@ mod lone_writer;
 pub mod map;
 pub mod message;
 mod no_quorum;
+pub mod packing;
 pub mod prove;
+mod queue;
 pub mod replicate;
 pub mod seal;
 pub mod search_filters;
@@ -53,7 +55,7 @@ pub mod worker;
 use std::sync::{Arc, atomic::AtomicBool};
 
 use base::{
-    config::Config,
+    config::{Config, WalCompression},
     env::Network,
     runtime::{Task, Tasks},
     trace::Timeline,
@@ -71,7 +73,8 @@ use self::{
     forward::{Accept, Forward, Numbers, Proposer},
     gauge::{Gauge, Reading},
     ingest::Ingest,
-    replicate::Replicate,
+    packing::OwnEntries,
+    replicate::{Replicate, ReplicateDeps},
     stage::Running,
 };
 use crate::raft::{Boundaries, Consensus};
@@ -160,13 +163,17 @@ pub struct PipelineDeps {
     pub disk_is_full: Arc<AtomicBool>,
     /// Tells this life of the member's process from all others.
     pub life: u64,
+    /// When entries are packed.
+    pub compression: WalCompression,
+    /// Shared with [`apply::Apply`].
+    pub own_entries: OwnEntries,
 }
 
 impl Pipeline {
     /// Wires the stages, last first, and starts them on the current runtime.
     #[must_use]
     pub fn start(config: &Config, deps: PipelineDeps, gauges: &Gauges) -> Self {
-        let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life } = deps;
+        let PipelineDeps { wal, consensus, state, boundaries, network, tasks, disk_is_full, life, .. } = deps;
         let Config { pipeline, limits, storage, .. } = config;
         let (inbox, queue) = stage::inbox();
         let clock = Arc::new(EntryClock::new(consensus.clocks().clone(), limits.clock_skew_max_ms));
@@ -194,16 +201,17 @@ impl Pipeline {
             unsealed.clone(),
             limits.write_timeout,
         );
-        let gauge = gauges.replicate.clone();
-        let replicate = Replicate::new(
-            consensus.clone(),
+        let replicate = Replicate::new(ReplicateDeps {
+            consensus: consensus.clone(),
             state,
-            clock.clone(),
+            clock: clock.clone(),
             forward,
-            inbox.clone(),
-            gauge,
-            tasks.clone(),
-        );
+            settled: inbox.clone(),
+            compression: deps.compression,
+            own_entries: deps.own_entries,
+            gauge: gauges.replicate.clone(),
+            tasks: tasks.clone(),
+        });
         let batch = BatchStage::new(
             pipeline.into(),
             consensus.round_trips().clone(),
@@ -217,8 +225,7 @@ impl Pipeline {
         let no_quorum = tasks.spawn("no-quorum", no_quorum);
         let stalled = tasks.spawn("stalled", stalled::answer_who_waits(consensus.clone(), inbox.clone()));
         let gauge = gauges.ingest.clone();
-        let ingest =
-            Ingest::new(pipeline.ingest_bytes_max, wal, consensus, inbox, gauge, unsealed, end_segment);
+        let ingest = Ingest::new(config, wal, consensus, inbox, gauge, unsealed, end_segment);
         Self {
             ingest,
             clock,

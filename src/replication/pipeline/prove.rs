@@ -209,6 +209,7 @@ impl Worker for Prove {
     const NAME: &'static str = "prove";
     // What is written one by one is hashed some at a time: waking for each costs more than hashing it.
     const LINGER: Duration = Duration::from_millis(3);
+    const BUSY_LINGER: Duration = Duration::from_millis(15);
     // A few milliseconds: what was answered is then under the last checkpoint, and the mark is at its end.
     const FINISHES: bool = true;
     // Records wait for it in memory, up to a bound; whoever sends some waits for an answer.

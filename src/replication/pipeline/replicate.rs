@@ -1,15 +1,18 @@
 //! Stage 3, replicate: proposes entries and answers those who wait for them.
 //!
-//! Takes closed batches, stamps them with the leader's time and gives them to Raft, which makes them durable on a
+//! Takes closed batches, stamps them with the leader's time, packs them where that is wanted and gives them to Raft, which makes them durable on a
 //! quorum and applies them; where another member leads, it sends them there (`forward`). This module has no queue of
 //! its own: what is in flight is bounded by `batch`, in entries, and by `ingest`, in bytes.
 
 use std::sync::{Arc, Weak};
 
-use base::runtime::{Tasks, entry_work};
+use base::{
+    config::WalCompression,
+    runtime::{Tasks, entry_work, without_blocking_others},
+};
 use parking_lot::Mutex;
 use proof::error::{Error, Result};
-use store::state::{State, outcome::Outcome};
+use store::state::{State, batch::packed::pack, outcome::Outcome};
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -19,48 +22,63 @@ use super::{
     forward::{Forward, outcome_unknown},
     gauge::{Gauge, Stay},
     message::{Closed, InFlight, ToBatch, refuse},
+    packing::{self, OwnEntries},
     stage::Inbox,
 };
 use crate::raft::{Consensus, Proposal, Refusal};
+
+/// From this size on an entry is packed in a task of its own, since `batch` serves all requests. Such entries may overtake
+/// each other.
+const PACKED_APART_BYTES: usize = 64 << 10;
 
 /// The handle that `batch` proposes through. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Replicate(Arc<Inner>);
 
+/// What [`Replicate`] stands on.
+#[derive(Debug)]
+pub(super) struct ReplicateDeps {
+    pub consensus: Consensus,
+    pub state: Arc<State>,
+    pub clock: Arc<EntryClock>,
+    pub forward: Forward,
+    /// Hears of every entry that is answered.
+    pub settled: Inbox<ToBatch>,
+    pub compression: WalCompression,
+    pub own_entries: OwnEntries,
+    pub gauge: Arc<Gauge>,
+    pub tasks: Tasks,
+}
+
 #[derive(Debug)]
 struct Inner {
-    consensus: Consensus,
-    state: Arc<State>,
-    clock: Arc<EntryClock>,
-    forward: Forward,
-    settled: Inbox<ToBatch>,
+    deps: ReplicateDeps,
     /// Entries that were proposed here and are not answered yet, and perhaps some that are.
     in_flight: Mutex<Vec<Weak<Mutex<InFlight>>>>,
-    gauge: Arc<Gauge>,
-    tasks: Tasks,
+}
+
+/// An entry that is encoded, and those who wait for it.
+struct Encoded {
+    entry: Bytes,
+    /// Whether this member led when it encoded the entry, which then has its time.
+    leads: bool,
+    alone: bool,
+    since: Instant,
+    waiting: Arc<Mutex<InFlight>>,
+    stay: Stay,
 }
 
 impl Replicate {
-    /// Proposes through `consensus`, or sends to the leader by `forward`, and tells `settled` when an entry is
-    /// answered.
+    /// Proposes through `deps.consensus`, or sends to the leader.
     #[must_use]
-    pub fn new(
-        consensus: Consensus,
-        state: Arc<State>,
-        clock: Arc<EntryClock>,
-        forward: Forward,
-        settled: Inbox<ToBatch>,
-        gauge: Arc<Gauge>,
-        tasks: Tasks,
-    ) -> Self {
-        let in_flight = Mutex::default();
-        Self(Arc::new(Inner { consensus, state, clock, forward, settled, in_flight, gauge, tasks }))
+    pub(super) fn new(deps: ReplicateDeps) -> Self {
+        Self(Arc::new(Inner { deps, in_flight: Mutex::default() }))
     }
 
     /// Proposes a batch. Every request in it will be answered exactly once.
     pub async fn propose(&self, closed: Closed) {
-        let Closed { batch, waiting, alone, since, size } = closed;
-        let Inner { consensus, state, clock, settled, gauge, .. } = &*self.0;
+        let Closed { batch, waiting, alone, since, ticket } = closed;
+        let ReplicateDeps { consensus, state, clock, settled, gauge, compression, tasks, .. } = &self.0.deps;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
         base::debug!(bytes, requests = waiting.len(), "an entry is on its way");
@@ -71,24 +89,44 @@ impl Replicate {
             Ok(entry) => entry,
             Err(error) => {
                 refuse(waiting, &error);
-                let _ = settled.send(ToBatch::Settled(size));
+                let _ = settled.send(ToBatch::Settled(ticket));
                 return;
             }
         };
-        let waiting = Arc::new(Mutex::new(InFlight::new(size, waiting)));
-        if !leads {
-            self.clone().forward(entry, since, waiting, stay);
-            return;
+        let waiting = Arc::new(Mutex::new(InFlight::new(ticket, waiting)));
+        if leads {
+            self.note_in_flight(&waiting);
         }
-        self.note_in_flight(&waiting);
+        let packs = packing::is_wanted(*compression, entry.len(), state, consensus);
+        let encoded = Encoded { entry, leads, alone, since, waiting, stay };
+        if packs && bytes >= PACKED_APART_BYTES {
+            tasks.let_run("pack", self.clone().send(encoded, packs));
+        } else {
+            self.clone().send(encoded, packs).await;
+        }
+    }
+
+    async fn send(self, encoded: Encoded, packs: bool) {
+        let Encoded { entry: plain, leads, alone, since, waiting, stay } = encoded;
+        let (entry, kept) =
+            match packs.then(|| without_blocking_others(plain.len(), || pack(&plain))).flatten() {
+                Some(packed) => (packed.clone(), leads.then(|| self.0.deps.own_entries.keep(&packed, plain))),
+                None => (plain, None),
+            };
+        if !leads {
+            return self.forward(entry, since, waiting, stay);
+        }
         let (this, again) = (self.clone(), entry.clone());
-        let answered = move |result| match result {
-            // This member lost the lead between the question and the proposal.
-            Err(Refusal::NotLeader { .. }) => this.forward(again, Instant::now(), waiting, stay),
-            Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
-            Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
+        let answered = move |result| {
+            drop(kept);
+            match result {
+                // This member lost the lead between the question and the proposal.
+                Err(Refusal::NotLeader { .. }) => this.forward(again, Instant::now(), waiting, stay),
+                Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
+                Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
+            }
         };
-        consensus.propose(Proposal { bytes: entry, alone }, answered).await;
+        self.0.deps.consensus.propose(Proposal { bytes: entry, alone }, answered).await;
     }
 
     fn note_in_flight(&self, waiting: &Arc<Mutex<InFlight>>) {
@@ -98,23 +136,23 @@ impl Replicate {
     }
 
     fn forward(self, entry: Bytes, since: Instant, waiting: Arc<Mutex<InFlight>>, stay: Stay) {
-        let tasks = self.0.tasks.clone();
+        let tasks = self.0.deps.tasks.clone();
         // A task that panics here completes no entry, and `batch` would wait for ever.
         tasks.let_run("forward", async move {
-            let result = self.0.forward.deliver_since(entry, since).await;
+            let result = self.0.deps.forward.deliver_since(entry, since).await;
             self.complete(&waiting, result, stay);
         });
     }
 
     fn complete(&self, waiting: &Mutex<InFlight>, result: Result<Outcome>, stay: Stay) {
-        let size = {
+        let ticket = {
             let mut waiting = waiting.lock();
             waiting.answer(result);
-            waiting.size
+            waiting.ticket
         };
         drop(stay);
         // The stage may have stopped; then nobody counts what is in flight any more.
-        let _ = self.0.settled.send(ToBatch::Settled(size));
+        let _ = self.0.deps.settled.send(ToBatch::Settled(ticket));
     }
 
     /// Answers those whose entries were proposed here and are in flight, because that may last: `why` says so. What

@@ -118,17 +118,22 @@ async fn drive<S: Stage>(
 ) {
     let mut taken = Vec::with_capacity(TAKE_MAX);
     let mut closing = *close.borrow();
+    // Kept from turn to turn, because the time to wake is mostly the same.
+    let mut timer = std::pin::pin!(tokio::time::sleep_until(Instant::now()));
     while !(closing && queue.is_empty() && stage.is_empty()) {
         while stage.awake_until().is_some_and(|until| queue.is_empty() && Instant::now() < until) {
             // The runtime polls its sockets before it comes back here.
             tokio::task::yield_now().await;
         }
         let wake_at = stage.wake_at();
+        if let Some(at) = wake_at.filter(|at| *at != timer.deadline()) {
+            timer.as_mut().reset(at);
+        }
         tokio::select! {
             // Messages before ticks before closing, always in this order: a simulated run must not toss coins.
             biased;
             count = queue.recv_many(&mut taken, TAKE_MAX) => if count == 0 { closing = true },
-            () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
+            () = &mut timer, if wake_at.is_some() => {}
             changed = close.changed(), if !closing => closing = changed.is_err() || *close.borrow(),
         }
         for message in taken.drain(..) {

@@ -13,7 +13,7 @@ use tokio::{
 
 use super::ingest::{Ingest, Permit};
 
-/// How long a request waits in all. OpenTelemetry's exporters give up after 10 s.
+/// How long a request waits in all before it is in an entry. OpenTelemetry's exporters give up after 10 s.
 pub const WAIT_MAX: Duration = Duration::from_secs(8);
 
 /// The pause between two tries of what gives no signal when it is over.
@@ -145,10 +145,11 @@ impl Seat {
         }
         self.grow_share(bytes).await?;
         self.covered_bytes = self.covered_bytes.max(bytes);
-        match self.permit.take() {
+        let permit = match self.permit.take() {
             Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
             None => self.patience.retry(|| self.ingest.permit(bytes)).await,
-        }
+        };
+        Ok(permit?.waiting_at_most(self.patience.0))
     }
 
     async fn grow_share(&mut self, bytes: usize) -> Result<()> {

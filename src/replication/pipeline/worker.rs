@@ -21,7 +21,10 @@ use base::{
 use parking_lot::{Condvar, Mutex};
 use proof::error::{Error, Result};
 use store::wal::Driver;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 /// A stage's own work.
 pub trait Worker: Send + 'static {
@@ -30,6 +33,9 @@ pub trait Worker: Send + 'static {
 
     /// How long it lets work gather once it has been woken.
     const LINGER: Duration;
+
+    /// The same under a steady load, unless somebody has [waited](Notifier::note_awaited) for its results lately.
+    const BUSY_LINGER: Duration = Self::LINGER;
 
     /// Whether it finishes what there is before it stops.
     const FINISHES: bool;
@@ -63,6 +69,7 @@ pub struct Notifier(Arc<Inner>);
 struct Inner {
     notified: AtomicBool,
     closed: AtomicBool,
+    is_awaited: AtomicBool,
     sleeping: Mutex<()>,
     wake: Condvar,
     notify: Notify,
@@ -76,6 +83,11 @@ impl Notifier {
             self.0.wake.notify_one();
             self.0.notify.notify_one();
         }
+    }
+
+    /// Somebody waits for the stage's results.
+    pub fn note_awaited(&self) {
+        self.0.is_awaited.store(true, Ordering::Relaxed);
     }
 
     fn close(&self) {
@@ -185,10 +197,29 @@ pub fn spawn_at<W: Worker>(
     Running { notifier, ended, thread }
 }
 
+/// Counts the rounds in a row that followed each other closely, and for which nobody waited.
+#[derive(Default)]
+struct BusyRounds(u32);
+
+impl BusyRounds {
+    const STEADY: u32 = 64;
+
+    fn linger<W: Worker>(&self) -> Duration {
+        if self.0 >= Self::STEADY { W::BUSY_LINGER } else { W::LINGER }
+    }
+
+    fn note<W: Worker>(&mut self, slept: Duration, is_awaited: bool) {
+        let is_busy = slept < self.linger::<W>() + W::LINGER && !is_awaited;
+        self.0 = if is_busy { self.0.saturating_add(1) } else { 0 };
+    }
+}
+
 fn run_thread<W: Worker>(mut worker: Retrying<W>, notifier: &Notifier) -> Option<String> {
-    let mut time_max = None;
+    let (mut time_max, mut busy) = (None, BusyRounds::default());
     while !notifier.is_closed() {
-        notifier.sleep(time_max, W::LINGER);
+        let began = Instant::now();
+        notifier.sleep(time_max, busy.linger::<W>());
+        busy.note::<W>(began.elapsed(), notifier.0.is_awaited.swap(false, Ordering::Relaxed));
         notifier.take();
         while !notifier.is_closed() {
             time_max = match piece(&mut worker) {
@@ -304,6 +335,22 @@ mod tests {
             }
             self.0 -= 1;
             Err(Error::new(Code::Corrupt, "a block is damaged").of_damage(Some(SegmentId(7))))
+        }
+    }
+
+    #[test]
+    fn only_a_steady_load_for_which_nobody_waits_lingers_longer() {
+        use crate::pipeline::prove::Prove;
+        let mut busy = BusyRounds::default();
+        for (slept, is_awaited) in [(Duration::from_secs(1), false), (Prove::BUSY_LINGER, true)] {
+            for _ in 0..BusyRounds::STEADY {
+                assert_eq!(busy.linger::<Prove>(), Prove::LINGER);
+                busy.note::<Prove>(Prove::LINGER, false);
+            }
+            busy.note::<Prove>(Prove::BUSY_LINGER, false);
+            assert_eq!(busy.linger::<Prove>(), Prove::BUSY_LINGER);
+            busy.note::<Prove>(slept, is_awaited);
+            assert_eq!(busy.linger::<Prove>(), Prove::LINGER);
         }
     }
 

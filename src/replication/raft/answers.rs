@@ -9,28 +9,26 @@
 use std::{fmt, io, sync::Arc, time::Duration};
 
 use base::env::{Lane, Network, PeerHandler};
-use openraft::{Raft, async_runtime::watch::WatchReceiver, raft::AppendEntriesResponse};
+use openraft::{
+    Raft,
+    async_runtime::watch::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendError},
+};
 use parking_lot::Mutex;
 use proof::types::NodeId;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep},
-};
+use tokio::{sync::watch, time::Instant};
 
 use super::{
-    Stall, TypeConfig,
+    Stall, TypeConfig, Vote,
     catch_up::Behind,
     follower_acks::FollowerAcks,
     gone::SHORT_LEASE_LEVEL,
     read_index::ReadIndex,
-    rpc::{Reply, Request},
+    room::Room,
+    rpc::{Appended, HINT_LEVEL, Reply, Request},
     state_machine::{Replica, StateMachine},
     tie_break::TieBreak,
 };
-
-/// How long a leader waits for a member that is full before it is told so, and how often that member looks.
-const ROOM_PATIENCE: Duration = Duration::from_secs(1);
-const ROOM_PAUSE: Duration = Duration::from_millis(10);
 
 /// What every answer may ask.
 struct Deps {
@@ -39,8 +37,7 @@ struct Deps {
     behind: Behind,
     replica: Arc<dyn Replica>,
     acks: Arc<FollowerAcks>,
-    /// Held by whoever waits for room, so that entries go on in the order they came.
-    room: tokio::sync::Mutex<()>,
+    room: Room,
     gates: Gates,
     network: Arc<dyn Network>,
 }
@@ -72,7 +69,7 @@ pub fn serve(
     acks: Arc<FollowerAcks>,
     gates: Gates,
 ) {
-    let (raft, reads, room) = (raft.clone(), reads.clone(), tokio::sync::Mutex::new(()));
+    let (raft, reads, room) = (raft.clone(), reads.clone(), Room::default());
     let deps = Deps { raft, reads, behind, replica, acks, room, gates, network: network.clone() };
     let deps = Arc::new(deps);
     network.serve(Lane::Urgent, handler(deps.clone(), Lane::Urgent));
@@ -104,9 +101,15 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
             };
             let failed = |error: &dyn fmt::Display| io::Error::other(error.to_string());
             let reply = match Request::decode(&request).map_err(io::Error::other)? {
-                // A leader that hands over has given its own lease up.
-                Request::Vote(ask) if !may_vote && !ask.leadership_transfer => return Err(not_yet()),
-                Request::PreVote(_) if !may_vote => return Err(not_yet()),
+                Request::TransferVote(mut ask) => {
+                    // A leader that hands over has given its own lease up.
+                    ask.leadership_transfer_from = deps.handed_over_by(&ask.vote);
+                    if !may_vote && ask.leadership_transfer_from.is_none() {
+                        return Err(not_yet());
+                    }
+                    Reply::Vote(raft.vote(ask).await.map_err(|e| failed(&e))?)
+                }
+                Request::Vote(_) | Request::PreVote(_) if !may_vote => return Err(not_yet()),
                 Request::PreVote(ask) if ties.drops(from, (ask.vote.leader_id.term, ask.last_log_id)) => {
                     return Err(io::Error::other("this member stands for the same term"));
                 }
@@ -115,14 +118,9 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 Request::Append(append) => {
                     // What says nothing new on the lane of entries is about those before it, which may still wait.
                     if lane == Lane::Append {
-                        deps.wait_for_room(!append.entries.is_empty()).await?;
+                        deps.room.wait_for(&append, raft, &*deps.replica).await?;
                     }
-                    let answer = raft.append_entries(append).await.map_err(|e| failed(&e))?;
-                    if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                        deps.acks.note_leader();
-                        deps.note_long_lease(from);
-                    }
-                    Reply::Append(answer)
+                    Reply::Append(deps.append(from, append).await?)
                 }
                 Request::TransferLeader(ask) => {
                     let taken = raft.handle_transfer_leader(ask).await.map_err(|e| failed(&e))?;
@@ -147,23 +145,28 @@ impl Deps {
         }
     }
 
-    /// Waits until those before it have gone on, and for room if it needs any.
-    ///
-    /// # Errors
-    /// `WouldBlock` when there is none for a while: the leader tries again after a pause.
-    async fn wait_for_room(&self, needs_room: bool) -> io::Result<()> {
-        let _in_order = self.room.lock().await;
-        if !needs_room {
-            return Ok(());
-        }
-        let deadline = Instant::now() + ROOM_PATIENCE;
-        while self.replica.is_full() {
-            if Instant::now() >= deadline {
-                let why = "this member's segments are written more slowly than records come";
-                return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
+    /// The vote of the leader that hands over to this candidate, if this member follows that leader. A term has one leader,
+    /// and its heir stands in the next term.
+    fn handed_over_by(&self, candidate: &Vote) -> Option<Vote> {
+        let known = self.raft.metrics().borrow_watched().vote;
+        (known.committed && known.leader_id.term + 1 == candidate.leader_id.term).then_some(known)
+    }
+
+    async fn append(&self, leader: NodeId, append: AppendEntriesRequest<TypeConfig>) -> io::Result<Appended> {
+        let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+        let answer =
+            self.raft.append_entries(append).await.map_err(|error| io::Error::other(error.to_string()))?;
+        let appended = match answer {
+            Ok(kept) if kept == last => Appended::All,
+            Ok(kept) => Appended::UpTo(kept),
+            Err(AppendError::Conflict { hint, .. }) => {
+                let hint = hint.filter(|_| self.network.feature_level(leader) >= Some(HINT_LEVEL));
+                Appended::Conflict(hint.map(|hint| hint.log_ids).unwrap_or_default())
             }
-            sleep(ROOM_PAUSE).await;
-        }
-        Ok(())
+            Err(AppendError::HigherVote(vote)) => return Ok(Appended::HigherVote(vote)),
+        };
+        self.acks.note_leader();
+        self.note_long_lease(leader);
+        Ok(appended)
     }
 }

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Takes what each append said and when it was handed to the network. openraft keeps such times, too, and reads are
-//! asked of it first; but it takes an append without entries for answered with the one before it, as of when the later
-//! one was made (read in its source): a leader that stood still meanwhile could read under a lease that is over.
+//! asked of it first. It infers them from log ids, which an append without entries shares with the one before it, and an earlier
+//! version got that wrong. These are measured.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -114,12 +114,6 @@ impl FollowerAcks {
         let begin = self.now();
         let has = |kept: &Kept| kept.newest.0 > begin && kept.newest.1 >= index;
         self.wait_until(patience, || self.kept.lock().get(&follower).is_some_and(has)).await
-    }
-
-    /// Whether a follower has said that it has the entry at `index` since this member leads.
-    #[must_use]
-    pub fn keeps(&self, follower: NodeId, index: u64) -> bool {
-        self.kept.lock().get(&follower).is_some_and(|kept| kept.most.1 >= index)
     }
 
     /// A follower lacks what it had said to have; whether that is news.
@@ -231,7 +225,6 @@ mod tests {
         acks.note_kept(2, 5, acks.now(), 6);
         assert!(acks.has_kept(2, 5, 7) && !acks.has_kept(2, 5, 8) && !acks.has_kept(2, 6, 1));
         assert!(!acks.has_kept(3, 5, 0));
-        assert!(acks.keeps(2, 7) && !acks.keeps(2, 8) && !acks.keeps(3, 0));
         // An older answer that comes late changes nothing.
         let (older, newer) = (acks.now(), acks.now());
         acks.note(3, 5, newer);

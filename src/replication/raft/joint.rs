@@ -5,7 +5,7 @@
 //!                        └ its leader was lost: nothing is wrong, but a majority of either has to be there
 //! ```
 //!
-//! A change takes two entries of the log, and only the leader that began it writes the second one by itself. Whoever leads
+//! A change whose old and new quorums need not overlap takes two entries of the log, and only the leader that began it writes the second one by itself. Whoever leads
 //! later and finds the first one in force does it here.
 
 use std::{collections::BTreeSet, time::Duration};
@@ -62,8 +62,7 @@ impl Consensus {
         // Nobody is added: what the joint membership aims at becomes the membership. Who votes no more leaves, as with
         // every change that takes a vote away.
         let nobody = ChangeMembers::AddVoterIds(BTreeSet::new());
-        let conditions = still_leads.into_iter().chain([unchanged]);
-        match self.raft.change_membership_if(nobody, false, conditions).await {
+        match self.raft.change_membership_if(nobody, false, [still_leads, unchanged]).await {
             Ok(_) => {
                 base::info!("a change of the voters was finished, whose leader had been lost half-way")
             }

@@ -9,7 +9,7 @@ use std::{
     ops::{Bound, RangeBounds},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -23,10 +23,23 @@ use proof::{error::Error, types::NodeId};
 use store::wal::{self, Wal, WalState};
 use tokio::sync::oneshot;
 
-use super::{Entry, LogId, Sabotage, TypeConfig, Vote, codec};
+use super::{
+    Entry, LogId, Sabotage, TypeConfig, Vote, codec,
+    types::{plain_bytes, stored_bytes},
+};
 
-/// Most bytes of entries handed out at once: what one append message carries and what apply reads ahead.
+/// Plain bytes of entries handed out at once: what one append message carries and what apply reads ahead.
 const READ_BYTES_MAX: usize = 4 << 20;
+
+/// Stored bytes that are read at once: only an entry itself says how large it is unpacked.
+const READ_STEP_BYTES: usize = 256 << 10;
+
+/// Bytes of the proposals that were appended.
+#[derive(Debug, Default)]
+pub(super) struct EntryBytes {
+    pub plain: AtomicU64,
+    pub stored: AtomicU64,
+}
 
 /// The log of one member. Clones share it.
 #[derive(Clone)]
@@ -36,6 +49,7 @@ pub struct LogStore {
     /// Whether this member is the only voter of the newest membership in the log. Cleared while a
     /// membership that says otherwise is appended, which is before it can take effect anywhere.
     sole_voter: Arc<AtomicBool>,
+    entry_bytes: Arc<EntryBytes>,
     sabotage: Sabotage,
     timeline: Timeline,
 }
@@ -43,7 +57,14 @@ pub struct LogStore {
 impl LogStore {
     /// The log of member `me` in `wal`.
     pub fn new(wal: Wal, me: NodeId, sabotage: Sabotage) -> Self {
-        Self { wal, me, sole_voter: Arc::default(), sabotage, timeline: Timeline::default() }
+        Self {
+            wal,
+            me,
+            sole_voter: Arc::default(),
+            entry_bytes: Arc::default(),
+            sabotage,
+            timeline: Timeline::default(),
+        }
     }
 
     /// The same, noting its work for traces.
@@ -57,21 +78,43 @@ impl LogStore {
         self.sole_voter.clone()
     }
 
+    pub(super) fn entry_bytes(&self) -> Arc<EntryBytes> {
+        self.entry_bytes.clone()
+    }
+
     /// Notes a membership that the log holds.
     pub fn note_voters(&self, mut voters: impl Iterator<Item = NodeId>) {
         let alone = voters.next() == Some(self.me) && voters.next().is_none();
         self.sole_voter.store(alone, Ordering::Release);
     }
 
-    /// The entries the log holds from `start` up to, not including, `end`; at most `bytes_max` of them, at
-    /// least one if there is one.
+    /// The entries the log holds from `start` up to, not including, `end`. The entry with which their plain bytes reach
+    /// `bytes_max` is the last.
     ///
     /// # Errors
     /// What the WAL reports, and entries that do not decode.
     pub fn entries(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let first = self.wal.state().first.0;
-        let entries = self.wal.read(start.max(first)..end, bytes_max)?;
-        entries.into_iter().map(|entry| codec::decode_entry(entry).map_err(invalid_data)).collect()
+        let (mut next, mut entries, mut bytes) = (start.max(self.wal.state().first.0), Vec::new(), 0);
+        // A caller without a limit gets what the log held at one moment.
+        let step = if bytes_max == usize::MAX { bytes_max } else { READ_STEP_BYTES };
+        while next < end {
+            let read = self.wal.read(next..end, step)?;
+            if read.is_empty() {
+                break;
+            }
+            for entry in read {
+                let entry = codec::decode_entry(entry).map_err(invalid_data)?;
+                (next, bytes) = (entry.log_id.index + 1, bytes + plain_bytes(&entry));
+                entries.push(entry);
+                if bytes >= bytes_max as u64 {
+                    return Ok(entries);
+                }
+            }
+            if step == bytes_max {
+                break;
+            }
+        }
+        Ok(entries)
     }
 
     async fn durably(&self, submit: impl FnOnce(wal::Completion) -> io::Result<()>) -> io::Result<()> {
@@ -184,8 +227,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in entries {
             end = entry.log_id.index + 1;
             alone &= matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.alone);
-            if let EntryPayload::Normal(proposal) = &entry.payload {
-                budget::note_entry(proposal.bytes.len());
+            if let EntryPayload::Normal(_) = &entry.payload {
+                let plain = plain_bytes(&entry);
+                budget::note_entry(plain as usize);
+                self.entry_bytes.plain.fetch_add(plain, Ordering::Relaxed);
+                self.entry_bytes.stored.fetch_add(stored_bytes(&entry), Ordering::Relaxed);
             }
             if let EntryPayload::Membership(membership) = &entry.payload {
                 self.note_voters(membership.voter_ids());
@@ -234,7 +280,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.durably(|done| self.wal.truncate_after(last.map(codec::to_wal_id), done)).await
     }
 
+    /// Does not wait for the sync, during which openraft would do nothing else. A purge that a crash undoes is repeated, and
+    /// a failure poisons the log.
     async fn purge(&mut self, up_to: LogId) -> io::Result<()> {
-        self.durably(|done| self.wal.purge(codec::to_wal_id(up_to), done)).await
+        self.wal.purge(codec::to_wal_id(up_to), Box::new(drop))
     }
 }

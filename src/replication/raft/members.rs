@@ -1,14 +1,13 @@
 //! Who belongs to the group: its members, and the ways to change them.
 //!
 //! Takes changes on the member that leads and makes them entries of the log; openraft takes a group through a joint
-//! membership where voters change (Ongaro's thesis, section 4.3).
+//! membership unless all old and new quorums overlap (Ongaro's thesis, section 4.3).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-use base::planted::is_planted;
 use openraft::{
     ChangeMembers,
     errors::{ClientWriteError, RaftError},
@@ -94,7 +93,7 @@ impl Consensus {
                 (removed, false)
             }
         };
-        let result = self.raft.change_membership_if(changes, keeps_who_leaves, still_leads).await;
+        let result = self.raft.change_membership_if(changes, keeps_who_leaves, [still_leads]).await;
         result.map(drop).map_err(|error| match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
                 Refusal::NotLeader { leader: forward.leader_id }
@@ -108,17 +107,12 @@ impl Consensus {
     /// A leader that was lost between the two steps of a change may have the second one in its log. Whoever follows it
     /// and changes the voters back in one step would commit by a quorum that shares nobody with that leader's. An entry of
     /// the new term on a quorum of both keeps the lost leader from being elected (Ongaro, "bug in single-server membership
-    /// changes", 2015).
-    pub(super) async fn confirmed_lead(
-        &self,
-    ) -> std::result::Result<Option<Precondition<TypeConfig>>, Refusal> {
-        if is_planted(self.sabotage.change_unconfirmed) {
-            return Ok(None);
-        }
+    /// changes", 2015). openraft refuses a change before that.
+    pub(super) async fn confirmed_lead(&self) -> std::result::Result<Precondition<TypeConfig>, Refusal> {
         let index = self.reads.get_as_leader().await.map_err(|leader| Refusal::NotLeader { leader })?;
         // Nothing was proposed.
         self.wait_applied(index).await.map_err(|_| Refusal::NotLeader { leader: None })?;
-        Ok(Some(Precondition::CommittedLeaderId { committed_leader_id: index.leader_id }))
+        Ok(Precondition::CommittedLeaderId { committed_leader_id: index.leader_id })
     }
 
     /// A member by its id.
@@ -141,7 +135,7 @@ impl Consensus {
     /// Hands leadership to another voter and waits until it leads.
     ///
     /// # Errors
-    /// [`Code::Conflict`] when it does not answer this leader: nothing is changed then. [`Code::NoQuorum`] when it has
+    /// [`Code::Conflict`] when it does not answer this leader or lags: nothing is changed then. [`Code::NoQuorum`] when it has
     /// not taken leadership within `patience`; then this one may still lead, or yet another.
     pub async fn transfer_leadership(&self, to: NodeId, patience: Duration) -> Result<()> {
         let refused = |why: String| Error::new(Code::NoQuorum, why).retry_after(Duration::from_millis(500));
@@ -149,7 +143,11 @@ impl Consensus {
             let why = format!("member {to} does not answer, so it cannot lead: leadership stays where it is");
             return Err(Error::new(Code::Conflict, why));
         }
-        let give_up = Instant::now() + patience;
+        if self.raft.is_leader() && !self.is_near_the_end(to).await {
+            let why = format!("{}, so it cannot lead: leadership stays where it is", self.describe_lag(to));
+            return Err(Error::new(Code::Conflict, why));
+        }
+        let (give_up, term) = (Instant::now() + patience, self.positions().term);
         while self.raft.is_leader() {
             let stopped = |_| refused("consensus has stopped".into());
             self.raft.trigger().transfer_leader(to).await.map_err(stopped)?;
@@ -166,6 +164,10 @@ impl Consensus {
                 Some((leader, _)) if leader == to => return Ok(()),
                 Some((leader, _)) if leader != self.me => {
                     return Err(refused(format!("member {leader} leads now, not member {to}")));
+                }
+                // openraft stands for election again when the heir takes too long.
+                Some(_) if self.positions().term > term => {
+                    return Err(refused(format!("member {to} did not take leadership over in time")));
                 }
                 _ if Instant::now() >= give_up => {
                     return Err(refused(format!(

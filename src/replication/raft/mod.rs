@@ -14,6 +14,7 @@
 
 mod alone;
 mod answers;
+mod appends;
 mod catch_up;
 #[doc(hidden)]
 pub mod clocks;
@@ -24,6 +25,7 @@ mod follower_acks;
 mod gone;
 mod heartbeat;
 mod joint;
+mod lag;
 mod log_events;
 pub mod log_store;
 mod members;
@@ -33,6 +35,7 @@ mod read_index;
 mod replay;
 mod reseed;
 mod responder;
+mod room;
 mod round_trips;
 mod rpc;
 mod sabotage;
@@ -42,6 +45,7 @@ mod status;
 mod tie_break;
 mod types;
 mod unheard;
+mod window;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -64,10 +68,7 @@ use openraft::{
     Config, Raft, SnapshotPolicy,
     async_runtime::watch::WatchReceiver,
     errors::ClientWriteError,
-    raft::{
-        ClientWriteResult, ReadPolicy,
-        linearizable_read::{Linearizer, ReadLogId},
-    },
+    raft::{ClientWriteResult, ReadPolicy, linearizable_read::Linearizer},
 };
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
@@ -94,13 +95,15 @@ pub use self::{
     state_machine::{Boundaries, Boundary, Replica},
     status::Positions,
     types::{Proposal, TypeConfig},
+    window::{Flight, Window},
 };
 use self::{
     answers::{Gates, Leases},
     catch_up::{Behind, Offer},
     follower_acks::FollowerAcks,
     heartbeat::send_heartbeats,
-    log_store::LogStore,
+    lag::{CommitTimes, sample_commits},
+    log_store::{EntryBytes, LogStore},
     network::Peers,
     purge::{Keep, purge_what_is_sealed},
     read_index::ReadIndex,
@@ -142,6 +145,8 @@ pub struct Consensus {
     too_far_ahead: TooFarAhead,
     clocks: Arc<Clocks>,
     round_trips: Arc<RoundTrips>,
+    commit_times: Arc<CommitTimes>,
+    entry_bytes: Arc<EntryBytes>,
     leader_changes: Arc<AtomicU64>,
     stall: watch::Sender<Option<Stall>>,
     retired: watch::Sender<Option<LogIndex>>,
@@ -188,7 +193,7 @@ impl Consensus {
         // times the configured one. Members of older versions read under a lease of twice that.
         let (timeout_min, lease, longest_lease) = (timeout * 3 / 4, timeout * 5 / 4, timeout * 2);
         let longest_lease = Duration::from_millis(longest_lease);
-        let waits_for_lease = wal.state().last.is_some() && !is_planted(sabotage.vote_in_lease);
+        let waits_for_lease = wal.state().last.is_some();
         let heartbeat_every = Duration::from_millis(config.heartbeat_interval_ms.max(1));
         let config = Config {
             cluster_name: "scribe".into(),
@@ -203,15 +208,14 @@ impl Consensus {
             max_in_snapshot_log_to_keep: u64::MAX,
             replication_lag_threshold: u64::MAX,
             enable_pre_vote: Some(true),
-            // A leader sends entries while it syncs them: one that lost its own to a power cut and led on in the same
-            // term would write others in their place, and members would hold different ledgers.
-            enable_leader_restore: Some(is_planted(sabotage.lead_on)),
+            // A former leader would stand for election at its start, whatever lease it may have granted since.
+            enable_leader_restore: Some(false),
             // Not before the lease that it may have granted is over, see below.
             enable_elect: !waits_for_lease,
             ..Config::default()
         };
         let config = Arc::new(config.validate().map_err(|e| Error::new(Code::InvalidConfig, e.to_string()))?);
-        let sole_voter = log.sole_voter();
+        let (sole_voter, entry_bytes) = (log.sole_voter(), log.entry_bytes());
         let stopped = |e: &dyn fmt::Display| Error::new(Code::Internal, format!("consensus stopped: {e}"));
         let metrics = Arc::<OnceLock<_>>::default();
         let acks = Arc::new(FollowerAcks::new(me));
@@ -226,6 +230,7 @@ impl Consensus {
             metrics: metrics.clone(),
             acks: acks.clone(),
             unheard: Arc::new(Unheard::new(me, longest_lease * 2, lease * 2)),
+            sabotage,
         };
         let start = Raft::new(me, config, peers, log, state_machine);
         let raft = DeterministicRng::<TokioRuntime>::scope(env.rng.next_u64(), start)
@@ -240,6 +245,8 @@ impl Consensus {
         let gates = Gates { leases, ties, stall: stall.subscribe() };
         answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), gates);
         env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), heartbeat_every));
+        let commit_times = Arc::<CommitTimes>::default();
+        env.tasks.let_run("lag", sample_commits(raft.metrics(), commit_times.clone()));
         if let Some(end) = lease_end {
             env.tasks.let_run("stand-for-election", stand_for_election_from(raft.clone(), end));
         }
@@ -265,6 +272,8 @@ impl Consensus {
             too_far_ahead,
             clocks,
             round_trips,
+            commit_times,
+            entry_bytes,
             leader_changes: Arc::default(),
             stall,
             retired,
@@ -382,7 +391,7 @@ impl Consensus {
         if applied >= Some(index) {
             return Ok(());
         }
-        let barrier = Linearizer::new(self.me, ReadLogId::from_log_id(index), applied);
+        let barrier = Linearizer::new(self.me, index, Some(index), applied);
         match barrier.try_await_ready(&self.raft, Some(self.patience)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => {
@@ -408,6 +417,12 @@ impl Consensus {
     #[must_use]
     pub const fn round_trips(&self) -> &Arc<RoundTrips> {
         &self.round_trips
+    }
+
+    /// Bytes of the proposals that this member's log has taken since the start: as they are unpacked, and as they are stored.
+    #[must_use]
+    pub fn entry_bytes(&self) -> (u64, u64) {
+        (self.entry_bytes.plain.load(Ordering::Relaxed), self.entry_bytes.stored.load(Ordering::Relaxed))
     }
 
     /// What was planted here.
@@ -446,7 +461,8 @@ impl Consensus {
 }
 
 /// A member that was just started votes for nobody, itself included, while a leader may still read under the lease that
-/// it granted before: its own vote and that of one who was cut off would elect another.
+/// it granted before: its own vote and that of one who was cut off would elect another. openraft waits out its own lease, but not
+/// the longer one of older versions.
 async fn stand_for_election_from(raft: Raft<TypeConfig, StateMachine>, lease_end: Instant) {
     tokio::time::sleep_until(lease_end).await;
     raft.runtime_config().elect(true);

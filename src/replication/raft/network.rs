@@ -9,71 +9,34 @@ use std::{
 };
 
 use base::env::{Lane, Network};
-use futures_util::{FutureExt, Stream, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures_util::{Stream, future::BoxFuture, stream::BoxStream};
 use openraft::{
-    EntryPayload, OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
+    OptionalSend, RaftMetrics, RaftNetworkFactory, RaftNetworkV2,
     alias::WatchReceiverOf,
     async_runtime::watch::WatchReceiver,
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendError, ConflictHint, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use proof::types::NodeId;
-use tokio::sync::Semaphore;
 
 use super::{
-    LogId, Member, Payload, TypeConfig, Vote,
+    LogId, Member, Sabotage, TypeConfig, Vote,
+    appends::{self, Answer},
     catch_up::{self, CatchUp},
-    commit_news::coalesced,
     follower_acks::{FollowerAcks, Moment},
-    round_trips::{NEAR, RoundTrips},
-    rpc::{Reply, Request},
+    round_trips::RoundTrips,
+    rpc::{Appended, Reply, Request},
     state_machine::Boundary,
     tie_break::TieBreak,
     unheard::Unheard,
+    window::Window,
 };
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Boundary>;
-
-type Answers<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
-
-/// The window of appends to one member that are on their way at once, in slots of [`SLOT_BYTES`]: what fills a long cable
-/// and a disk queue, and no more, since each append holds its entries in memory.
-const WINDOW_SLOTS: usize = 128;
-const SLOT_BYTES: u64 = 256 << 10;
-
-/// No append takes more slots, so eight always fit.
-const APPEND_SLOTS_MAX: u32 = 16;
-
-/// The slots that an append takes. A near member gets eight appends of any size: if it is slow, fewer and larger ones help it.
-fn slots_of(bytes: u64, round_trip: Duration) -> u32 {
-    match round_trip < NEAR {
-        true => APPEND_SLOTS_MAX,
-        false => bytes.div_ceil(SLOT_BYTES).clamp(1, APPEND_SLOTS_MAX.into()) as u32,
-    }
-}
-
-/// An append with entries is not given up sooner: the other's disk may have a slow moment, and sending the same
-/// again would not help it.
-const APPEND_PATIENCE_MIN: Duration = Duration::from_secs(5);
-
-/// Slower than any cable or disk that is worth waiting for.
-const BYTES_PER_SECOND_MIN: u64 = 4 << 20;
-
-fn time_of(bytes: u64) -> Duration {
-    Duration::from_millis(bytes * 1_000 / BYTES_PER_SECOND_MIN)
-}
-
-fn payload_bytes(append: &AppendEntriesRequest<TypeConfig>) -> u64 {
-    let bytes = |payload: &Payload| match payload {
-        EntryPayload::Normal(proposal) => proposal.bytes.len() as u64,
-        EntryPayload::Blank | EntryPayload::Membership(_) => 0,
-    };
-    append.entries.iter().map(|entry| bytes(&entry.payload)).sum()
-}
 
 /// Makes the connection to a member.
 pub struct Peers {
@@ -91,6 +54,8 @@ pub struct Peers {
     pub ties: Arc<TieBreak>,
     /// How far away they are.
     pub round_trips: Arc<RoundTrips>,
+    /// Planted bugs.
+    pub sabotage: Sabotage,
 }
 
 /// See [`Peers::metrics`].
@@ -105,7 +70,10 @@ pub struct Peer {
     address: String,
     /// Whether it has sent entries. Openraft makes one of these to replicate and one to send heartbeats; what the
     /// first says without entries is about those before it, and must not overtake them.
-    sends_entries: bool,
+    pub(super) sends_entries: bool,
+    /// Outlives a stream of appends, so that the next one begins at the measured rate.
+    pub(super) window: Window,
+    pub(super) sabotage: Sabotage,
     metrics: Arc<OnceLock<Metrics>>,
     acks: Arc<FollowerAcks>,
     unheard: Arc<Unheard>,
@@ -121,7 +89,7 @@ impl Peer {
     }
 
     /// Puts a request on its way at once, behind those before it on its lane; what is returned waits for the
-    /// answer, for so long.
+    /// answer, for so long after it is first polled.
     fn send(
         &self,
         lane: Lane,
@@ -147,14 +115,23 @@ impl Peer {
         })
     }
 
+    pub(super) fn round_trip(&self) -> Duration {
+        self.round_trips.to(self.id)
+    }
+
+    /// Whether the member has told this leader that it has the entry before those of `append`.
+    pub(super) fn has_confirmed(&self, append: &AppendEntriesRequest<TypeConfig>) -> bool {
+        let term = append.vote.leader_id.term;
+        append.prev_log_id.is_none_or(|previous| self.acks.has_kept(self.id, term, previous.index))
+    }
+
     /// An append on its way, and what its answer means to openraft.
-    fn send_append(
-        &mut self,
+    pub(super) fn send_append(
+        &self,
         append: AppendEntriesRequest<TypeConfig>,
         patience: Duration,
-    ) -> BoxFuture<'static, Appended> {
+    ) -> BoxFuture<'static, Answer> {
         let (previous, last) = (append.prev_log_id, append.entries.last().map(|entry| entry.log_id));
-        self.sends_entries |= !append.entries.is_empty();
         let lane = if self.sends_entries { Lane::Append } else { Lane::Urgent };
         let (id, term, acks) = (self.id, append.vote.leader_id.term, self.acks.clone());
         if self.metrics.get().is_some_and(|metrics| self.unheard.is_silent(term, &configs_in(metrics))) {
@@ -167,21 +144,21 @@ impl Peer {
         let sent = acks.now();
         let answer = self.send(lane, Request::Append(append), RPCTypes::AppendEntries, patience);
         Box::pin(async move {
-            match answer.await? {
-                Reply::Append(reply) => {
-                    unheard.note_answer(id, term);
-                    if !matches!(reply, AppendEntriesResponse::HigherVote(_)) {
-                        acks.note(id, term, sent);
-                    }
-                    let is_whole = match &reply {
-                        AppendEntriesResponse::PartialSuccess(up_to) => *up_to == last,
-                        _ => true,
-                    };
-                    check_kept(&acks, id, term, sent, &reply, (previous, last))?;
-                    Ok((reply.into_stream_result(previous, last.or(previous)), is_whole))
-                }
-                _ => Err(unexpected(id)),
+            let Reply::Append(reply) = answer.await? else { return Err(unexpected(id)) };
+            unheard.note_answer(id, term);
+            if !matches!(reply, Appended::HigherVote(_)) {
+                acks.note(id, term, sent);
             }
+            check_kept(&acks, id, term, sent, &reply, (previous, last))?;
+            Ok(match reply {
+                Appended::All => Ok(last.or(previous)),
+                Appended::UpTo(kept) => Ok(kept),
+                Appended::Conflict(hint) => Err(AppendError::Conflict {
+                    log_id: previous.ok_or_else(|| unexpected(id))?,
+                    hint: (!hint.is_empty()).then(|| ConflictHint::new(hint)),
+                }),
+                Appended::HigherVote(vote) => Err(AppendError::HigherVote(vote)),
+            })
         })
     }
 }
@@ -194,14 +171,14 @@ fn check_kept(
     id: NodeId,
     term: u64,
     sent: Moment,
-    reply: &AppendEntriesResponse<TypeConfig>,
+    reply: &Appended,
     (previous, last): (Option<LogId>, Option<LogId>),
 ) -> Result<(), RPCError<TypeConfig>> {
     let kept = match reply {
-        AppendEntriesResponse::Success => last.or(previous),
-        AppendEntriesResponse::PartialSuccess(up_to) => *up_to,
-        AppendEntriesResponse::HigherVote(_) => None,
-        AppendEntriesResponse::Conflict => {
+        Appended::All => last.or(previous),
+        Appended::UpTo(up_to) => *up_to,
+        Appended::HigherVote(_) => None,
+        Appended::Conflict(_) => {
             let lost = previous.filter(|previous| acks.has_kept(id, term, previous.index));
             let Some(lost) = lost else { return Ok(()) };
             let why = format!(
@@ -226,9 +203,6 @@ fn configs_in(metrics: &Metrics) -> Vec<BTreeSet<NodeId>> {
     metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
 }
 
-/// The answer to one append, and whether all of it was taken.
-type Appended = Result<(StreamAppendResult<TypeConfig>, bool), RPCError<TypeConfig>>;
-
 fn unexpected(id: NodeId) -> RPCError<TypeConfig> {
     let why = format!("member {id} answered another question");
     NetworkError::new(&io::Error::new(io::ErrorKind::InvalidData, why)).into()
@@ -244,6 +218,8 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
             id: target,
             address: member.raft_addr.clone(),
             sends_entries: false,
+            window: appends::first_window(),
+            sabotage: self.sabotage,
             metrics: self.metrics.clone(),
             acks: self.acks.clone(),
             unheard: self.unheard.clone(),
@@ -256,20 +232,9 @@ impl RaftNetworkFactory<TypeConfig> for Peers {
 impl RaftNetworkV2<TypeConfig> for Peer {
     type SnapshotData = Boundary;
 
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let (patience, sent) = (option.hard_ttl(), self.acks.now());
-        let (term, ends) = (rpc.vote.leader_id.term, (rpc.prev_log_id, rpc.entries.last().map(|e| e.log_id)));
-        match self.send(Lane::Append, Request::Append(rpc), RPCTypes::AppendEntries, patience).await? {
-            Reply::Append(reply) => {
-                check_kept(&self.acks, self.id, term, sent, &reply, ends)?;
-                Ok(reply)
-            }
-            _ => Err(unexpected(self.id)),
-        }
+    async fn append_entries(&mut self, rpc: AppendEntriesRequest<TypeConfig>, option: RPCOption) -> Answer {
+        self.sends_entries = true;
+        self.send_append(rpc, option.hard_ttl()).await
     }
 
     /// Sends appends as they come, many on their way at once, and gives their answers in the same order.
@@ -277,39 +242,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<Answers<'s>, RPCError<TypeConfig>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Answer>, RPCError<TypeConfig>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        let (id, acks) = (self.id, self.acks.clone());
-        let (window, round_trips) = (Arc::new(Semaphore::new(WINDOW_SLOTS)), self.round_trips.clone());
-        let appends = coalesced(input, |append| !append.entries.is_empty()).then(move |append| {
-            let slots = slots_of(payload_bytes(&append), round_trips.to(id));
-            window.clone().acquire_many_owned(slots).map(move |slots| (append, slots))
-        });
-        let appends = appends.map(move |(append, slots)| {
-            // A late heartbeat is of no use; entries, and what queues behind them, take what cable and disk need.
-            let patience = match append.entries.is_empty() && !self.sends_entries {
-                true => option.hard_ttl(),
-                false => option.hard_ttl().max(APPEND_PATIENCE_MIN) + time_of(payload_bytes(&append)),
-            };
-            self.send_append(append, patience).map(move |answer| (answer, slots))
-        });
-        let answers = appends.buffered(WINDOW_SLOTS).map(|(answer, _slots)| answer);
-        // Behind a conflict, an error or half an append nothing else is of use.
-        let answers = answers.scan(true, move |goes_on, answer| {
-            let before = std::mem::replace(goes_on, matches!(answer, Ok((Ok(_), true))));
-            let answer = answer.and_then(|(result, _)| match &result {
-                // A member of an older version may look at this append before it has taken those ahead of it, which it
-                // has answered since. openraft would take it for one whose log was taken back, and panic.
-                Err(StreamAppendError::Conflict(lacks)) if acks.keeps(id, lacks.index) => {
-                    Err(Unreachable::from_string("an append was answered before those ahead of it").into())
-                }
-                _ => Ok(result),
-            });
-            ready(before.then_some(answer))
-        });
-        Box::pin(ready(Ok(Box::pin(answers) as Answers<'s>)))
+        Box::pin(ready(Ok(appends::answers(self, input, option.hard_ttl()))))
     }
 
     async fn vote(
@@ -317,7 +254,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        match self.send(Lane::Urgent, Request::Vote(rpc), RPCTypes::Vote, option.hard_ttl()).await? {
+        let request = if rpc.leadership_transfer_from.is_some() {
+            Request::TransferVote(rpc)
+        } else {
+            Request::Vote(rpc)
+        };
+        match self.send(Lane::Urgent, request, RPCTypes::Vote, option.hard_ttl()).await? {
             Reply::Vote(reply) => Ok(reply),
             _ => Err(unexpected(self.id)),
         }

@@ -4,9 +4,7 @@
 //! length and who may send it, are the transport's. Log entries travel as the log stores them.
 
 use bytes::Bytes;
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 use proof::{
     error::{Code, Error, Result},
     types::LogIndex,
@@ -33,6 +31,8 @@ use super::{
 pub enum Request {
     /// Vote for me.
     Vote(VoteRequest<TypeConfig>),
+    /// Vote for me although a lease lasts: the leader of the term before mine hands over to me.
+    TransferVote(VoteRequest<TypeConfig>),
     /// Would you vote for me? Changes nothing.
     PreVote(VoteRequest<TypeConfig>),
     /// Append these, or, without entries, know that I lead.
@@ -51,13 +51,29 @@ pub enum Reply {
     /// To both kinds of vote.
     Vote(VoteResponse<TypeConfig>),
     /// To an append.
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(Appended),
     /// Whether leadership is taken, or why not.
     TransferLeader(Result<(), String>),
     /// The entry to be applied first; none where the member asked does not lead.
     ReadIndex(Option<LogId>),
     /// To the word that the log begins behind it.
     CatchUp(CatchUpAnswer),
+}
+
+/// From this feature level on, a leader understands a conflict with a hint.
+pub const HINT_LEVEL: u32 = 10;
+
+/// The answer to an append.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Appended {
+    /// All of it is on disk.
+    All,
+    /// The entries up to this one are.
+    UpTo(Option<LogId>),
+    /// The member lacks the entry before them. The hint, which may be empty, has some entries that it holds, its last included.
+    Conflict(Vec<LogId>),
+    /// The member knows of a newer leader or candidate.
+    HigherVote(Vote),
 }
 
 #[derive(Archive, Serialize)]
@@ -107,6 +123,7 @@ enum WireReply {
     Reached,
     Working,
     NewerLeader(Vec<u8>),
+    ConflictWithHint(Vec<(u64, u64)>),
 }
 
 fn to_pair(id: LogId) -> (u64, u64) {
@@ -152,15 +169,16 @@ impl Request {
     /// # Errors
     /// As entries' encoding.
     pub fn encode(self) -> Result<Bytes> {
-        let ask = |pre, request: VoteRequest<TypeConfig>| WireRequest::Vote {
+        let ask = |pre, transfer, request: VoteRequest<TypeConfig>| WireRequest::Vote {
             pre,
-            transfer: request.leadership_transfer,
+            transfer,
             vote: codec::encode_vote(&request.vote).into(),
             last: request.last_log_id.map(to_pair),
         };
         let message = match self {
-            Self::Vote(request) => ask(false, request),
-            Self::PreVote(request) => ask(true, request),
+            Self::Vote(request) => ask(false, false, request),
+            Self::TransferVote(request) => ask(false, true, request),
+            Self::PreVote(request) => ask(true, false, request),
             Self::Append(request) => WireRequest::Append {
                 vote: codec::encode_vote(&request.vote).into(),
                 prev: request.prev_log_id.map(to_pair),
@@ -202,9 +220,12 @@ impl Request {
         match rkyv::access::<ArchivedWireRequest, rancor::Error>(message).map_err(malformed)? {
             ArchivedWireRequest::Vote { pre, transfer, vote: candidate, last } => {
                 let last = last.as_ref().map(|pair| log_id!(pair));
-                let mut request = VoteRequest::new(vote(candidate)?, last);
-                request.leadership_transfer = *transfer;
-                Ok(if *pre { Self::PreVote(request) } else { Self::Vote(request) })
+                let request = VoteRequest::new(vote(candidate)?, last);
+                Ok(match (pre, transfer) {
+                    (true, _) => Self::PreVote(request),
+                    (false, true) => Self::TransferVote(request),
+                    (false, false) => Self::Vote(request),
+                })
             }
             ArchivedWireRequest::Append { vote: leader, prev, committed, entries } => {
                 let entry = |entry: &ArchivedWireEntry| {
@@ -245,12 +266,13 @@ impl Reply {
                 granted: reply.vote_granted,
                 last: reply.last_log_id.map(to_pair),
             },
-            Self::Append(AppendEntriesResponse::Success) => WireReply::Appended,
-            Self::Append(AppendEntriesResponse::PartialSuccess(up_to)) => {
-                WireReply::AppendedUpTo(up_to.map(to_pair))
+            Self::Append(Appended::All) => WireReply::Appended,
+            Self::Append(Appended::UpTo(up_to)) => WireReply::AppendedUpTo(up_to.map(to_pair)),
+            Self::Append(Appended::Conflict(hint)) if hint.is_empty() => WireReply::Conflict,
+            Self::Append(Appended::Conflict(hint)) => {
+                WireReply::ConflictWithHint(hint.into_iter().map(to_pair).collect())
             }
-            Self::Append(AppendEntriesResponse::Conflict) => WireReply::Conflict,
-            Self::Append(AppendEntriesResponse::HigherVote(vote)) => {
+            Self::Append(Appended::HigherVote(vote)) => {
                 WireReply::HigherVote(codec::encode_vote(&vote).into())
             }
             Self::TransferLeader(Ok(())) => WireReply::LeaderTaken,
@@ -275,14 +297,15 @@ impl Reply {
                 let last = last.as_ref().map(|pair| log_id!(pair));
                 Self::Vote(VoteResponse::new(vote(known)?, last, *granted))
             }
-            ArchivedWireReply::Appended => Self::Append(AppendEntriesResponse::Success),
+            ArchivedWireReply::Appended => Self::Append(Appended::All),
             ArchivedWireReply::AppendedUpTo(up_to) => {
-                Self::Append(AppendEntriesResponse::PartialSuccess(up_to.as_ref().map(|pair| log_id!(pair))))
+                Self::Append(Appended::UpTo(up_to.as_ref().map(|pair| log_id!(pair))))
             }
-            ArchivedWireReply::Conflict => Self::Append(AppendEntriesResponse::Conflict),
-            ArchivedWireReply::HigherVote(higher) => {
-                Self::Append(AppendEntriesResponse::HigherVote(vote(higher)?))
+            ArchivedWireReply::Conflict => Self::Append(Appended::Conflict(Vec::new())),
+            ArchivedWireReply::ConflictWithHint(hint) => {
+                Self::Append(Appended::Conflict(hint.iter().map(|pair| log_id!(pair)).collect()))
             }
+            ArchivedWireReply::HigherVote(higher) => Self::Append(Appended::HigherVote(vote(higher)?)),
             ArchivedWireReply::LeaderTaken => Self::TransferLeader(Ok(())),
             ArchivedWireReply::LeaderRefused(why) => Self::TransferLeader(Err(why.to_string())),
             ArchivedWireReply::ReadIndex(index) => Self::ReadIndex(index.as_ref().map(|pair| log_id!(pair))),
@@ -347,10 +370,10 @@ mod tests {
         #[test]
         fn replies_read_back(vote in any_vote(), id in prop::option::of(any_id()), granted: bool, kind in 0..4) {
             let append = match kind {
-                0 => AppendEntriesResponse::Success,
-                1 => AppendEntriesResponse::PartialSuccess(id),
-                2 => AppendEntriesResponse::Conflict,
-                _ => AppendEntriesResponse::HigherVote(vote),
+                0 => Appended::All,
+                1 => Appended::UpTo(id),
+                2 => Appended::Conflict(id.into_iter().collect()),
+                _ => Appended::HigherVote(vote),
             };
             match Reply::decode(&Reply::Append(append.clone()).encode().unwrap()).unwrap() {
                 Reply::Append(read) => prop_assert_eq!(read, append),

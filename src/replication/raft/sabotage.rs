@@ -17,16 +17,16 @@ pub struct Sabotage {
     pub read_anywhere: Planted,
     /// Reads do not wait until the entry that they need is applied.
     pub skip_apply_wait: Planted,
-    /// A member that was just started votes, whatever lease it may have granted before.
-    pub vote_in_lease: Planted,
     /// A vote counts before it is on disk, and is lost with the power.
     pub skip_vote_sync: Planted,
-    /// A leader changes the members before an entry of its own term is applied.
-    pub change_unconfirmed: Planted,
     /// Nobody finishes a change of the voters whose leader was lost half-way.
     pub leave_joint: Planted,
-    /// A leader that was started again leads on in its term.
-    pub lead_on: Planted,
+    /// An append times out six seconds after it was queued, however many are ahead of it.
+    pub fixed_append_timeout: Planted,
+    /// Writes wait in the queue however long it is.
+    pub queue_for_ever: Planted,
+    /// A member is ready however far it is behind.
+    pub ready_while_behind: Planted,
     /// Entries of a leader count before they are on disk.
     pub skip_append_sync: Planted,
     /// A start applies the last entry that it replays twice.

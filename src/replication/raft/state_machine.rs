@@ -9,7 +9,7 @@ use base::trace::Timeline;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::{
-    EntryPayload, OptionalSend, RaftSnapshotBuilder, StoredMembership,
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
 use proof::{error::Result, types::NodeId};
@@ -17,7 +17,7 @@ use store::{state::outcome::Outcome, wal};
 
 use tokio::sync::watch;
 
-use super::{Entry, LogId, Member, Proposal, TypeConfig, catch_up::Offer, codec};
+use super::{Entry, LogId, Proposal, TypeConfig, catch_up::Offer, codec, types::plain_bytes};
 
 /// What applies committed entries, in order, each exactly once a process.
 pub trait Replica: Send + Sync + 'static {
@@ -28,7 +28,7 @@ pub trait Replica: Send + Sync + 'static {
     /// what the entry's conditions ask for. Each stops this member: applying on would make it another ledger.
     fn apply(&self, proposal: Bytes) -> Result<Outcome>;
 
-    /// Every entry ends here, those that are not proposals too: its place, its bytes, and a way to the membership
+    /// Every entry ends here, those that are not proposals too: its place, its plain bytes, and a way to the membership
     /// in force, encoded.
     ///
     /// # Errors
@@ -39,13 +39,16 @@ pub trait Replica: Send + Sync + 'static {
     /// takes no entries of its leader; what it has taken it still applies.
     fn is_full(&self) -> bool;
 
+    /// Whether it holds half of that, and some of it can be written.
+    fn is_half_full(&self) -> bool;
+
     /// Where the log notes its syncs, beside what the replica notes of the same entries.
     fn timeline(&self) -> Timeline {
         Timeline::default()
     }
 }
 
-pub type Membership = StoredMembership<openraft::alias::CommittedLeaderIdOf<TypeConfig>, NodeId, Member>;
+pub type Membership = openraft::alias::StoredMembershipOf<TypeConfig>;
 type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, Boundary>;
 
@@ -109,13 +112,11 @@ impl StateMachine {
     /// # Errors
     /// As [`Replica::apply`].
     pub fn apply_entry(&mut self, entry: Entry) -> Result<Outcome> {
-        let mut entry_bytes = 0;
+        // Where segments end does not depend on whether entries were packed.
+        let entry_bytes = plain_bytes(&entry);
         let outcome = match entry.payload {
             EntryPayload::Blank => Outcome::default(),
-            EntryPayload::Normal(Proposal { bytes, .. }) => {
-                entry_bytes = bytes.len() as u64;
-                self.replica.apply(bytes)?
-            }
+            EntryPayload::Normal(Proposal { bytes, .. }) => self.replica.apply(bytes)?,
             EntryPayload::Membership(membership) => {
                 let left = |id: &NodeId| membership.get_node(id).is_none();
                 let left: BTreeSet<NodeId> =

@@ -86,6 +86,12 @@ impl Consensus {
         self.raft.is_leader()
     }
 
+    /// Whether the cluster has a member besides this one.
+    #[must_use]
+    pub fn has_other_members(&self) -> bool {
+        self.raft.server_metrics().borrow_watched().membership_config.nodes().any(|(id, _)| *id != self.me)
+    }
+
     /// Whether it leads and a quorum has answered lately, as far as that is known. A leader that is cut off goes on to
     /// lead until it hears of another; what it proposes then is of unknown outcome for as long.
     #[must_use]

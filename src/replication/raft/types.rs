@@ -7,7 +7,7 @@ use openraft::{EntryPayload, RaftTypeConfig};
 use openraft_rt::deterministic_rng::DeterministicRng;
 use openraft_rt_tokio::TokioRuntime;
 use proof::types::NodeId;
-use store::state::outcome::Outcome;
+use store::state::{batch::packed::plain_len, outcome::Outcome};
 
 use super::{Member, responder::OnAnswer};
 
@@ -52,7 +52,9 @@ impl RaftTypeConfig for TypeConfig {
     // Textbook Raft: at most one leader a term, so a log id is (term, index).
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, NodeId>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<Proposal, NodeId, Member>;
+    type Membership = openraft::impls::Membership<NodeId, Member>;
+    type MembershipEdit = openraft::impls::ChangeMembers<NodeId, Member>;
+    type Payload = EntryPayload<Proposal, Self::Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as openraft::vote::RaftLeaderId>::Committed, Self::Payload>;
     // Seeded from our own `Rng`, so that a simulated run can be played again.
     type AsyncRuntime = DeterministicRng<TokioRuntime>;
@@ -71,3 +73,20 @@ pub(super) type Entry = <TypeConfig as RaftTypeConfig>::Entry;
 pub(super) type Payload = <TypeConfig as RaftTypeConfig>::Payload;
 pub(super) type Vote = <TypeConfig as RaftTypeConfig>::Vote;
 pub(super) type LogId = openraft::alias::LogIdOf<TypeConfig>;
+
+/// The bytes of an entry's proposal in the log and on the wire.
+pub(super) fn stored_bytes(entry: &Entry) -> u64 {
+    proposal(entry).len() as u64
+}
+
+/// The bytes of an entry's proposal once it is unpacked: its cost in memory and in time.
+pub(super) fn plain_bytes(entry: &Entry) -> u64 {
+    plain_len(proposal(entry)) as u64
+}
+
+fn proposal(entry: &Entry) -> &[u8] {
+    match &entry.payload {
+        EntryPayload::Normal(proposal) => &proposal.bytes,
+        EntryPayload::Blank | EntryPayload::Membership(_) => &[],
+    }
+}

@@ -29,8 +29,9 @@ use tokio::time::timeout;
 use super::room::KeyedShare;
 use crate::cluster::message::Listed;
 
-/// How long a segment may take. The leader is asked then.
+/// How long a segment may take, besides the time that its bytes need on a narrow link. The leader is asked then.
 const PATIENCE: Duration = Duration::from_secs(60);
+const BYTES_PER_SEC_MIN: u64 = 128 << 10;
 
 /// The archive of the cluster, as this node reaches it.
 #[derive(Clone, Debug)]
@@ -58,7 +59,7 @@ impl FromArchive {
     /// [`Code::NotFound`] when the archive does not have it, [`Code::Conflict`] when it has another, [`Code::Unavailable`] when that takes too long; others as
     /// the store's and the file's.
     pub async fn fetch(&self, id: SegmentId, digest: &[u8; 32], file: Arc<dyn File>) -> Result<()> {
-        self.patiently(self.rebuild(id, Wanted::Digest(digest), file)).await
+        self.rebuild(id, Wanted::Digest(digest), file).await
     }
 
     /// As [`FromArchive::fetch`], for whoever does not know the digest any more: whichever segment this cluster has
@@ -67,13 +68,13 @@ impl FromArchive {
     /// # Errors
     /// As [`FromArchive::fetch`].
     pub async fn fetch_own(&self, id: SegmentId, cluster: LedgerId, file: Arc<dyn File>) -> Result<()> {
-        self.patiently(self.rebuild(id, Wanted::OfCluster(cluster), file)).await
+        self.rebuild(id, Wanted::OfCluster(cluster), file).await
     }
 
     /// Downloads the object of the segment with this digest, and opens it.
     pub(super) async fn object(&self, id: SegmentId, digest: &[u8; 32]) -> Result<(Segment, ObjectRef)> {
-        self.patiently(async {
-            let Entry { object, .. } = self.entry(id, Wanted::Digest(digest)).await?;
+        let Entry { object, .. } = self.patiently(self.entry(id, Wanted::Digest(digest))).await?;
+        self.download(object.bytes, async {
             let file = fetched::fetch(&*self.store, &object).await?;
             let path = Path::new(self.place()).join(object.name().as_str());
             Ok((Segment::from_file(file, &path, BlockCache::scratch())?, object))
@@ -127,20 +128,24 @@ impl FromArchive {
     }
 
     async fn patiently<T>(&self, fetch: impl Future<Output = Result<T>>) -> Result<T> {
-        timeout(PATIENCE, fetch).await.unwrap_or_else(|_| {
+        self.download(0, fetch).await
+    }
+
+    async fn download<T>(&self, bytes: u64, fetch: impl Future<Output = Result<T>>) -> Result<T> {
+        timeout(PATIENCE + Duration::from_secs(bytes / BYTES_PER_SEC_MIN), fetch).await.unwrap_or_else(|_| {
             Err(Error::new(Code::Unavailable, format!("{} takes too long", self.store.place())))
         })
     }
 
     async fn rebuild(&self, id: SegmentId, wanted: Wanted<'_>, file: Arc<dyn File>) -> Result<()> {
-        let entry = self.entry(id, wanted).await?;
-        let cold = Cold::open(self.store.clone(), &entry.object, &entry.digest).await;
+        let entry = self.patiently(self.entry(id, wanted)).await?;
+        let cold = self.patiently(Cold::open(self.store.clone(), &entry.object, &entry.digest)).await;
         // The manifest names the object, so one that is not there is lost.
         let cold = cold.map_err(|error| match error.code() {
             Code::NotFound => Error::new(Code::Corrupt, error.message()),
             _ => error,
         });
-        cold?.rebuild(file).await
+        self.download(entry.object.bytes, cold?.rebuild(file)).await
     }
 
     async fn entry(&self, id: SegmentId, wanted: Wanted<'_>) -> Result<Entry> {

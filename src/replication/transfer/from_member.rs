@@ -1,10 +1,9 @@
 //! Downloads a segment's file from another member, several parts at a time. The caller verifies what arrives.
 
-use std::{path::Path, time::Duration};
+use std::{collections::VecDeque, path::Path, time::Duration};
 
 use base::{env::File, runtime::without_blocking_others};
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -17,8 +16,13 @@ use crate::cluster::{
     peer::{ANSWER_TIMEOUT, Peer},
 };
 
-/// Bytes of one part.
+/// The most bytes of one part.
 pub(super) const PART_BYTES: u32 = 1 << 20;
+
+/// Parts shrink until each takes at most this long: questions about health wait behind them on the same connection.
+const PART_TIME: Duration = Duration::from_millis(150);
+const FIRST_PART_BYTES: u32 = 64 << 10;
+const PART_BYTES_MIN: u32 = 16 << 10;
 
 /// Parts of a segment that are under way at once.
 const PARTS_AT_ONCE: usize = 4;
@@ -26,7 +30,7 @@ const PARTS_AT_ONCE: usize = 4;
 /// Bytes after which what was written is synced.
 const SYNC_BYTES: usize = 4 << 20;
 
-/// How long one answer may take, and how often it is asked for.
+/// How long one answer may take at the first try, and how often it is asked for.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 const TRIES: u32 = 5;
 const TRY_AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -92,20 +96,27 @@ impl<'a> Download<'a> {
     pub async fn write_to(self, file: &dyn File, path: &Path) -> Result<()> {
         let Self { from, id, file_bytes, part_bytes, bytes_per_sec, on_part } = self;
         let pace = Pace::new(bytes_per_sec);
-        let step = u64::from(part_bytes);
-        let questions = (0..file_bytes.div_ceil(step)).map(|number| {
-            let offset = number * step;
-            (offset, (file_bytes - offset).min(step) as u32)
-        });
-        let ask = |(offset, bytes)| {
-            let question = Question::Part { id, offset, bytes };
-            let answer = ask_with_retries(from, question);
-            async move { decode_part(&answer.await?, bytes).map(|part| (offset, part)) }
-        };
-        let mut parts = stream::iter(questions).map(ask).buffered(PARTS_AT_ONCE);
-        let mut unsynced = 0;
-        while let Some(part) = parts.next().await {
-            let (offset, part) = part?;
+        let (mut next, mut step, mut asked, mut unsynced) =
+            (0, part_bytes.min(FIRST_PART_BYTES), VecDeque::new(), 0);
+        loop {
+            while asked.len() < PARTS_AT_ONCE && next < file_bytes {
+                let bytes = (file_bytes - next).min(step.into()) as u32;
+                asked.push_back((
+                    next,
+                    bytes,
+                    from.ask(&Question::Part { id, offset: next, bytes }, ANSWER_TIME_MAX),
+                ));
+                next += u64::from(bytes);
+            }
+            // Only the oldest is awaited, so its timeout counts from the answer before it.
+            let Some((offset, bytes, answer)) = asked.pop_front() else { return Ok(()) };
+            let began = Instant::now();
+            let answer = match answer.await {
+                Ok(answer) => answer,
+                Err(_) => ask_with_retries(from, Question::Part { id, offset, bytes }).await?,
+            };
+            step = next_step(step, began.elapsed()).min(part_bytes);
+            let part = decode_part(&answer, bytes)?;
             unsynced += part.len();
             let is_due = unsynced >= SYNC_BYTES;
             let write = || {
@@ -120,7 +131,15 @@ impl<'a> Download<'a> {
             on_part(part.len() as u64);
             pace.wait(part.len() as u64).await;
         }
-        Ok(())
+    }
+}
+
+/// The size of the next parts, after one was awaited for so long.
+fn next_step(step: u32, waited: Duration) -> u32 {
+    match waited {
+        _ if waited > PART_TIME => (step / 2).max(PART_BYTES_MIN),
+        _ if waited < PART_TIME / 4 => step.saturating_mul(2),
+        _ => step,
     }
 }
 
@@ -150,15 +169,15 @@ impl Pace {
     }
 }
 
-/// Asks until the member answers, [`TRIES`] times at most.
+/// Asks until the member answers, [`TRIES`] times at most. Each try has longer, in case the link is narrow.
 pub(super) async fn ask_with_retries(member: Peer<'_>, question: Question) -> Result<Bytes> {
-    for _ in 1..TRIES {
-        if let Ok(answer) = member.ask(&question, ANSWER_TIME_MAX).await {
+    for tries in 1..TRIES {
+        if let Ok(answer) = member.ask(&question, ANSWER_TIME_MAX * tries).await {
             return Ok(answer);
         }
         sleep(TRY_AGAIN_AFTER).await;
     }
-    member.ask(&question, ANSWER_TIME_MAX).await.map_err(|error| {
+    member.ask(&question, ANSWER_TIME_MAX * TRIES).await.map_err(|error| {
         let Peer { id, address, .. } = member;
         Error::new(
             Code::Unavailable,

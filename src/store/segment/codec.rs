@@ -58,13 +58,13 @@ pub enum Packing {
 const FAST_LEVEL: i32 = -1;
 
 /// For the blocks of version 2. On their size it leaves a fifth less than [`FAST_LEVEL`], for about the same CPU.
-const FAST_EVENTS_LEVEL: i32 = 1;
+pub(super) const FAST_EVENTS_LEVEL: i32 = 1;
 
 /// That level's shortest match. One more than its default is 5 % faster on JSON, and leaves 4 % less.
 const FAST_EVENTS_MATCH_MIN: u32 = 7;
 
 /// A table of this many bits stays in the processor's first cache, unlike that of the level's default.
-const FAST_EVENTS_HASH_LOG: u32 = 12;
+pub(super) const FAST_EVENTS_HASH_LOG: u32 = 12;
 
 /// On blocks of 16 KiB level 15 gains another 5 %, for eight times the CPU.
 const BEST_LEVEL: i32 = 9;
@@ -82,12 +82,12 @@ const REUSED_BYTES_MAX: usize = 2 * EVENT_BLOCK_BYTES;
 const LZ4_RATIO_MAX: u64 = 255;
 
 /// No zstd frame does by more than this: a block of 128 KiB takes at least four bytes.
-const ZSTD_RATIO_MAX: u64 = (128 << 10) / 4;
+pub(super) const ZSTD_RATIO_MAX: u64 = (128 << 10) / 4;
 
 thread_local! {
     // Setting up a context costs about as much as a block does.
-    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
-    static DECOMPRESSOR: RefCell<DCtx<'static>> = RefCell::default();
+    pub(super) static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
+    pub(super) static DECOMPRESSOR: RefCell<DCtx<'static>> = RefCell::default();
 }
 
 impl Codec {
@@ -186,7 +186,7 @@ impl Packing {
 
 /// Whether hardly anything in the block repeats, which is all that the fast level can use. A few searches tell that in a
 /// tenth of the time that compressing takes.
-fn is_noise(block: &[u8]) -> bool {
+pub(super) fn is_noise(block: &[u8]) -> bool {
     const PROBES: usize = 16;
     const PROBE_BYTES: usize = 6;
     const REPEATS_MIN: usize = 3;
@@ -201,16 +201,22 @@ fn is_noise(block: &[u8]) -> bool {
     block.len() >= 1 << 10 && places.filter(repeats).nth(REPEATS_MIN - 1).is_none()
 }
 
+pub(super) fn configure(compressor: &mut Compressor<'_>, level: i32, hash_log: u32) -> std::io::Result<()> {
+    compressor.set_compression_level(level)?;
+    // Zero is the level's default.
+    compressor.set_parameter(CParameter::HashLog(hash_log))?;
+    let match_min = if level == FAST_EVENTS_LEVEL { FAST_EVENTS_MATCH_MIN } else { 0 };
+    compressor.set_parameter(CParameter::MinMatch(match_min))
+}
+
+/// The largest compressed form of `bytes` that is worth keeping.
+pub(super) const fn stored_bytes_max(bytes: usize) -> usize {
+    bytes - bytes / SAVING_PARTS
+}
+
 fn with_checksum(block: &[u8], level: i32, hash_log: u32, hash: &[u8; 32]) -> Option<Vec<u8>> {
     let compress = |compressor: &mut Compressor<'_>| {
-        compressor.set_compression_level(level)?;
-        // Zero is the level's default.
-        compressor.set_parameter(CParameter::HashLog(hash_log))?;
-        compressor.set_parameter(CParameter::MinMatch(if level == FAST_EVENTS_LEVEL {
-            FAST_EVENTS_MATCH_MIN
-        } else {
-            0
-        }))?;
+        configure(compressor, level, hash_log)?;
         compressor.compress(block)
     };
     let mut stored = match block.len() <= REUSED_BYTES_MAX {
@@ -220,7 +226,7 @@ fn with_checksum(block: &[u8], level: i32, hash_log: u32, hash: &[u8; 32]) -> Op
     .ok()?;
     let sum = checksum(&stored, hash);
     stored.extend(CHECKSUM_HEAD.into_iter().chain(sum));
-    (stored.len() <= block.len() - block.len() / SAVING_PARTS).then_some(stored)
+    (stored.len() <= stored_bytes_max(block.len())).then_some(stored)
 }
 
 #[cfg(test)]

@@ -45,6 +45,7 @@ mod edition;
 mod events;
 pub mod filter;
 pub mod format;
+pub(crate) mod frame;
 mod key_block;
 mod key_hashes;
 mod key_table;

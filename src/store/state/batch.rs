@@ -18,6 +18,7 @@
 
 mod blob;
 mod events;
+pub mod packed;
 mod senders;
 mod view;
 

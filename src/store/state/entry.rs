@@ -25,6 +25,8 @@ pub const KIND_ARCHIVED: u8 = 7;
 /// Records that a member's clients have sent, with the member's own number: [`Mark`](super::forwarded::Mark). From
 /// feature level 3 on.
 pub const KIND_FORWARDED: u8 = 8;
+/// Records, compressed: [`packed`](super::batch::packed). From feature level 10 on, also behind a mark.
+pub const KIND_PACKED: u8 = 9;
 
 /// The bytes of the entry that ends the open segment.
 #[must_use]

@@ -38,7 +38,7 @@ const LIVES_MAX: usize = 256;
 const SKIPPED_MAX: usize = 256;
 
 /// Bytes of a mark, with the kind before it.
-const HEAD_BYTES: usize = 1 + 4 * 8;
+pub(super) const HEAD_BYTES: usize = 1 + 4 * 8;
 
 /// Whose entry it is, and which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,16 +7,17 @@
 
 use std::{
     io,
+    num::NonZeroU64,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
         mpsc,
     },
     thread::JoinHandle,
     time::Duration,
 };
 
-use base::env::Rng;
+use base::{config::WalConfig, env::Rng};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -182,18 +183,34 @@ pub(super) fn spawn_task(
     writer: Arc<Mutex<InPlace>>,
     wake: Arc<Notify>,
     hangs: Arc<AtomicBool>,
+    bytes_per_sec: Arc<AtomicU64>,
 ) -> io::Result<()> {
     let runtime = tokio::runtime::Handle::try_current().map_err(io::Error::other)?;
-    runtime.spawn(run_task(writer, wake, hangs));
+    runtime.spawn(run_task(writer, wake, hangs, bytes_per_sec));
     Ok(())
 }
 
-async fn run_task(in_place: Arc<Mutex<InPlace>>, wake: Arc<Notify>, hangs: Arc<AtomicBool>) {
-    let (queue, rng, idle_close) = {
+async fn run_task(
+    in_place: Arc<Mutex<InPlace>>,
+    wake: Arc<Notify>,
+    hangs: Arc<AtomicBool>,
+    bytes_per_sec: Arc<AtomicU64>,
+) {
+    let (queue, rng, shared, WalConfig { idle_close, group_bytes_max, .. }) = {
         let writer = &in_place.lock().writer;
-        (writer.queue.clone(), writer.files.dir.env.rng.clone(), writer.config.idle_close)
+        (writer.queue.clone(), writer.files.dir.env.rng.clone(), writer.shared.clone(), writer.config.clone())
     };
+    // Bytes whose time has passed. A group's time passes before it is written, as far as its size is known then.
+    let mut paid = 0;
     loop {
+        let written = shared.counters.bytes_written.load(Relaxed);
+        if let Some(rate) = NonZeroU64::new(bytes_per_sec.load(Relaxed)) {
+            let due = written + shared.log.lock().queued_bytes.min(group_bytes_max as u64);
+            tokio::time::sleep(Duration::from_micros(due.saturating_sub(paid) * 1_000_000 / rate)).await;
+            paid = paid.max(due);
+        } else {
+            paid = written;
+        }
         while hangs.load(Relaxed) {
             tokio::time::sleep(SIM_HANG_POLL).await;
         }

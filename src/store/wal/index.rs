@@ -46,6 +46,9 @@ pub(super) struct LogMap {
     /// Payloads of the newest entries; the last one belongs to the last slot.
     tail: VecDeque<Bytes>,
     tail_bytes: usize,
+    /// What the tail counts for against `tail_bytes_max`, and how an entry is weighed; by its length where none is given.
+    tail_weights: usize,
+    pub(super) tail_weight: Option<fn(&[u8]) -> usize>,
     tail_bytes_max: usize,
     /// Counts truncations, so that the writer's late report about an entry that was cut in the meantime
     /// is not taken for its successor's.
@@ -108,8 +111,7 @@ impl LogMap {
                 file: UNWRITTEN,
                 bytes: bytes as u32,
             });
-            self.tail_bytes += bytes;
-            self.tail.push_back(entry.payload.clone());
+            self.push_tail(entry.payload.clone());
             self.last = Some(entry.id);
         }
         self.trim_tail();
@@ -155,7 +157,7 @@ impl LogMap {
         for _ in kept..self.slots.len() {
             self.slots.pop_back();
             if let Some(payload) = self.tail.pop_back() {
-                self.tail_bytes -= payload.len();
+                self.note_left_tail(&payload);
             }
         }
         self.last = last;
@@ -172,7 +174,7 @@ impl LogMap {
         self.first = up_to.index.0 + 1;
         while self.tail.len() > self.slots.len() {
             if let Some(payload) = self.tail.pop_front() {
-                self.tail_bytes -= payload.len();
+                self.note_left_tail(&payload);
             }
         }
         self.purged = Some(up_to);
@@ -205,22 +207,38 @@ impl LogMap {
     /// Keeps the tail within its bound. Entries that are in no file yet stay, and so does the newest one however
     /// large it is: it is applied next, and would only be read back from disk for that.
     pub(super) fn trim_tail(&mut self) {
-        while self.tail_bytes > self.tail_bytes_max && self.tail.len() > 1 {
+        while self.tail_weights > self.tail_bytes_max && self.tail.len() > 1 {
             let oldest = self.slots.len() - self.tail.len();
             if self.slots.get(oldest).is_none_or(|slot| slot.file == UNWRITTEN) {
                 return;
             }
             let Some(payload) = self.tail.pop_front() else { return };
-            self.tail_bytes -= payload.len();
+            self.note_left_tail(&payload);
         }
     }
 
     /// Takes the newest entries, read from files at start.
     pub(super) fn set_tail(&mut self, payloads: VecDeque<Bytes>) {
         if payloads.len() <= self.slots.len() {
-            self.tail_bytes = payloads.iter().map(Bytes::len).sum();
-            self.tail = payloads;
+            (self.tail, self.tail_bytes, self.tail_weights) = Default::default();
+            payloads.into_iter().for_each(|payload| self.push_tail(payload));
+            self.trim_tail();
         }
+    }
+
+    fn weight(&self, payload: &[u8]) -> usize {
+        self.tail_weight.map_or(payload.len(), |weigh| weigh(payload))
+    }
+
+    fn push_tail(&mut self, payload: Bytes) {
+        self.tail_bytes += payload.len();
+        self.tail_weights += self.weight(&payload);
+        self.tail.push_back(payload);
+    }
+
+    fn note_left_tail(&mut self, payload: &[u8]) {
+        self.tail_bytes -= payload.len();
+        self.tail_weights -= self.weight(payload);
     }
 
     /// How many of the newest entries fit into the tail.

@@ -111,7 +111,8 @@ impl RecoveredWal {
     pub fn begin(self) -> Result<Wal> {
         let Self { env, dir, options, recovered } = self;
         let (env, dir) = (&env, dir.as_path());
-        let WalOptions { mut config, driver, piece_bytes, sabotage, hangs } = options;
+        let WalOptions { mut config, driver, tail_weight, piece_bytes, sabotage, hangs, bytes_per_sec } =
+            options;
         config.file_bytes = whole_blocks(config.file_bytes.max(2 * BLOCK_BYTES as u64));
         let mode = mode_asked(config.io);
         let mut log_dir = LogDir { env: env.clone(), path: dir.to_path_buf(), mode };
@@ -133,6 +134,7 @@ impl RecoveredWal {
 
         let Recovered { state, files, last_group, file_number_next, .. } = recovered;
         let mut map = LogMap::new(config.tail_bytes_max, state.first, state.slots);
+        map.tail_weight = Some(tail_weight);
         map.purged = state.purged;
         map.last = state.last;
         map.vote = state.vote.clone();
@@ -180,7 +182,7 @@ impl RecoveredWal {
                     let started = driver::spawn_thread(shared.clone());
                     thread = Some(started.map_err(doing("starting the log's thread"))?);
                 }
-                Driver::Task => driver::spawn_task(shared.clone(), wake.clone(), hangs)
+                Driver::Task => driver::spawn_task(shared.clone(), wake.clone(), hangs, bytes_per_sec)
                     .map_err(doing("starting the log's task"))?,
                 Driver::Step => {}
             }

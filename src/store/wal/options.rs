@@ -1,6 +1,9 @@
 //! How a log is opened.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64},
+};
 
 use base::{config::WalConfig, planted::Planted};
 
@@ -13,6 +16,8 @@ pub struct WalOptions {
     pub config: WalConfig,
     /// Who runs the writer.
     pub driver: Driver,
+    /// What an entry counts for against `tail_bytes_max`. By default its length.
+    pub tail_weight: fn(&[u8]) -> usize,
     /// Size of the pieces in which a large group is written, whole blocks: small ones let a simulation tear
     /// between them. The uring writer has a size of its own.
     #[doc(hidden)]
@@ -23,6 +28,9 @@ pub struct WalOptions {
     /// While set, [`Driver::Task`] writes nothing. A simulation has one thread, so its disk cannot hang by blocking.
     #[doc(hidden)]
     pub hangs: Arc<AtomicBool>,
+    /// Bytes a second that [`Driver::Task`] writes; 0 = no limit.
+    #[doc(hidden)]
+    pub bytes_per_sec: Arc<AtomicU64>,
 }
 
 impl WalOptions {
@@ -32,9 +40,11 @@ impl WalOptions {
         Self {
             config,
             driver,
+            tail_weight: <[u8]>::len,
             piece_bytes: PIECE_BYTES,
             sabotage: Sabotage::default(),
             hangs: Arc::default(),
+            bytes_per_sec: Arc::default(),
         }
     }
 }

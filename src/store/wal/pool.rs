@@ -6,9 +6,10 @@
 //! random generation, so that the groups it still holds are dead at once.
 //!
 //! Large groups gain less from that than the zeros cost: a growing log would write every byte twice. So after a file of large
-//! groups, the next one is only allocated.
+//! groups, the next one is only allocated. So is the rest of a file that a slow disk fills, or for which the writer waits.
 
 use std::{
+    cell::LazyCell,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::PathBuf,
@@ -17,6 +18,7 @@ use std::{
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     thread::JoinHandle,
+    time::Duration,
 };
 
 use base::{
@@ -25,6 +27,7 @@ use base::{
 };
 use crossbeam_channel::Sender;
 use parking_lot::{Condvar, Mutex};
+use tokio::time::Instant;
 
 use super::files::{LogDir, is_no_space};
 
@@ -38,6 +41,10 @@ const FILL_BYTES: usize = 1 << 20;
 /// write to allocated blocks costs about as much more as 64 KiB of zeros do.
 const LARGE_GROUP_BYTES: u64 = 128 << 10;
 const LARGE_GROUPS_PER_FILE: u64 = 4;
+
+/// Filling may take this long, and a millisecond for every [`FILL_BYTES_PER_MS_MIN`]. On a slower disk the zeros hold up writes.
+const FILL_GRACE: Duration = Duration::from_millis(250);
+const FILL_BYTES_PER_MS_MIN: u64 = 32 << 10;
 
 /// Makes files ready ahead, and keeps the freed ones.
 pub(super) struct FilePool {
@@ -53,6 +60,8 @@ struct Filler {
     spares: Mutex<Spares>,
     filled: Condvar,
     has_large_groups: AtomicBool,
+    /// Whether the writer waits for the file that the helper fills.
+    is_awaited: AtomicBool,
 }
 
 /// How much of the disk the pool leaves free: the room below is for what was admitted before.
@@ -87,6 +96,7 @@ impl FilePool {
             spares,
             filled: Condvar::new(),
             has_large_groups: AtomicBool::new(false),
+            is_awaited: AtomicBool::new(false),
         });
         if !with_helper {
             return Ok(Self { filler, helper: None });
@@ -130,7 +140,9 @@ impl FilePool {
             if !spares.filling {
                 break;
             }
+            self.filler.is_awaited.store(true, Relaxed);
             self.filler.filled.wait(&mut spares);
+            self.filler.is_awaited.store(false, Relaxed);
         }
         drop(spares);
         Ok((self.filler.fill(self.filler.bytes)?, self.filler.bytes))
@@ -214,8 +226,12 @@ impl Filler {
     fn fill(&self, bytes: u64) -> io::Result<PathBuf> {
         let path = self.dir.spare_path();
         let made = self.dir.open(&path).and_then(|file| {
-            let is_allocated = self.has_large_groups.load(Relaxed) && file.allocate(bytes)?;
-            if is_allocated { Ok(()) } else { fill(&*file, bytes) }
+            let began = Instant::now();
+            fill(&*file, bytes, |filled| {
+                let is_slow =
+                    began.elapsed() > FILL_GRACE + Duration::from_millis(filled / FILL_BYTES_PER_MS_MIN);
+                is_slow || self.has_large_groups.load(Relaxed) || self.is_awaited.load(Relaxed)
+            })
         });
         match made {
             Ok(()) => Ok(path),
@@ -229,11 +245,18 @@ impl Filler {
     }
 }
 
-fn fill(file: &dyn File, bytes: u64) -> io::Result<()> {
+/// Writes zeros until `should_stop` says so of the bytes filled, and only allocates the rest, if the file system can.
+fn fill(file: &dyn File, bytes: u64, should_stop: impl Fn(u64) -> bool) -> io::Result<()> {
     let piece = usize::try_from(bytes).unwrap_or(FILL_BYTES).min(FILL_BYTES);
-    let zeros = AlignedBuffer::zeros(piece);
-    let mut at = 0;
+    let zeros = LazyCell::new(|| AlignedBuffer::zeros(piece));
+    let (mut at, mut can_allocate) = (0, true);
     while at < bytes {
+        if can_allocate && should_stop(at) {
+            if file.allocate(bytes)? {
+                return Ok(());
+            }
+            can_allocate = false;
+        }
         let count = (bytes - at).min(budget::disk_piece(piece) as u64);
         file.write_at(&zeros.bytes()[..count as usize], at)?;
         at += count;

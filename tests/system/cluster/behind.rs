@@ -2,11 +2,12 @@
 
 use support::{process::Node, trio::Trio, wait::wait_until};
 
-const SMALL: [(&str, &str); 5] = [
+const SMALL: [(&str, &str); 6] = [
     ("STORAGE_SEGMENT_SIZE", "64KiB"),
     ("WAL_KEEP_BYTES", "0"),
     ("WAL_KEEP_BYTES_FOR_FOLLOWERS", "0"),
     ("WAL_FILE_BYTES", "256KiB"),
+    ("WAL_COMPRESSION", "off"),
     ("WAL_TAIL_BYTES_MAX", "64KiB"),
 ];
 

@@ -150,7 +150,11 @@ fn a_member_whose_clock_jumps_gives_the_lead_away_and_nobody_waits() {
         let wrong = trio.leader();
         let wrong_id = trio.nodes[wrong].id();
         wait_until("the leader knows the others' clocks", || {
-            clock(&trio.nodes[wrong])["ahead_of_majority_ms"].is_i64()
+            // One other clock is no majority against its own.
+            let members = trio.nodes[wrong].look("/cluster/members").unwrap();
+            let is_known = |member: &serde_json::Value| member["clock_ahead_ms"].is_i64();
+            members["members"].as_array().unwrap().iter().all(is_known)
+                && clock(&trio.nodes[wrong])["ahead_of_majority_ms"].is_i64()
         });
         fs::write(file(wrong_id), jump).unwrap();
         let before = trio.nodes[wrong].put(&format!("before-{jump}"), "value");

@@ -123,8 +123,8 @@ async fn openraft_suite_on_io_uring() {
 fn entry(
     term: u64,
     index: u64,
-    payload: EntryPayload<Proposal, u64, Member>,
-) -> Entry<<TypeConfig as CommittedId>::Id, EntryPayload<Proposal, u64, Member>> {
+    payload: EntryPayload<Proposal, openraft::Membership<u64, Member>>,
+) -> Entry<<TypeConfig as CommittedId>::Id, EntryPayload<Proposal, openraft::Membership<u64, Member>>> {
     Entry { log_id: LogId { leader_id: term.into(), index }, payload }
 }
 

@@ -4,7 +4,7 @@ use std::thread;
 
 use support::wait::wait_until;
 
-use crate::tls::site::{AS_CLIENT, Site, https};
+use crate::tls::site::{AS_CLIENT, Site, expired, https, postdated};
 
 #[test]
 fn certificates_change_under_load_without_a_failed_request() {
@@ -39,6 +39,23 @@ fn a_key_that_does_not_fit_keeps_the_old_certificate() {
     assert_eq!(site.status(&https(&node, "/livez"), ""), 200);
     site.ok("cp certs/next.key certs/node.key");
     site.wait_shows(&node, "next");
+}
+
+#[test]
+fn an_expired_or_postdated_file_keeps_the_valid_certificate_and_alerts() {
+    let Some(site) = Site::new() else { return };
+    let node = site.start("");
+    let metrics = format!("curl -s --cacert certs/ca.pem {}", https(&node, "/metrics/prometheus"));
+    for (flaw, why) in [(expired as fn(&mut _), "expired at 2001"), (postdated, "is not valid before 2999")] {
+        site.issue("node", flaw);
+        node.wait_says(why);
+        node.hang_up();
+        wait_until("the metric is set", || site.ok(&metrics).contains("scribe_tls_reload_failed 1"));
+        assert_eq!(site.status(&https(&node, "/livez"), ""), 200);
+    }
+    site.ok("cd certs; scribe certs node . next; cp next.pem node.pem; cp next.key node.key");
+    site.wait_shows(&node, "next");
+    wait_until("the metric is cleared", || site.ok(&metrics).contains("scribe_tls_reload_failed 0"));
 }
 
 #[test]

@@ -163,6 +163,11 @@ pub fn scribe(node: &Node, arguments: &str) -> String {
     format!("SCRIBE_CACERT=certs/ca.pem scribe --server {} {arguments}", https(node, ""))
 }
 
+pub fn postdated(params: &mut CertificateParams) {
+    params.not_before = rcgen::date_time_ymd(2999, 1, 1);
+    params.not_after = rcgen::date_time_ymd(3000, 1, 1);
+}
+
 pub fn expired(params: &mut CertificateParams) {
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
 }

@@ -77,6 +77,13 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
     ),
     key!(
         Restart,
+        "wal.compression",
+        wal_compression,
+        Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
+        "Whether log entries are compressed with zstd, for the disk and the links between members: auto (while the cluster has another member), on (also on a single node, for a slow disk) or off."
+    ),
+    key!(
+        Restart,
         "storage.compression",
         compression,
         Kind::OneOf { names: &["fast", "best", "off"], planned: &[] },

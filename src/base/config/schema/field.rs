@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::config::{Compression, LogFormat, Secret, Secrets, WalIo, kind::Value};
+use crate::config::{Compression, LogFormat, Secret, Secrets, WalCompression, WalIo, kind::Value};
 
 /// The value in a field of `Config`, in and out.
 pub(super) trait Field {
@@ -140,6 +140,27 @@ impl Field for WalIo {
             Self::Direct => "direct",
             Self::Buffered => "buffered",
             Self::Uring => "uring",
+        };
+        Value::Text(name.into())
+    }
+}
+
+impl Field for WalCompression {
+    fn put(&mut self, value: &Value) {
+        if let Value::Text(name) = value {
+            *self = match &name[..] {
+                "on" => Self::On,
+                "off" => Self::Off,
+                _ => Self::Auto,
+            };
+        }
+    }
+
+    fn get(&self) -> Value {
+        let name = match self {
+            Self::Auto => "auto",
+            Self::On => "on",
+            Self::Off => "off",
         };
         Value::Text(name.into())
     }

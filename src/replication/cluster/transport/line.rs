@@ -33,7 +33,6 @@ use parking_lot::Mutex;
 use proof::types::NodeId;
 use tokio::{
     net::{TcpStream, lookup_host},
-    sync::oneshot,
     time::{Duration, Instant, sleep, timeout},
 };
 
@@ -42,7 +41,7 @@ use super::{
     bounds::{backoff, payload_bytes_max},
     frame::{FrameReader, HEADER_BYTES},
     handshake::{Failure, Wish, dial, may_talk},
-    link::Link,
+    link::{Call, Link},
     outbox::write_frames,
     peers::Connected,
     refusal::{Objection, Refusal, Unreached},
@@ -116,11 +115,7 @@ impl Line {
     ///
     /// # Errors
     /// `NotConnected` in the pause after a failure, `WouldBlock` when too much is queued.
-    pub fn send(
-        self: &Arc<Self>,
-        shared: &Arc<Shared>,
-        request: Bytes,
-    ) -> io::Result<oneshot::Receiver<io::Result<Bytes>>> {
+    pub fn send(self: &Arc<Self>, shared: &Arc<Shared>, request: Bytes) -> io::Result<Call> {
         let mut phase = self.phase.lock();
         let link = match &*phase {
             Phase::Open(link) => Arc::clone(link),
@@ -138,7 +133,12 @@ impl Line {
         // Still under the lock, so that what is in the link when it is closed is all that will ever be in it.
         let sent = link.send(request);
         drop(phase);
-        sent.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.name())))
+        let mut call =
+            sent.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", self.name())))?;
+        if self.lane.is_bulk() {
+            call.withdraw_on_drop(&link);
+        }
+        Ok(call)
     }
 
     /// One connection, and those that replace it for a new secret, from the attempt to the end.

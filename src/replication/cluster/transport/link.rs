@@ -3,7 +3,12 @@
 //! Takes requests, gives each a number and its caller a receiver, and takes the replies as they come, in any order.
 //! When the connection ends it knows of every call whether the peer can have seen it.
 
-use std::io;
+use std::{
+    io,
+    pin::Pin,
+    sync::{Arc, Weak},
+    task::{Context, Poll},
+};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -33,6 +38,43 @@ struct Calls {
     closed: bool,
 }
 
+/// A request that waits for its reply.
+#[derive(Debug)]
+pub(super) struct Call {
+    id: u64,
+    reply: oneshot::Receiver<Reply>,
+    /// Where the request is withdrawn if the caller gives up.
+    link: Weak<Link>,
+}
+
+impl Call {
+    /// Has the request withdrawn when this is dropped before anything of it is written. On a narrow link it would delay those
+    /// that somebody waits for.
+    pub fn withdraw_on_drop(&mut self, link: &Arc<Link>) {
+        self.link = Arc::downgrade(link);
+    }
+}
+
+impl Future for Call {
+    type Output = Reply;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Reply> {
+        let reply = std::task::ready!(Pin::new(&mut self.reply).poll(cx));
+        self.link = Weak::new();
+        Poll::Ready(reply.unwrap_or_else(|_| Err(io::Error::other(super::STOPPED))))
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        let Some(link) = self.link.upgrade() else { return };
+        let mut calls = link.calls.lock();
+        if link.outbox.withdraw(self.id) {
+            calls.waiting.remove(&self.id);
+        }
+    }
+}
+
 impl Link {
     /// Without calls.
     pub fn new(queued_bytes_max: usize) -> Self {
@@ -43,7 +85,7 @@ impl Link {
     ///
     /// # Errors
     /// `WouldBlock` when too much is queued, `NotConnected` after the end.
-    pub fn send(&self, payload: Bytes) -> io::Result<oneshot::Receiver<Reply>> {
+    pub fn send(&self, payload: Bytes) -> io::Result<Call> {
         let mut calls = self.calls.lock();
         if calls.closed {
             return Err(io::Error::new(io::ErrorKind::NotConnected, "the connection has ended"));
@@ -57,7 +99,7 @@ impl Link {
         let (reply, answer) = oneshot::channel();
         calls.last_id = id;
         calls.waiting.insert(id, reply);
-        Ok(answer)
+        Ok(Call { id, reply: answer, link: Weak::new() })
     }
 
     /// Whether every call has its reply.
@@ -115,8 +157,8 @@ mod tests {
         link.receive(Frame::PING).unwrap();
         link.receive(reply(2, Kind::Reply, b"B")).unwrap();
         link.receive(reply(1, Kind::Error, b"\x01no")).unwrap();
-        assert_eq!(b.try_recv().unwrap().unwrap(), "B");
-        assert_eq!(a.try_recv().unwrap().unwrap_err().kind(), io::ErrorKind::NotConnected);
+        assert_eq!(b.reply.try_recv().unwrap().unwrap(), "B");
+        assert_eq!(a.reply.try_recv().unwrap().unwrap_err().kind(), io::ErrorKind::NotConnected);
         for impossible in
             [reply(2, Kind::Reply, b"B"), reply(3, Kind::Error, b""), reply(1, Kind::Request, b"")]
         {
@@ -125,6 +167,18 @@ mod tests {
         // A caller that has gone is not a peer's mistake.
         drop(link.send("c".into()).unwrap());
         link.receive(reply(3, Kind::Reply, b"C")).unwrap();
+    }
+
+    #[test]
+    fn an_abandoned_request_is_not_sent_and_gives_its_room_back() {
+        let link = Arc::new(Link::new(1_000));
+        let mut calls = [300, 300, 10].map(|bytes| link.send(vec![0; bytes].into()).unwrap());
+        assert_eq!(link.send(vec![0; 300].into()).unwrap_err().kind(), io::ErrorKind::WouldBlock);
+        calls[1].withdraw_on_drop(&link);
+        drop(calls);
+        let _fourth = link.send(vec![0; 300].into()).unwrap();
+        assert!(link.outbox.take_unwritten().iter().map(|frame| frame.id).eq([1, 3, 4]));
+        assert!(!link.calls.lock().waiting.contains_key(&2));
     }
 
     #[tokio::test]
@@ -143,7 +197,7 @@ mod tests {
         }
         let mut unsent = link.send("unsent".into()).unwrap();
         link.close(&"the cable was cut".to_owned().into());
-        let kinds = [&mut sent, &mut unsent].map(|call| call.try_recv().unwrap().unwrap_err().kind());
+        let kinds = [&mut sent, &mut unsent].map(|call| call.reply.try_recv().unwrap().unwrap_err().kind());
         assert_eq!(kinds, [io::ErrorKind::ConnectionAborted, io::ErrorKind::NotConnected]);
         assert_eq!(link.send("late".into()).unwrap_err().kind(), io::ErrorKind::NotConnected);
     }

@@ -284,9 +284,7 @@ impl Network for Transport {
             return Box::pin(ready(Err(io::Error::new(io::ErrorKind::NotConnected, STOPPED))));
         };
         match line.send(&self.0, request) {
-            Ok(reply) => {
-                Box::pin(reply.map(|reply| reply.unwrap_or_else(|_| Err(io::Error::other(STOPPED)))))
-            }
+            Ok(call) => Box::pin(call),
             Err(error) => Box::pin(ready(Err(error))),
         }
     }

@@ -90,6 +90,16 @@ impl Outbox {
         self.drained.notified().await;
     }
 
+    /// Takes a request out again, and says whether nothing of it was written.
+    pub fn withdraw(&self, id: u64) -> bool {
+        let mut queue = self.queue.lock();
+        // Requests are queued in the order of their numbers.
+        let at = queue.frames.binary_search_by_key(&id, |frame| frame.id);
+        let Some(frame) = at.ok().and_then(|at| queue.frames.remove(at)) else { return false };
+        queue.bytes -= frame.payload.len() + FRAME_BYTES;
+        true
+    }
+
     /// Takes away what nobody has begun to write.
     pub fn take_unwritten(&self) -> VecDeque<Frame> {
         mem::take(&mut self.queue.lock().frames)

@@ -8,20 +8,25 @@ use std::{
     },
 };
 
-use base::env::{Lane, Network, PeerHandler};
+use base::{
+    env::{Lane, Network, PeerHandler},
+    runtime::without_blocking_others,
+};
 use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
     types::NodeId,
 };
 use store::state::{
-    batch::BatchView,
+    batch::{BatchView, packed::plain_len},
     entry::{KIND_FORWARDED, is_seal_entry},
     forwarded::Mark,
 };
 
 use super::{Proposer, reply::Reply};
-use crate::pipeline::{backpressure::Backpressure, disk_space::DiskSpace, message::Size};
+use crate::pipeline::{
+    backpressure::Backpressure, disk_space::DiskSpace, message::Size, waiting_room::WAIT_MAX,
+};
 
 /// The entrance for other members' batches. Cheap to clone; with the last clone it is gone, and holds nothing of the
 /// node any more that the next start would find in use.
@@ -103,8 +108,9 @@ impl Inner {
             }
             self.room.check()?;
             // The entry is about to be every member's, so what this one cannot read must not get that far.
-            BatchView::open(batch_of(from, &entry)?)?;
-            self.unsealed.wait_for_room(Size::of(entry.len())).await
+            let (batch, bytes) = (batch_of(from, &entry)?, plain_len(&entry));
+            without_blocking_others(bytes - entry.len().min(bytes), || BatchView::open(batch).map(drop))?;
+            self.unsealed.wait_for_room(Size::of(bytes), WAIT_MAX).await
         };
         let admitted: Result<(), Error> = admitted.await;
         if let Err(error) = admitted {

@@ -127,7 +127,7 @@ pub trait WritePermit: Send + Sync + 'static {
     fn cover(&mut self, bytes: usize) -> Result<()>;
 
     /// See [`ingest::Permit::submit`]. The request is handed over when the future is first polled: dropping it
-    /// afterwards (the client went away) does not take the write back.
+    /// afterwards (the client went away) takes the write back only while it is in no entry.
     fn submit(self: Box<Self>, draft: Draft) -> BoxFuture<'static, Result<Written>>;
 }
 

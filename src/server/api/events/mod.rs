@@ -109,9 +109,9 @@ pub async fn probe(State(app): State<Arc<App>>, parts: Parts) -> Reply {
             return Ok(version);
         }
         "_license" => r#"{"license":{"status":"active","type":"basic"}}"#,
-        "_cat/health" | "_cluster/health" => app.node.healthy().map(|()| r#"{"status":"green"}"#)?,
+        "_cat/health" | "_cluster/health" => app.node.in_service().map(|()| r#"{"status":"green"}"#)?,
         "services/collector/health" | "services/collector/health/1.0" => {
-            app.node.healthy().map(|()| r#"{"text":"HEC is healthy","code":17}"#)?
+            app.node.in_service().map(|()| r#"{"text":"HEC is healthy","code":17}"#)?
         }
         _ => return Err(no_such_suffix()),
     };

@@ -96,6 +96,10 @@ impl NodeView for NodeInfo {
         self.healthy()
     }
 
+    fn in_service(&self) -> Result<()> {
+        self.in_service()
+    }
+
     fn metrics(&self) -> MetricsSnapshot {
         numbers::of(self)
     }
@@ -127,6 +131,7 @@ impl NodeView for NodeInfo {
                     has.map(|has| positions.proposed.saturating_sub(*has)).or_else(|| self.others().lag(*id))
                 }
             },
+            lag_ms: self.lag_of(*id, &positions).map(ms),
             catching_up: self.others().newest(*id).and_then(|vitals| vitals.catching_up),
             clock_ahead_ms: match *id == self.identity.node_id {
                 true => Some(0),

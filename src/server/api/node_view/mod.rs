@@ -35,6 +35,8 @@ pub struct MemberView {
     pub last_contact_ms: Option<u64>,
     /// Log entries that it has yet to get or to apply, as of about a second ago; `None` when that is not known here.
     pub lag: Option<u64>,
+    /// The same as a time: how long the oldest entry that it lacks has been committed; `None` when that is not known here.
+    pub lag_ms: Option<u64>,
     /// How far it is while it fetches segments, being too far behind for the log.
     pub catching_up: Option<CatchingUp>,
     /// How far its clock is ahead of that of the node that answers, negative where it is behind; `None` when that is not
@@ -76,6 +78,13 @@ pub trait NodeView: Send + Sync {
     /// # Errors
     /// Why not.
     fn healthy(&self) -> Result<(), Error>;
+    /// As [`NodeView::healthy`], whatever the node's lag, which stops no write.
+    ///
+    /// # Errors
+    /// Why not.
+    fn in_service(&self) -> Result<(), Error> {
+        self.healthy()
+    }
     /// The numbers of `/metrics` that the server does not count itself.
     fn metrics(&self) -> MetricsSnapshot;
     /// All members, this one included.

@@ -11,7 +11,10 @@ use proof::{
     error::{Code, Error, Result},
     stream_name::{SEQ_DIGITS, StreamName},
 };
-use replication::pipeline::waiting_room::{Patience, Seat};
+use replication::pipeline::{
+    message::Size,
+    waiting_room::{Patience, Seat},
+};
 use store::state::batch::{EventDraft, OpHead};
 use tokio::time::Instant;
 
@@ -200,8 +203,12 @@ impl<'a> Append<'a> {
             options.idempotency_key =
                 Some(format!("\u{1}{}", entry_work(draft.bytes(), || draft.keep_content_hash())));
         }
+        // `begin` has just checked for a small request, and one that is refused is submitted again.
+        let mut is_checked = Size::of(draft.bytes()) == Size::Small;
         loop {
-            wait_until_writable(app, &mut seat).await?;
+            if !std::mem::take(&mut is_checked) {
+                wait_until_writable(app, &mut seat).await?;
+            }
             let is_copied = dedup == Dedup::IfPossible
                 || draft.bytes() <= RESUBMITTED_BYTES_MAX.min(seat.bytes_max() / 4);
             let permit = seat.take_permit(draft.bytes() * if is_copied { 2 } else { 1 }).await?;
@@ -215,6 +222,8 @@ impl<'a> Append<'a> {
                 }
                 Err(problem) => problem,
             };
+            // An overloaded pipeline has made the request wait already, or knows that waiting is in vain.
+            let is_overloaded = problem.slug() == Code::Overloaded.slug();
             let is_table_full = problem.slug() == Code::IdempotencyFull.slug();
             draft = match copy {
                 Some(copy) if is_table_full && dedup == Dedup::IfPossible => {
@@ -223,7 +232,10 @@ impl<'a> Append<'a> {
                 }
                 // 503 means not written.
                 Some(copy)
-                    if !is_table_full && problem.status() == 503 && seat.patience.pause(began).await =>
+                    if !is_table_full
+                        && !is_overloaded
+                        && problem.status() == 503
+                        && seat.patience.pause(began).await =>
                 {
                     copy
                 }
@@ -236,7 +248,7 @@ impl<'a> Append<'a> {
 async fn wait_until_writable(app: &App, seat: &mut Seat) -> Result<()> {
     let live = app.backend.live()?;
     live.ingest.check_first_record().await?;
-    let check = || app.node.healthy().and_then(|()| live.check_takes_events());
+    let check = || app.node.in_service().and_then(|()| live.check_takes_events());
     // A node that stops does not wait.
     seat.patience.retry(|| if live.ingest.is_closed() { Ok(check()) } else { check().map(Ok) }).await?
 }

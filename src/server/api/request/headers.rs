@@ -62,6 +62,13 @@ const NOT_HONOURED: [(HeaderName, &str); 4] = [
     (IF_UNMODIFIED_SINCE, "a second may hold many versions: use If-Match with the ETag of the one you mean"),
 ];
 
+/// True of every header that [`WriteOptions`] reads or refuses. One pass with this is cheaper than a lookup for each.
+fn may_change_a_write(name: &HeaderName) -> bool {
+    ["if", "idempotency-", "scribe-", "x-http-", "content-range"]
+        .iter()
+        .any(|start| name.as_str().starts_with(start))
+}
+
 fn refuse_what_is_not_honoured(headers: &HeaderMap) -> Result<()> {
     match NOT_HONOURED.iter().find(|(name, _)| headers.contains_key(name)) {
         // RFC 9110, section 13.1.4: it is ignored beside If-Match.
@@ -77,6 +84,9 @@ impl WriteOptions {
     /// # Errors
     /// `Malformed`, naming the header and what it takes, or what to use instead of it.
     pub fn from_headers(headers: &HeaderMap) -> Result<Self> {
+        if !headers.keys().any(may_change_a_write) {
+            return Ok(Self::default());
+        }
         refuse_what_is_not_honoured(headers)?;
         Ok(Self {
             condition: write_condition(headers)?,
@@ -424,5 +434,13 @@ mod tests {
     fn seq_headers_share_their_digits() {
         let (quoted, plain) = seq_values(Seq(42));
         assert_eq!((quoted.as_bytes(), plain.as_bytes()), (&b"\"42\""[..], &b"42"[..]));
+    }
+
+    #[test]
+    fn no_header_of_a_write_is_passed_over() {
+        let read = [IF_MATCH, IF_NONE_MATCH, IDEMPOTENCY_KEY, SCRIBE_RECEIPT];
+        for name in read.into_iter().chain(NOT_HONOURED.map(|(name, _)| name)) {
+            assert!(may_change_a_write(&name), "{name}");
+        }
     }
 }

@@ -39,7 +39,7 @@ pub struct S3Options {
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 
 /// Slower transfers than this end as time-outs.
-pub const BYTES_PER_SEC_MIN: u64 = 1 << 20;
+pub const BYTES_PER_SEC_MIN: u64 = 128 << 10;
 
 pub(super) const NO_CREDENTIALS: &str = "there are no credentials for the object store: set storage.s3.access_key_id and \
     storage.s3.secret_access_key, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or use a role (that of \

@@ -13,9 +13,13 @@ use rkyv::rancor;
 use super::{
     ArchivedBatch, ArchivedCondition, Condition, IdempotencyGroup, OpCondition, OpHead,
     events::{EVENT, EventKeys},
-    senders,
+    packed, senders,
 };
-use crate::state::{entry::KIND_BATCH, prefetch::prefetch, shares::Owner};
+use crate::state::{
+    entry::{KIND_BATCH, KIND_PACKED},
+    prefetch::prefetch,
+    shares::Owner,
+};
 
 /// What one comparison of keys reads at once.
 const KEY_BYTES_PREFETCHED: usize = 32;
@@ -45,12 +49,14 @@ pub struct OpView<'a> {
 }
 
 impl BatchView {
-    /// Takes an entry's bytes and checks all of them: the archive, and every head against the blob.
+    /// Takes an entry's bytes, unpacks them if they are packed, and checks all of them: the archive, and every head against
+    /// the blob.
     ///
     /// # Errors
     /// [`Code::Corrupt`] when they are not a batch that [`Batch::encode`](super::Batch::encode) could have written.
     pub fn open(entry: Bytes) -> Result<Self> {
         let corrupt = |what: &str| Error::new(Code::Corrupt, format!("not a batch entry: {what}"));
+        let entry = if entry.first() == Some(&KIND_PACKED) { packed::unpack(&entry)? } else { entry };
         if entry.first() != Some(&KIND_BATCH) {
             return Err(corrupt("the kind byte is another"));
         }

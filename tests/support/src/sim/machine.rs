@@ -47,6 +47,8 @@ pub struct Machine {
     pub wal_sabotage: wal::Sabotage,
     /// While set, no write to the log returns. Takes effect at once.
     pub log_hangs: Arc<AtomicBool>,
+    /// What the disk of the log carries; 0 = no limit. Takes effect at once.
+    pub log_bytes_per_sec: Arc<AtomicU64>,
     lives_ended: Arc<AtomicU64>,
     power: Notify,
 }
@@ -70,6 +72,7 @@ impl Machine {
             sabotage: Sabotage::default(),
             wal_sabotage: wal::Sabotage::default(),
             log_hangs: Arc::default(),
+            log_bytes_per_sec: Arc::default(),
             lives_ended: Arc::default(),
             power: Notify::new(),
         }
@@ -127,6 +130,7 @@ impl Machine {
         let mut wal = WalOptions::new(self.config.wal.clone(), Driver::Task);
         wal.sabotage = self.wal_sabotage;
         wal.hangs = self.log_hangs.clone();
+        wal.bytes_per_sec = self.log_bytes_per_sec.clone();
         let extra = self.extra.clone();
         StartOptions { feature_level: self.feature_level, sabotage: self.sabotage, extra, ..wal.into() }
     }

@@ -153,12 +153,15 @@ async fn what_is_too_long_for_its_lane_is_not_sent() {
 }
 
 #[tokio::test]
-async fn a_call_that_nobody_waits_for_is_made_all_the_same() {
+async fn a_call_that_nobody_waits_for_is_made_all_the_same_except_on_a_bulk_lane() {
     let (one, two) = (node(1).await, node(2).await);
-    let (gate, seen) = (Arc::new(Semaphore::new(0)), Arc::default());
-    two.transport.serve(Lane::Fetch, gated(&gate, &seen));
-    drop(one.transport.call(2, &two.address, Lane::Fetch, Bytes::new()));
-    wait_until_async("the request came", || seen.load(SeqCst) == 1).await;
+    for (lane, expected) in [(Lane::Control, 2), (Lane::Fetch, 1)] {
+        let (gate, seen) = (Arc::new(Semaphore::new(2)), Arc::default());
+        two.transport.serve(lane, gated(&gate, &seen));
+        drop(one.transport.call(2, &two.address, lane, Bytes::new()));
+        one.call(&two, lane, "").await.unwrap();
+        assert_eq!(seen.load(SeqCst), expected, "{lane:?}");
+    }
 }
 
 #[tokio::test]

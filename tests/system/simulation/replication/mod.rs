@@ -7,7 +7,9 @@
 mod clocks;
 mod full;
 mod joining;
+mod packed;
 mod slow;
+mod slow_parts;
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -76,9 +76,10 @@ pub fn key_name(key: u64) -> String {
     format!("key-{key}")
 }
 
-/// A value as it is written, long enough for some segments to be sealed.
+/// A value as it is written, long enough for some segments to be sealed, and a few for their entries to be packed.
 pub fn value_bytes(value: Value) -> Vec<u8> {
-    format!("{value}-{}", "x".repeat(40 + (value % 80) as usize)).into()
+    let length = if value % 32 == 5 { 2_100 } else { 40 + value % 80 };
+    format!("{value}-{}", "x".repeat(length as usize)).into()
 }
 
 /// The value that these bytes were.

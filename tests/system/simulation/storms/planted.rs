@@ -35,10 +35,8 @@ found!(
     skip_lease by Storm,
     read_anywhere by Storm,
     skip_apply_wait by Storm,
-    vote_in_lease by RestartInLease,
     skip_vote_sync by RestartAfterVote,
     leave_joint by ChangeHalfWay,
-    lead_on by Storm,
     skip_append_sync by Storm,
     replay_twice by Storm,
     forget_forwarded by Storm,
@@ -46,13 +44,6 @@ found!(
     forget_answers by Storm,
     skip_verification by Storm,
 );
-
-/// Whoever changes the voters finishes what was begun before, which would hide it.
-#[test]
-fn change_unconfirmed() {
-    let raft = Sabotage { change_unconfirmed: true, leave_joint: true, ..Sabotage::default() };
-    is_found("change_unconfirmed", Planted { raft, ..Planted::default() }, Scenario::OppositeChanges);
-}
 
 #[test]
 fn ack_before_sync() {

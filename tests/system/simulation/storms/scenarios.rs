@@ -27,7 +27,7 @@ pub enum Scenario {
     Storm,
     /// A change of two voters loses its leader between its steps, and the next one is told the opposite at once.
     OppositeChanges,
-    /// A leader is lost in the middle of a change of one voter.
+    /// A leader is lost while one voter is replaced by another.
     ChangeHalfWay,
     /// Whoever renewed a leader's lease last starts again, and is asked for its vote.
     RestartInLease,
@@ -188,10 +188,9 @@ impl Scene {
         let newcomer = self.world.founders + 1;
         let add = self.node.info.consensus().change(Change::Add(newcomer, address(newcomer)));
         let _ = timeout(Duration::from_secs(3), add).await;
-        self.begin_change(&self.node, Change::Promote(BTreeSet::from([newcomer])), |positions| {
-            positions.is_joint
-        })
-        .await;
+        // Adding or removing one voter takes a single entry.
+        let voters = BTreeSet::from([self.leader, self.others[0], newcomer]);
+        self.begin_change(&self.node, Change::Replace(voters), |positions| positions.is_joint).await;
         // Some others have heard of it by then, or none.
         sleep(Duration::from_micros(self.rng.below(6_000))).await;
         self.world.power_cut(self.leader, Duration::from_secs(2));

@@ -27,6 +27,10 @@ pub async fn storm(world: Arc<World>) {
         sleep(ms(100 + rng.below(900))).await;
         world.cluster.network.heal();
         world.cluster.network.set_delay_max(2_000);
+        for to in world.ids() {
+            world.slow_down_log(to, 0);
+            world.ids().into_iter().for_each(|from| world.cluster.network.set_bandwidth(from, to, 0));
+        }
         world.note_checkpoints();
     }
 }
@@ -41,7 +45,7 @@ async fn strike(world: &Arc<World>, rng: &SimRng) {
     let leader = world.leader().map_or(1, |(id, _)| id);
     // Whoever leads is worth more trouble.
     let victim = if rng.one_in(2) { leader } else { any() };
-    match rng.below(12) {
+    match rng.below(14) {
         0 => cut_off(world, &[victim]),
         1 => world.cluster.network.cut(victim, any()),
         2 => {
@@ -80,6 +84,12 @@ async fn strike(world: &Arc<World>, rng: &SimRng) {
                 world.power_cut(any(), ms(0));
             }
         }
+        11 => {
+            let bytes_per_sec = 8_000 + rng.below(60_000);
+            ids.iter().for_each(|from| world.cluster.network.set_bandwidth(*from, victim, bytes_per_sec));
+        }
+        // A group has at least 4 KiB, so a sync takes 20 to 400 ms.
+        12 => world.slow_down_log(victim, 10_000 + rng.below(190_000)),
         _ => lease_trap(world, rng, leader).await,
     }
 }

@@ -17,7 +17,7 @@ use std::{
 
 use parking_lot::Mutex;
 use scribe_ledger::{
-    config::Config,
+    config::{Config, WalCompression},
     env::Rng,
     node::{Ended, Node, NodeInfo},
     pipeline::ingest::Ingest,
@@ -70,8 +70,9 @@ impl World {
         let drawn = [3, 3, 5][rng.below(3) as usize];
         let founders = founders.unwrap_or(drawn);
         let machine = |id| {
-            let machine = Machine::new(id, founders, SimIo::new(rng.next_u64()));
+            let mut machine = Machine::new(id, founders, SimIo::new(rng.next_u64()));
             machine.clock.set_ahead_ms(rng.below(500) as i64);
+            machine.extra.wal_compression = [WalCompression::On, WalCompression::Off][rng.below(2) as usize];
             machine
         };
         let machines = (1..=founders + 1).map(machine).collect();
@@ -148,6 +149,11 @@ impl World {
         self.off_ms[place(id)].store(off.as_millis() as u64, Relaxed);
         self.cluster.network.unplug(id);
         self.machine(id).power_off();
+    }
+
+    /// Limits what the disk of a member's log carries; 0 = no limit.
+    pub fn slow_down_log(&self, id: NodeId, bytes_per_sec: u64) {
+        self.machine(id).log_bytes_per_sec.store(bytes_per_sec, Relaxed);
     }
 
     pub fn fail(&self, why: String) {

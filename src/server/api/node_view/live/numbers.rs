@@ -25,7 +25,7 @@ pub(crate) fn of(node: &NodeInfo) -> MetricsSnapshot {
         storage(node),
         proof(node),
         key_map(node),
-        log(&wal),
+        log(&wal, node.consensus().entry_bytes()),
         raft(node),
         archive::stats(node),
         super::search_filters::stats(node),
@@ -187,7 +187,7 @@ fn key_map(node: &NodeInfo) -> Vec<Stat> {
     )
 }
 
-fn log(wal: &WalMetrics) -> Vec<Stat> {
+fn log(wal: &WalMetrics, (plain_bytes, stored_bytes): (u64, u64)) -> Vec<Stat> {
     let sync_us = |q| wal.sync_us.value_at_quantile(q) as f64;
     let sync_help = "WAL group commit latency, from encoding until durable, in microseconds.";
     plain(
@@ -196,6 +196,16 @@ fn log(wal: &WalMetrics) -> Vec<Stat> {
             ("groups_total", "Number of WAL group commits.", wal.groups as f64),
             ("syncs_total", "Number of WAL syncs (fsync).", wal.syncs as f64),
             ("written_bytes_total", "Bytes written to the WAL, including padding.", wal.bytes_written as f64),
+            (
+                "entry_plain_bytes_total",
+                "Bytes of the entries appended to the WAL, before compression.",
+                plain_bytes as f64,
+            ),
+            (
+                "entry_stored_bytes_total",
+                "Bytes of the entries appended to the WAL, as stored and sent to members.",
+                stored_bytes as f64,
+            ),
             (
                 "queue_depth",
                 "Number of changes queued for the next WAL group commit.",
@@ -359,6 +369,11 @@ fn members(node: &NodeInfo) -> Vec<Stat> {
                 member.feature_level_max.map(f64::from),
             ),
             stat("lag", "Replication lag of the member, in Raft log entries.", lag),
+            stat(
+                "lag_seconds",
+                "Replication lag of the member: how long the oldest entry that it lacks has been committed, in seconds.",
+                member.lag_ms.map(|ms| ms as f64 / 1e3),
+            ),
             stat(
                 "clock_ahead_seconds",
                 "Clock skew of the member against this node, in seconds; positive if ahead.",

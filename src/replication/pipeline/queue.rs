@@ -1,0 +1,185 @@
+//! The requests of one size that wait for an entry, and that size's entries in flight.
+//!
+//! Under lasting overload, a request that waits long is written after its sender has given up and sent it again. So the
+//! wait is bounded three ways: a request is refused at its deadline; it is refused at once where the queue is measured to
+//! move too slowly for that; and no more is in flight, beyond recall, than the disks and links carry in a few seconds.
+
+use std::{collections::VecDeque, time::Duration};
+
+use proof::error::{Error, Result};
+use store::state::batch::{Batch, Draft};
+use tokio::{sync::oneshot, time::Instant};
+
+use super::{
+    budget::Reservation,
+    gauge::Stay,
+    message::{Size, Ticket, Waiting, Written, queue_too_long},
+};
+use crate::raft::Window;
+
+/// What is in flight takes about this long at most. With the wait before it, that stays below a usual sender's timeout of 15 s.
+const IN_FLIGHT_TIME: Duration = Duration::from_secs(4);
+const IN_FLIGHT_BYTES_AT_FIRST: u64 = 2 << 20;
+/// A disk with slow syncs would gain nothing from smaller entries.
+const IN_FLIGHT_BYTES_MIN: u64 = 128 << 10;
+
+/// Rates of so many entries say how fast the queue moves. The highest counts, so one slow entry refuses nobody.
+const RATES: usize = 4;
+
+/// A request that waits for its entry to close.
+#[derive(Debug)]
+pub(super) struct Queued {
+    pub draft: Draft,
+    pub reply: oneshot::Sender<Result<Written>>,
+    pub room: Reservation,
+    pub since: Instant,
+    pub deadline: Instant,
+    /// Its stay in `batch`.
+    pub _stay: Stay,
+}
+
+impl Queued {
+    fn refuse(self, why: Error) {
+        // A caller that stopped waiting is not told.
+        let _ = self.reply.send(Err(why));
+    }
+}
+
+/// Requests of one size.
+#[derive(Debug)]
+pub(super) struct Queue {
+    size: Size,
+    backlog: VecDeque<Queued>,
+    pub ops: usize,
+    pub bytes: usize,
+    /// Its entries that are proposed and not answered.
+    pub inflight: usize,
+    /// When its last entry closed.
+    pub closed: Option<Instant>,
+    window: Window,
+    /// Bytes a second, measured by the newest entries that left requests behind. Empty once an entry has left none.
+    rates: VecDeque<f64>,
+}
+
+impl Queue {
+    pub const fn new(size: Size) -> Self {
+        let window = Window::new(IN_FLIGHT_TIME, IN_FLIGHT_BYTES_AT_FIRST, IN_FLIGHT_BYTES_MIN..=u64::MAX);
+        Self {
+            size,
+            backlog: VecDeque::new(),
+            ops: 0,
+            bytes: 0,
+            inflight: 0,
+            closed: None,
+            window,
+            rates: VecDeque::new(),
+        }
+    }
+
+    pub const fn is_in_use(&self) -> bool {
+        self.inflight > 0 || self.ops > 0
+    }
+
+    /// When the oldest request came.
+    pub fn since(&self) -> Option<Instant> {
+        self.backlog.front().map(|oldest| oldest.since)
+    }
+
+    /// Queues a request, or refuses it if what is ahead will take until after its deadline.
+    pub fn push(&mut self, request: Queued) {
+        if self.rates.len() == RATES && !self.backlog.is_empty() {
+            let rate = self.rates.iter().copied().fold(0.0, f64::max);
+            let ahead = self.bytes as u64 + self.window.in_flight();
+            if ahead as f64 > rate * (request.deadline - request.since).as_secs_f64() {
+                return request.refuse(queue_too_long());
+            }
+        }
+        self.ops += request.draft.len();
+        self.bytes += request.draft.bytes();
+        self.backlog.push_back(request);
+    }
+
+    fn pop(&mut self) -> Option<Queued> {
+        let request = self.backlog.pop_front()?;
+        self.ops -= request.draft.len();
+        self.bytes -= request.draft.bytes();
+        Some(request)
+    }
+
+    /// Drops the oldest requests while nobody waits for them.
+    pub fn drop_cancelled(&mut self) {
+        while self.backlog.front().is_some_and(|oldest| oldest.reply.is_closed()) {
+            self.pop();
+        }
+    }
+
+    /// An entry gathers no more than the window holds.
+    fn entry_bytes_max(&self, configured: usize) -> usize {
+        self.window.bytes().min(configured as u64) as usize
+    }
+
+    /// Whether there is a next entry, and the window has room for it, where an entry gathers up to `bytes_max`.
+    pub fn next_fits(&self, bytes_max: usize) -> bool {
+        let bytes =
+            |oldest: &Queued| oldest.draft.bytes().max(self.bytes.min(self.entry_bytes_max(bytes_max)));
+        self.backlog.front().is_some_and(|oldest| self.window.fits(bytes(oldest) as u64))
+    }
+
+    /// Takes the next entry out.
+    pub fn take(&mut self, ops_max: usize, bytes_max: usize, now: Instant) -> (Batch, Vec<Waiting>, Ticket) {
+        let bytes_max = self.entry_bytes_max(bytes_max);
+        let mut batch = Batch::default();
+        let mut waiting = Vec::new();
+        while let Some(first) = self.backlog.front() {
+            let (ops, bytes) = (first.draft.len(), first.draft.bytes());
+            // A first request always goes in, however large: one request is never split.
+            let over = batch.len() + ops > ops_max || batch.bytes() + bytes > bytes_max;
+            if !batch.is_empty() && (over || !batch.has_room(bytes)) {
+                break;
+            }
+            if let Some(Queued { draft, reply, room, .. }) = self.pop() {
+                let op_count = u32::try_from(ops).unwrap_or(u32::MAX);
+                let first_op = batch.append(draft);
+                waiting.push(Waiting { first_op, op_count, reply, room });
+            }
+            self.drop_cancelled();
+        }
+        self.inflight += 1;
+        self.closed = Some(now);
+        let flight = self.window.send(batch.bytes() as u64, now);
+        (batch, waiting, Ticket { size: self.size, flight, is_saturated: !self.backlog.is_empty() })
+    }
+
+    /// An entry in flight has been answered.
+    pub fn settled(&mut self, ticket: Ticket, now: Instant) {
+        self.inflight -= 1;
+        let rate = self.window.answered(ticket.flight, now);
+        if !self.is_in_use() || !ticket.is_saturated {
+            self.rates.clear();
+        } else {
+            self.rates.truncate(RATES - 1);
+            self.rates.push_front(rate);
+        }
+    }
+
+    /// Refuses the requests whose deadline has come, and returns the earliest deadline of the others.
+    pub fn refuse_overdue(&mut self, now: Instant) -> Option<Instant> {
+        for _ in 0..self.backlog.len() {
+            match self.pop()? {
+                request if request.deadline <= now => request.refuse(queue_too_long()),
+                request => {
+                    self.ops += request.draft.len();
+                    self.bytes += request.draft.bytes();
+                    self.backlog.push_back(request);
+                }
+            }
+        }
+        self.backlog.iter().map(|request| request.deadline).min()
+    }
+
+    pub fn refuse_all(&mut self, why: &Error) {
+        while let Some(request) = self.pop() {
+            request.refuse(why.clone());
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! How many bytes may be in flight: as many as a link or a disk was measured to carry in a target time.
+
+use std::{ops::RangeInclusive, time::Duration};
+
+use tokio::time::Instant;
+
+/// The bytes in flight, and their limit.
+#[derive(Clone, Debug)]
+pub struct Window {
+    target: Duration,
+    limits: RangeInclusive<u64>,
+    bytes: u64,
+    in_flight: u64,
+    /// All bytes that were answered.
+    delivered: u64,
+}
+
+/// Something that was sent and is not answered.
+#[derive(Clone, Copy, Debug)]
+pub struct Flight {
+    bytes: u64,
+    sent: Instant,
+    delivered_before: u64,
+}
+
+impl Window {
+    /// A window of `bytes` at first, which stays within `limits`.
+    #[must_use]
+    pub const fn new(target: Duration, bytes: u64, limits: RangeInclusive<u64>) -> Self {
+        Self { target, limits, bytes, in_flight: 0, delivered: 0 }
+    }
+
+    /// The limit now.
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Bytes that were sent and are not answered.
+    #[must_use]
+    pub const fn in_flight(&self) -> u64 {
+        self.in_flight
+    }
+
+    /// Whether so many more bytes may be sent. With nothing in flight, any number may.
+    #[must_use]
+    pub const fn fits(&self, bytes: u64) -> bool {
+        self.in_flight == 0 || self.in_flight + bytes <= self.bytes
+    }
+
+    /// Counts bytes that are sent now.
+    pub fn send(&mut self, bytes: u64, now: Instant) -> Flight {
+        self.in_flight += bytes;
+        Flight { bytes, sent: now, delivered_before: self.delivered }
+    }
+
+    /// Counts an answer, and returns the bytes a second that were carried while it was awaited.
+    pub fn answered(&mut self, flight: Flight, now: Instant) -> f64 {
+        self.in_flight -= flight.bytes;
+        self.delivered += flight.bytes;
+        let took = (now - flight.sent).max(Duration::from_micros(1));
+        let rate = (self.delivered - flight.delivered_before) as f64 / took.as_secs_f64();
+        let carried = (rate * self.target.as_secs_f64()) as u64;
+        // After a quick answer, a low rate only means that there was little to send.
+        let bytes = if took > self.target { carried } else { carried.max(self.bytes) };
+        self.bytes = bytes.clamp(*self.limits.start(), *self.limits.end());
+        rate
+    }
+
+    /// Forgets what is in flight, whose answers nobody waits for any more.
+    pub const fn abandon(&mut self) {
+        self.in_flight = 0;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use super::*;
+
+    const PIECE: u64 = 1_000;
+
+    /// The window after a minute of full load on a link of this rate and latency.
+    fn settled(window: &mut Window, bytes_per_sec: u64, latency: Duration) -> u64 {
+        let (mut now, mut flights) = (Instant::now(), VecDeque::new());
+        let (end, mut link_free) = (now + Duration::from_secs(60), now);
+        window.abandon();
+        while now < end {
+            while window.fits(PIECE) {
+                link_free = link_free.max(now) + Duration::from_micros(PIECE * 1_000_000 / bytes_per_sec);
+                flights.push_back((window.send(PIECE, now), link_free + latency));
+            }
+            let (flight, answered) = flights.pop_front().unwrap();
+            now = answered;
+            window.answered(flight, now);
+        }
+        window.bytes()
+    }
+
+    #[test]
+    fn the_window_follows_the_rate_up_and_down_whatever_the_latency() {
+        let mut window = Window::new(Duration::from_secs(4), 2_000, 1_000..=1_000_000);
+        for (rate, latency_ms) in [(50_000, 0), (10_000, 0), (100_000, 2_000), (5_000, 100)] {
+            let bytes = settled(&mut window, rate, Duration::from_millis(latency_ms));
+            assert!((rate * 36 / 10..=rate * 44 / 10).contains(&bytes), "{bytes} at {rate} a second");
+        }
+        assert_eq!(settled(&mut window, 1_000_000, Duration::ZERO), 1_000_000);
+    }
+
+    #[test]
+    fn little_to_send_does_not_shrink_the_window() {
+        let (mut window, now) = (Window::new(Duration::from_secs(4), 500_000, 0..=u64::MAX), Instant::now());
+        let flight = window.send(10, now);
+        window.answered(flight, now + Duration::from_secs(1));
+        assert_eq!((window.bytes(), window.in_flight()), (500_000, 0));
+    }
+}
