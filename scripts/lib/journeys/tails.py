@@ -119,7 +119,11 @@ class Watch(Connected):
         # Unlike readline(), read1() tells a broken transfer from its end.
         while piece := response.read1():
             *lines, rest = (rest + piece).split(b"\n")
-            self.take(rows_of(json.loads(line[5:]) for line in lines if line.startswith(b"data:")))
+            documents = [json.loads(line[5:]) for line in lines if line.startswith(b"data:")]
+            # A member that has lost its leader ends the watch with a problem document.
+            problems = [document for document in documents if "seq" not in document]
+            expect(all(problem["status"] == 503 for problem in problems), "a watch ends only with 503", problems)
+            self.take(rows_of(document for document in documents if "seq" in document))
 
 
 class LokiTail(Connected):

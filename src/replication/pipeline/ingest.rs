@@ -282,7 +282,14 @@ impl Permit {
                 .retry_after(Duration::from_secs(1)));
         }
         let lost = |_| Err(Error::new(Code::OutcomeUnknown, "the node stopped before it could answer"));
-        let answer = answer.await.unwrap_or_else(lost);
+        let answer = answer.await.unwrap_or_else(lost).map_err(|error| match error.code() {
+            // The queue stood still for another reason than load.
+            Code::Overloaded if !self.admission.consensus.is_led() => {
+                let why = "no leader with a quorum was found in time; nothing was written";
+                Error::new(Code::NoQuorum, why).retry_after(Duration::from_secs(1))
+            }
+            _ => error,
+        });
         if let Some(since) = since {
             match answer {
                 Ok(Written { first_seq, count, replayed, proposed }) => {

@@ -205,6 +205,7 @@ impl<'a> Append<'a> {
         }
         // `begin` has just checked for a small request, and one that is refused is submitted again.
         let mut is_checked = Size::of(draft.bytes()) == Size::Small;
+        let mut first_refusal = None;
         loop {
             if !std::mem::take(&mut is_checked) {
                 wait_until_writable(app, &mut seat).await?;
@@ -237,8 +238,11 @@ impl<'a> Append<'a> {
                         && problem.status() == 503
                         && seat.patience.pause(began).await =>
                 {
+                    first_refusal.get_or_insert(problem);
                     copy
                 }
+                // Whatever refused the request before has used its time up.
+                _ if is_overloaded => return Err(first_refusal.unwrap_or(problem)),
                 _ => return Err(problem),
             };
         }

@@ -285,3 +285,21 @@ fn slow_syncs_and_purges_leave_every_member_ready() {
         assert_eq!(cluster.leader(), Some(leader));
     });
 }
+
+#[test]
+fn a_write_that_runs_out_of_time_without_a_quorum_is_not_told_of_overload() {
+    sim::runtime(1).block_on(async {
+        let cluster = cluster(1, 3, Sabotage::default()).start().await;
+        cluster.wait_settled().await;
+        let alone = cluster.follower();
+        cluster.cut_off(alone);
+        let queued = async {
+            sleep(secs(2)).await;
+            let mut draft = Draft::new();
+            draft.put(b"second", b"value").unwrap();
+            cluster[alone].ingest().permit(0).unwrap().waiting_at_most(secs(1)).submit(draft).await
+        };
+        let (_, refusal) = tokio::join!(put(&cluster[alone], "first", 10), queued);
+        assert_eq!(refusal.unwrap_err().code(), Code::NoQuorum);
+    });
+}
