@@ -292,7 +292,7 @@ mod tests {
 
     /// For tests in which only the number of entries in flight matters.
     fn ticket(size: Size) -> Ticket {
-        let flight = Window::new(Duration::ZERO, 0, 0..=0).send(0, Instant::now() + WAIT_MAX);
+        let flight = Window::new(Duration::ZERO, 0, 0..=0).send(0, Instant::now());
         Ticket { size, flight, is_saturated: false }
     }
 
@@ -475,21 +475,6 @@ mod tests {
         gathering.settled(first, now);
         assert_eq!(closed_ops(gathering.close(now)), Some(vec![(0, 1)]));
         assert!(!gathering.gathers());
-    }
-
-    /// The journey met a request that waited 7.8 s for an entry, which then took 7.4 s.
-    #[test]
-    fn after_a_very_slow_entry_only_requests_with_time_left_go_into_the_next() {
-        let (mut gathering, gauge, start) = (Gathering::new(BOUNDS), Gauge::new("batch"), Instant::now());
-        gathering.add(write(1), &gauge, start);
-        let slow = gathering.close(start).unwrap().ticket;
-        let mut answers = [1, 4].map(|secs| {
-            let (write, answer) = request(1, b"value", start + Duration::from_secs(secs));
-            gathering.add(write, &gauge, start + Duration::from_secs(secs));
-            answer
-        });
-        gathering.settled(slow, start + Duration::from_secs(7));
-        assert_eq!(answers.each_mut().map(refusal), [Some(Code::Overloaded), None]);
     }
 
     #[test]

@@ -154,12 +154,6 @@ impl Queue {
     pub fn settled(&mut self, ticket: Ticket, now: Instant) {
         self.inflight -= 1;
         let rate = self.window.answered(ticket.flight, now);
-        // After a sudden slowdown the next entry is as late, until the windows of all members have shrunk. That time counts
-        // against the deadlines of the requests that would go into it.
-        let excess = (now - ticket.flight.sent()).saturating_sub(IN_FLIGHT_TIME).min(IN_FLIGHT_TIME);
-        if !excess.is_zero() {
-            self.refuse_overdue(now + excess);
-        }
         if !self.is_in_use() || !ticket.is_saturated {
             self.rates.clear();
         } else {

@@ -23,14 +23,6 @@ pub struct Flight {
     delivered_before: u64,
 }
 
-impl Flight {
-    /// When it was sent.
-    #[must_use]
-    pub const fn sent(&self) -> Instant {
-        self.sent
-    }
-}
-
 impl Window {
     /// A window of `bytes` at first, which stays within `limits`.
     #[must_use]
