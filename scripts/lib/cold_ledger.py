@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import gzip
-import http.client
 import json
 import sys
 import tempfile
@@ -13,7 +12,7 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
-from local_nodes import BIN, Node, wait_until
+from local_nodes import BIN, Connection, Node, wait_until
 
 TIERED: dict[str, object] = {"storage.tiering.local_bytes_max": 1, "storage.tiering.age_threshold_secs": 0}
 
@@ -40,10 +39,8 @@ class Ledger:
         wait_until("the node starts", lambda: self.node.ask("/readyz")[0] == 200)
 
     def call(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> tuple[int, bytes]:
-        with closing(http.client.HTTPConnection("127.0.0.1", self.node.port, 300)) as connection:
-            connection.request("GET" if body is None else "POST", path, body, {"Content-Type": content_type})
-            answer = connection.getresponse()
-            return answer.status, answer.read()
+        with closing(Connection("127.0.0.1", self.node.port, 300)) as connection:
+            return connection.call("GET" if body is None else "POST", path, body, Content_Type=content_type)
 
     def json(self, path: str, body: bytes | None = None, content_type: str = "text/plain") -> Any:
         status, answer = self.call(path, body, content_type)

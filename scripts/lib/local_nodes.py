@@ -8,10 +8,12 @@ import os
 import queue
 import socket
 import subprocess
+import sys
+import tempfile
 import threading
 import time
-from collections.abc import Callable, Sequence
-from contextlib import ExitStack, closing, suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -152,3 +154,48 @@ class Node:
 
     def serves(self) -> bool:
         return [self.ask("/key", b"value")[0], self.ask("/key")[0], self.ask("/readyz")[0]] == [201, 200, 200]
+
+
+class Connection(http.client.HTTPConnection):
+    """A connection to a node, for many requests."""
+
+    def call(self, method: str, path: str, body: bytes | None = None, **headers: str) -> tuple[int, bytes]:
+        self.request(method, path, body, {name.replace("_", "-"): text for name, text in headers.items()})
+        answer = self.getresponse()
+        return answer.status, answer.read()
+
+    def json(self, method: str, path: str, body: bytes | None = None, content_type: str = "application/json") -> Any:
+        """Exit unless the request succeeds."""
+        status, answer = self.call(method, path, body, Content_Type=content_type)
+        if status >= 300:
+            sys.exit(f"{method} {path}: {status} {answer.decode()}")
+        return json.loads(answer or "null")
+
+
+@contextmanager
+def running(node: Node, settings: dict[str, object] | None = None) -> Iterator[Connection]:
+    """Run a node alone, on the data that it has."""
+    with ExitStack() as stack:
+        node.start(stack, [], settings)
+        wait_until("the node starts", lambda: node.ask("/readyz")[0] == 200)
+        yield stack.enter_context(closing(Connection(node.host, node.port, 120)))
+
+
+@contextmanager
+def new_nodes(
+    count: int, round_trip: float | None = None, programs: Path = BIN, share_archive: bool = False
+) -> Iterator[list[Node]]:
+    """Run a cluster in a temporary directory."""
+    with tempfile.TemporaryDirectory() as place, ExitStack() as stack:
+        nodes = [Node(Path(place), number + 1, round_trip) for number in range(count)]
+        settings: dict[str, object] = {"storage.archive_dir": f"{place}/archive"} if share_archive else {}
+        for node in nodes:
+            node.start(stack, [peer.address for peer in nodes], settings, programs=programs)
+        wait_until("all nodes serve", lambda: all(node.serves() for node in nodes))
+        yield nodes
+
+
+def cpu_seconds(*nodes: Node) -> float:
+    """Return the user and system time so far, with that of threads which have ended."""
+    stats = [Path(f"/proc/{node.process.pid}/stat").read_text().rpartition(")")[2].split() for node in nodes]
+    return sum(int(stat[11]) + int(stat[12]) for stat in stats) / os.sysconf("SC_CLK_TCK")
