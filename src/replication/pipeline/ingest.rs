@@ -282,9 +282,11 @@ impl Permit {
                 .retry_after(Duration::from_secs(1)));
         }
         let lost = |_| Err(Error::new(Code::OutcomeUnknown, "the node stopped before it could answer"));
+        // The request may have spent a part of its time before it was submitted.
+        let waited = || WAIT_MAX.max(self.wait_max).saturating_sub(deadline.duration_since(Instant::now()));
         let answer = answer.await.unwrap_or_else(lost).map_err(|error| match error.code() {
             // The queue stood still for another reason than load.
-            Code::Overloaded if !self.admission.consensus.is_led() => {
+            Code::Overloaded if self.admission.consensus.had_outage_within(waited()) => {
                 let why = "no leader with a quorum was found in time; nothing was written";
                 Error::new(Code::NoQuorum, why).retry_after(Duration::from_secs(1))
             }

@@ -30,6 +30,7 @@ mod log_events;
 pub mod log_store;
 mod members;
 mod network;
+mod outages;
 mod purge;
 mod read_index;
 mod replay;
@@ -148,6 +149,7 @@ pub struct Consensus {
     commit_times: Arc<CommitTimes>,
     entry_bytes: Arc<EntryBytes>,
     leader_changes: Arc<AtomicU64>,
+    last_outage: Arc<parking_lot::Mutex<Option<tokio::time::Instant>>>,
     stall: watch::Sender<Option<Stall>>,
     retired: watch::Sender<Option<LogIndex>>,
     network: Arc<dyn Network>,
@@ -261,7 +263,7 @@ impl Consensus {
         let retired = watch::Sender::new(None);
         env.tasks
             .let_run("purge", purge_what_is_sealed(raft.clone(), wal, boundaries, retired.subscribe(), keep));
-        Ok(Self {
+        let consensus = Self {
             raft,
             me,
             sole_voter,
@@ -275,6 +277,7 @@ impl Consensus {
             commit_times,
             entry_bytes,
             leader_changes: Arc::default(),
+            last_outage: Arc::default(),
             stall,
             retired,
             network: env.network.clone(),
@@ -282,7 +285,9 @@ impl Consensus {
             lease,
             silence_max: longest_lease,
             sabotage,
-        })
+        };
+        env.tasks.let_run("outages", outages::watch(consensus.clone()));
+        Ok(consensus)
     }
 
     /// Has the log up to an entry purged as soon as that is sealed, whatever `wal.keep_bytes` says.

@@ -1,4 +1,7 @@
 //! How many bytes may be in flight: as many as a link or a disk was measured to carry in a target time.
+//!
+//! Several senders may share one link, and whoever finds it idle measures all of its rate. So a window grows only half of the
+//! way, as a factor, towards what was measured, and a measurement is forgotten after the target time.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -13,6 +16,8 @@ pub struct Window {
     in_flight: u64,
     /// All bytes that were answered.
     delivered: u64,
+    /// When `bytes` was last set.
+    measured: Option<Instant>,
 }
 
 /// Something that was sent and is not answered.
@@ -27,7 +32,7 @@ impl Window {
     /// A window of `bytes` at first, which stays within `limits`.
     #[must_use]
     pub const fn new(target: Duration, bytes: u64, limits: RangeInclusive<u64>) -> Self {
-        Self { target, limits, bytes, in_flight: 0, delivered: 0 }
+        Self { target, limits, bytes, in_flight: 0, delivered: 0, measured: None }
     }
 
     /// The limit now.
@@ -59,12 +64,16 @@ impl Window {
         self.in_flight -= flight.bytes;
         self.delivered += flight.bytes;
         let took = (now - flight.sent).max(Duration::from_micros(1));
-        let rate = (self.delivered - flight.delivered_before) as f64 / took.as_secs_f64();
-        let carried = (rate * self.target.as_secs_f64()) as u64;
-        // After a quick answer, a low rate only means that there was little to send.
-        let bytes = if took > self.target { carried } else { carried.max(self.bytes) };
-        self.bytes = bytes.clamp(*self.limits.start(), *self.limits.end());
-        rate
+        let delivered = (self.delivered - flight.delivered_before) as f64;
+        let factor = self.target.div_duration_f64(took);
+        let bytes = (delivered * factor.min(factor.sqrt())) as u64;
+        let is_old = now - *self.measured.get_or_insert(now) > self.target;
+        // After a quick answer, a low rate may only mean that there was little to send.
+        if took > self.target || is_old || bytes >= self.bytes {
+            self.bytes = bytes.clamp(*self.limits.start(), *self.limits.end());
+            self.measured = Some(now);
+        }
+        delivered / took.as_secs_f64()
     }
 
     /// Forgets what is in flight, whose answers nobody waits for any more.
@@ -106,6 +115,20 @@ mod tests {
             assert!((rate * 36 / 10..=rate * 44 / 10).contains(&bytes), "{bytes} at {rate} a second");
         }
         assert_eq!(settled(&mut window, 1_000_000, Duration::ZERO), 1_000_000);
+    }
+
+    /// A link became narrow under light load, and a burst then put 13 s of it in flight.
+    #[test]
+    fn an_old_measurement_is_forgotten() {
+        let (mut window, mut now) = (Window::new(Duration::from_secs(4), 0, 0..=u64::MAX), Instant::now());
+        let mut send = |bytes, took_ms| {
+            let flight = window.send(bytes, now);
+            now += Duration::from_millis(took_ms);
+            window.answered(flight, now);
+            window.bytes()
+        };
+        assert_eq!(send(1_000_000, 10), 20_000_000);
+        assert_eq!([(); 5].map(|()| send(10_000, 1_000))[3..], [20_000_000, 20_000]);
     }
 
     #[test]

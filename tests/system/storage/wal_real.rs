@@ -86,8 +86,12 @@ fn files_are_allocated_for_large_groups_and_filled_for_small_ones() {
     let wal = Wal::open(&env, Path::new("/wal"), WalOptions::new(config, Driver::Thread)).unwrap();
     (0..10).for_each(|index| append(&wal, vec![entry(index, 100 * KIB)]));
     assert_eq!(calls.try_iter().last(), Some(Call::SetLen));
-    (10..280).for_each(|index| append(&wal, vec![entry(index, 100)]));
-    assert_eq!(calls.try_iter().last(), Some(Call::Write));
+    // A file that the writer already waits for is only allocated, so on a busy machine it may take several files.
+    let is_filled = (10..100_000).any(|index| {
+        append(&wal, vec![entry(index, 100)]);
+        calls.try_iter().any(|call| call == Call::Write)
+    });
+    assert!(is_filled);
 }
 
 /// A lone caller may write for itself: what it wrote is durable when it returns, what others queue meanwhile
