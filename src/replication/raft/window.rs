@@ -7,6 +7,11 @@ use std::{ops::RangeInclusive, time::Duration};
 
 use tokio::time::Instant;
 
+/// A window is at most so many times what was carried. The next bytes may compress far worse than those.
+const GROWTH_MAX: f64 = 4.0;
+/// An answer within this part of the target time is quick.
+const QUICK_PARTS: u32 = 16;
+
 /// The bytes in flight, and their limit.
 #[derive(Clone, Debug)]
 pub struct Window {
@@ -66,10 +71,10 @@ impl Window {
         let took = (now - flight.sent).max(Duration::from_micros(1));
         let delivered = (self.delivered - flight.delivered_before) as f64;
         let factor = self.target.div_duration_f64(took);
-        let bytes = (delivered * factor.min(factor.sqrt())) as u64;
+        let bytes = (delivered * factor.min(factor.sqrt()).min(GROWTH_MAX)) as u64;
         let is_old = now - *self.measured.get_or_insert(now) > self.target;
         // After a quick answer, a low rate may only mean that there was little to send.
-        if took > self.target || is_old || bytes >= self.bytes {
+        if took > self.target / QUICK_PARTS || is_old || bytes >= self.bytes {
             self.bytes = bytes.clamp(*self.limits.start(), *self.limits.end());
             self.measured = Some(now);
         }
@@ -119,7 +124,7 @@ mod tests {
 
     /// A link became narrow under light load, and a burst then put 13 s of it in flight.
     #[test]
-    fn an_old_measurement_is_forgotten() {
+    fn an_old_measurement_is_forgotten_and_a_slow_answer_counts_at_once() {
         let (mut window, mut now) = (Window::new(Duration::from_secs(4), 0, 0..=u64::MAX), Instant::now());
         let mut send = |bytes, took_ms| {
             let flight = window.send(bytes, now);
@@ -127,15 +132,16 @@ mod tests {
             window.answered(flight, now);
             window.bytes()
         };
-        assert_eq!(send(1_000_000, 10), 20_000_000);
-        assert_eq!([(); 5].map(|()| send(10_000, 1_000))[3..], [20_000_000, 20_000]);
+        assert_eq!(send(1_000_000, 10), 4_000_000);
+        assert_eq!([(); 21].map(|()| send(10_000, 200))[19..], [4_000_000, 40_000]);
+        assert_eq!([send(1_000_000, 10), send(10_000, 1_000)], [4_000_000, 20_000]);
     }
 
     #[test]
     fn little_to_send_does_not_shrink_the_window() {
         let (mut window, now) = (Window::new(Duration::from_secs(4), 500_000, 0..=u64::MAX), Instant::now());
         let flight = window.send(10, now);
-        window.answered(flight, now + Duration::from_secs(1));
+        window.answered(flight, now + Duration::from_millis(100));
         assert_eq!((window.bytes(), window.in_flight()), (500_000, 0));
     }
 }
