@@ -7,9 +7,10 @@ use std::{path::PathBuf, time::Duration};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use input::events::StreamName;
 
-use self::text::{key_prefix, rate, ratio, time, time_or_none};
+use self::text::{key_prefix, prefix, rate, ratio, time, time_or_none};
 use crate::{
     check::CheckArgs,
+    compare::CompareArgs,
     corpus::Input,
     http::Patience,
     peer::command::PeerArgs,
@@ -35,7 +36,7 @@ pub struct Cli {
 const EXIT_CODES: &str = "\
 Exit codes:
     0  success: all checks passed
-    1  failure: no responses, an acknowledged write lost or wrong, or a target missed
+    1  failure: no responses, an acknowledged write lost or wrong, a target missed, or most of a --rate not sent
     2  usage error; nothing was run
   130  ended by Ctrl-C, 143 by SIGTERM, 129 by SIGHUP: what was done until then is reported";
 
@@ -64,8 +65,10 @@ pub enum Command {
     /// Compare an NDJSON file, or a journal of acknowledged writes, with what the server holds; exits 1 when
     /// they differ.
     Verify(VerifyArgs),
-    /// Start nodes and measure the performance targets in a file; exits 1 if one is missed.
+    /// Measure this build's performance targets on new nodes, or your own need on a running cluster; exits 1 on a miss.
     Check(CheckArgs),
+    /// Set two runs that were saved with --json side by side.
+    Compare(CompareArgs),
     /// Try settings on this machine with your records, and write a TOML file of those that help beyond measurement noise.
     Tune(TuneArgs),
     /// Measure each profile against `balanced`, on the workload that it is made for.
@@ -87,7 +90,7 @@ pub struct Common {
     /// Ask the servers who leads (GET /leader), connect there, and ask again when refused or cut off.
     #[arg(long)]
     pub leader_aware: bool,
-    /// Connections [default: 64, bulk and events 4].
+    /// Connections [default: 64, bulk and events 4; --sweep adds more when it needs them].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: Option<u16>,
     /// How the load is sent; grpc is scribe.v1 and implies --http 2.
@@ -137,7 +140,10 @@ pub struct Length {
 /// Which keys are written and read.
 #[derive(Debug, Args)]
 pub struct KeyChoice {
-    /// Bytes of a key.
+    /// Begin every key with this text, such as loadgen/, to keep the keys apart from a ledger's others.
+    #[arg(long, value_name = "TEXT", value_parser = prefix)]
+    pub prefix: Option<String>,
+    /// Bytes of a key, without its prefix.
     #[arg(long, default_value_t = 16)]
     pub key_bytes: usize,
     /// Which keys: sequential, uniform, or `zipfian[:EXPONENT]` [default: sequential; get, cas uniform].

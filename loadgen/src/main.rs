@@ -2,13 +2,14 @@
 //! checks that what they acknowledged is there.
 //!
 //! `args` is what can be asked for, `plan` what it means; `run`, `sweep`, `load`, `verify` and `truth` carry it
-//! out, `embedded` without any server, `check` holds runs against targets, `tune` compares settings, and `report` shows
-//! what was measured.
+//! out, `embedded` without any server, `check` holds runs against targets, `need` judges a running cluster, `tune` compares
+//! settings, `report` shows what was measured, and `compare` sets two reports side by side.
 //! The program shares the machine's cores with the server it measures, so it speaks raw HTTP and runs on one
 //! thread by default.
 
 mod args;
 mod check;
+mod compare;
 mod corpus;
 mod credentials;
 mod embedded;
@@ -20,12 +21,14 @@ mod lines;
 mod load;
 mod machine;
 mod measured;
+mod need;
 mod nodes;
 mod observe;
 mod peer;
 mod plan;
 mod process;
 mod progress;
+mod relay;
 mod report;
 mod run;
 mod scrape;
@@ -60,7 +63,7 @@ use crate::{
     plan::Task,
     progress::Bar,
     report::Page,
-    run::{Outcome, Plan},
+    run::{Limit, Outcome, Plan, Workload},
     signals::{Signal, Signals},
     storage::StorageWatch,
     verify::VerifyPlan,
@@ -133,6 +136,7 @@ fn main() -> ExitCode {
             None => verify(args),
         },
         Command::Check(args) => check::check(&args),
+        Command::Compare(args) => compare::compare(&args),
         Command::Tune(args) => tune::tune(&args),
         Command::Profiles(args) => tune::profiles::compare(&args),
         Command::Embedded(args) => run_embedded(&args),
@@ -175,18 +179,10 @@ fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
     if let Some(path) = &task.report {
         report::try_page(path).map_err(Failure::Usage)?;
     }
-    let Plan { targets, timeout, connections, threads, .. } = &task.plan;
-    let files = (connections + threads * FILES_OF_A_THREAD + OTHER_FILES) as u64;
-    if let Some(allowed) = process::allow_open_files(files) {
-        return Err(Failure::Usage(format!(
-            "--connections {connections} needs {files} open files, {allowed} are allowed: raise the limit (ulimit -n)"
-        )));
+    prepare(&task.plan)?;
+    if task.plan.peer.is_none() && (task.fill || task.plan.workload != Workload::Get) {
+        warn_of_other_records(&task.plan)?;
     }
-    match &task.plan.peer {
-        None => block_on(async { ledger::agree(targets, None, *timeout).await.map_err(Failure::Usage) })?,
-        // Whoever cannot be reached, or does not want us, says so now.
-        Some(_) => count(&task.plan).map(Some)?,
-    };
     if task.fill {
         fill_keys(&task)?;
     }
@@ -204,6 +200,48 @@ fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
         };
     }
     measure(task)
+}
+
+/// How many files a run with so many connections opens.
+fn files_for(plan: &Plan, connections: usize) -> u64 {
+    (connections + plan.threads * FILES_OF_A_THREAD + OTHER_FILES) as u64
+}
+
+/// Makes sure that the connections can be opened, and that all servers are of one ledger.
+fn prepare(plan: &Plan) -> Result<(), Failure> {
+    let (Plan { targets, timeout, connections, .. }, files) = (plan, files_for(plan, plan.connections));
+    if let Some(allowed) = process::allow_open_files(files) {
+        return Err(Failure::Usage(format!(
+            "--connections {connections} needs {files} open files, {allowed} are allowed: raise the limit (ulimit -n)"
+        )));
+    }
+    match &plan.peer {
+        None => {
+            block_on(async { ledger::agree(targets, None, *timeout).await.map_err(Failure::Usage) }).map(drop)
+        }
+        // Whoever cannot be reached, or does not want us, says so now.
+        Some(_) => count(plan).map(drop),
+    }
+}
+
+/// `SCRIBE_SERVER` may name a ledger that is in use, and nothing is ever taken out of one.
+fn warn_of_other_records(plan: &Plan) -> Result<(), Failure> {
+    let Some((url, records)) = block_on(async { Ok(ledger::in_use(&plan.targets, plan.timeout).await) })?
+    else {
+        return Ok(());
+    };
+    let has = records.map_or_else(
+        || "may have other records".to_owned(),
+        |records| format!("already has {} records", report::units::count(records)),
+    );
+    let adds = match (&plan.stream, plan.records.keys.prefix()) {
+        (Some(stream), _) => format!("events to the stream {stream}"),
+        _ if plan.file.is_some() || plan.corpus.is_some() => "keys".to_owned(),
+        (None, "") => "keys without a prefix (--prefix sets one)".to_owned(),
+        (None, prefix) => format!("keys that begin with {prefix}"),
+    };
+    note(&format!("warning: the ledger at {url} {has}, and this run permanently adds {adds}"));
+    Ok(())
 }
 
 /// Runs a task and shows what it measured.
@@ -226,6 +264,9 @@ fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Fail
         Some(failure) => Err(failure),
         None if measured.nothing_written() => {
             Err(Failure::Failed("in the measured time, not one write was acknowledged".to_owned()))
+        }
+        None if measured.is_limited_by_generator() => {
+            Err(Failure::Failed(format!("most requests were not sent: {}", report::why_not_sent(measured))))
         }
         None if answered && !broken => Ok(ExitCode::SUCCESS),
         None => Ok(ExitCode::FAILURE),
@@ -251,6 +292,11 @@ fn carry_out(task: &Task, observer: &mut dyn Observer) -> Result<(Measured, Opti
         run::run(task.plan.clone(), observer).map_err(Failure::Failed)?;
     let mut failure = failure.map(Failure::Failed);
     measured.plan = task.about.clone();
+    match task.plan.limit {
+        Limit::Time(time) => _ = measured.plan.insert("duration_secs".to_owned(), time.as_secs_f64().into()),
+        Limit::Count(count) => _ = measured.plan.insert("count".to_owned(), count.into()),
+        Limit::File => {}
+    }
     if let Some([p50, p99, max]) = late_us {
         measured.plan.insert("sent_late_us".to_owned(), json!({"p50": p50, "p99": p99, "max": max}));
     }

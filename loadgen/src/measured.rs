@@ -7,6 +7,9 @@ use std::{collections::BTreeMap, time::Duration};
 use hdrhistogram::Histogram;
 use serde_json::{Map, Value as Json};
 
+/// The kind of failure under which [`Measured::not_sent`] is counted.
+pub const NOT_SENT: &str = "not sent: more was offered than was taken";
+
 /// A finished run.
 #[derive(Clone, Debug)]
 pub struct Measured {
@@ -26,6 +29,8 @@ pub struct Measured {
     pub refused: BTreeMap<String, u64>,
     /// Failed requests by kind whose outcome nobody knows: lost answers, timeouts, 504.
     pub unknown: BTreeMap<String, u64>,
+    /// Requests of an open loop that were due, and found no free connection before the end.
+    pub not_sent: u64,
     /// What the server said to the first failure of a kind, if it said something.
     pub details: BTreeMap<String, String>,
     /// Writes were begun, whatever has become of them.
@@ -247,10 +252,30 @@ impl Measured {
         self.kinds().map(|(_, operations)| operations.records).sum()
     }
 
-    /// Requests that failed, refused or unknown.
+    /// Requests that failed: refused, unknown or not sent.
     #[must_use]
     pub fn failed(&self) -> u64 {
-        self.refused.values().chain(self.unknown.values()).sum()
+        self.refused.values().chain(self.unknown.values()).sum::<u64>() + self.not_sent
+    }
+
+    /// Whether most requests were not sent although the servers answered all others.
+    #[must_use]
+    pub fn is_limited_by_generator(&self) -> bool {
+        self.not_sent > self.requests() + self.precondition_failed && self.not_sent == self.failed()
+    }
+
+    /// The latency that this share of the reads and of the writes did not exceed, whichever is longer.
+    #[must_use]
+    pub fn latency_at(&self, quantile: f64) -> Duration {
+        let each = self.kinds().map(|(_, operations)| operations.latency_us.value_at_quantile(quantile));
+        Duration::from_micros(each.max().unwrap_or(0))
+    }
+
+    /// Whether a queue grew while requests were offered for so long. The last answer then comes twice the median late.
+    #[must_use]
+    pub fn falls_behind(&self, offered: Duration) -> bool {
+        let (median, last) = (self.latency_at(0.5), self.elapsed.saturating_sub(offered));
+        median > offered / 20 && last > median.mul_f64(1.6)
     }
 
     /// Whether writes were begun, and none was acknowledged.
@@ -262,7 +287,10 @@ impl Measured {
     /// The most frequent failure in words; `None` when nothing failed.
     #[must_use]
     pub fn most_frequent_failure(&self) -> Option<String> {
-        let (kind, _) = self.refused.iter().chain(&self.unknown).max_by_key(|(_, count)| **count)?;
+        let Some((kind, _)) = self.refused.iter().chain(&self.unknown).max_by_key(|(_, count)| **count)
+        else {
+            return (self.not_sent > 0).then(|| NOT_SENT.to_owned());
+        };
         Some(self.details.get(kind).map_or_else(|| kind.clone(), |detail| format!("{kind}: {detail}")))
     }
 

@@ -7,7 +7,7 @@
 use std::{
     fs::{self, File},
     io,
-    net::TcpListener,
+    net::{Ipv4Addr, SocketAddr, TcpListener},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -17,7 +17,7 @@ use std::{
 
 use serde_json::Value as Json;
 
-use crate::{Failure, note, signals::Signals};
+use crate::{Failure, note, relay::Relay, signals::Signals};
 
 /// How long a node may take to become ready, and to stop.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -55,6 +55,8 @@ struct Launched {
 struct Running {
     child: Child,
     dir: Directory,
+    /// The way by which the other members reach it, if they are at a distance.
+    _relay: Option<Relay>,
 }
 
 /// A new directory, gone when this is dropped.
@@ -120,39 +122,66 @@ impl Nodes {
     /// # Errors
     /// When it does not start or does not become ready; the message ends with what it said.
     pub fn start(&self) -> Result<Node, String> {
-        self.launch(&[], None).and_then(|launched| self.ready(launched))
+        self.launch(&[], None, None).and_then(|launched| self.ready(launched))
     }
 
     /// As [`Nodes::start`], with this text as the node's configuration file.
     pub fn start_with(&self, config: &str) -> Result<Node, String> {
-        self.launch(&[], Some(config)).and_then(|launched| self.ready(launched))
+        self.launch(&[], Some(config), None).and_then(|launched| self.ready(launched))
     }
 
     /// Starts nodes that form one ledger, and waits until all are ready.
     ///
     /// # Errors
-    /// As [`Nodes::start`], for any of them; the others are stopped with the check.
+    /// As [`Nodes::start`], for any of them.
     pub fn start_group(&self, count: u16) -> Result<Vec<Node>, String> {
-        if count <= 1 {
-            return self.start().map(|node| vec![node]);
+        if count <= 1 { Ok(vec![self.start()?]) } else { self.start_cluster(count, None, Duration::ZERO) }
+    }
+
+    /// As [`Nodes::start_group`], with this configuration file, and members that are `round_trip` apart.
+    pub fn start_cluster(
+        &self,
+        count: u16,
+        config: Option<&str>,
+        round_trip: Duration,
+    ) -> Result<Vec<Node>, String> {
+        let failed = |error| format!("ports for the nodes: {error}");
+        // All ports are held until all are known, so that they differ.
+        let mut places = Vec::new();
+        for _ in 0..count {
+            let held = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(failed)?;
+            let address = held.local_addr().map_err(failed)?;
+            let relay = (!round_trip.is_zero()).then(|| Relay::start(address, round_trip));
+            places.push((address, relay.transpose().map_err(failed)?, held));
         }
-        let ports = free_ports(count).map_err(|error| format!("ports for the nodes: {error}"))?;
-        let address = |port: &u16| format!("127.0.0.1:{port}");
-        let peers = ports.iter().map(address).collect::<Vec<_>>().join(",");
-        let launch = |(port, id): (&u16, u16)| {
-            let flags = ["--node-id", &id.to_string(), "--raft-addr", &address(port), "--peers", &peers];
-            self.launch(&flags.map(str::to_owned), None)
+        let places: Vec<(SocketAddr, Option<Relay>)> =
+            places.into_iter().map(|(own, relay, _)| (own, relay)).collect();
+        let peers =
+            places.iter().map(|(own, relay)| relay.as_ref().map_or(*own, |relay| relay.address).to_string());
+        let peers = peers.collect::<Vec<_>>().join(",");
+        let launch = |((address, relay), id): ((SocketAddr, Option<Relay>), u16)| {
+            let flags =
+                ["--node-id", &id.to_string(), "--raft-addr", &address.to_string(), "--peers", &peers];
+            self.launch(&flags.map(str::to_owned), config, relay)
         };
         // None of them is ready before the others are there.
-        let launched = ports.iter().zip(1..).map(launch).collect::<Result<Vec<_>, _>>()?;
-        launched.into_iter().map(|launched| self.ready(launched)).collect()
+        let launched = places.into_iter().zip(1..).map(launch).collect::<Result<Vec<_>, _>>()?;
+        let pids: Vec<u32> = launched.iter().map(|launched| launched.pid).collect();
+        let group: Result<Vec<Node>, String> =
+            launched.into_iter().map(|launched| self.ready(launched)).collect();
+        group.inspect_err(|_| pids.into_iter().for_each(|pid| self.kill(pid)))
     }
 
     fn ready(&self, Launched { pid, dir, command }: Launched) -> Result<Node, String> {
         Ok(Node { url: self.wait_until_ready(pid, &dir.join("log"))?, pid, dir, command })
     }
 
-    fn launch(&self, more: &[String], config: Option<&str>) -> Result<Launched, String> {
+    fn launch(
+        &self,
+        more: &[String],
+        config: Option<&str>,
+        relay: Option<Relay>,
+    ) -> Result<Launched, String> {
         let dir = Directory::new().map_err(|error| format!("a directory for the node: {error}"))?;
         let at = dir.0.clone();
         let failed = |error: io::Error| format!("starting {}: {error}", self.program.display());
@@ -174,11 +203,14 @@ impl Nodes {
         let founders =
             more.iter().filter(|argument| argument.contains(',')).map(|peers| peers.split(',').count());
         command.env("SCRIBE_CLUSTER_BOOTSTRAP_EXPECT", founders.max().unwrap_or(1).to_string());
+        command.envs(
+            relay.iter().map(|relay| ("SCRIBE_NETWORK_ADVERTISE_RAFT_ADDR", relay.address.to_string())),
+        );
         let pid = {
             let mut running = lock(&self.running);
             let child = command.spawn().map_err(failed)?;
             let pid = child.id();
-            running.push(Running { child, dir });
+            running.push(Running { child, dir, _relay: relay });
             pid
         };
         let command = std::iter::once(self.program.display().to_string()).chain(arguments).collect();
@@ -268,6 +300,24 @@ impl Nodes {
         }
     }
 
+    /// Kills nodes whose data is of no more use, which on a slow disk is far quicker than a stop.
+    ///
+    /// # Errors
+    /// When one had ended by itself; the message ends with what it said.
+    pub fn discard(&self, group: &[Node]) -> Result<(), String> {
+        let ended: Vec<&Node> = group.iter().filter(|node| self.ended(node.pid).is_some()).collect();
+        let outcome = ended.into_iter().map(|node| self.stop(node)).fold(Ok(()), Result::and);
+        group.iter().for_each(|node| self.kill(node.pid));
+        outcome
+    }
+
+    fn kill(&self, pid: u32) {
+        let mut running = lock(&self.running);
+        for mut node in running.extract_if(.., |running| running.child.id() == pid) {
+            let _ = node.child.kill();
+        }
+    }
+
     /// Takes a node out of the list and ends it. Gives how it ended, unless it had to be killed, and its log.
     fn stop_one(&self, pid: u32) -> Option<(Option<ExitStatus>, String)> {
         let mut running = lock(&self.running);
@@ -346,14 +396,6 @@ impl Drop for Directory {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }
-}
-
-/// Ports that were free a moment ago.
-fn free_ports(count: u16) -> io::Result<Vec<u16>> {
-    // All are held until all are known, so that they differ.
-    let held: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<io::Result<_>>()?;
-    held.iter().map(|listener| listener.local_addr().map(|address| address.port())).collect()
 }
 
 /// Where a node that is ready says that it listens.

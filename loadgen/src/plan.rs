@@ -17,7 +17,7 @@ use crate::{
     http::Target,
     peer,
     run::{
-        Http, Limit, Plan, Protocol, Workload,
+        Http, LAST_ANSWERS, Limit, Plan, Protocol, Workload,
         pacing::{Arrivals, Pace},
     },
     shipper::Shipper,
@@ -78,6 +78,7 @@ pub fn task_of(command: &Command) -> Result<Task, String> {
         | Command::Load(_)
         | Command::Verify(_)
         | Command::Check(_)
+        | Command::Compare(_)
         | Command::Tune(_)
         | Command::Profiles(_) => Err("this is no workload of servers".to_owned()),
     }
@@ -147,6 +148,9 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
     if common.choice.keys.is_some() || common.choice.key_space.is_some() {
         return Err("the ledger assigns the keys of events: leave out --keys and --key-space".to_owned());
     }
+    if common.choice.prefix.is_some() {
+        return Err("--prefix is for generated keys: events go to their --stream".to_owned());
+    }
     let parts = Parts {
         name: "events",
         workload: Workload::Bulk { records: args.batch.into(), format: Format::Ndjson },
@@ -200,6 +204,9 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
 /// A task of bulk requests, which are generated unless there is a file.
 fn batch_task(common: &Common, parts: Parts<'_>, file: Option<&Path>) -> Result<Task, String> {
     let Some(file) = file else { return task(common, &parts) };
+    if common.choice.prefix.is_some() {
+        return Err("--prefix is for generated keys: it does not go with --file".to_owned());
+    }
     if common.pacing.sweep {
         return Err("--sweep needs records without end: it does not go with --file".to_owned());
     }
@@ -249,7 +256,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         return Err("--p99-max, --from and --to are for --sweep".to_owned());
     }
     let arrivals = pacing.arrivals.unwrap_or(Arrivals::Constant);
-    let sweep = if pacing.sweep { Some(Search::new(pacing)?) } else { None };
+    let sweep = if pacing.sweep { Some(Search::new(pacing, common.connections.is_some())?) } else { None };
     let truthful = parts.truthful;
     let verify = truthful.is_some_and(|truthful| truthful.verify);
     let journal = truthful.and_then(|truthful| truthful.journal.clone());
@@ -280,6 +287,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         warmup: common.length.warmup,
         timeout: common.patience.timeout,
         stall: common.patience.stall,
+        last_answers: LAST_ANSWERS,
         records,
         first_write: 0,
         filled: parts.fill,
@@ -317,7 +325,8 @@ fn records(common: &Common, workload: Workload, values: &Values) -> Result<Recor
         (_, Order::Zipfian(_)) => Some(KEY_SPACE_DEFAULT),
         (_, Order::Sequential) => None,
     });
-    let keys = Keys::new(common.choice.key_bytes, space, order, common.choice.seed)?;
+    let keys = Keys::new(common.choice.key_bytes, space, order, common.choice.seed)?
+        .after(common.choice.prefix.as_deref())?;
     let text = matches!(workload, Workload::Bulk { format: Format::Ndjson, .. });
     let records = Records { keys, values: values::Values::new(common.choice.seed, values.value_bytes, text) };
     if let Workload::Bulk { records: batch, format } = workload {
@@ -371,6 +380,9 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
     }
     say("keys", plan.records.keys.order().to_string().into());
     say("key_space", plan.records.keys.space().into());
+    if let Some(prefix) = &common.choice.prefix {
+        say("prefix", prefix.as_str().into());
+    }
     say("key_bytes", common.choice.key_bytes.into());
     let sizes = plan.records.values.sizes;
     say("value_bytes", if sizes.min == sizes.max { sizes.min.into() } else { sizes.to_string().into() });
@@ -392,6 +404,11 @@ fn about(name: &str, common: &Common, plan: &Plan) -> Map<String, Json> {
         say("journal", journal.display().to_string().into());
     }
     about
+}
+
+/// How many connections carry `rate` requests a second that each take `latency`, within what one process can well open.
+pub fn connections_for(rate: f64, latency: Duration) -> usize {
+    (rate * latency.as_secs_f64()).ceil().clamp(4.0, 512.0) as usize
 }
 
 /// The plan that writes every key of another once, so that its reads find something.
@@ -456,6 +473,9 @@ mod tests {
             ("bulk --batch 4000000", "--batch"),
             ("put --key-bytes 0", "--key-bytes"),
             ("put --pipeline 2 --http 2", "--streams"),
+            ("put --prefix a?b", "letters"),
+            ("put --prefix ab --key-bytes 1023", "1024"),
+            ("events --prefix a", "--stream"),
             ("put --streams 2", "--http 2"),
             ("put --arrivals poisson", "--rate"),
             ("put --sweep --verify", "--sweep"),

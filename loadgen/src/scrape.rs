@@ -25,8 +25,17 @@ impl Scrape {
 
     /// A counter without labels.
     pub fn counter(&self, name: &str) -> Option<u64> {
-        let sample = self.samples.iter().find(|sample| sample.name == name && sample.labels.is_empty())?;
-        count(sample.value)
+        count(self.value(name, None)?)
+    }
+
+    /// The number of the series with this label, or of the one without labels.
+    pub fn value(&self, name: &str, label: Option<(&str, &str)>) -> Option<f64> {
+        let is_it = |sample: &&Sample| match label {
+            Some((label, value)) => sample.label(label) == Some(value),
+            None => sample.labels.is_empty(),
+        };
+        let sample = self.samples.iter().filter(|sample| sample.name == name).find(is_it)?;
+        Some(sample.value).filter(|value| value.is_finite())
     }
 
     /// The histograms of this name, one for each value of `label`, in the server's order.

@@ -72,7 +72,7 @@ impl ServerWatch {
 }
 
 /// Does the same for each, beside each other: those that do not answer cost their time only once.
-fn all_at_once<T: Send, R: Send>(of: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
+pub fn all_at_once<T: Send, R: Send>(of: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let work = &work;
     thread::scope(|scope| {
         let started: Vec<_> = of.into_iter().map(|one| scope.spawn(move || work(one))).collect();

@@ -3,19 +3,24 @@
 //!
 //! A step is an open loop of a few seconds. It breaks when p99 is above the bound, or when less is answered
 //! than was offered: a server that sheds load does not bear it. A rate is given up when it breaks twice in a row,
-//! because one hiccup of a disk makes a step of any rate break.
+//! because one hiccup of a disk makes a step of any rate break. The second try has as many connections as the rate
+//! needs at the bound, so that this program is not the limit.
+//!
+//! Steps are too short for sealing and archiving, so a longer run with both confirms the result, or lowers it.
 
-use std::{fmt::Write, time::Duration};
+use std::{fmt::Write, sync::mpsc, thread, time::Duration};
 
 use serde_json::{Map, Value as Json, json};
 
 use crate::{
     args::Pacing,
+    credentials,
     measured::{Measured, Operations},
     observe::Silent,
-    plan::Task,
+    plan::{self, Task},
+    process,
     run::{
-        self,
+        self, Http, Limit, Plan, Workload,
         pacing::{Arrivals, Pace},
     },
     signals::Signal,
@@ -34,6 +39,13 @@ const CLOSE: f64 = 1.05;
 const WARMUP: Duration = Duration::from_millis(500);
 /// A thread of ours that is busier than this is what is being measured.
 const BUSY: f64 = 0.9;
+/// The run that confirms a rate is as long as so many steps. A rate that fails it is lowered by this factor, so often.
+const CONFIRMATION_STEPS: u32 = 5;
+const LOWER: f64 = 0.8;
+const CONFIRMATIONS_MAX: usize = 8;
+
+const TOO_FEW_CONNECTIONS: &str = "this program has too few connections: more --connections";
+const TOO_FEW_THREADS: &str = "this program is too slow: more --threads";
 
 /// What to search for.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -42,17 +54,25 @@ pub struct Search {
     to: f64,
     p99_max: Duration,
     arrivals: Arrivals,
+    /// The user has chosen the number of connections.
+    has_fixed_connections: bool,
 }
 
 impl Search {
-    pub fn new(pacing: &Pacing) -> Result<Self, String> {
+    pub fn new(pacing: &Pacing, has_fixed_connections: bool) -> Result<Self, String> {
         let from = pacing.from.unwrap_or(FROM_DEFAULT);
         let to = pacing.to.unwrap_or(TO_DEFAULT.max(from));
         if to < from {
             return Err(format!("--to {to} is below --from {from}"));
         }
         let p99_max = pacing.p99_max.unwrap_or(P99_MAX_DEFAULT);
-        Ok(Self { from, to, p99_max, arrivals: pacing.arrivals.unwrap_or(Arrivals::Constant) })
+        Ok(Self {
+            from,
+            to,
+            p99_max,
+            arrivals: pacing.arrivals.unwrap_or(Arrivals::Constant),
+            has_fixed_connections,
+        })
     }
 }
 
@@ -104,6 +124,7 @@ struct Step {
     p99_us: u64,
     p999_us: u64,
     failed: u64,
+    connections: usize,
     client_cpu_cores: Option<f64>,
     server_cpu_cores: Option<f64>,
     /// Why it broke.
@@ -111,37 +132,47 @@ struct Step {
 }
 
 impl Step {
-    fn of(offered: f64, measured: &Measured, threads: usize, search: &Search) -> Self {
+    /// `quickest` is the time of an answer when nothing waits.
+    fn of(offered: f64, measured: &Measured, plan: &Plan, search: &Search, quickest: Duration) -> Self {
         let mut latency = run::tally::histogram();
         for Operations { latency_us, .. } in measured.reads.iter().chain(&measured.writes) {
             // All histograms have the same bounds, so that adding them cannot fail.
             let _ = latency.add(latency_us);
         }
-        let achieved = latency.len() as f64 / measured.elapsed.as_secs_f64().max(1e-9);
+        // The wait for the last answer is no part of the time in which requests were offered.
+        let time = step_time(plan);
+        let achieved = latency.len() as f64 / time.as_secs_f64();
         let p99_us = latency.value_at_quantile(0.99);
         let client = measured.client_cpu_cores;
         let broke = if latency.is_empty() {
             Some("nothing answered")
-        } else if achieved < offered * ACHIEVED_MIN {
-            Some(if client.is_some_and(|cores| cores > threads as f64 * BUSY) {
-                "this program is too slow: more --threads"
-            } else {
-                "less answered than offered"
-            })
+        } else if (latency.len() as f64) < (latency.len() + measured.failed()) as f64 * ACHIEVED_MIN {
+            Some("less answered than offered")
         } else if u128::from(p99_us) > search.p99_max.as_micros() {
             Some("p99 above the bound")
         } else {
-            None
+            measured.falls_behind(time).then_some("latency keeps growing")
         };
+        let broke = broke.map(|why| {
+            if client.is_some_and(|cores| cores > plan.threads as f64 * BUSY) {
+                TOO_FEW_THREADS
+            } else if quickest < search.p99_max
+                && offered * quickest.as_secs_f64() > slots(plan) as f64 * BUSY
+            {
+                TOO_FEW_CONNECTIONS
+            } else {
+                why
+            }
+        });
         let servers = measured.servers.iter().filter_map(|server| server.cpu_cores);
-        let failed = measured.refused.values().chain(measured.unknown.values()).sum();
         Self {
             offered,
             achieved,
             p50_us: latency.value_at_quantile(0.5),
             p99_us,
             p999_us: latency.value_at_quantile(0.999),
-            failed,
+            failed: measured.failed(),
+            connections: plan.connections,
             client_cpu_cores: client,
             server_cpu_cores: servers.reduce(|sum, cores| sum + cores),
             broke,
@@ -165,11 +196,24 @@ impl Step {
     fn json(&self) -> Json {
         json!({
             "offered_per_sec": self.offered, "achieved_per_sec": self.achieved, "p50_us": self.p50_us,
-            "p99_us": self.p99_us, "p99_9_us": self.p999_us, "failed": self.failed,
+            "p99_us": self.p99_us, "p99_9_us": self.p999_us, "failed": self.failed, "connections": self.connections,
             "client_cpu_cores": self.client_cpu_cores, "server_cpu_cores": self.server_cpu_cores,
             "borne": self.broke.is_none(), "broke": self.broke,
         })
     }
+}
+
+const fn step_time(plan: &Plan) -> Duration {
+    match plan.limit {
+        Limit::Time(time) => time,
+        Limit::Count(_) | Limit::File => panic!("a sweep has neither a count nor a file's end"),
+    }
+}
+
+/// Requests that can be in flight.
+const fn slots(plan: &Plan) -> usize {
+    let (Http::One { depth: each } | Http::Two { streams: each }) = plan.http;
+    plan.connections * each
 }
 
 const HEADER: &str = "   offered   achieved    p50 µs    p99 µs  p99.9 µs   failed  client  server";
@@ -183,6 +227,80 @@ pub struct Swept {
     pub interrupted: Option<Signal>,
 }
 
+/// Runs steps, one after the other.
+struct Stepper {
+    plan: Plan,
+    search: Search,
+    quickest: Duration,
+    interrupted: Option<Signal>,
+}
+
+impl Stepper {
+    /// `None` when somebody asked for the end.
+    fn run(&mut self, rate: f64) -> Result<Option<Step>, String> {
+        self.plan.pace = Some(Pace { rate, arrivals: self.search.arrivals });
+        let outcome = run::run(self.plan.clone(), &mut Silent)?;
+        self.interrupted = outcome.interrupted;
+        if self.interrupted.is_some() {
+            return Ok(None);
+        }
+        if let Some(why) = outcome.failure {
+            return Err(why);
+        }
+        self.plan.first_write = outcome.writes_end;
+        let measured = outcome.measured;
+        if measured.requests() > 0 {
+            // The median includes the wait for a connection; the time that a connection took for a request does not.
+            let of_connection = slots(&self.plan) as f64 / measured.per_sec(measured.requests());
+            let of_connection = Duration::try_from_secs_f64(of_connection).unwrap_or(Duration::MAX);
+            self.quickest = self.quickest.min(measured.latency_at(0.5)).min(of_connection);
+        }
+        Ok(Some(Step::of(rate, &measured, &self.plan, &self.search, self.quickest)))
+    }
+
+    /// Adds connections until the rate could not use them up within the bound. Returns whether it added any.
+    fn add_connections(&mut self, rate: f64) -> bool {
+        let each = slots(&self.plan) / self.plan.connections;
+        let wanted = plan::connections_for(rate / each as f64, self.search.p99_max);
+        let adds = !self.search.has_fixed_connections
+            && wanted > self.plan.connections
+            && process::allow_open_files(crate::files_for(&self.plan, wanted)).is_none();
+        if adds {
+            self.plan.connections = wanted;
+        }
+        adds
+    }
+
+    /// A long step, and how many records were sealed and archived during it. A node that has not sealed by itself after a
+    /// third of the time is asked to.
+    fn confirm(&mut self, rate: f64) -> Result<Option<(Step, [u64; 2])>, String> {
+        let (url, time) = (self.plan.targets[0].url(), step_time(&self.plan));
+        let writes = self.plan.workload != Workload::Get;
+        let before = sealed_and_archived(&url);
+        let step = thread::scope(|scope| {
+            let (_ended, has_ended) = mpsc::channel::<()>();
+            let url = &url;
+            scope.spawn(move || {
+                let is_running = has_ended.recv_timeout(time / 3) == Err(mpsc::RecvTimeoutError::Timeout);
+                if is_running && writes && sealed_and_archived(url)[0] == before[0] {
+                    // A key that may not seal shows in the report, as nothing sealed.
+                    let _ = credentials::client(url)
+                        .map(|client| crate::block_on(async { Ok(client.seal().await) }));
+                }
+            });
+            self.run(rate)
+        })?;
+        let after = sealed_and_archived(&url);
+        Ok(step.map(|step| (step, [0, 1].map(|at| after[at].saturating_sub(before[at])))))
+    }
+}
+
+fn sealed_and_archived(url: &str) -> [u64; 2] {
+    let status = crate::server::get(url, "/api/v1/status", Duration::from_secs(5));
+    let status: Json = status.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
+    ["sealed", "archived"].map(|name| status["records"][name].as_u64().unwrap_or(0))
+}
+
 /// Searches; `say` gets each line for people as soon as it is known.
 ///
 /// # Errors
@@ -193,54 +311,76 @@ pub fn sweep(
     mut say: impl FnMut(&str) -> Result<(), String>,
 ) -> Result<Swept, String> {
     let mut position = Position::new(search);
-    let mut plan = task.plan;
-    plan.warmup = plan.warmup.max(WARMUP);
-    let (mut steps, mut knee): (Vec<Json>, Option<Step>) = (Vec::new(), None);
-    let mut interrupted = None;
+    let mut stepper = Stepper { plan: task.plan, search, quickest: Duration::MAX, interrupted: None };
+    stepper.plan.warmup = stepper.plan.warmup.max(WARMUP);
+    stepper.plan.allow_latency(search.p99_max);
+    let (mut steps, mut confirmations) = (Vec::new(), Vec::new());
+    // Why the lowest rate that broke did.
+    let (mut borne, mut limit) = (None, None);
     say(HEADER)?;
-    while let Some(rate) = position.next() {
-        plan.pace = Some(Pace { rate, arrivals: search.arrivals });
-        let outcome = run::run(plan.clone(), &mut Silent)?;
-        interrupted = outcome.interrupted;
-        if interrupted.is_some() {
-            break;
-        }
-        if let Some(why) = outcome.failure {
-            return Err(why);
-        }
-        plan.first_write = outcome.writes_end;
-        let step = Step::of(rate, &outcome.measured, plan.threads, &search);
+    while let Some(rate) = position.next()
+        && let Some(step) = stepper.run(rate)?
+    {
         say(&step.row())?;
         steps.push(step.json());
+        if step.broke.is_some() && stepper.add_connections(rate) {
+            say(&format!("going on with {} connections", stepper.plan.connections))?;
+            continue;
+        }
         position.told(rate, step.broke.is_none());
-        if step.broke.is_none() {
-            knee = Some(step);
+        match step.broke {
+            None => borne = Some(rate),
+            Some(why) if position.broken == Some(rate) => limit = Some(why),
+            Some(_) => {}
         }
     }
-    let bound_ms = search.p99_max.as_secs_f64() * 1e3;
-    match &knee {
-        _ if interrupted.is_some() => say("interrupted: the knee was not found")?,
-        Some(knee) if position.broken.is_some() => say(&format!(
-            "knee: {:.0} requests/s at p99 {} µs (bound {bound_ms} ms)",
-            knee.offered, knee.p99_us
-        ))?,
-        Some(knee) => say(&format!(
+    let time = step_time(&stepper.plan) * CONFIRMATION_STEPS;
+    stepper.plan.limit = Limit::Time(time);
+    let mut knee: Option<Step> = None;
+    while let Some(rate) =
+        borne.take().filter(|_| stepper.interrupted.is_none() && confirmations.len() < CONFIRMATIONS_MAX)
+        && let Some((step, [sealed, archived])) = stepper.confirm(rate)?
+    {
+        say(&format!(
+            "over {} s, in which {sealed} records were sealed and {archived} archived:",
+            time.as_secs_f64()
+        ))?;
+        say(&step.row())?;
+        let mut document = step.json();
+        (document["sealed_records"], document["archived_records"]) = (sealed.into(), archived.into());
+        confirmations.push(document);
+        match step.broke {
+            None => knee = Some(step),
+            Some(why) => (borne, limit) = (Some(rate * LOWER), Some(why)),
+        }
+    }
+    let (interrupted, bound_ms) = (stepper.interrupted, search.p99_max.as_secs_f64() * 1e3);
+    let own_limit = limit.filter(|why| [TOO_FEW_CONNECTIONS, TOO_FEW_THREADS].contains(why));
+    say(&match (&knee, own_limit) {
+        _ if interrupted.is_some() => "interrupted: the knee was not found".to_owned(),
+        (Some(knee), Some(why)) => {
+            format!("no knee up to {:.0} requests/s, where the generator is the limit: {why}", knee.offered)
+        }
+        (Some(knee), None) if limit.is_some() => {
+            format!("knee: {:.0} requests/s at p99 {} µs (bound {bound_ms} ms)", knee.offered, knee.p99_us)
+        }
+        (Some(knee), None) => format!(
             "no knee up to {:.0} requests/s (p99 {} µs, bound {bound_ms} ms): --to is higher",
             knee.offered, knee.p99_us
-        ))?,
-        None => say(&format!("no rate was borne with p99 at most {bound_ms} ms"))?,
-    }
+        ),
+        (None, _) => format!("no rate was borne with p99 at most {bound_ms} ms"),
+    })?;
     let mut document: Map<String, Json> = task.about;
     for key in ["loop", "rate"] {
         document.shift_remove(key);
     }
     document.insert("p99_max_us".to_owned(), (search.p99_max.as_micros() as u64).into());
     document.insert("steps".to_owned(), steps.into());
+    document.insert("confirmations".to_owned(), confirmations.into());
     document.insert("knee".to_owned(), knee.as_ref().map_or(Json::Null, Step::json));
-    document.insert(
-        "knee_found".to_owned(),
-        (knee.is_some() && position.broken.is_some() && interrupted.is_none()).into(),
-    );
+    let is_found = knee.is_some() && limit.is_some() && own_limit.is_none() && interrupted.is_none();
+    document.insert("knee_found".to_owned(), is_found.into());
+    document.insert("generator_limit".to_owned(), own_limit.into());
     Ok(Swept { document: document.into(), borne: knee.is_some(), interrupted })
 }
 
@@ -250,7 +390,13 @@ mod tests {
 
     fn search(from: f64, to: f64, bears: impl Fn(f64) -> bool) -> (Position, Vec<f64>) {
         let p99_max = P99_MAX_DEFAULT;
-        let mut position = Position::new(Search { from, to, p99_max, arrivals: Arrivals::Constant });
+        let mut position = Position::new(Search {
+            from,
+            to,
+            p99_max,
+            arrivals: Arrivals::Constant,
+            has_fixed_connections: false,
+        });
         let mut tried = Vec::new();
         while let Some(rate) = position.next() {
             tried.push(rate);

@@ -30,6 +30,18 @@ pub fn ratio(text: &str) -> Result<f64, String> {
     text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio)).ok_or_else(|| "expected 0 to 1".to_owned())
 }
 
+/// The beginning of generated keys, which go into paths and JSON as they are.
+pub fn prefix(text: &str) -> Result<String, String> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
+    if text.len() > 100
+        || !text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        || !text.chars().all(is_plain)
+    {
+        return Err("expected a letter or digit, then up to 99 letters, digits and -_.:/".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
 /// The beginning of idempotency keys.
 pub fn key_prefix(text: &str) -> Result<String, String> {
     // The chunk's number has to fit behind it.

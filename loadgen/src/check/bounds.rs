@@ -8,6 +8,8 @@ use crate::report::units;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
     RecordsPerSec,
+    RecordsPerSync,
+    P50Ms,
     P99Ms,
     LastTenthRate,
     PeakRssMib,
@@ -32,6 +34,27 @@ pub enum What {
     SearchFragmentMs,
     SearchCountMs,
     SearchIngestRate,
+}
+
+/// Where a bound holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BoundKind {
+    /// Bytes, numbers and ratios: on every machine.
+    Count,
+    /// Rates and times: in proportion to the machine's bare work.
+    Speed,
+    /// The project's absolute figures: on machines that are as fast as the reference.
+    Promise,
+}
+
+impl BoundKind {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Count => "count",
+            Self::Speed => "speed",
+            Self::Promise => "promise",
+        }
+    }
 }
 
 /// Which values keep a bound.
@@ -61,6 +84,8 @@ impl What {
     pub const fn key(self) -> &'static str {
         match self {
             Self::RecordsPerSec => "records_per_sec_min",
+            Self::RecordsPerSync => "records_per_sync_min",
+            Self::P50Ms => "p50_ms_max",
             Self::P99Ms => "p99_ms_max",
             Self::LastTenthRate => "last_tenth_rate_min",
             Self::PeakRssMib => "peak_rss_mib_max",
@@ -93,15 +118,23 @@ impl What {
         self.key().rsplit_once('_').unwrap_or((self.key(), ""))
     }
 
+    /// The kind of a bound on this that is no promise. The unit decides: times, and records a second, are speeds.
+    pub fn kind(self) -> BoundKind {
+        let is_timed =
+            ["_ms", "_us", "_secs", "_per_sec"].iter().any(|unit| self.key().contains(&format!("{unit}_")));
+        if is_timed { BoundKind::Speed } else { BoundKind::Count }
+    }
+
     const fn side(self) -> Side {
         match self {
             Self::RecordsPerSec
+            | Self::RecordsPerSync
             | Self::LastTenthRate
             | Self::BesideRate
             | Self::AfterRate
             | Self::LoadRate
             | Self::SearchIngestRate => Side::AtLeast,
-            Self::P99Ms | Self::BesideP99Ms | Self::AfterP99Ms => Side::Below,
+            Self::P50Ms | Self::P99Ms | Self::BesideP99Ms | Self::AfterP99Ms => Side::Below,
             Self::PeakRssMib
             | Self::ArchiveBehindSecs
             | Self::DiskBytesPerRecord
@@ -140,8 +173,9 @@ impl What {
 
     fn amount(self, value: f64) -> String {
         match self {
-            Self::RecordsPerSec => units::rate(value),
-            Self::P99Ms
+            Self::RecordsPerSec | Self::RecordsPerSync => units::rate(value),
+            Self::P50Ms
+            | Self::P99Ms
             | Self::BesideP99Ms
             | Self::AfterP99Ms
             | Self::SearchIdMs
@@ -177,6 +211,8 @@ impl What {
         let amount = self.amount(value);
         match self {
             Self::RecordsPerSec => format!("{amount} records/s"),
+            Self::RecordsPerSync => format!("{amount} records a sync"),
+            Self::P50Ms => format!("median {amount}"),
             Self::P99Ms => format!("p99 {amount}"),
             Self::LastTenthRate => format!("last tenth {amount}"),
             Self::PeakRssMib => format!("memory {amount}"),
@@ -232,6 +268,14 @@ mod tests {
             assert_eq!((what.reaches(2.0, 1.0), what.reaches(1.0, 2.0)), (side == "min", side == "max"));
             assert_eq!(what.margin(2.0, 1.0) > 0.0, side == "min");
         }
+        assert_eq!(
+            [What::CpuUsPerRecord, What::RecordsPerSec, What::SearchIdMs].map(What::kind),
+            [BoundKind::Speed; 3]
+        );
+        assert_eq!(
+            [What::RecordsPerSync, What::AgedRead, What::LoadRate].map(What::kind),
+            [BoundKind::Count; 3]
+        );
         assert!(What::PeakRssMib.reaches(1024.0, 1024.0), "at most");
         assert!(!What::AfterP99Ms.reaches(10.0, 10.0), "below");
     }

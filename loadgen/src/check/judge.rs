@@ -1,8 +1,13 @@
 //! Holds what was measured against what was to be reached. Pure.
 
-use super::{age::Aged, beside::Beside, bounds::What, targets::Target};
+use super::{
+    age::Aged,
+    beside::Beside,
+    bounds::{BoundKind, What},
+    targets::Target,
+};
 use crate::{
-    measured::{Measured, Tenth},
+    measured::{Measured, ServerCost, Tenth},
     report::units,
 };
 
@@ -27,9 +32,55 @@ pub struct Finding {
     pub bound: f64,
     /// The goal, which is reported and fails nothing.
     pub then: Option<f64>,
+    pub kind: BoundKind,
+    /// False where the machine was too slow or too unsteady to say.
+    pub is_judged: bool,
+}
+
+impl Outcome {
+    pub fn findings(&self) -> &[Finding] {
+        if let Self::Judged(findings) = self { findings } else { &[] }
+    }
+
+    pub fn is_missed(&self) -> bool {
+        self.findings().iter().any(Finding::fails)
+    }
+
+    /// Whether the bare work swung too far for a speed to be judged.
+    pub fn has_swung(&self) -> bool {
+        self.findings().iter().any(|finding| finding.kind == BoundKind::Speed && !finding.is_judged)
+    }
+
+    pub fn verdict(&self) -> &'static str {
+        match self {
+            Self::Right => "right",
+            Self::NotYet(_) => "not yet",
+            Self::Broken(_) => "broken",
+            Self::Judged(_) if self.is_missed() => "missed",
+            Self::Judged(findings) if findings.iter().all(|finding| finding.is_judged) => "reached",
+            Self::Judged(_) => "not judged",
+        }
+    }
 }
 
 impl Finding {
+    pub fn new(what: What, measured: f64, bound: f64, then: Option<f64>) -> Self {
+        Self { what, measured, bound, then, kind: what.kind(), is_judged: true }
+    }
+
+    /// Whether it fails the check.
+    pub fn fails(&self) -> bool {
+        self.is_judged && !self.reached()
+    }
+
+    pub fn verdict(&self) -> &'static str {
+        match (self.is_judged, self.reached()) {
+            (false, _) => "not judged",
+            (true, true) => "reached",
+            (true, false) => "missed",
+        }
+    }
+
     /// Whether the bound is kept.
     pub fn reached(&self) -> bool {
         self.reaches(self.bound)
@@ -72,10 +123,13 @@ pub fn search(target: &Target, values: &[(What, f64)]) -> Outcome {
 fn findings(target: &Target, value: impl Fn(What) -> Option<f64>) -> Outcome {
     let finding = |(what, bound, then)| {
         value(what)
-            .map(|measured| Finding { what, measured, bound, then })
+            .map(|measured| Finding::new(what, measured, bound, then))
             .ok_or_else(|| format!("{}: this was not measured", what.key()))
     };
-    match target.bounds().into_iter().map(finding).collect() {
+    let promise = |(what, bound)| {
+        finding((what, bound, None)).map(|found| Finding { kind: BoundKind::Promise, ..found })
+    };
+    match target.bounds().into_iter().map(finding).chain(target.promises().map(promise)).collect() {
         Ok(findings) => Outcome::Judged(findings),
         Err(why) => Outcome::Broken(why),
     }
@@ -116,6 +170,10 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
     let tenths = &measured.growth;
     match what {
         What::RecordsPerSec => Some(rate(measured)),
+        What::RecordsPerSync => {
+            measured.servers.iter().filter_map(ServerCost::records_per_sync).reduce(f64::min)
+        }
+        What::P50Ms => Some(measured.latency_at(0.5).as_secs_f64() * 1e3),
         What::P99Ms => p99_ms(measured),
         What::PeakRssMib => {
             let peaks = measured.servers.iter().filter_map(|server| server.peak_rss_bytes);
@@ -213,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_bound_itself_is_a_rate_reached_and_a_latency_missed() {
-        let finding = |what| Finding { what, measured: 5.0, bound: 5.0, then: None };
+        let finding = |what| Finding::new(what, 5.0, 5.0, None);
         assert!(finding(What::RecordsPerSec).reached() && !finding(What::P99Ms).reached());
     }
 

@@ -3,14 +3,17 @@
 //! Takes a file of targets, starts real nodes, runs each workload, and says which targets are reached.
 //! Workloads are run by the same engine as from the command line (`engine`), some of them `beside` a load, and some
 //! watched for what their `growth` costs; `age` and `search` have workloads of their own. This
-//! owns their order, the nodes (`nodes`) and the verdicts (`judge`).
+//! owns their order, the nodes (`nodes`) and the verdicts (`judge`). Between the targets it measures the machine's `bare`
+//! work, by which `reference` scales the bounds on speed.
 
 mod age;
+mod bare;
 mod beside;
 mod bounds;
 mod engine;
 mod growth;
 mod judge;
+mod reference;
 mod search;
 mod show;
 mod targets;
@@ -20,16 +23,19 @@ use std::{path::PathBuf, process::ExitCode};
 
 use self::{
     age::Aged,
+    bare::Bare,
     beside::Beside,
     bounds::What,
     growth::Growth,
     judge::Outcome,
+    reference::{Around, Reference},
     show::Summary,
     targets::{Kind, Target},
 };
 use crate::{
     Failure, Machine,
     measured::Measured,
+    need::{self, NeedArgs},
     nodes::{self, Node, Nodes},
     note, print,
     report::{self, Page},
@@ -38,9 +44,12 @@ use clap::Args;
 
 const TARGETS: &str = "configs/targets.toml";
 
+/// Noise only slows a run, so a target is missed if so many runs in a row miss it.
+const ATTEMPTS_MAX: u32 = 3;
+
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The targets [default: configs/targets.toml here, above here, or above this program].
+    /// The targets [default: configs/targets.toml here, above here or above this program, or else its built-in copy].
     #[arg(long, value_name = "FILE")]
     targets: Option<PathBuf>,
     /// Start ledgers of up to this many nodes; targets that want more are only listed.
@@ -67,6 +76,8 @@ pub struct CheckArgs {
     /// Write a page with the verdicts and every run to this file.
     #[arg(long, value_name = "FILE.html")]
     report: Option<PathBuf>,
+    #[command(flatten)]
+    need: NeedArgs,
 }
 
 /// A target and what became of it.
@@ -76,6 +87,14 @@ struct Checked {
     measured: Option<Measured>,
     beside: Option<Beside>,
     aged: Option<Aged>,
+    around: Option<Around>,
+    attempts: u32,
+}
+
+impl Checked {
+    const fn new(target: Target, outcome: Outcome) -> Self {
+        Self { target, outcome, measured: None, beside: None, aged: None, around: None, attempts: 1 }
+    }
 }
 
 /// Checks every target of the file.
@@ -83,8 +102,12 @@ struct Checked {
 /// # Errors
 /// When the check cannot begin; what happens to a target is its verdict.
 pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
-    let file = args.targets.clone().map_or_else(targets_of_the_project, Ok).map_err(Failure::Usage)?;
-    let mut targets = chosen(targets::read(&file).map_err(Failure::Usage)?, &args.only)?;
+    if !args.need.url.is_empty() {
+        return need::check(&args.need, args.json, args.report.as_deref());
+    }
+    let path = args.targets.clone().or_else(targets_of_the_project);
+    let file = path.map_or_else(targets::built_in, |path| targets::read(&path)).map_err(Failure::Usage)?;
+    let (mut targets, reference) = (chosen(file.target, &args.only)?, file.reference.filter(|_| !args.quick));
     if let Some(why) = nothing_to_judge(&targets, args) {
         return Err(Failure::Usage(why));
     }
@@ -105,28 +128,29 @@ pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
         note("this is a build for development; build with --release to judge speed");
     }
 
-    let mut checks = Checks { args, nodes, ledger: Vec::new() };
+    let bare = reference.as_ref().map(|_| Bare::measure()).transpose().map_err(Failure::Failed)?;
+    let mut checks = Checks { args, nodes, ledger: Vec::new(), machines: reference.clone().zip(bare) };
     let mut all: Vec<Checked> = Vec::new();
     if !args.json {
-        print(&show::heading())?;
+        print(&show::heading(checks.machines.as_ref()))?;
     }
     let mut targets = targets.into_iter();
     while let Some(target) = targets.next() {
         let next = targets.clone().find(|target| missing(target, args).is_none());
-        let checked = checks.run(target, next.is_some_and(|next| !next.fresh));
+        let checked = checks.judge(target, next.is_some_and(|next| !next.fresh)).map_err(Failure::Failed)?;
         if !args.json {
             print(&show::lines(&checked))?;
         }
         all.push(checked);
     }
-    finish(args, &all)
+    finish(args, &all, reference.as_ref())
 }
 
-fn finish(args: &CheckArgs, all: &[Checked]) -> Result<ExitCode, Failure> {
+fn finish(args: &CheckArgs, all: &[Checked], reference: Option<&Reference>) -> Result<ExitCode, Failure> {
     let machine = Machine::this();
     let summary = Summary::of(all);
     if args.json {
-        print(&show::json(all, &machine).to_string())?;
+        print(&show::json(all, &machine, reference).to_string())?;
     } else {
         print(&format!("\n{}", summary.text(args.quick)))?;
     }
@@ -148,27 +172,53 @@ struct Checks<'a> {
     args: &'a CheckArgs,
     nodes: Nodes,
     ledger: Vec<Node>,
+    /// The reference machine, and the latest bare work of this one.
+    machines: Option<(Reference, Bare)>,
 }
 
 impl Checks<'_> {
+    /// Runs a target between two readings of the bare work, and again if it is missed or the readings differ too much.
+    fn judge(&mut self, target: Target, keep_node: bool) -> Result<Checked, String> {
+        if let Some(why) = missing(&target, self.args) {
+            return Ok(Checked::new(target, Outcome::NotYet(why)));
+        }
+        let (mut missed, mut attempts) = (None, 0);
+        loop {
+            let Some((Reference { bare: reference, .. }, before)) = self.machines.clone() else {
+                return Ok(self.run(target, keep_node));
+            };
+            let mut checked = self.run(target.slowed(before.slowdown(&reference, target.uses())), keep_node);
+            let around = Around { reference, before, after: Bare::measure()? };
+            self.machines.iter_mut().for_each(|(_, latest)| *latest = around.after);
+            if let Outcome::Judged(findings) = &mut checked.outcome {
+                findings.iter_mut().for_each(|finding| around.apply(&target, finding));
+            }
+            attempts += 1;
+            checked.around = Some(around);
+            let (is_missed, has_swung) = (checked.outcome.is_missed(), checked.outcome.has_swung());
+            if !is_missed && !has_swung {
+                return Ok(Checked { attempts, ..checked });
+            }
+            if attempts == ATTEMPTS_MAX || target.long {
+                // A run that was not judged does not undo a miss.
+                return Ok(Checked { attempts, ..missed.filter(|_| !is_missed).unwrap_or(checked) });
+            }
+            note(&format!("{}: {}; measuring it again", target.name, show::why_again(&checked)));
+            if is_missed {
+                missed = Some(checked);
+            }
+        }
+    }
+
     /// Runs a target. How its node ends is a part of its verdict, unless the node is kept for the next one.
     fn run(&mut self, target: Target, keep_node: bool) -> Checked {
-        if let Some(why) = missing(&target, self.args) {
-            return Checked {
-                target,
-                outcome: Outcome::NotYet(why),
-                measured: None,
-                beside: None,
-                aged: None,
-            };
-        }
         if target.kind == Kind::Age {
             let (outcome, aged) = match self.age(&target) {
                 Ok(aged) if self.args.quick => (Outcome::Right, Some(aged)),
                 Ok(aged) => (judge::age(&target, &aged), Some(aged)),
                 Err(why) => (Outcome::Broken(why), None),
             };
-            return Checked { target, outcome, measured: None, beside: None, aged };
+            return Checked { aged, ..Checked::new(target, outcome) };
         }
         if target.kind == Kind::Search {
             let outcome = match self.search(&target) {
@@ -176,7 +226,7 @@ impl Checks<'_> {
                 Ok(values) => judge::search(&target, &values),
                 Err(why) => Outcome::Broken(why),
             };
-            return Checked { target, outcome, measured: None, beside: None, aged: None };
+            return Checked::new(target, outcome);
         }
         let (mut outcome, measured, beside) = match self.measure(&target) {
             Ok((measured, beside)) => {
@@ -195,7 +245,7 @@ impl Checks<'_> {
                 (_, Err(ended)) => Outcome::Broken(ended),
             };
         }
-        Checked { target, outcome, measured, beside, aged: None }
+        Checked { measured, beside, ..Checked::new(target, outcome) }
     }
 
     /// Ages a node of its own, which has settings that no other target should inherit.
@@ -302,15 +352,10 @@ fn chosen(targets: Vec<Target>, only: &[String]) -> Result<Vec<Target>, Failure>
 }
 
 /// The project's own targets, wherever in it this runs.
-fn targets_of_the_project() -> Result<PathBuf, String> {
+fn targets_of_the_project() -> Option<PathBuf> {
     let places = [std::env::current_dir(), std::env::current_exe()];
     let mut above = places.iter().flatten().flat_map(|place| place.ancestors());
-    let file = above.find_map(|dir| Some(dir.join(TARGETS)).filter(|file| file.is_file()));
-    file.ok_or_else(|| {
-        format!(
-            "there is no {TARGETS} here, above here, or above this program: say which with --targets FILE"
-        )
-    })
+    above.find_map(|dir| Some(dir.join(TARGETS)).filter(|file| file.is_file()))
 }
 
 #[cfg(test)]

@@ -7,8 +7,11 @@ use serde_json::{Map, Value as Json, json};
 use super::{
     Checked,
     age::Aged,
+    bare::Bare,
     beside::BEFORE,
+    bounds::BoundKind,
     judge::{Finding, Outcome},
+    reference::Reference,
     targets::Kind,
 };
 use crate::{
@@ -18,11 +21,51 @@ use crate::{
 };
 
 /// Before the lines of tables, which stand under a target's own.
-const INDENT: &str = "         ";
+const INDENT: &str = "            ";
 
-/// Over the lines of [`lines`].
-pub fn heading() -> String {
-    format!("{:<9}{:<20}{:<24}{:<16}{:>8}   {}", "verdict", "target", "measured", "floor", "margin", "goal")
+/// Over the lines of [`lines`]: the reference machine and this one's bare work, if bounds are scaled, and the columns.
+pub fn heading(machines: Option<&(Reference, Bare)>) -> String {
+    let columns = format!(
+        "{:<12}{:<20}{:<24}{:<16}{:>8}   {:<16}{}",
+        "verdict", "target", "measured", "bound", "margin", "kind", "goal"
+    );
+    let Some((reference, bare)) = machines else { return columns };
+    format!(
+        "bare work here:   {}\non the reference: {} ({})\n\n\
+         A count is judged on every machine. A speed's bound is scaled by the bare work around its target: at ×2.00 that\n\
+         took twice as long as on the reference. A promise is absolute, and a miss is not judged on a slower machine.\n\n\
+         {columns}",
+        bare.text(),
+        reference.bare.text(),
+        reference.machine
+    )
+}
+
+/// Why a run does not settle its target.
+pub fn why_again(checked: &Checked) -> String {
+    match checked.outcome.findings().iter().find(|finding| finding.fails()) {
+        Some(Finding { what, measured, bound, .. }) => {
+            format!("{} is not {}", what.shown(*measured), what.bound(*bound))
+        }
+        None => "the machine's speed changed".to_owned(),
+    }
+}
+
+/// A bound's kind, with what the bare work says about it.
+fn kind(checked: &Checked, finding: &Finding) -> String {
+    let name = finding.kind.name();
+    let Some(around) = checked.around.filter(|_| finding.kind != BoundKind::Count) else {
+        return name.to_owned();
+    };
+    format!("{name} ×{:.2}", around.slowdown_and_swing(&checked.target, finding.what).0)
+}
+
+fn why_not_judged(outcome: &Outcome) -> &'static str {
+    if outcome.has_swung() {
+        "the bare work before and after the target differs by more than a third"
+    } else {
+        "this machine is slower than the reference"
+    }
 }
 
 /// A target's lines: one for each bound, or one that says why there is none. Under them is what a load did to the node,
@@ -31,7 +74,7 @@ pub fn lines(checked: &Checked) -> String {
     let name = &checked.target.name;
     let mut out = String::new();
     let mut plain = |verdict: &str, text: &str| {
-        let _ = writeln!(out, "{verdict:<9}{name:<20}{text}");
+        let _ = writeln!(out, "{verdict:<12}{name:<20}{text}");
     };
     match &checked.outcome {
         Outcome::NotYet(why) => plain("not yet", why),
@@ -59,13 +102,17 @@ pub fn lines(checked: &Checked) -> String {
                     }
                 });
                 let line = format!(
-                    "{:<9}{name:<20}{:<24}{:<16}{:>8}   {then}",
-                    if finding.reached() { "reached" } else { "MISSED" },
+                    "{:<12}{name:<20}{:<24}{:<16}{:>8}   {:<16}{then}",
+                    if finding.fails() { "MISSED" } else { finding.verdict() },
                     finding.what.shown(finding.measured),
                     finding.what.bound(finding.bound),
                     percent(finding.margin(finding.bound)),
+                    kind(checked, finding),
                 );
                 let _ = writeln!(out, "{}", line.trim_end());
+            }
+            if findings.iter().any(|finding| !finding.is_judged) {
+                let _ = writeln!(out, "{INDENT}{}", why_not_judged(&checked.outcome));
             }
             let growth = checked.measured.iter().flat_map(|measured| report::growth_tables(&measured.growth));
             let compared =
@@ -109,6 +156,7 @@ pub struct Summary {
     pub missed: usize,
     pub broken: usize,
     pub not_yet: usize,
+    pub not_judged: usize,
     /// Goals that were measured, and how many of them are reached.
     pub goals: usize,
     pub goals_reached: usize,
@@ -120,8 +168,11 @@ impl Summary {
         for checked in all {
             *match &checked.outcome {
                 Outcome::Right => &mut summary.good,
-                Outcome::Judged(findings) if findings.iter().all(Finding::reached) => &mut summary.good,
-                Outcome::Judged(_) => &mut summary.missed,
+                Outcome::Judged(_) if checked.outcome.is_missed() => &mut summary.missed,
+                Outcome::Judged(findings) if findings.iter().all(|finding| finding.is_judged) => {
+                    &mut summary.good
+                }
+                Outcome::Judged(_) => &mut summary.not_judged,
                 Outcome::Broken(_) => &mut summary.broken,
                 Outcome::NotYet(_) => &mut summary.not_yet,
             } += 1;
@@ -140,9 +191,11 @@ impl Summary {
     }
 
     pub fn text(self, quick: bool) -> String {
-        let Self { good, missed, broken, not_yet, goals, goals_reached } = self;
+        let Self { good, missed, broken, not_yet, not_judged, goals, goals_reached } = self;
         let mut parts = vec![format!("{good} {}", if quick { "right" } else { "reached" })];
-        for (count, name) in [(missed, "missed"), (broken, "broken"), (not_yet, "not yet")] {
+        for (count, name) in
+            [(missed, "missed"), (broken, "broken"), (not_judged, "not judged"), (not_yet, "not yet")]
+        {
             if count > 0 {
                 parts.push(format!("{count} {name}"));
             }
@@ -154,11 +207,13 @@ impl Summary {
 
 /// Everything for scripts; a target that was run has its whole report under `run`, and what was run after that under
 /// `more_runs`.
-pub fn json(all: &[Checked], machine: &Machine) -> Json {
-    let Summary { good, missed, broken, not_yet, goals, goals_reached } = Summary::of(all);
+pub fn json(all: &[Checked], machine: &Machine, reference: Option<&Reference>) -> Json {
+    let Summary { good, missed, broken, not_yet, not_judged, goals, goals_reached } = Summary::of(all);
     let targets: Vec<Json> = all.iter().map(|checked| target(checked, machine)).collect();
     json!({
         "command": "check", "reached": good, "missed": missed, "broken": broken, "not_yet": not_yet,
+        "not_judged": not_judged, "machine": {"cpu": machine.cpu, "cores": machine.cores},
+        "reference": reference.map(|reference| json!({"machine": reference.machine, "bare": reference.bare})),
         "goals": goals, "goals_reached": goals_reached, "targets": targets,
     })
 }
@@ -168,26 +223,28 @@ fn target(checked: &Checked, machine: &Machine) -> Json {
     let mut put = |name: &str, value: Json| _ = out.insert(name.to_owned(), value);
     put("name", checked.target.name.clone().into());
     put("what", checked.target.what.clone().into());
-    let (verdict, why, findings) = match &checked.outcome {
-        Outcome::Right => ("right", None, &[][..]),
-        Outcome::NotYet(why) => ("not yet", Some(why), &[][..]),
-        Outcome::Broken(why) => ("broken", Some(why), &[][..]),
-        Outcome::Judged(findings) if findings.iter().all(Finding::reached) => {
-            ("reached", None, &findings[..])
+    let why = match &checked.outcome {
+        Outcome::NotYet(why) | Outcome::Broken(why) => Some(why.as_str()),
+        outcome if outcome.findings().iter().any(|finding| !finding.is_judged) => {
+            Some(why_not_judged(outcome))
         }
-        Outcome::Judged(findings) => ("missed", None, &findings[..]),
+        _ => None,
     };
-    put("verdict", verdict.into());
-    put("why", why.cloned().into());
-    for finding in findings {
+    put("verdict", checked.outcome.verdict().into());
+    put("why", why.into());
+    for finding in checked.outcome.findings() {
         let (name, bound) = finding.what.name_and_side();
+        let around = checked.around.filter(|_| finding.kind != BoundKind::Count);
         let value = json!({
             "measured": finding.measured, bound: finding.bound, "reached": finding.reached(),
             "margin": finding.margin(finding.bound), "and_then": finding.then,
-            "goal_reached": finding.reaches_goal(),
+            "goal_reached": finding.reaches_goal(), "kind": finding.kind.name(), "judged": finding.is_judged,
+            "slowdown": around.map(|around| around.slowdown_and_swing(&checked.target, finding.what).0),
         });
-        put(name, value);
+        put(&format!("{}{name}", if finding.kind == BoundKind::Promise { "promised_" } else { "" }), value);
     }
+    put("attempts", checked.attempts.into());
+    put("bare", json!(checked.around.map(|around| json!({"before": around.before, "after": around.after}))));
     put("run", checked.measured.as_ref().map(|measured| report::json(measured, machine)).into());
     let more = checked.beside.iter().flat_map(|beside| beside.runs());
     let more = more.map(|run| (run.key.to_owned(), report::json(run.measured, machine)));
@@ -222,11 +279,18 @@ pub fn verdicts(checked: &Checked) -> Vec<Verdict> {
                         .then
                         .map_or_else(String::new, |goal| format!(" (goal {})", finding.what.bound(goal))),
                 margin: percent(finding.margin(finding.bound)),
-                ..if finding.reached() {
-                    plain("good", "reached", &finding.what.shown(finding.measured))
-                } else {
-                    plain("bad", "missed", &finding.what.shown(finding.measured))
-                }
+                about: format!("{} ({})", target.what, kind(checked, finding)),
+                ..plain(
+                    if finding.fails() {
+                        "bad"
+                    } else if finding.is_judged {
+                        "good"
+                    } else {
+                        "idle"
+                    },
+                    finding.verdict(),
+                    &finding.what.shown(finding.measured),
+                )
             })
             .collect(),
     }
@@ -243,18 +307,12 @@ mod tests {
     fn checked(name: &str, outcome: Outcome) -> Checked {
         let text = format!("name = \"{name}\"\nwhat = \"x\"\nkind = \"put\"\nrecords_per_sec_min = 1");
         let measured = Measured { growth: Vec::new(), ..measured() };
-        Checked {
-            target: toml::from_str(&text).unwrap(),
-            outcome,
-            measured: Some(measured),
-            beside: None,
-            aged: None,
-        }
+        Checked { measured: Some(measured), ..Checked::new(toml::from_str(&text).unwrap(), outcome) }
     }
 
     fn all() -> Vec<Checked> {
-        let rate = |measured, bound, then| Finding { what: What::RecordsPerSec, measured, bound, then };
-        let p99 = |measured, bound| Finding { what: What::P99Ms, measured, bound, then: None };
+        let rate = |measured, bound, then| Finding::new(What::RecordsPerSec, measured, bound, then);
+        let p99 = |measured, bound| Finding::new(What::P99Ms, measured, bound, None);
         vec![
             checked("bulk", Outcome::Judged(vec![rate(812_345.0, 600_000.0, Some(1e6))])),
             checked(
@@ -269,16 +327,16 @@ mod tests {
 
     #[test]
     fn every_target_has_its_lines() {
-        let mut text = format!("{}\n", heading());
+        let mut text = format!("{}\n", heading(None));
         text.extend(all().iter().map(lines));
         let expected = "\
-verdict  target              measured                floor             margin   goal
-reached  bulk                812,345 records/s       ≥ 600,000           +35%   ≥ 1,000,000 -19%
-reached  put-64              52,000 records/s        ≥ 50,000             +4%   ≥ 51,000 reached
-MISSED                       p99 12.5 ms             < 10.0 ms           -25%
-not yet  bulk-on-3           needs cluster
-BROKEN   put-1               3 requests failed
-right    get-64              6,000 records, all read back
+verdict     target              measured                bound             margin   kind            goal
+reached     bulk                812,345 records/s       ≥ 600,000           +35%   speed           ≥ 1,000,000 -19%
+reached     put-64              52,000 records/s        ≥ 50,000             +4%   speed           ≥ 51,000 reached
+MISSED                          p99 12.5 ms             < 10.0 ms           -25%   speed
+not yet     bulk-on-3           needs cluster
+BROKEN      put-1               3 requests failed
+right       get-64              6,000 records, all read back
 ";
         assert_eq!(text, expected);
     }
@@ -288,7 +346,7 @@ right    get-64              6,000 records, all read back
         let summary = Summary::of(&all());
         assert_eq!(
             summary,
-            Summary { good: 2, missed: 1, broken: 1, not_yet: 1, goals: 2, goals_reached: 1 }
+            Summary { good: 2, missed: 1, broken: 1, not_yet: 1, not_judged: 0, goals: 2, goals_reached: 1 }
         );
         assert_eq!(summary.text(false), "2 reached, 1 missed, 1 broken, 1 not yet; 1 of 2 goals");
         assert!(!summary.holds());
@@ -298,7 +356,7 @@ right    get-64              6,000 records, all read back
 
     #[test]
     fn scripts_and_pages_are_told_the_same() {
-        let json = json(&all(), &Machine::default());
+        let json = json(&all(), &Machine::default(), None);
         for (pointer, value) in [
             ("/reached", json!(2)),
             ("/not_yet", json!(1)),
@@ -317,23 +375,23 @@ right    get-64              6,000 records, all read back
     }
     #[test]
     fn what_a_load_did_stands_under_the_bounds() {
-        let finding = Finding { what: What::BesideRate, measured: 0.25, bound: 0.5, then: None };
+        let finding = Finding::new(What::BesideRate, 0.25, 0.5, None);
         let mut checked = checked("put-64", Outcome::Judged(vec![finding]));
         checked.beside =
             Some(Beside { load_alone: measured(), load: measured(), beside: measured(), after: measured() });
         checked.measured = Some(measured());
         let text = lines(&checked);
         for line in [
-            "MISSED   put-64              beside: rate 25%        ≥ 50%               -50%\n",
-            "\n         The node at each tenth of the load\n",
-            "\n           before the load: writes ",
-            "\n           after the load: reads ",
-            "\n           the load alone: writes ",
+            "MISSED      put-64              beside: rate 25%        ≥ 50%               -50%   count\n",
+            "\n            The node at each tenth of the load\n",
+            "\n              before the load: writes ",
+            "\n              after the load: reads ",
+            "\n              the load alone: writes ",
         ] {
             assert!(text.contains(line), "{line} in {text}");
         }
         assert_eq!(runs(&checked).len(), 5);
-        let json = json(&[checked], &Machine::default());
+        let json = json(&[checked], &Machine::default(), None);
         for (pointer, value) in [
             ("/targets/0/beside_rate/min", json!(0.5)),
             ("/targets/0/run/growth/1/records", json!(2_000_000)),

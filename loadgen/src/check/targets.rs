@@ -12,7 +12,13 @@ use std::{
 
 use serde::Deserialize;
 
-use super::bounds::What;
+use super::{bare::Uses, bounds::What, reference::Reference};
+
+/// The project's own targets.
+const BUILT_IN: &str = include_str!("../../configs/targets.toml");
+
+/// A request of so many records is limited by the disk's bytes, and not only by its syncs.
+const BULK_RECORDS: u32 = 500;
 
 /// One workload and its bounds.
 #[derive(Clone, Debug, Deserialize)]
@@ -39,6 +45,7 @@ pub struct Target {
     pub beside: Option<String>,
 
     records_per_sec_min: Option<f64>,
+    records_per_sync_min: Option<f64>,
     p99_ms_max: Option<f64>,
     peak_rss_mib_max: Option<f64>,
     last_tenth_rate_min: Option<f64>,
@@ -66,6 +73,8 @@ pub struct Target {
     /// Goals by the names of their floors: reported, and never a failure.
     #[serde(default)]
     goal: BTreeMap<String, f64>,
+    #[serde(default)]
+    promise: Promise,
     /// Goals as earlier files state them.
     #[serde(default)]
     and_then: Then,
@@ -82,7 +91,7 @@ pub struct Target {
     key_space: Option<u64>,
     read_ratio: Option<f64>,
     consistency: Option<String>,
-    rate: Option<f64>,
+    pub rate: Option<f64>,
     /// Records, instead of a duration.
     pub count: Option<u64>,
     duration: Option<f64>,
@@ -118,10 +127,20 @@ struct Then {
     p99_ms_max: Option<f64>,
 }
 
-#[derive(Deserialize)]
+/// Absolute figures that the project promises.
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
-    target: Vec<Target>,
+struct Promise {
+    records_per_sec_min: Option<f64>,
+    p50_ms_max: Option<f64>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct File {
+    /// Without it, every bound holds as it is written.
+    pub reference: Option<Reference>,
+    pub target: Vec<Target>,
 }
 
 const fn one() -> u16 {
@@ -136,14 +155,22 @@ const fn yes() -> bool {
 ///
 /// # Errors
 /// When it cannot be read or something in it is not a target; the message names the file and the key.
-pub fn read(path: &Path) -> Result<Vec<Target>, String> {
+pub fn read(path: &Path) -> Result<File, String> {
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("reading the targets: --targets {}: {error}", path.display()))?;
-    parse(&text).map_err(|error| format!("{}: {error}", path.display()))
+    parse_file(&text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-fn parse(text: &str) -> Result<Vec<Target>, String> {
+pub fn built_in() -> Result<File, String> {
+    parse_file(BUILT_IN)
+}
+
+fn parse_file(text: &str) -> Result<File, String> {
     let file: File = toml::from_str(text).map_err(|error| error.to_string().trim_end().to_owned())?;
+    let mut times = file.reference.iter().flat_map(|reference| reference.bare.times());
+    if let Some((name, us)) = times.find(|(_, us)| !(us.is_finite() && *us > 0.0)) {
+        return Err(format!("reference.bare: {name} takes {us} µs: expected more than 0"));
+    }
     let mut names = BTreeSet::new();
     for target in &file.target {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
@@ -157,7 +184,7 @@ fn parse(text: &str) -> Result<Vec<Target>, String> {
         }
         target.check().map_err(|error| format!("target {:?}: {error}", target.name))?;
     }
-    Ok(file.target)
+    Ok(file)
 }
 
 impl Target {
@@ -177,6 +204,7 @@ impl Target {
         let bounds = [
             (What::RecordsPerSec, self.records_per_sec_min, then.records_per_sec_min),
             (What::P99Ms, self.p99_ms_max, then.p99_ms_max),
+            (What::RecordsPerSync, self.records_per_sync_min, None),
             (What::LastTenthRate, self.last_tenth_rate_min, None),
             (What::PeakRssMib, self.peak_rss_mib_max, None),
             (What::ArchiveBehindSecs, self.archive_behind_secs_max, None),
@@ -206,6 +234,29 @@ impl Target {
             .into_iter()
             .filter_map(|(what, bound, then)| Some((what, bound?, goal(what).or(then))))
             .collect()
+    }
+
+    pub fn promises(&self) -> impl Iterator<Item = (What, f64)> {
+        let Promise { records_per_sec_min, p50_ms_max } = self.promise;
+        let all = [(What::RecordsPerSec, records_per_sec_min), (What::P50Ms, p50_ms_max)];
+        all.into_iter().filter_map(|(what, bound)| Some((what, bound?)))
+    }
+
+    /// The bare work on which its rates and latencies depend.
+    pub fn uses(&self) -> Uses {
+        let writes = self.writes() && self.kind != Kind::Search;
+        let is_batched = matches!(self.kind, Kind::Bulk | Kind::Events | Kind::Embedded);
+        let is_bulk = is_batched && self.batch.is_none_or(|batch| batch >= BULK_RECORDS);
+        Uses {
+            round_trips: self.kind != Kind::Embedded && !is_bulk,
+            syncs: writes && !is_bulk,
+            bulk_syncs: writes && (is_bulk || self.beside.is_some()),
+        }
+    }
+
+    /// This target for a machine that is so many times slower: a fixed rate is lowered by as much.
+    pub fn slowed(&self, slowdown: f64) -> Self {
+        Self { rate: self.rate.map(|rate| (rate / slowdown.max(1.0)).ceil().min(rate)), ..self.clone() }
     }
 
     /// The first bound of its growth, if it has one: then the node is watched while the load makes it grow.
@@ -353,10 +404,13 @@ mod tests {
 
     const GOOD: &str = "[[target]]\nname = \"a-1\"\nwhat = \"x\"\nkind = \"bulk\"\nrecords_per_sec_min = 5\n";
 
+    fn parse(text: &str) -> Result<Vec<Target>, String> {
+        parse_file(text).map(|file| file.target)
+    }
+
     #[test]
     fn the_projects_targets_are_targets() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/targets.toml");
-        let targets = read(&path).unwrap();
+        let targets = built_in().unwrap().target;
         let runnable: Vec<&str> = targets
             .iter()
             .filter(|target| target.needs.is_none())
@@ -510,6 +564,7 @@ mod tests {
             ("and_then = { p99_ms_max = -1 }\n", "and_then.p99_ms_max"),
             ("goal = { p99_ms_max = 1 }\n", "goal.p99_ms_max: expected the name"),
             ("goal = { records_per_sec_min = 0 }\n", "goal.records_per_sec_min = 0"),
+            ("promise = { p50_ms_max = 0 }\n", "promise.p50_ms_max = 0"),
             ("nodes = 2\nneeds = \"cluster\"\n", "nodes = 2"),
             ("needs = \"unicorn\"\n", "unicorn"),
             ("connections = -1\n", "connections"),

@@ -128,6 +128,7 @@ impl Count {
             reads: some(self.reads),
             refused: self.failed,
             unknown: BTreeMap::new(),
+            not_sent: 0,
             details: BTreeMap::new(),
             writes_begun,
             precondition_failed: 0,

@@ -78,10 +78,10 @@ impl Plan {
             (true, Order::Uniform) => Some(length.count.unwrap_or(KEY_SPACE_DEFAULT)),
             _ => Some(KEY_SPACE_DEFAULT),
         });
-        let keys = Keys::new(choice.key_bytes, space, order, choice.seed)?;
+        let keys = Keys::new(choice.key_bytes, space, order, choice.seed)?.after(choice.prefix.as_deref())?;
         let sizes = args.values.value_bytes;
         let batch = u64::from(args.batch);
-        let bytes = batch * (choice.key_bytes + sizes.max) as u64;
+        let bytes = batch * (keys.key_bytes() + sizes.max) as u64;
         if bytes > BATCH_BYTES_MAX {
             return Err(format!(
                 "--batch: {batch} records have up to {bytes} bytes, the most is {BATCH_BYTES_MAX}"

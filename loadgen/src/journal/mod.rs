@@ -6,14 +6,14 @@
 //! a journal whose last group was cut short by a crash can be told from one that is damaged.
 //!
 //! ```text
-//! header   0 magic "scribelj"        8 version u16 = 2    10 source u8 (1 made, 2 file)
+//! header   0 magic "scribelj"        8 version u16        10 source u8 (1 made, 2 file)
 //!         11 order u8 (0 sequential, 1 uniform, 2 zipfian)
-//!         12 text u8 (1: values are characters)            13 cluster_id_bytes u8      14 0 u8 × 2
+//!         12 text u8 (1: values are characters)            13 cluster_id_bytes u8      14 prefix_bytes u16
 //!         16 seed u64               24 key_space u64       32 zipf exponent f64
 //!         40 key_bytes u32          44 records in a request u32
 //!         48 value_bytes_min u32    52 value_bytes_max u32
 //!         56 file_bytes u64         64 file_crc u32 (of its first MiB)
-//!         68 url_bytes u16          70 path_bytes u16      72 first_seq u64    80 url, path, cluster_id
+//!         68 url_bytes u16          70 path_bytes u16      72 first_seq u64    80 url, path, cluster_id, prefix
 //!         …  crc u32 of all before
 //! group    0 magic "SLJG"    4 number u32, from 0    8 entries u32    12 crc u32 of 0..12 and the entries
 //!         16 entries, 24 bytes each
@@ -24,7 +24,7 @@
 //! `first` on were acknowledged at the positions from `seq` on; 2, they were refused for certain; 3, writes
 //! below `first` may have been begun. What was begun and is neither acknowledged nor refused is unknown. A group
 //! without entries is the end: the run was over, and nothing is missing. Version 1 is the same without a
-//! `cluster_id`, and is read, too.
+//! `cluster_id`, and version 2 without a prefix of the keys. Version 3 is written only if there is a prefix.
 
 pub mod reader;
 pub mod writer;
@@ -38,7 +38,8 @@ use crate::workload::{
 };
 
 const MAGIC: &[u8; 8] = b"scribelj";
-const VERSION: u16 = 2;
+const VERSION: u16 = 3;
+const VERSION_WITHOUT_PREFIX: u16 = 2;
 const HEADER_BYTES: usize = 80;
 const GROUP_MAGIC: &[u8; 4] = b"SLJG";
 const GROUP_BYTES: usize = 16;
@@ -91,6 +92,8 @@ pub struct Spec {
     pub seed: u64,
     /// Records of a bulk request; 1 for single writes.
     pub batch: u32,
+    pub prefix: String,
+    /// Without the prefix.
     pub key_bytes: u32,
     pub key_space: u64,
     pub order: Order,
@@ -109,7 +112,8 @@ impl Spec {
             first_seq: 0,
             seed,
             batch: 1,
-            key_bytes: records.keys.key_bytes() as u32,
+            prefix: records.keys.prefix().to_owned(),
+            key_bytes: (records.keys.key_bytes() - records.keys.prefix().len()) as u32,
             key_space: records.keys.space(),
             order: records.keys.order(),
             sizes: records.values.sizes,
@@ -121,7 +125,8 @@ impl Spec {
     /// The writes that this describes.
     pub fn records(&self) -> Result<Records, String> {
         Ok(Records {
-            keys: Keys::new(self.key_bytes as usize, Some(self.key_space), self.order, self.seed)?,
+            keys: Keys::new(self.key_bytes as usize, Some(self.key_space), self.order, self.seed)?
+                .after(Some(&self.prefix))?,
             values: Values::new(self.seed, self.sizes, self.text),
         })
     }
@@ -144,8 +149,10 @@ impl Spec {
         };
         let mut out = Vec::new();
         out.extend_from_slice(MAGIC);
-        out.extend_from_slice(&VERSION.to_le_bytes());
-        out.extend_from_slice(&[1 + u8::from(self.file.is_some()), order, self.text.into(), id_bytes, 0, 0]);
+        let version = if self.prefix.is_empty() { VERSION_WITHOUT_PREFIX } else { VERSION };
+        out.extend_from_slice(&version.to_le_bytes());
+        out.extend_from_slice(&[1 + u8::from(self.file.is_some()), order, self.text.into(), id_bytes]);
+        out.extend_from_slice(&length(&self.prefix)?.to_le_bytes());
         out.extend_from_slice(&self.seed.to_le_bytes());
         out.extend_from_slice(&self.key_space.to_le_bytes());
         out.extend_from_slice(&f64::to_le_bytes(theta));
@@ -160,6 +167,7 @@ impl Spec {
         out.extend_from_slice(self.url.as_bytes());
         out.extend_from_slice(file.path.as_bytes());
         out.extend_from_slice(cluster_id.as_bytes());
+        out.extend_from_slice(self.prefix.as_bytes());
         let crc = crc_fast::crc32_iscsi(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         Ok(out)
@@ -176,7 +184,8 @@ impl Spec {
         let (url_bytes, path_bytes) = (u16_at(head, 68) as usize, u16_at(head, 70) as usize);
         let path_at = HEADER_BYTES + url_bytes;
         let id_at = path_at + path_bytes;
-        let end = id_at + usize::from(head[13]);
+        let prefix_at = id_at + usize::from(head[13]);
+        let end = prefix_at + usize::from(u16_at(head, 14));
         let whole = bytes.get(..end + 4).ok_or("its header is cut short")?;
         if crc_fast::crc32_iscsi(&whole[..end]) != u32_at(whole, end) {
             return Err("its header is damaged".to_owned());
@@ -193,7 +202,8 @@ impl Spec {
         let path = text(path_at, id_at)?;
         let spec = Self {
             url: text(HEADER_BYTES, path_at)?,
-            cluster_id: Some(text(id_at, end)?).filter(|id| !id.is_empty()),
+            cluster_id: Some(text(id_at, prefix_at)?).filter(|id| !id.is_empty()),
+            prefix: text(prefix_at, end)?,
             first_seq: u64_at(head, 72),
             seed: u64_at(head, 16),
             key_space: u64_at(head, 24),

@@ -92,6 +92,7 @@ mod tests {
             first_seq: 0,
             seed: 1,
             batch: 1,
+            prefix: String::new(),
             key_bytes: 16,
             key_space: 10,
             order: Order::Sequential,

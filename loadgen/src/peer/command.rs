@@ -153,6 +153,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         warmup: args.length.warmup,
         timeout: args.patience.timeout,
         stall: args.patience.stall,
+        last_answers: crate::run::LAST_ANSWERS,
         records: Records { keys, values: values::Values::new(seed, args.values.value_bytes, false) },
         first_write: 0,
         filled: is_read,

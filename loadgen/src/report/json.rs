@@ -6,19 +6,22 @@ use serde_json::{Map, Value as Json, json};
 use super::{SHOWN, percentiles};
 use crate::{
     machine::Machine,
-    measured::{Measured, Operations, ServerCost, StageTimes, Tenth, Tick},
+    measured::{Measured, NOT_SENT, Operations, ServerCost, StageTimes, Tenth, Tick},
     truth,
 };
 
 /// The plan's names first, then what was measured; where both have a name, the measured one stands.
 pub fn json(measured: &Measured, machine: &Machine) -> Json {
     let mut out = measured.plan.clone();
-    let errors: Map<String, Json> =
+    let mut errors: Map<String, Json> =
         measured.refused.iter().chain(&measured.unknown).fold(Map::new(), |mut errors, (kind, count)| {
             let sum = errors.get(kind).and_then(Json::as_u64).unwrap_or(0) + count;
             errors.insert(kind.clone(), sum.into());
             errors
         });
+    if measured.not_sent > 0 {
+        errors.insert(NOT_SENT.to_owned(), measured.not_sent.into());
+    }
     let rest = json!({
         "seconds": measured.elapsed.as_secs_f64(),
         "records": measured.records(),
@@ -30,6 +33,8 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
         "errors": errors,
         "refused": measured.refused,
         "unknown": measured.unknown,
+        "not_sent": measured.not_sent,
+        "why_not_sent": (measured.not_sent > 0).then(|| super::why_not_sent(measured)),
         "details": measured.details,
         "nothing_written": measured.nothing_written(),
         "precondition_failed": measured.precondition_failed,

@@ -21,7 +21,7 @@ use std::path::Path;
 
 use hdrhistogram::Histogram;
 
-use crate::measured::Storage;
+use crate::measured::{Measured, Storage};
 
 pub use self::{
     compared::Compared,
@@ -42,6 +42,19 @@ fn percentiles(histogram: &Histogram<u64>) -> Option<[u64; 5]> {
         let [a, b, c, d] = SHOWN.map(|(quantile, ..)| histogram.value_at_quantile(quantile));
         [a, b, c, d, histogram.max()]
     })
+}
+
+/// Why an open loop did not send all of its requests, and what lifts that limit.
+pub fn why_not_sent(measured: &Measured) -> String {
+    let number = |name: &str| measured.plan.get(name).and_then(serde_json::Value::as_u64).unwrap_or(1);
+    if measured.client_cpu_cores.is_some_and(|cores| cores > 0.85 * number("threads") as f64) {
+        return "the generator was the limit, with its threads busy: raise --threads".to_owned();
+    }
+    format!(
+        "the generator was the limit, with all of its {} connections waiting for answers: raise --connections. \
+         If no more is answered then, the server cannot take this rate",
+        number("connections")
+    )
 }
 
 /// What is kept of a record, in words.
@@ -74,7 +87,7 @@ pub mod tests {
     use serde_json::{Map, json};
 
     use super::*;
-    use crate::measured::{Measured, Operations, ServerCost, StageTimes, Tenth, Tick, Truth};
+    use crate::measured::{Operations, ServerCost, StageTimes, Tenth, Tick, Truth};
 
     /// The `n`-th second of a run, in which so many records were written.
     pub fn tick(n: u64, records: u64) -> Tick {
@@ -125,6 +138,7 @@ pub mod tests {
             reads: Some(operations(2_000, 2_000, histogram(100, 2_100))),
             refused: [("503 overloaded".to_owned(), 3)].into(),
             unknown: [("connection-broken".to_owned(), 1)].into(),
+            not_sent: 0,
             details: [].into(),
             writes_begun: true,
             precondition_failed: 12,

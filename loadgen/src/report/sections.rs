@@ -141,6 +141,12 @@ fn results(out: &mut String, measured: &Measured) {
             rows.push((name.to_owned(), format!("{} × {kind}{detail}", units::count(*count))));
         }
     }
+    if measured.not_sent > 0 {
+        rows.push((
+            "not sent".to_owned(),
+            format!("{}: {}", units::count(measured.not_sent), super::why_not_sent(measured)),
+        ));
+    }
     if measured.precondition_failed > 0 {
         rows.push(("conditions not met".to_owned(), units::count(measured.precondition_failed)));
     }

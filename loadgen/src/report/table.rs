@@ -97,6 +97,12 @@ fn failures(out: &mut Lines, measured: &Measured) {
     };
     kinds("refused", &measured.refused);
     kinds("unknown", &measured.unknown);
+    if measured.not_sent > 0 {
+        out.row(
+            "not sent",
+            &format!("{} requests: {}", units::count(measured.not_sent), super::why_not_sent(measured)),
+        );
+    }
     if measured.nothing_written() {
         out.row("writes", "NONE was acknowledged");
     }

@@ -11,7 +11,7 @@ use serde_json::Map;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::{
-    Limit, Plan,
+    LAST_ANSWERS, Limit, Plan,
     shared::{Clock, Phase, Shared},
     tally::Tally,
 };
@@ -25,9 +25,6 @@ use crate::{
 
 /// Length of a tick.
 const TICK: Duration = Duration::from_secs(1);
-/// How long answers are waited for when nothing is sent any more: after a signal, and at the end of a run that
-/// has one.
-const GRACE: Duration = Duration::from_secs(2);
 /// The end of a run that is no tick of its own.
 const TICK_MIN: Duration = Duration::from_millis(1);
 
@@ -109,8 +106,9 @@ impl Collector {
         let mut left = threads;
         let stall = self.shared.plan.stall;
         let mut answered = (0, Instant::now());
-        let grace = self.shared.plan.timeout.min(GRACE);
-        let mut abort_at = self.clock.send_until.map(|until| until + grace);
+        let grace = self.shared.plan.timeout.min(LAST_ANSWERS);
+        let last_answers = self.shared.plan.timeout.min(self.shared.plan.last_answers);
+        let mut abort_at = self.clock.send_until.map(|until| until + last_answers);
         let leader = Arc::clone(&self.shared);
         let leader = async {
             match &leader.leader {
@@ -296,6 +294,7 @@ impl Collector {
             reads: total.reads.operations(),
             refused: total.refused,
             unknown: total.unknown,
+            not_sent: total.not_sent,
             details: total.details,
             writes_begun: self.shared.writes_end() > self.shared.plan.first_write,
             precondition_failed: total.precondition_failed,

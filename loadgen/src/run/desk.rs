@@ -130,9 +130,9 @@ impl Desk {
 
     /// Requests that were due and will never be sent.
     pub fn missed(&self, count: u64) {
-        if count > 0 {
-            self.tally().refused("not sent: more was offered than was taken".to_owned(), count);
-        }
+        let mut tally = self.tally();
+        tally.not_sent += count;
+        tally.failed += count;
     }
 
     /// An answer has come.

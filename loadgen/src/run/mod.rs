@@ -58,6 +58,9 @@ use crate::{
 /// How long making a connection may take at most.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// How long answers are waited for when nothing is sent any more, unless a plan says otherwise.
+pub const LAST_ANSWERS: Duration = Duration::from_secs(2);
+
 /// What requests do.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Workload {
@@ -152,6 +155,8 @@ pub struct Plan {
     pub timeout: Duration,
     /// A run in which nothing at all is answered for this long is given up.
     pub stall: Duration,
+    /// How long answers are waited for at the end of a run for a time.
+    pub last_answers: Duration,
     pub records: Records,
     /// Writes are numbered from here on.
     pub first_write: u64,
@@ -171,6 +176,13 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Makes sure that no answer which takes up to `latency` is given up.
+    pub fn allow_latency(&mut self, latency: Duration) {
+        for time in [&mut self.timeout, &mut self.stall, &mut self.last_answers] {
+            *time = latency.max(*time);
+        }
+    }
+
     /// How long making a connection may take.
     pub fn connect_time(&self) -> Duration {
         self.timeout.min(CONNECT_TIME_MAX)

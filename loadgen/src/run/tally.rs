@@ -68,6 +68,7 @@ pub struct Tally {
     pub writes: Answered,
     pub refused: BTreeMap<String, u64>,
     pub unknown: BTreeMap<String, u64>,
+    pub not_sent: u64,
     /// What the server said to the first failure of a kind.
     pub details: BTreeMap<String, String>,
     pub precondition_failed: u64,
@@ -75,7 +76,7 @@ pub struct Tally {
     pub absent: u64,
     pub bytes_sent: u64,
     pub bytes_received: u64,
-    /// Requests that failed, in either way.
+    /// Requests that failed, in any way.
     pub failed: u64,
     pub last_done: Option<Instant>,
     /// In an open loop, how late requests were sent of which only this program was the cause.
@@ -89,6 +90,7 @@ impl Tally {
             writes: Answered::new(),
             refused: BTreeMap::new(),
             unknown: BTreeMap::new(),
+            not_sent: 0,
             details: BTreeMap::new(),
             precondition_failed: 0,
             absent: 0,
@@ -139,6 +141,7 @@ impl Tally {
             self.explain(kind, detail);
         }
         self.precondition_failed += other.precondition_failed;
+        self.not_sent += other.not_sent;
         self.absent += other.absent;
         self.bytes_sent += other.bytes_sent;
         self.bytes_received += other.bytes_received;
@@ -155,6 +158,7 @@ impl Tally {
         self.unknown.clear();
         self.details.clear();
         self.precondition_failed = 0;
+        self.not_sent = 0;
         self.absent = 0;
         self.bytes_sent = 0;
         self.bytes_received = 0;

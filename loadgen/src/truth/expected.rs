@@ -286,6 +286,7 @@ mod tests {
             first_seq: 0,
             seed: 1,
             batch: 2,
+            prefix: String::new(),
             key_bytes: 16,
             key_space: 1000,
             order: Order::Uniform,

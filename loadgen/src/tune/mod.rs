@@ -24,11 +24,11 @@ use serde_json::{Value as Json, json};
 use self::{
     gain::{Gain, ROUNDS_MIN},
     search::{Bench, Candidate, Found, Knob, Setting},
-    trial::{Figures, Goal, Load, Trial, spread_text},
+    trial::{Cluster, Figures, Goal, Load, Trial, spread_text},
 };
 use crate::{
     Failure,
-    args::text::time,
+    args::text::{time, time_or_none},
     corpus::Input,
     nodes::{self, Nodes},
     note, print,
@@ -58,6 +58,12 @@ pub struct TuneArgs {
     /// Records in one request.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch: u32,
+    /// Members of each trial's cluster: 1 or 3. The load goes to the leader.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = members)]
+    spawn: u16,
+    /// With --spawn 3, the round-trip time between any two members, such as 30ms.
+    #[arg(long, value_name = "TIME", value_parser = time_or_none)]
+    rtt: Option<Duration>,
     /// The most rounds of the race, and of the confirmation.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(ROUNDS_MIN as i64..=1000))]
     rounds: u16,
@@ -70,7 +76,7 @@ pub struct TuneArgs {
 struct TrialArgs {
     #[command(flatten)]
     input: Input,
-    /// Length of a trial of throughput or latency.
+    /// Length of a trial of throughput or latency; at least three times that of a request.
     #[arg(long, value_name = "TIME", default_value = "2s", value_parser = time)]
     trial: Duration,
     /// Records of a trial of disk or memory [default: 96 MiB and 512 MiB of them].
@@ -85,35 +91,67 @@ struct TrialArgs {
 }
 
 impl TrialArgs {
-    fn prepare(&self, goal: Goal, connections: u16, batch: u32) -> Result<Trial, Failure> {
-        let load = Load { input: &self.input, connections, batch, time: self.trial, count: self.count };
+    fn prepare(&self, goal: Goal, connections: u16, batch: u32, cluster: Cluster) -> Result<Trial, Failure> {
+        let load =
+            Load { input: &self.input, connections, batch, time: self.trial, count: self.count, cluster };
         Trial::new(goal, &load).map_err(Failure::Usage)
     }
 }
 
-/// The settings that can matter for a goal. None of them weakens durability or turns the archive off.
-const fn knobs(goal: Goal) -> &'static [&'static str] {
-    match goal {
-        Goal::Throughput => &["storage.compression=off", "storage.unsealed_bytes_max=1GiB", "wal.io=uring"],
-        Goal::Latency => {
-            &["storage.compression=off", "pipeline.batch_bytes_max=64KiB", "pipeline.inflight_entries_max=2"]
-        }
+fn members(text: &str) -> Result<u16, String> {
+    text.parse().ok().filter(|members| [1, 3].contains(members)).ok_or_else(|| "expected 1 or 3".to_owned())
+}
+
+/// The candidates for a goal, the likeliest first. Settings that would hide each other's effect are one candidate. None weakens
+/// durability or turns the archive off.
+fn candidates(goal: Goal, members: u16) -> Vec<String> {
+    // The default compresses the log exactly if there are other members.
+    let compression = if members == 1 { "wal.compression=on" } else { "wal.compression=off" };
+    let workers = format!("node.worker_threads={}", crate::Machine::this().cores);
+    let all: &[&str] = match goal {
+        Goal::Throughput => &[
+            "pipeline.batch_bytes_max=4MiB",
+            "pipeline.inflight_entries_max=16",
+            "pipeline.batch_bytes_max=8MiB pipeline.batch_ops_max=65536 wal.group_bytes_max=32MiB",
+            compression,
+            "storage.compression=off",
+            "storage.unsealed_bytes_max=1GiB",
+            "wal.io=uring",
+            &workers,
+        ],
+        Goal::Latency => &[
+            "pipeline.batch_bytes_max=64KiB",
+            "pipeline.inflight_entries_max=2",
+            "wal.group_bytes_max=1MiB",
+            compression,
+            "storage.compression=off",
+            &workers,
+        ],
         Goal::Disk => &["storage.compression=best"],
         Goal::Memory => {
             &["storage.max_cache_size=32MiB", "storage.segment_size=16MiB", "wal.tail_bytes_max=4MiB"]
         }
-    }
+    };
+    all.iter().map(|&candidate| candidate.to_owned()).collect()
 }
 
-fn settings(args: &TuneArgs) -> Result<Vec<Setting>, String> {
-    let mut chosen = args.set.clone();
-    if chosen.is_empty() {
-        chosen = knobs(args.goal).iter().map(|knob| knob.parse()).collect::<Result<_, _>>()?;
-        if matches!(args.goal, Goal::Throughput | Goal::Latency) {
-            chosen.push(format!("node.worker_threads={}", crate::Machine::this().cores).parse()?);
-        }
+fn parse(candidate: &str) -> Result<Vec<Setting>, String> {
+    let knobs = candidate.split(' ').map(str::parse::<Knob>).collect::<Result<Vec<_>, _>>()?;
+    Ok(knobs.into_iter().flat_map(|knob| knob.0).collect())
+}
+
+fn settings(args: &TuneArgs) -> Result<Vec<Vec<Setting>>, String> {
+    if args.set.is_empty() {
+        let is_open = args.goal == Goal::Throughput && args.profile == profile::BALANCED;
+        let profile =
+            is_open.then(|| Ok(vec![Setting { key: "profile".into(), value: "high-throughput".into() }]));
+        return candidates(args.goal, args.spawn)
+            .iter()
+            .map(|candidate| parse(candidate))
+            .chain(profile)
+            .collect();
     }
-    Ok(chosen.into_iter().flat_map(|knob| knob.0).collect())
+    Ok(args.set.iter().flat_map(|knob| &knob.0).map(|setting| vec![setting.clone()]).collect())
 }
 
 /// Trials on real nodes, against the clock.
@@ -124,6 +162,7 @@ struct OnNodes<'a> {
     began: Instant,
     time: Duration,
     longest: Duration,
+    trials: u32,
 }
 
 impl Bench for OnNodes<'_> {
@@ -131,6 +170,7 @@ impl Bench for OnNodes<'_> {
         let began = Instant::now();
         let figures = self.trial.run(self.nodes, &config(self.profile, settings));
         self.longest = self.longest.max(began.elapsed());
+        self.trials += 1;
         let name = if settings.is_empty() { self.profile.to_owned() } else { name(settings) };
         note(&match &figures {
             Ok(figures) => format!("{name}: {} {}", units::short(figures[0]), self.trial.goal.figures()[0]),
@@ -141,6 +181,11 @@ impl Bench for OnNodes<'_> {
 
     fn has_time(&self, share: f64) -> bool {
         (self.began.elapsed() + self.longest).as_secs_f64() <= self.time.as_secs_f64() * share
+    }
+
+    fn trials_left(&self, share: f64) -> usize {
+        let elapsed = self.began.elapsed().as_secs_f64();
+        ((self.time.as_secs_f64() * share - elapsed) / (elapsed / f64::from(self.trials))) as usize
     }
 }
 
@@ -165,10 +210,15 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     create(output, "").map_err(Failure::Usage)?;
     let _ = fs::remove_file(output);
     let settings = settings(args).map_err(Failure::Usage)?;
-    let trial = args.trials.prepare(goal, args.connections, args.batch)?;
+    let cluster = Cluster { members: args.spawn, round_trip: args.rtt.unwrap_or_default() };
+    if args.rtt.is_some() && cluster.members == 1 {
+        return Err(Failure::Usage("--rtt is the distance between members: it needs --spawn 3".to_owned()));
+    }
+    let trial = args.trials.prepare(goal, args.connections, args.batch, cluster)?;
     let (nodes, _stop_all) = nodes::supervised(args.trials.node_binary.as_deref(), None)?;
     let (profile, time) = (args.profile.as_str(), args.time);
-    let mut bench = OnNodes { nodes: &nodes, trial: &trial, profile, began, time, longest: Duration::ZERO };
+    let mut bench =
+        OnNodes { nodes: &nodes, trial: &trial, profile, began, time, longest: Duration::ZERO, trials: 0 };
     let found = search::search(goal, settings, args.rounds.into(), &mut bench)
         .map_err(|why| Failure::Failed(format!("the baseline {profile} failed: {why}")))?;
 
@@ -185,14 +235,17 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     if args.trials.json {
         let tried: Vec<Json> = found.tried.iter().map(|candidate| document(goal, candidate)).collect();
         let document = json!({
-            "command": "tune", "profile": profile, "figures": goal.figures(), "tried": tried,
+            "command": "tune", "members": cluster.members, "rtt_us": cluster.round_trip.as_micros() as u64, "profile": profile, "figures": goal.figures(), "tried": tried,
             "together": found.together.as_ref().map(|all| document(goal, all)),
             "written": confirmed.map(|_| output.display().to_string()),
         });
         print(&document.to_string())?;
     } else {
         let verdict = match confirmed {
-            Some(_) => format!("wrote {0}: start the node with --config {0}", output.display()),
+            Some(_) => format!(
+                "wrote {0}: start each node with --config {0}, or add its lines to your configuration file",
+                output.display()
+            ),
             None if !found.tried.iter().any(is_judged)
                 || found.tried.iter().chain(&found.together).any(is_open) =>
             {
@@ -232,6 +285,7 @@ fn table(goal: Goal, found: &Found) -> String {
         let gain = match candidate.gain(goal) {
             Some(gain) => gain.text(),
             None if candidate.failure.is_some() => "failed".to_owned(),
+            None if candidate.is_dropped => "dropped for time".to_owned(),
             None => "too few rounds".to_owned(),
         };
         let rounds = candidate.rounds.iter();
@@ -255,12 +309,11 @@ mod tests {
     #[test]
     fn every_goal_has_knobs_that_make_a_file_for_the_node() {
         for &goal in Goal::value_variants() {
-            let first = |knob: &&str| knob.parse::<Knob>().unwrap().0.remove(0);
-            let text = config("low-disk", &knobs(goal).iter().map(first).collect::<Vec<_>>());
-            assert_eq!(
-                bytes_layer(text.as_bytes(), |_| Origin::Default).unwrap().profile(),
-                Some("low-disk")
-            );
+            for candidate in [1, 3].into_iter().flat_map(|members| candidates(goal, members)) {
+                let text = config("low-disk", &parse(&candidate).unwrap());
+                let layer = bytes_layer(text.as_bytes(), |_| Origin::Default).unwrap();
+                assert_eq!(layer.profile(), Some("low-disk"));
+            }
         }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     OnNodes, TrialArgs, config, document,
     gain::ROUNDS_MIN,
     search::{self, Candidate, Setting},
-    trial::{Goal, spread_text},
+    trial::{Cluster, Goal, spread_text},
 };
 use crate::{
     Failure, block_on, credentials,
@@ -61,10 +61,17 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
     let quiet =
         is_chosen(HIGH_DURABILITY).then(|| watch_lags(&nodes)).transpose().map_err(Failure::Failed)?;
     for (name, goal, connections, batch) in WORKLOADS.into_iter().filter(|(name, ..)| is_chosen(name)) {
-        let trial = args.trials.prepare(goal, connections, batch)?;
+        let trial = args.trials.prepare(goal, connections, batch, Cluster::ONE_NODE)?;
         let (began, time, longest) = (Instant::now(), Duration::MAX, Duration::ZERO);
-        let mut bench =
-            OnNodes { nodes: &nodes, trial: &trial, profile: profile::BALANCED, began, time, longest };
+        let mut bench = OnNodes {
+            nodes: &nodes,
+            trial: &trial,
+            profile: profile::BALANCED,
+            began,
+            time,
+            longest,
+            trials: 0,
+        };
         let mut candidate =
             Candidate::new(vec![Setting { key: "profile".to_owned(), value: name.to_owned() }]);
         for number in 0..args.rounds.into() {

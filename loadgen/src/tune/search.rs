@@ -9,7 +9,7 @@ use base::config::{file::bytes_layer, layers::Origin};
 use serde_json::Value as Json;
 
 use super::{
-    gain::{GAIN_MIN, Gain},
+    gain::{GAIN_MIN, Gain, ROUNDS_MIN},
     trial::{Figures, Goal},
 };
 
@@ -63,6 +63,8 @@ pub trait Bench {
     fn measure(&mut self, settings: &[Setting]) -> Result<Figures, String>;
     /// Whether one more trial ends within this share of the time.
     fn has_time(&self, share: f64) -> bool;
+    /// About how many more trials do.
+    fn trials_left(&self, share: f64) -> usize;
 }
 
 /// Settings, and what was measured of them.
@@ -73,11 +75,13 @@ pub struct Candidate {
     pub rounds: Vec<(Figures, Figures)>,
     /// Why a trial failed.
     pub failure: Option<String>,
+    /// The time was too short for all, and others did better in the first round.
+    pub is_dropped: bool,
 }
 
 impl Candidate {
     pub const fn new(settings: Vec<Setting>) -> Self {
-        Self { settings, rounds: Vec::new(), failure: None }
+        Self { settings, rounds: Vec::new(), failure: None, is_dropped: false }
     }
 
     /// `None` after too few rounds, or a failure.
@@ -87,7 +91,7 @@ impl Candidate {
     }
 
     fn is_racing(&self, goal: Goal) -> bool {
-        self.failure.is_none() && self.gain(goal).is_none_or(|gain| gain.mean >= GAIN_MIN)
+        self.failure.is_none() && !self.is_dropped && self.gain(goal).is_none_or(|gain| gain.mean >= GAIN_MIN)
     }
 }
 
@@ -105,15 +109,22 @@ pub struct Found {
 /// A trial of the baseline failed.
 pub fn search(
     goal: Goal,
-    settings: Vec<Setting>,
+    settings: Vec<Vec<Setting>>,
     rounds: usize,
     bench: &mut impl Bench,
 ) -> Result<Found, String> {
-    let mut tried: Vec<Candidate> =
-        settings.into_iter().map(|setting| Candidate::new(vec![setting])).collect();
+    let mut tried: Vec<Candidate> = settings.into_iter().map(Candidate::new).collect();
     for number in 0..rounds {
         let racing = tried.iter_mut().filter(|candidate| candidate.is_racing(goal)).collect();
         round(racing, number, RACE_SHARE, bench)?;
+        if number == 0 {
+            // Each further round also measures the baseline.
+            keep_best(
+                goal,
+                &mut tried,
+                (bench.trials_left(RACE_SHARE) / (ROUNDS_MIN - 1)).saturating_sub(1).max(1),
+            );
+        }
     }
     let winners = winners(goal, &tried);
     let mut together = (!winners.is_empty()).then(|| Candidate::new(winners));
@@ -121,6 +132,17 @@ pub fn search(
         round(together.iter_mut().filter(|all| all.failure.is_none()).collect(), number, 1.0, bench)?;
     }
     Ok(Found { tried, together })
+}
+
+/// Leaves so many candidates in the race, by their first round.
+fn keep_best(goal: Goal, tried: &mut [Candidate], count: usize) {
+    let first = |candidate: &Candidate| {
+        candidate.rounds.first().map_or(0.0, |(own, baseline)| goal.ratio(own, baseline))
+    };
+    let mut racing: Vec<&mut Candidate> =
+        tried.iter_mut().filter(|candidate| candidate.is_racing(goal)).collect();
+    racing.sort_by(|a, b| first(b).total_cmp(&first(a)));
+    racing.into_iter().skip(count).for_each(|candidate| candidate.is_dropped = true);
 }
 
 /// Measures the baseline and each candidate once. The order turns with the round's number, so none is always first.
@@ -193,10 +215,15 @@ mod tests {
         fn has_time(&self, share: f64) -> bool {
             f64::from(self.trials + 1) <= f64::from(self.trials_max) * share
         }
+
+        fn trials_left(&self, share: f64) -> usize {
+            (f64::from(self.trials_max) * share - f64::from(self.trials)) as usize
+        }
     }
 
     fn found(values: &[(&str, &str)], trials_max: u32) -> Found {
-        let settings = values.iter().map(|&(key, value)| Setting { key: key.into(), value: value.into() });
+        let settings =
+            values.iter().map(|&(key, value)| vec![Setting { key: key.into(), value: value.into() }]);
         let mut bench = Drifting { trials: 0, trials_max };
         let found = search(Goal::Throughput, settings.collect(), 6, &mut bench).unwrap();
         assert!(bench.trials <= trials_max);
@@ -215,6 +242,14 @@ mod tests {
             ["a = 150", "e = 110"]
         );
         assert!((together.gain(Goal::Throughput).unwrap().mean - 0.65).abs() < 0.01);
+    }
+
+    /// On a slow disk, nine candidates took all the time before any had three rounds.
+    #[test]
+    fn with_little_time_the_best_of_the_first_round_are_confirmed() {
+        let mut values = [("a", "100"); 9];
+        values[5] = ("b", "200");
+        assert!(found(&values, 26).together.unwrap().gain(Goal::Throughput).unwrap().is_real());
     }
 
     #[test]

@@ -19,8 +19,12 @@ use crate::{
 
 /// Lines of a file that trials use.
 const LINES_MAX: u64 = 500_000;
-/// A node fills its first log files during this time.
-const WARMUP: Duration = Duration::from_millis(500);
+/// A new node is warmed up by loads of at least this length, until two in a row have about the same rate.
+const WARMUP: Duration = Duration::from_millis(250);
+const STEADY: f64 = 1.25;
+const WARMUPS_MAX: usize = 6;
+/// A trial lasts at least so many times as long as a request does.
+const LATENCIES_MIN: u32 = 3;
 /// Input of a trial of disk: a few segments.
 const DISK_INPUT_BYTES: u64 = 96 << 20;
 /// Input of a trial of memory: enough to fill the default caches.
@@ -72,15 +76,28 @@ pub struct Load<'a> {
     pub input: &'a Input,
     pub connections: u16,
     pub batch: u32,
-    /// Length of a trial of throughput or latency.
+    /// The least length of a trial of throughput or latency.
     pub time: Duration,
     /// Records of a trial of disk or memory, which are chosen by their size otherwise.
     pub count: Option<u64>,
+    pub cluster: Cluster,
+}
+
+/// The nodes of a trial.
+#[derive(Clone, Copy, Debug)]
+pub struct Cluster {
+    pub members: u16,
+    pub round_trip: Duration,
+}
+
+impl Cluster {
+    pub const ONE_NODE: Self = Self { members: 1, round_trip: Duration::ZERO };
 }
 
 /// A workload that is prepared once and run on many nodes.
 pub struct Trial {
     pub goal: Goal,
+    cluster: Cluster,
     load: Task,
     singles: Task,
 }
@@ -101,30 +118,54 @@ impl Trial {
         let corpus = task.plan.corpus.as_ref().ok_or("--file: the lines take more than 1 GiB; use fewer")?;
         let line_bytes = corpus.body_bytes(0, corpus.lines()) as u64 / corpus.lines();
         let count = |bytes: u64| Limit::Count(load.count.unwrap_or(bytes.div_ceil(line_bytes)));
-        (task.plan.limit, task.plan.warmup) = match goal {
-            Goal::Throughput | Goal::Latency => (Limit::Time(load.time), WARMUP.min(load.time)),
-            Goal::Disk => (count(DISK_INPUT_BYTES), Duration::ZERO),
-            Goal::Memory => (count(MEMORY_INPUT_BYTES), Duration::ZERO),
+        task.plan.limit = match goal {
+            Goal::Throughput | Goal::Latency => Limit::Time(load.time),
+            Goal::Disk => count(DISK_INPUT_BYTES),
+            Goal::Memory => count(MEMORY_INPUT_BYTES),
         };
         task.storage = goal == Goal::Disk;
-        (singles.plan.limit, singles.plan.warmup) = (task.plan.limit, task.plan.warmup);
-        Ok(Self { goal, load: task, singles })
+        for plan in [&mut task.plan, &mut singles.plan] {
+            plan.last_answers = plan.timeout;
+        }
+        Ok(Self { goal, cluster: load.cluster, load: task, singles })
     }
 
-    /// Measures a fresh node that has this configuration file.
+    /// Measures fresh nodes that have this configuration file.
     ///
     /// # Errors
-    /// The node does not start or stop, or a request fails.
+    /// A node does not start or ends by itself, or a request fails.
     pub fn run(&self, nodes: &Nodes, config: &str) -> Result<Figures, String> {
-        let node = nodes.start_with(config)?;
-        let figures = self.measure(&node);
-        nodes.stop(&node).and(figures)
+        let group = match self.cluster {
+            Cluster { members: 1, .. } => vec![nodes.start_with(config)?],
+            Cluster { members, round_trip } => nodes.start_cluster(members, Some(config), round_trip)?,
+        };
+        let figures = self.measure(group.iter().find(|node| leads(node)).unwrap_or(&group[0]));
+        nodes.discard(&group).and(figures)
+    }
+
+    /// Loads the node until its rate is steady, and returns how long a request then takes.
+    fn warm_up(&self, node: &Node, time: Duration) -> Result<Duration, String> {
+        let (mut rate, mut latency) = (0.0, Duration::ZERO);
+        for _ in 0..WARMUPS_MAX {
+            let measured = run(&self.load, Limit::Time(WARMUP.min(time)), node)?;
+            let before = std::mem::replace(&mut rate, measured.per_sec(measured.records()));
+            latency = measured.latency_at(0.9);
+            if rate.max(before) <= STEADY * rate.min(before) {
+                break;
+            }
+        }
+        Ok(latency)
     }
 
     fn measure(&self, node: &Node) -> Result<Figures, String> {
+        let limit = match self.load.plan.limit {
+            Limit::Time(time) => Limit::Time(time.max(self.warm_up(node, time)? * LATENCIES_MIN)),
+            limit => limit,
+        };
         let (load, singles) = thread::scope(|scope| {
-            let singles = (self.goal == Goal::Latency).then(|| scope.spawn(|| run(&self.singles, node)));
-            let load = run(&self.load, node);
+            let singles =
+                (self.goal == Goal::Latency).then(|| scope.spawn(|| run(&self.singles, limit, node)));
+            let load = run(&self.load, limit, node);
             let panicked = |_| Err("the thread of single writes panicked".to_owned());
             (load, singles.map(|singles| singles.join().unwrap_or_else(panicked)).transpose())
         });
@@ -153,11 +194,21 @@ fn command(words: &str) -> Result<Command, String> {
     Ok(Cli::try_parse_from(line.split(' ')).map_err(|error| error.to_string())?.command)
 }
 
-fn run(task: &Task, node: &Node) -> Result<Measured, String> {
+fn leads(node: &Node) -> bool {
+    let status = crate::server::get(&node.url, "/api/v1/status", Duration::from_secs(5));
+    status
+        .and_then(|text| serde_json::from_str::<serde_json::Value>(&text).ok())
+        .is_some_and(|status| status["role"] == "leader")
+}
+
+fn run(task: &Task, limit: Limit, node: &Node) -> Result<Measured, String> {
     let mut task = task.clone();
+    task.plan.limit = limit;
     (task.plan.targets, task.plan.server_pid) = (vec![Target::resolve(&node.url)?], Some(node.pid));
     let measured = crate::measured_of(&task, &mut Silent)?;
-    match measured.most_frequent_failure() {
+    // A slow disk refuses what it cannot take in time. What it took is the figure.
+    let is_overloaded = measured.refused.get("503 overloaded") == Some(&measured.failed());
+    match measured.most_frequent_failure().filter(|_| !is_overloaded || matches!(limit, Limit::Count(_))) {
         Some(why) => Err(format!("{} requests failed, most with {why}", measured.failed())),
         None => Ok(measured),
     }

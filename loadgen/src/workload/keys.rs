@@ -52,6 +52,7 @@ impl fmt::Display for Order {
 /// Numbers as keys: decimal, filled with zeros to a fixed length, so that they need no percent-encoding.
 #[derive(Clone, Debug)]
 pub struct Keys {
+    prefix: String,
     key_bytes: usize,
     space: u64,
     order: Order,
@@ -77,7 +78,21 @@ impl Keys {
             Order::Zipfian(theta) => Some(Zipf::new(space, theta)),
             Order::Sequential | Order::Uniform => None,
         };
-        Ok(Self { key_bytes, space, order, seed, permutation: Permutation::new(space, seed), zipf })
+        let permutation = Permutation::new(space, seed);
+        Ok(Self { prefix: String::new(), key_bytes, space, order, seed, permutation, zipf })
+    }
+
+    /// The same keys, each after this prefix.
+    pub fn after(self, prefix: Option<&str>) -> Result<Self, String> {
+        let keys = Self { prefix: prefix.unwrap_or_default().to_owned(), ..self };
+        if keys.key_bytes() > proof::types::KEY_BYTES_MAX {
+            return Err("--prefix and --key-bytes together are at most 1024 bytes".to_owned());
+        }
+        Ok(keys)
+    }
+
+    pub fn prefix(&self) -> &str {
+        &self.prefix
     }
 
     /// The same keys, one after the other.
@@ -90,9 +105,9 @@ impl Keys {
         self.space
     }
 
-    /// Length of every key.
+    /// Length of every key, with its prefix.
     pub const fn key_bytes(&self) -> usize {
-        self.key_bytes
+        self.prefix.len() + self.key_bytes
     }
 
     /// How they are chosen.
@@ -124,6 +139,7 @@ impl Keys {
 
     /// Appends the key of this number.
     pub fn append(&self, number: u64, out: &mut Vec<u8>) {
+        out.extend_from_slice(self.prefix.as_bytes());
         let at = out.len();
         out.resize(at + self.key_bytes, 0);
         write_key(number, &mut out[at..]);

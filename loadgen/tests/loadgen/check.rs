@@ -98,7 +98,7 @@ async fn right_answers_are_enough_for_a_quick_check() {
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
     assert!(
-        text.contains("right    reads") && text.contains("not yet  on-three            needs cluster"),
+        text.contains("right       reads") && text.contains("not yet     on-three            needs cluster"),
         "{text}"
     );
     assert!(text.ends_with("1 right, 1 not yet\n"), "{text}");
@@ -192,7 +192,7 @@ async fn wrong_answers_fail_a_quick_check() {
     let output = output(check(dir.path(), &node, &["--quick", "--only", "reads"])).await;
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(output.status.code(), Some(1), "{text}");
-    assert!(text.contains("BROKEN   reads"), "{text}");
+    assert!(text.contains("BROKEN      reads"), "{text}");
     assert_nothing_is_left(dir.path());
 }
 

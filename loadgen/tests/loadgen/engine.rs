@@ -435,8 +435,8 @@ async fn a_run_ends_at_its_time_whatever_servers_do() {
         assert_eq!(report["records"], 5, "{carrier:?}");
         assert!(report["unknown"]["no answer before the end"].as_u64() >= Some(2), "{}", report["unknown"]);
         if carrier.contains(&"--rate") {
-            let refused = &report["refused"]["not sent: more was offered than was taken"];
-            assert!(refused.as_u64() > Some(10), "{}", report["refused"]);
+            assert!(report["not_sent"].as_u64() > Some(10), "{report}");
+            assert_eq!(report["errors"]["not sent: more was offered than was taken"], report["not_sent"]);
         }
     }
 }

@@ -6,6 +6,7 @@ mod against_a_stub;
 mod check;
 mod embedded;
 mod engine;
+mod operator;
 mod peers;
 mod reports;
 mod stub;

@@ -21,6 +21,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 mod answers;
+mod cpu;
 mod events;
 mod hour;
 mod render;

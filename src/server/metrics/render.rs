@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 use proof::error::Code;
 use serde_json::{Map, Value, json};
 
-use super::{Metrics, MetricsSnapshot, Operation, Stat, Timing};
+use super::{Metrics, MetricsSnapshot, Operation, Stat, Timing, cpu};
 
 const QUANTILES: [(f64, &str); 3] = [(0.5, "p50"), (0.95, "p95"), (0.99, "p99")];
 
@@ -60,6 +60,7 @@ impl Metrics {
                 "requests_in_flight": self.in_flight.load(Relaxed),
             },
             "process": ProcessUse::now().map(|process| of_process(&process).into_iter().map(|(name, _, value)| (name.trim_start_matches("process_").to_owned(), number(value))).collect::<Map<_, _>>()),
+            "cpu": cpu::values().map(|(name, value)| (name.to_owned(), number(value))).collect::<Map<_, _>>(),
             "request_memory": self.memory.usage().map(|usage| (usage.share.to_owned(), json!({ "bytes": usage.bytes, "limit_bytes": usage.bytes_max, "refusals_total": usage.refusals }))).collect::<Map<_, _>>(),
             "log_lines_lost": self.lost_log_lines.load(Relaxed),
             "storage": {},
@@ -131,7 +132,7 @@ impl Metrics {
         }
         text.head("scribe_build_info", "gauge", "Always 1; the label holds the running version.");
         text.sample("scribe_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1.0);
-        for (name, help, value) in ProcessUse::now().iter().flat_map(of_process) {
+        for (name, help, value) in ProcessUse::now().iter().flat_map(of_process).chain(cpu::metrics()) {
             text.head(name, if name.ends_with("_total") { "counter" } else { "gauge" }, help);
             text.sample(name, &[], value);
         }

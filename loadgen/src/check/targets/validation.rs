@@ -12,7 +12,7 @@ const LOAD: &str = "bulk --connections 4";
 impl Target {
     pub(super) fn check(&self) -> Result<(), String> {
         let bounds = self.bounds();
-        if bounds.is_empty() {
+        if bounds.is_empty() && self.promises().next().is_none() {
             return Err("expected a bound, such as records_per_sec_min or p99_ms_max".to_owned());
         }
         let now = bounds.iter().map(|(what, bound, _)| (what.key().to_owned(), *bound));
@@ -23,8 +23,12 @@ impl Target {
         let then =
             then.into_iter().filter_map(|(what, bound)| Some((format!("and_then.{}", what.key()), bound?)));
         let goals = self.goal.iter().map(|(name, goal)| (format!("goal.{name}"), *goal));
-        if let Some((name, bound)) =
-            now.chain(then).chain(goals).find(|(_, bound)| !(bound.is_finite() && *bound > 0.0))
+        let promises = self.promises().map(|(what, bound)| (format!("promise.{}", what.key()), bound));
+        if let Some((name, bound)) = now
+            .chain(then)
+            .chain(goals)
+            .chain(promises)
+            .find(|(_, bound)| !(bound.is_finite() && *bound > 0.0))
         {
             return Err(format!("{name} = {bound}: expected more than 0"));
         }
@@ -52,6 +56,7 @@ impl Target {
                 ("connections", self.connections.is_some()),
                 ("consistency", self.consistency.is_some()),
                 ("rate", self.rate.is_some()),
+                ("records_per_sync_min", self.records_per_sync_min.is_some()),
                 ("peak_rss_mib_max", self.peak_rss_mib_max.is_some()),
             ];
             if let Some((name, _)) = of_nodes.iter().find(|(_, set)| *set) {

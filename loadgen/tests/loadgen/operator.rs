@@ -1,0 +1,95 @@
+//! What an operator asks of the load generator: the rate of a distant server, a cluster's limit, and what has changed.
+
+use std::{fs, path::Path, process::Command, time::Duration};
+
+use axum::{Router, http::StatusCode, routing::put};
+use support::process::{Node, Spec};
+
+use crate::tool::{document, json, loadgen, stderr, stdout};
+
+/// A server that takes any number of writes at once, and answers each after 200 ms.
+async fn distant_server() -> String {
+    let answer = async || {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        (StatusCode::CREATED, [("scribe-seq", "1")], "{}")
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, Router::new().route("/{key}", put(answer))).into_future());
+    url
+}
+
+fn node(dir: &Path, settings: &[(&str, &str)]) -> Node {
+    Spec::alone(&dir.join("data")).with(settings).start_ready()
+}
+
+async fn run(words: &str, url: &str) -> std::process::Output {
+    loadgen(&words.split(' ').chain(["--url", url]).collect::<Vec<_>>()).await
+}
+
+/// Such a sweep once found "2 requests/s": it counted the wait for the last answer as time in which nothing was taken.
+#[tokio::test]
+async fn a_distant_server_bears_what_it_is_offered() {
+    let words = "put --sweep --from 40 --to 40 --duration 1s --p99-max 60s --json";
+    let swept = json(&run(words, &distant_server().await).await);
+    let knee = &swept["knee"];
+    assert!(knee["offered_per_sec"].as_f64() >= Some(20.0), "{swept}");
+    assert_eq!(knee["connections"], swept["confirmations"][0]["connections"]);
+}
+
+#[tokio::test]
+async fn requests_that_found_no_connection_are_not_called_refused() {
+    let output = run("put --rate 300 --duration 1s --connections 2", &distant_server().await).await;
+    let text = stdout(&output);
+    assert!(text.contains("the generator was the limit") && text.contains("--connections"), "{text}");
+    assert!(!text.contains("refused"), "{text}");
+}
+
+#[tokio::test]
+async fn keys_take_a_prefix_and_a_ledger_in_use_gets_one_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = node(dir.path(), &[]);
+    let journal = dir.path().join("journal").display().to_string();
+    let first = run(&format!("put --count 9 --prefix load/ --json --journal {journal}"), &node.url()).await;
+    assert_eq!((json(&first)["prefix"].as_str(), stderr(&first)), (Some("load/"), ""));
+    let has = |path| node.try_call("GET", path, &[], b"").unwrap().status == 200;
+    assert!(has("/load/0000000000000008") && !has("/0000000000000008"));
+    assert_eq!(json(&loadgen(&["verify", "--json", "--journal", &journal]).await)["good"], true);
+    let second = run("mixed --fill --key-space 9 --count 9 --quiet", &node.url()).await;
+    assert_eq!(stderr(&second).matches("already has 9 records").count(), 1, "{}", stderr(&second));
+}
+
+#[tokio::test]
+async fn a_need_is_met_or_its_limit_is_named_and_compare_shows_both() {
+    let dir = tempfile::tempdir().unwrap();
+    let need = "check --events-per-sec 100 --p99-max 60s --duration 2s --json";
+    let mut files = Vec::new();
+    for (name, per_sec, limit) in [("free", "0", None), ("limited", "10", Some("setting"))] {
+        let node = node(&dir.path().join(name), &[("LIMITS_MAX_REQUESTS_PER_CLIENT_PER_SEC", per_sec)]);
+        let output = run(need, &node.url()).await;
+        assert!(
+            stderr(&output).starts_with("scribe-loadgen: writing 200 events to the stream loadgen-check")
+        );
+        let found = document(&output);
+        // On a busy machine the latency may grow for two seconds, so the free node need only take every event.
+        assert_eq!(found["records"] == 200, limit.is_none(), "{found}");
+        assert_eq!(output.status.success(), found["verdict"] == "reached");
+        assert!(limit.is_none() || found["limit"].as_str() == limit, "{found}");
+        files.push(dir.path().join(format!("{name}.json")).display().to_string());
+        fs::write(files.last().unwrap(), &output.stdout).unwrap();
+    }
+    let compared = json(&loadgen(&["compare", "--json", &files[0], &files[1]]).await);
+    assert_eq!(compared["same_workload"], true, "{compared}");
+    assert_eq!(compared["figures"][0]["name"], "records/s");
+    let foreign = run(&format!("{need} --stream billing"), "http://127.0.0.1:1").await;
+    assert_eq!(foreign.status.code(), Some(2));
+}
+
+#[test]
+fn the_targets_are_found_outside_a_checkout() {
+    let dir = tempfile::tempdir().unwrap();
+    let copy_and_run = "cp \"$0\" . && exec ./scribe-loadgen check --only none";
+    let mut command = Command::new("sh");
+    command.args(["-c", copy_and_run]).arg(support::programs::path("scribe-loadgen")).current_dir(&dir);
+    assert!(stderr(&command.output().unwrap()).contains("there are events, "));
+}
