@@ -9,11 +9,15 @@ use std::time::Duration;
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::{TypeConfig, state_machine::StateMachine};
+use super::{TypeConfig, roles::RoleChanges, state_machine::StateMachine};
 
 /// Sends heartbeats while this member leads others, until consensus stops.
-pub async fn send_heartbeats(raft: Raft<TypeConfig, StateMachine>, every: Duration) {
-    let (mut roles, mut ticks) = (raft.server_metrics(), interval(every));
+pub async fn send_heartbeats(
+    raft: Raft<TypeConfig, StateMachine>,
+    mut changes: RoleChanges,
+    every: Duration,
+) {
+    let (roles, mut ticks) = (raft.server_metrics(), interval(every));
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let has_followers = {
@@ -22,7 +26,7 @@ pub async fn send_heartbeats(raft: Raft<TypeConfig, StateMachine>, every: Durati
         };
         let has_stopped = tokio::select! {
             biased;
-            changed = roles.changed() => changed.is_err(),
+            changed = changes.changed() => changed.is_err(),
             _ = ticks.tick(), if has_followers => raft.trigger().heartbeat().await.is_err(),
         };
         if has_stopped {

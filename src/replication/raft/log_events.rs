@@ -43,7 +43,7 @@ impl Step {
 impl Consensus {
     /// Tells every change from now on, until consensus stops or its task is ended.
     pub async fn log_changes(self) {
-        let mut changes = self.raft.server_metrics();
+        let mut changes = self.role_changes.clone();
         let (mut leader, mut group) = (None, None);
         loop {
             let is_settled = self.log_leader(&mut leader) & self.log_members(&mut group);

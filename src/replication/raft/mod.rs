@@ -36,6 +36,7 @@ mod read_index;
 mod replay;
 mod reseed;
 mod responder;
+mod roles;
 mod room;
 mod round_trips;
 mod rpc;
@@ -148,8 +149,9 @@ pub struct Consensus {
     round_trips: Arc<RoundTrips>,
     commit_times: Arc<CommitTimes>,
     entry_bytes: Arc<EntryBytes>,
+    role_changes: roles::RoleChanges,
     leader_changes: Arc<AtomicU64>,
-    last_outage: Arc<parking_lot::Mutex<Option<tokio::time::Instant>>>,
+    last_outage: Arc<Mutex<Option<Instant>>>,
     stall: watch::Sender<Option<Stall>>,
     retired: watch::Sender<Option<LogIndex>>,
     network: Arc<dyn Network>,
@@ -246,7 +248,8 @@ impl Consensus {
         let leases = Leases { longest: longest_lease, end: Mutex::new(lease_end) };
         let gates = Gates { leases, ties, stall: stall.subscribe() };
         answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), gates);
-        env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), heartbeat_every));
+        let role_changes = roles::watch(&raft, &env.tasks);
+        env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), role_changes.clone(), heartbeat_every));
         let commit_times = Arc::<CommitTimes>::default();
         env.tasks.let_run("lag", sample_commits(raft.metrics(), commit_times.clone()));
         if let Some(end) = lease_end {
@@ -276,6 +279,7 @@ impl Consensus {
             round_trips,
             commit_times,
             entry_bytes,
+            role_changes,
             leader_changes: Arc::default(),
             last_outage: Arc::default(),
             stall,
@@ -445,10 +449,10 @@ impl Consensus {
 
     /// Waits until consensus has stopped and says why; `None` after [`Consensus::stop`].
     pub async fn stopped(&self) -> Option<String> {
-        // Role changes are rare and their channel ends with the core; the channel of all metrics would wake
-        // this task at every entry.
-        let mut roles = self.raft.server_metrics();
-        while roles.changed().await.is_ok() {}
+        // openraft's channel ends with the core, but would wake this task at every entry. Ours also ends with the runtime.
+        let (mut changes, mut metrics) = (self.role_changes.clone(), self.raft.server_metrics());
+        while changes.changed().await.is_ok() {}
+        while metrics.changed().await.is_ok() {}
         match &self.raft.metrics().borrow_watched().running_state {
             Err(openraft::errors::Fatal::Stopped) => None,
             Err(fatal) => Some(error_text::of_fatal(fatal)),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep};
 
 use super::Consensus;
@@ -11,7 +10,7 @@ const SAMPLE_EVERY: Duration = Duration::from_millis(250);
 
 /// Notes the outages until consensus stops.
 pub async fn watch(consensus: Consensus) {
-    let mut roles = consensus.raft.server_metrics();
+    let mut roles = consensus.role_changes.clone();
     let sample = async {
         loop {
             sleep(SAMPLE_EVERY).await;

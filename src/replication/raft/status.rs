@@ -142,13 +142,13 @@ impl Consensus {
 
     /// Waits until another member than `old` leads, by what this one knows.
     pub async fn led_by_other_than(&self, old: NodeId) {
-        let mut metrics = self.raft.server_metrics();
+        let (metrics, mut changes) = (self.raft.server_metrics(), self.role_changes.clone());
         loop {
             let leader = metrics.borrow_watched().current_leader;
             if leader.is_some_and(|leader| leader != old) {
                 return;
             }
-            if metrics.changed().await.is_err() {
+            if changes.changed().await.is_err() {
                 // Consensus has stopped: nobody will.
                 std::future::pending::<()>().await;
             }
