@@ -140,7 +140,7 @@ pub struct Length {
 /// Which keys are written and read.
 #[derive(Debug, Args)]
 pub struct KeyChoice {
-    /// Begin every key with this text, such as loadgen/, to keep the keys apart from a ledger's others.
+    /// Begin every key with this text, such as loadgen-, to keep the keys apart from a ledger's others.
     #[arg(long, value_name = "TEXT", value_parser = prefix)]
     pub prefix: Option<String>,
     /// Bytes of a key, without its prefix.

@@ -47,7 +47,7 @@ const FIGURES: &[(&str, &str, Shown)] = &[
     ("generator's cores", "/client_cpu_cores", units::three_digits),
     ("server's cores", "/server/cpu_cores", units::three_digits),
     ("server's peak memory", "/server/peak_rss_bytes", BYTES),
-    ("syncs", "/server/syncs", units::rate),
+    ("syncs", "/server/syncs", |count| units::count(count as u64)),
     ("log bytes a record", "/server/log_bytes_per_record", units::rate),
     ("bytes kept a record", "/server/bytes_per_record/kept", units::rate),
     ("bytes written a record", "/server/bytes_per_record/written", units::rate),
@@ -60,7 +60,8 @@ const WORKLOAD: &str = "command workload shape file form keyed format batch appe
     read_ratio create_only consistency fill";
 /// Version 0.1.2 did not record these.
 const LENGTH: [&str; 2] = ["duration_secs", "count"];
-const SETUP: [&str; 4] = ["/machine/cpu", "/machine/cores", "/server/version", "/server/profile"];
+const SETUP: [&str; 6] =
+    ["/machine/cpu", "/machine/cores", "/server/version", "/server/profile", "/url", "/verdict"];
 
 struct Figure {
     name: String,
@@ -79,7 +80,7 @@ fn read(path: &Path) -> Result<Json, String> {
     })?;
     if !document["command"].is_string() || figures(&document).is_empty() {
         return Err(format!(
-            "{name} has no figures of a run: expected what a workload, load or check prints with --json"
+            "{name} has no figures of a run: expected what a workload, load or check prints with --json, without --quick"
         ));
     }
     Ok(document)
@@ -183,7 +184,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
             plain(&figure.name),
             a,
             b,
-            change(*values).map(|share| format!("{:+.0}%", share * 100.0)).unwrap_or_default(),
+            change(*values).map(|share| format!("{:+}%", (share * 100.0).round() as i64)).unwrap_or_default(),
         ]
     };
     let head = ["figure", &args.a.to_string_lossy(), &args.b.to_string_lossy(), "change"].map(plain).into();
@@ -202,7 +203,7 @@ pub fn compare(args: &CompareArgs) -> Result<ExitCode, Failure> {
         }
     };
     if !setup.is_empty() {
-        text += &format!("other setup:\n{}", list(&setup));
+        text += &format!("also different:\n{}", list(&setup));
     }
     print(&text).map(|()| ExitCode::SUCCESS)
 }

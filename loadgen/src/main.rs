@@ -236,11 +236,15 @@ fn warn_of_other_records(plan: &Plan) -> Result<(), Failure> {
     );
     let adds = match (&plan.stream, plan.records.keys.prefix()) {
         (Some(stream), _) => format!("events to the stream {stream}"),
-        _ if plan.file.is_some() || plan.corpus.is_some() => "keys".to_owned(),
-        (None, "") => "keys without a prefix (--prefix sets one)".to_owned(),
+        _ if plan.file.is_some() || plan.corpus.is_some() => {
+            "keys, and overwrites any of the same name".to_owned()
+        }
+        (None, "") => {
+            "keys without a prefix, and overwrites any of the same name (--prefix sets one)".to_owned()
+        }
         (None, prefix) => format!("keys that begin with {prefix}"),
     };
-    note(&format!("warning: the ledger at {url} {has}, and this run permanently adds {adds}"));
+    note(&format!("warning: the ledger at {url} {has}, and this run permanently writes {adds}"));
     Ok(())
 }
 
@@ -265,9 +269,10 @@ fn judge(measured: &Measured, failure: Option<Failure>) -> Result<ExitCode, Fail
         None if measured.nothing_written() => {
             Err(Failure::Failed("in the measured time, not one write was acknowledged".to_owned()))
         }
-        None if measured.is_limited_by_generator() => {
-            Err(Failure::Failed(format!("most requests were not sent: {}", report::why_not_sent(measured))))
-        }
+        None if measured.is_limited_by_generator() => Err(Failure::Failed(
+            "most requests were not sent, so the rate was not measured: raise --connections or --threads"
+                .to_owned(),
+        )),
         None if answered && !broken => Ok(ExitCode::SUCCESS),
         None => Ok(ExitCode::FAILURE),
     }
@@ -466,7 +471,7 @@ fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
     }
     let plan = LoadPlan {
         target: Target::resolve(&args.url).map_err(Failure::Usage)?,
-        file: args.file,
+        file: args.file.clone(),
         stream: args.stream,
         chunk_records: args.chunk_records,
         connections: usize::from(args.connections),
@@ -481,7 +486,8 @@ fn load(args: LoadArgs) -> Result<ExitCode, Failure> {
         (loaded.records as f64 / seconds, loaded.bytes as f64 / 1e6 / seconds);
     if args.json {
         let document = json!({
-            "command": "load", "records": loaded.records, "chunks": loaded.chunks, "bytes": loaded.bytes,
+            "command": "load", "file": args.file.display().to_string(), "connections": args.connections,
+            "batch": args.chunk_records, "records": loaded.records, "chunks": loaded.chunks, "bytes": loaded.bytes,
             "seconds": loaded.seconds, "records_per_sec": records_per_sec, "mb_per_sec": mb_per_sec,
             "retries": loaded.retries, "replays": loaded.replays,
             "first_seq": loaded.seqs.map(|seqs| seqs.0), "last_seq": loaded.seqs.map(|seqs| seqs.1),

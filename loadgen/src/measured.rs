@@ -271,11 +271,29 @@ impl Measured {
         Duration::from_micros(each.max().unwrap_or(0))
     }
 
-    /// Whether a queue grew while requests were offered for so long. The last answer then comes twice the median late.
+    /// Whether a queue grew while requests were offered for so long: every median latency in the last third of the time
+    /// exceeds every one in the first third by half, and by 3 % of the time between the two.
     #[must_use]
     pub fn falls_behind(&self, offered: Duration) -> bool {
-        let (median, last) = (self.latency_at(0.5), self.elapsed.saturating_sub(offered));
-        median > offered / 20 && last > median.mul_f64(1.6)
+        let ticks: Vec<&Tick> =
+            self.timeline.iter().filter(|tick| tick.at <= offered && tick.requests > 0).collect();
+        let third = ticks.len() / 3;
+        let (early, late) = (&ticks[..third], &ticks[ticks.len() - third..]);
+        let (Some(first), Some(last)) =
+            (early.iter().max_by_key(|tick| tick.p50_us), late.iter().min_by_key(|tick| tick.p50_us))
+        else {
+            return false;
+        };
+        let (grown, between) = (last.p50_us.saturating_sub(first.p50_us), late[0].at - early[third - 1].at);
+        grown > first.p50_us / 2 && grown as f64 / 1e6 > 0.03 * between.as_secs_f64()
+    }
+
+    /// The kind of failure that most requests had.
+    #[must_use]
+    pub fn most_frequent_kind(&self) -> Option<&str> {
+        let kinds = self.refused.iter().chain(&self.unknown).map(|(kind, count)| (kind.as_str(), *count));
+        let (kind, count) = kinds.chain([(NOT_SENT, self.not_sent)]).max_by_key(|(_, count)| *count)?;
+        (count > 0).then_some(kind)
     }
 
     /// Whether writes were begun, and none was acknowledged.
@@ -287,11 +305,8 @@ impl Measured {
     /// The most frequent failure in words; `None` when nothing failed.
     #[must_use]
     pub fn most_frequent_failure(&self) -> Option<String> {
-        let Some((kind, _)) = self.refused.iter().chain(&self.unknown).max_by_key(|(_, count)| **count)
-        else {
-            return (self.not_sent > 0).then(|| NOT_SENT.to_owned());
-        };
-        Some(self.details.get(kind).map_or_else(|| kind.clone(), |detail| format!("{kind}: {detail}")))
+        let kind = self.most_frequent_kind()?;
+        Some(self.details.get(kind).map_or_else(|| kind.to_owned(), |detail| format!("{kind}: {detail}")))
     }
 
     /// What the run did, by name, in the order in which it is shown.
@@ -454,6 +469,17 @@ mod tests {
         let counts: Vec<u64> =
             StageTimes::between(Some(&before), after).cumulative.into_iter().map(|(_, n)| n).collect();
         assert_eq!(counts, [5, 5, 5]);
+    }
+
+    #[test]
+    fn a_growing_queue_is_told_from_a_far_server_and_from_a_pause() {
+        use crate::report::tests::{measured, tick};
+        let falls_behind = |p50_ms: fn(u64) -> u64| {
+            let timeline = (0..30).map(|n| Tick { p50_us: p50_ms(n) * 1_000, ..tick(n, 1) }).collect();
+            Measured { timeline, ..measured() }.falls_behind(Duration::from_secs(30))
+        };
+        assert!(falls_behind(|second| 10 + 50 * second));
+        assert!(!falls_behind(|_| 2_000) && !falls_behind(|second| if second > 27 { 3_000 } else { 10 }));
     }
 
     #[test]

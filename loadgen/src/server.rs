@@ -25,7 +25,7 @@ use crate::{
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(1);
 const ANSWER_BYTES_MAX: u64 = 8 << 20;
 /// How the histogram of the log's syncs is called beside the stages.
-const WAL_SYNC: &str = "wal sync";
+pub const WAL_SYNC: &str = "wal sync";
 const SYNCS: &str = "scribe_wal_syncs_total";
 
 /// Servers that are being watched.
@@ -154,11 +154,15 @@ fn address_of(url: &str) -> Option<SocketAddr> {
 
 /// The body of an answer 200.
 pub fn get(url: &str, path: &str, answer_time: Duration) -> Option<String> {
+    ask(url, path, answer_time).filter(|(status, _)| *status == 200).map(|(_, body)| body)
+}
+
+/// The status and body of an answer.
+pub fn ask(url: &str, path: &str, answer_time: Duration) -> Option<(u16, String)> {
     let answer = Target::resolve(url).ok()?.get(path, answer_time, ANSWER_BYTES_MAX).ok()?;
     let answer = String::from_utf8_lossy(&answer);
     let (head, body) = answer.split_once("\r\n\r\n")?;
-    let status = head.split_ascii_whitespace().nth(1)?;
-    (status == "200").then(|| body.to_owned())
+    Some((head.split_ascii_whitespace().nth(1)?.parse().ok()?, body.to_owned()))
 }
 
 #[cfg(test)]

@@ -316,7 +316,7 @@ pub fn sweep(
     stepper.plan.allow_latency(search.p99_max);
     let (mut steps, mut confirmations) = (Vec::new(), Vec::new());
     // Why the lowest rate that broke did.
-    let (mut borne, mut limit) = (None, None);
+    let (mut borne, mut unconfirmed, mut limit) = (None, None, None);
     say(HEADER)?;
     while let Some(rate) = position.next()
         && let Some(step) = stepper.run(rate)?
@@ -329,7 +329,7 @@ pub fn sweep(
         }
         position.told(rate, step.broke.is_none());
         match step.broke {
-            None => borne = Some(rate),
+            None => (borne, unconfirmed) = (Some(rate), Some(step)),
             Some(why) if position.broken == Some(rate) => limit = Some(why),
             Some(_) => {}
         }
@@ -355,6 +355,9 @@ pub fn sweep(
         }
     }
     let (interrupted, bound_ms) = (stepper.interrupted, search.p99_max.as_secs_f64() * 1e3);
+    if interrupted.is_some() {
+        knee = unconfirmed.take();
+    }
     let own_limit = limit.filter(|why| [TOO_FEW_CONNECTIONS, TOO_FEW_THREADS].contains(why));
     say(&match (&knee, own_limit) {
         _ if interrupted.is_some() => "interrupted: the knee was not found".to_owned(),
@@ -365,9 +368,12 @@ pub fn sweep(
             format!("knee: {:.0} requests/s at p99 {} µs (bound {bound_ms} ms)", knee.offered, knee.p99_us)
         }
         (Some(knee), None) => format!(
-            "no knee up to {:.0} requests/s (p99 {} µs, bound {bound_ms} ms): --to is higher",
+            "no knee up to {:.0} requests/s (p99 {} µs, bound {bound_ms} ms): raise --to",
             knee.offered, knee.p99_us
         ),
+        (None, _) if unconfirmed.is_some() => {
+            format!("no rate was borne for long with p99 at most {bound_ms} ms, only in short steps")
+        }
         (None, _) => format!("no rate was borne with p99 at most {bound_ms} ms"),
     })?;
     let mut document: Map<String, Json> = task.about;
@@ -375,6 +381,7 @@ pub fn sweep(
         document.shift_remove(key);
     }
     document.insert("p99_max_us".to_owned(), (search.p99_max.as_micros() as u64).into());
+    document.insert("duration_secs".to_owned(), (time / CONFIRMATION_STEPS).as_secs_f64().into());
     document.insert("steps".to_owned(), steps.into());
     document.insert("confirmations".to_owned(), confirmations.into());
     document.insert("knee".to_owned(), knee.as_ref().map_or(Json::Null, Step::json));
@@ -414,6 +421,16 @@ mod tests {
             assert!(borne <= 12_345.0 && broken > 12_345.0 && broken / borne <= CLOSE, "{tried:?}");
             assert!(tried.len() <= 22, "{tried:?}");
         }
+    }
+
+    #[test]
+    fn connections_that_cannot_carry_a_rate_are_named() {
+        let words = ["put", "--sweep", "--connections", "4", "--p99-max", "3s"].map(str::to_owned);
+        let Ok(crate::Understood::OfServers(task)) = crate::understood(&words) else { panic!() };
+        let measured = Measured { not_sent: 1_000, ..crate::report::tests::measured() };
+        let broke =
+            |ms| Step::of(40.0, &measured, &task.plan, &task.sweep.unwrap(), Duration::from_millis(ms)).broke;
+        assert_eq!([broke(200), broke(2)], [Some(TOO_FEW_CONNECTIONS), Some("less answered than offered")]);
     }
 
     #[test]

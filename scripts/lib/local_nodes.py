@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import queue
+import shlex
 import socket
 import subprocess
 import sys
@@ -90,6 +91,13 @@ def loadgen(*arguments: object) -> dict[str, Any]:
     """Run the load generator and return its report."""
     command = [str(BIN / "scribe-loadgen"), *map(str, arguments), "--json"]
     return dict(json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout))
+
+
+def node_program(path: Path, launcher: Sequence[str]) -> Path:
+    """Write a program for the load generator's --node-binary, which starts the node through a launcher."""
+    path.write_text(f'#!/bin/sh\nexec {shlex.join([*launcher, str(BIN.resolve() / "scribe-node")])} "$@"\n')
+    path.chmod(0o755)
+    return path
 
 
 class Node:

@@ -27,12 +27,14 @@ SHIM = r"""
 #define DESCRIPTORS 65536
 static struct { _Atomic int64_t bytes_per_sec, written; } *disk;
 static _Atomic int64_t busy_until;
+static useconds_t sync_us;
 static struct { _Atomic int64_t inode, bytes; } dirty[DESCRIPTORS];
 __attribute__((constructor)) static void attach(void) {
     int fd = open(getenv("SLOW_DISK"), O_RDWR);
     disk = mmap(0, sizeof *disk, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (disk == MAP_FAILED) abort();
     close(fd);
+    sync_us = atoi(getenv("SLOW_DISK_SYNC_US"));
 }
 static void take_turns(int64_t left) {
     for (int64_t rate; left && (rate = disk->bytes_per_sec);) {
@@ -57,10 +59,15 @@ static int is_file(int fd) {
 }
 static void before_write(int fd, size_t n) {
     if (!is_file(fd)) return;
-    if (fcntl(fd, F_GETFL) & (O_DIRECT | O_DSYNC)) take_turns(n);
+    int flags = fcntl(fd, F_GETFL);
+    if (flags & (O_DIRECT | O_DSYNC)) take_turns(n);
     else dirty[fd].bytes += n;
+    if (sync_us && flags & O_DSYNC) usleep(sync_us);
 }
-static void before_sync(int fd) { if (is_file(fd)) take_turns(atomic_exchange(&dirty[fd].bytes, 0)); }
+static void before_sync(int fd) {
+    if (is_file(fd)) take_turns(atomic_exchange(&dirty[fd].bytes, 0));
+    if (sync_us) usleep(sync_us);
+}
 ssize_t pwrite64(int fd, const void *from, size_t n, off64_t at) {
     before_write(fd, n);
     return syscall(SYS_pwrite64, fd, from, n, at);
@@ -73,14 +80,15 @@ NUMBER = struct.Struct("=q")
 
 
 class SlowDisk:
-    """Has no limit at first. `launcher` is a command that runs a program on this disk."""
+    """`launcher` is a command that runs a program on this disk. Each sync takes `sync_secs` beside its bytes."""
 
-    def __init__(self, place: Path, name: str) -> None:
+    def __init__(self, place: Path, name: str, bytes_per_sec: int = 0, sync_secs: float = 0) -> None:
         shim, self._shared = place / "slow-disk.so", place / f"slow-disk-{name}"
         if not shim.exists():
             subprocess.run(["cc", "-O", "-shared", "-fPIC", "-xc", "-", "-o", shim], input=SHIM.encode(), check=True)
-        self._shared.write_bytes(bytes(2 * NUMBER.size))
-        self.launcher = ("env", f"LD_PRELOAD={shim}", f"SLOW_DISK={self._shared}")
+        self._shared.write_bytes(NUMBER.pack(bytes_per_sec) + NUMBER.pack(0))
+        sync_us = f"SLOW_DISK_SYNC_US={round(sync_secs * 1e6)}"
+        self.launcher = ("env", f"LD_PRELOAD={shim}", f"SLOW_DISK={self._shared}", sync_us)
 
     def limit(self, bytes_per_sec: int | None) -> None:
         """Take effect at once, also for writes that are waiting."""

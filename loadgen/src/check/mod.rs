@@ -102,7 +102,7 @@ impl Checked {
 /// # Errors
 /// When the check cannot begin; what happens to a target is its verdict.
 pub fn check(args: &CheckArgs) -> Result<ExitCode, Failure> {
-    if !args.need.url.is_empty() {
+    if args.need.is_asked_for() {
         return need::check(&args.need, args.json, args.report.as_deref());
     }
     let path = args.targets.clone().or_else(targets_of_the_project);

@@ -10,7 +10,7 @@ use super::{
 };
 
 /// Bare work that differs by more than this factor before and after a target says nothing about the time between.
-const SWING_MAX: f64 = 4.0 / 3.0;
+const SWING_MAX: f64 = 1.5;
 /// Up to this slowdown a machine is as fast as the reference, whose own readings differ as much.
 const AS_FAST: f64 = 1.1;
 

@@ -32,8 +32,8 @@ pub fn heading(machines: Option<&(Reference, Bare)>) -> String {
     let Some((reference, bare)) = machines else { return columns };
     format!(
         "bare work here:   {}\non the reference: {} ({})\n\n\
-         A count is judged on every machine. A speed's bound is scaled by the bare work around its target: at ×2.00 that\n\
-         took twice as long as on the reference. A promise is absolute, and a miss is not judged on a slower machine.\n\n\
+         A count is judged on every machine. A speed's bound is scaled by the bare work around its target: at ×2.00, half\n\
+         the reference's rate passes. A promise is absolute, and a miss is not judged on a slower machine.\n\n\
          {columns}",
         bare.text(),
         reference.bare.text(),
@@ -62,7 +62,7 @@ fn kind(checked: &Checked, finding: &Finding) -> String {
 
 fn why_not_judged(outcome: &Outcome) -> &'static str {
     if outcome.has_swung() {
-        "the bare work before and after the target differs by more than a third"
+        "the bare work before and after the target differs by more than half"
     } else {
         "this machine is slower than the reference"
     }

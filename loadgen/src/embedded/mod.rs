@@ -124,9 +124,17 @@ impl Plan {
         let Records { keys, values } = &self.records;
         say("keys", keys.order().to_string().into());
         say("key_space", keys.space().into());
-        say("key_bytes", keys.key_bytes().into());
+        if !keys.prefix().is_empty() {
+            say("prefix", keys.prefix().into());
+        }
+        say("key_bytes", (keys.key_bytes() - keys.prefix().len()).into());
         say("value_bytes", values.sizes.to_string().into());
         say("seed", self.seed.into());
+        match self.limit {
+            Limit::Time(time) => say("duration_secs", time.as_secs_f64().into()),
+            Limit::Count(count) => say("count", count.into()),
+            Limit::File => {}
+        }
         about
     }
 }

@@ -9,17 +9,23 @@ use crate::{
     measured::Measured,
     report::units::{bytes, seconds},
     run::Plan,
+    server::WAL_SYNC,
 };
 
 /// A processor that is busy for this share of the time has nothing left.
 const CPU_FULL: f64 = 0.85;
 /// The same for the log's disk, which sealing uses meanwhile.
 const DISK_FULL: f64 = 0.7;
+/// A commit that takes longer than so many syncs waits for something else.
+const SYNCS_PER_COMMIT: f64 = 5.0;
+const SLOW_SYNC_SECS: f64 = 0.03;
 /// With syncs this quick and this small, the disk would take more bytes in each.
 const QUICK_SYNC_SECS: f64 = 0.002;
 const SMALL_SYNC_BYTES: f64 = 128e3;
 /// Commits that take longer than this have made the node put fewer entries in flight.
 const THROTTLED_COMMIT_SECS: f64 = 1.0;
+
+const MORE_CORES: &str = "give the node more cores of its own, or send larger requests; if it has idle cores, raise node.worker_threads";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
@@ -64,14 +70,21 @@ pub struct Offer {
     latency: f64,
     service: f64,
     bytes_per_sec: f64,
-    /// The most frequent refusal, such as `429 rate-limited`.
+    /// p99 of the syncs of the nodes that took the load.
+    slow_sync: f64,
+    /// The most frequent refusal, such as `503 overloaded`.
     refusal: String,
+    /// The most frequent failure of any kind.
+    failure: String,
+    is_rate_limited: bool,
 }
 
 impl Offer {
-    pub fn of(plan: &Plan, measured: &Measured, p99_max: Duration) -> Self {
+    pub fn of(plan: &Plan, measured: &Measured, p99_max: Duration, is_rate_limited: bool) -> Self {
         let latency = measured.writes.as_ref().map_or(0.0, |writes| writes.latency_us.mean() / 1e6);
         let late_us = measured.plan.get("sent_late_us").and_then(|late| late["p99"].as_f64());
+        let syncs =
+            measured.servers.iter().flat_map(|server| &server.stages).filter(|stage| stage.name == WAL_SYNC);
         let refusal = measured.refused.iter().max_by_key(|(_, count)| **count);
         Self {
             p99_max: p99_max.as_secs_f64(),
@@ -81,6 +94,9 @@ impl Offer {
             latency,
             service: latency.min(plan.connections as f64 / measured.per_sec(measured.requests())),
             bytes_per_sec: measured.per_sec(measured.bytes_sent),
+            is_rate_limited,
+            slow_sync: syncs.filter_map(|syncs| syncs.quantile_seconds(0.99)).fold(0.0, f64::max),
+            failure: measured.most_frequent_kind().unwrap_or_default().to_owned(),
             refusal: refusal.map(|(kind, _)| kind.clone()).unwrap_or_default(),
         }
     }
@@ -91,22 +107,24 @@ fn limit(part: Part, evidence: String, advice: &'static str) -> Option<Limit> {
 }
 
 pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
-    let found = by_refusal(offer).or_else(|| by_busy_part(offer, nodes)).or_else(|| by_time(offer, nodes));
+    let found = by_refusal(offer)
+        .or_else(|| by_busy_part(offer, nodes))
+        .or_else(|| by_incident(offer, nodes))
+        .or_else(|| by_time(offer, nodes));
     found.unwrap_or_else(|| Limit {
         part: Part::Unknown,
-        evidence: "the metrics show no part that is busy or slow".to_owned(),
+        evidence: if nodes.is_empty() { "no metrics could be read" } else { "the metrics show no part that is busy or slow" }.to_owned(),
         advice: "run `scribe health`, and give --url the addresses of the members instead of a load balancer's",
     })
 }
 
 fn by_refusal(offer: &Offer) -> Option<Limit> {
+    if offer.is_rate_limited || offer.refusal.contains("rate-limited") || offer.refusal.starts_with("429") {
+        let advice = "raise security.rate_limit or limits.max_requests_per_client_per_sec";
+        return limit(Part::Setting, "a node's rate limit held this client back".to_owned(), advice);
+    }
     let evidence = format!("requests were refused with {}", offer.refusal);
     match offer.refusal.split_once(' ')? {
-        ("429", _) => limit(
-            Part::Setting,
-            evidence,
-            "raise security.rate_limit or limits.max_requests_per_client_per_sec",
-        ),
         ("413", _) => {
             limit(Part::Setting, evidence, "raise limits.max_batch_request_bytes, or lower --batch")
         }
@@ -115,6 +133,9 @@ fn by_refusal(offer: &Offer) -> Option<Limit> {
             evidence,
             "give --api-key-file or SCRIBE_API_KEY a key that may write the stream and has the grant monitor",
         ),
+        (status, _) if status.starts_with('4') => {
+            limit(Part::Unknown, evidence, "correct what the refusal names")
+        }
         (_, "disk-full") => limit(Part::Disk, evidence, "free space on the members' disks"),
         _ => None,
     }
@@ -123,9 +144,10 @@ fn by_refusal(offer: &Offer) -> Option<Limit> {
 /// The node with the highest figure among those that a write has to wait for: the leader, those that take the load, and
 /// the quickest followers that make a quorum.
 fn worst(nodes: &[NodeLoad], figure: impl Fn(&NodeLoad) -> f64) -> Option<&NodeLoad> {
-    let mut followers: Vec<&NodeLoad> = nodes.iter().filter(|node| !node.is_leader).collect();
+    let voters = nodes.iter().filter(|node| !node.is_learner);
+    let mut followers: Vec<&NodeLoad> = voters.clone().filter(|node| !node.is_leader).collect();
     followers.sort_by(|a, b| figure(a).total_cmp(&figure(b)));
-    followers.truncate(nodes.len() / 2);
+    followers.truncate(voters.count() / 2);
     let needed = nodes.iter().filter(|node| node.is_leader || node.takes_load).chain(followers);
     needed.max_by(|a, b| figure(a).total_cmp(&figure(b)))
 }
@@ -136,15 +158,17 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
         let evidence = format!("this program's threads were {:.0}% busy", offer.cpu_busy * 100.0);
         return limit(Part::Generator, evidence, THREADS);
     }
-    // Of an older node only the cores in use are known, and one of them may be its only worker.
-    let cpu_busy = |node: &NodeLoad| {
-        node.cpu_busy.unwrap_or(if node.disk_busy < DISK_FULL { node.cpu_cores } else { 0.0 })
-    };
+    // A busy machine delays a sync by a few milliseconds, and does not explain these.
+    let slow_disk = worst(nodes, |node| node.sync_secs)
+        .filter(|node| node.sync_secs >= SLOW_SYNC_SECS && node.cpu_cores < CPU_FULL);
+    if let Some(node) = slow_disk.filter(|node| waits_for_disk(node, nodes)) {
+        return disk(node);
+    }
+    let cpu_busy = |node: &NodeLoad| node.cpu_busy.unwrap_or(0.0);
     if let Some(node) = worst(nodes, cpu_busy).filter(|node| cpu_busy(node) >= CPU_FULL) {
-        let (url, percent, cores) = (&node.url, cpu_busy(node).min(1.0) * 100.0, node.cpu_cores);
+        let (url, percent, cores) = (&node.url, cpu_busy(node) * 100.0, node.cpu_cores);
         let evidence = format!("{url} had its CPU {percent:.0}% busy, and used {cores:.1} cores itself");
-        let advice = "give the node more cores of its own, or send larger requests; if it has idle cores, raise node.worker_threads";
-        return limit(Part::Cpu, evidence, advice);
+        return limit(Part::Cpu, evidence, MORE_CORES);
     }
     if offer.late > offer.p99_max / 2.0 && offer.late > offer.service {
         return limit(
@@ -158,7 +182,43 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     if is_queued && node.sync_secs < QUICK_SYNC_SECS && node.bytes_per_sync < SMALL_SYNC_BYTES {
         return None;
     }
-    (node.disk_busy >= DISK_FULL || node.has_backpressure).then(|| disk(node))?
+    if node.has_backpressure || waits_for_disk(node, nodes) {
+        return disk(node);
+    }
+    let old =
+        nodes.iter().find(|node| node.cpu_busy.is_none() && node.takes_load && node.cpu_cores >= CPU_FULL)?;
+    let evidence = format!(
+        "probably: {} used {:.1} cores, and is too old to say how many it has",
+        old.url, old.cpu_cores
+    );
+    limit(Part::Cpu, evidence, MORE_CORES)
+}
+
+/// With group commit, slow syncs keep the log busy at any rate. They are the limit only if commits wait for them.
+fn waits_for_disk(node: &NodeLoad, nodes: &[NodeLoad]) -> bool {
+    let commit_secs = nodes.iter().map(|node| node.replicate_secs).fold(0.0, f64::max);
+    node.disk_busy >= DISK_FULL && SYNCS_PER_COMMIT * node.sync_secs >= commit_secs
+}
+
+/// A failure or a pause has spoiled a run that was otherwise quick.
+fn by_incident(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
+    const LOOK: &str = "run `scribe health`, and look into the members' logs for elections and slow requests";
+    if ["connect", "no-quorum", "unavailable"].iter().any(|word| offer.failure.contains(word)) {
+        return limit(
+            Part::Unknown,
+            format!("no part was busy, but requests failed with {}", offer.failure),
+            LOOK,
+        );
+    }
+    if !offer.failure.is_empty() || 4.0 * offer.latency > offer.p99_max || nodes.is_empty() {
+        return None;
+    }
+    if 2.0 * offer.slow_sync > offer.p99_max {
+        let evidence =
+            format!("most requests were quick, but p99 of the log's syncs is {}", seconds(offer.slow_sync));
+        return limit(Part::Disk, evidence, "use a disk with steadier latency, and keep other work off it");
+    }
+    limit(Part::Unknown, "most requests were quick, and a few waited for a pause".to_owned(), LOOK)
 }
 
 fn disk(node: &NodeLoad) -> Option<Limit> {
@@ -171,7 +231,7 @@ fn disk(node: &NodeLoad) -> Option<Limit> {
         bytes(node.bytes_per_sync as u64),
         if node.has_backpressure { "; writes waited for sealing" } else { "" }
     );
-    let advice = "use a faster disk, or run `scribe-loadgen tune` on this one: larger batches and wal.compression make a sync carry more";
+    let advice = "use a faster disk, or make a sync carry more: run `scribe-loadgen tune --connections 24` on this disk, for a cluster with --spawn 3";
     limit(Part::Disk, evidence, advice)
 }
 
@@ -188,7 +248,9 @@ fn by_time(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     let in_pipeline = batch_secs + replicate_secs;
     let before_admission = node.request_secs - ingest_secs - in_pipeline;
     // A body that arrives slowly stays in `ingest`.
-    let on_the_way = (offer.service - node.request_secs).max(0.0) + ingest_secs;
+    // Quick refusals lower the node's mean, which then says nothing about the time outside it.
+    let outside = if offer.refusal.is_empty() { (offer.service - node.request_secs).max(0.0) } else { 0.0 };
+    let on_the_way = outside + ingest_secs;
     if on_the_way > in_pipeline.max(before_admission) {
         let (time, sent) = (seconds(on_the_way), bytes(offer.bytes_per_sec as u64));
         let evidence = format!("a request spent {time} between this program and {url}, at {sent}/s");
@@ -199,8 +261,12 @@ fn by_time(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
         );
     }
     if before_admission > in_pipeline && *entries_in_flight < 1.5 {
-        let evidence = format!("a request waited {} for room in {url}", seconds(before_admission));
-        return limit(Part::Setting, evidence, "raise pipeline.ingest_bytes_max");
+        let evidence = format!("a request waited {} for admission to {url}", seconds(before_admission));
+        return limit(
+            Part::Setting,
+            evidence,
+            "raise the rate limit in security.rate_limit or limits.max_requests_per_client_per_sec, or else pipeline.ingest_bytes_max",
+        );
     }
     let waited = format!("a request waited {} in {url} for its batch", seconds(*batch_secs));
     if batch_secs > replicate_secs && *entries_in_flight < 0.5 {
@@ -211,7 +277,7 @@ fn by_time(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
         );
     }
     let slowest_disk = worst(nodes, |node| node.sync_secs)?;
-    let is_disk_bound = 4.0 * slowest_disk.sync_secs >= *replicate_secs;
+    let is_disk_bound = SYNCS_PER_COMMIT * slowest_disk.sync_secs >= *replicate_secs;
     let is_one_at_a_time = *entries_in_flight < 1.2 && *replicate_secs < THROTTLED_COMMIT_SECS;
     if *batch_secs > 4.0 * replicate_secs && (is_one_at_a_time || is_disk_bound || nodes.len() == 1) {
         let evidence = format!("{waited}, with {entries_in_flight:.1} entries in flight");
@@ -271,7 +337,14 @@ mod tests {
         assert_eq!(part(|offer, nodes| take(offer, &mut nodes[0], [6.0, 3.0, 4.0])), Part::Link);
         assert_eq!(part(|offer, nodes| take(offer, &mut nodes[0], [2.0, 0.03, 1.0])), Part::Setting);
         assert_eq!(part(|offer, nodes| take(offer, &mut nodes[0], [0.3, 0.003, 0.01])), Part::Setting);
-        assert_eq!(part(|offer, _| offer.refusal = "429 rate-limited".to_owned()), Part::Setting);
+        assert_eq!(part(|offer, _| offer.refusal = "503 rate-limited".to_owned()), Part::Setting);
+        assert_eq!(part(|offer, _| offer.failure = "503 no-quorum".to_owned()), Part::Unknown);
+        assert_eq!((part(|_, _| {}), part(|offer, _| offer.slow_sync = 0.2)), (Part::Unknown, Part::Disk));
+        let far_with_slow_syncs = part(|offer, nodes| {
+            (nodes[0].disk_busy, nodes[0].sync_secs) = (0.9, 0.014);
+            take(offer, &mut nodes[0], [0.01, 0.12, 6.0]);
+        });
+        assert_eq!(far_with_slow_syncs, Part::Link);
         assert_eq!(name(&Offer::default(), &[]).part, Part::Unknown);
     }
 

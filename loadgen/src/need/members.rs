@@ -1,6 +1,9 @@
 //! The members of a running cluster, and what their metrics say about a stretch of time.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::{Duration, Instant},
+};
 
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -9,20 +12,28 @@ use crate::{
     http::Target,
     report::units,
     scrape::Scrape,
-    server::{all_at_once, get},
+    server::{all_at_once, ask, get},
 };
 
 /// An overloaded node is slow to answer, and its metrics matter most.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// A worker that waits for a core counts as busy. One that is less busy than this loses nothing to a busy machine.
+const CONTENDING: f64 = 0.4;
+
 #[derive(Clone)]
 struct Member {
     id: Option<u64>,
     url: String,
+    is_learner: bool,
     takes_load: bool,
 }
 
-pub struct Members(Vec<Member>);
+pub struct Members {
+    all: Vec<Member>,
+    /// Events over a rate limit wait and are not refused. The limit shows when a request for metrics gets 429.
+    is_rate_limited: AtomicBool,
+}
 
 pub struct Reading(Instant, Scrape);
 
@@ -31,9 +42,10 @@ pub struct Reading(Instant, Scrape);
 pub struct NodeLoad {
     pub url: String,
     pub is_leader: bool,
+    pub is_learner: bool,
     /// Whether the generator sent to it.
     pub takes_load: bool,
-    /// The highest of: its share of the cores that it may use, the busy share of its machine, and of its busiest worker.
+    /// The highest of: its share of the cores that it may use, the busy share of its busiest worker, and that of its machine.
     /// Unknown before version 0.1.3.
     pub cpu_busy: Option<f64>,
     pub cpu_cores: f64,
@@ -63,13 +75,15 @@ impl Members {
         let given = statuses.iter().map(|(target, status)| Member {
             id: status["node_id"].as_u64(),
             url: target.url(),
+            is_learner: status["role"] == "learner",
             takes_load: true,
         });
         let named = statuses.iter().flat_map(|(target, status)| {
             status["members"].as_array().into_iter().flatten().filter_map(|member| {
                 let address = member["http_addr"].as_str()?;
-                let url = Target::resolve(&format!("{}://{address}", target.scheme)).ok()?.url();
-                Some(Member { id: Some(member["node_id"].as_u64()?), url, takes_load: false })
+                let url = format!("{}://{}", target.scheme, address.replace(char::is_control, ""));
+                let is_learner = member["role"] == "learner";
+                Some(Member { id: Some(member["node_id"].as_u64()?), url, is_learner, takes_load: false })
             })
         });
         let mut members: Vec<Member> = Vec::new();
@@ -78,19 +92,24 @@ impl Members {
                 members.push(member);
             }
         }
-        Self(members)
+        Self { all: members, is_rate_limited: AtomicBool::new(false) }
+    }
+
+    pub fn is_rate_limited(&self) -> bool {
+        self.is_rate_limited.load(Relaxed)
     }
 
     pub fn read(&self) -> Vec<Option<Reading>> {
-        all_at_once(self.0.iter().collect(), |member| {
-            let text = get(&member.url, "/metrics/prometheus", ANSWER_TIME_MAX)?;
-            Some(Reading(Instant::now(), Scrape::parse(&text)))
+        all_at_once(self.all.iter().collect(), |member| {
+            let (status, text) = ask(&member.url, "/metrics/prometheus", ANSWER_TIME_MAX)?;
+            self.is_rate_limited.fetch_or(status == 429, Relaxed);
+            (status == 200).then(|| Reading(Instant::now(), Scrape::parse(&text)))
         })
     }
 
     /// Of the members that answered both times.
     pub fn loads_since(&self, before: Vec<Option<Reading>>) -> Vec<NodeLoad> {
-        let readings = self.0.iter().zip(before).zip(self.read());
+        let readings = self.all.iter().zip(before).zip(self.read());
         readings
             .filter_map(|((member, before), after)| NodeLoad::between(member, &before?, &after?))
             .collect()
@@ -98,8 +117,11 @@ impl Members {
 
     /// A warning for each member that is not among the loads.
     pub fn unread(&self, loads: &[NodeLoad]) -> Vec<String> {
-        let unread = self.0.iter().filter(|member| loads.iter().all(|load| load.url != member.url));
-        let why = "it has to be reachable and must not restart, and an API key needs the grant monitor";
+        let unread = self.all.iter().filter(|member| loads.iter().all(|load| load.url != member.url));
+        let why = match self.is_rate_limited() {
+            true => "a rate limit refused the request",
+            false => "it has to be reachable and must not restart, and an API key needs the grant monitor",
+        };
         unread.map(|member| format!("warning: no metrics from {}: {why}", member.url)).collect()
     }
 }
@@ -128,15 +150,19 @@ impl NodeLoad {
         const STAGES: &str = "scribe_stage_duration_seconds";
         const SYNCS: &str = "scribe_wal_sync_duration_seconds";
         let cpu_cores = per_sec("process_cpu_seconds_total").unwrap_or(0.0);
+        let worker_busy = per_sec("scribe_cpu_worker_busy_seconds_total");
         let shares = [
             after.value("scribe_cpu_cores", None).map(|cores| cpu_cores / cores),
-            per_sec("scribe_cpu_machine_idle_seconds_total").map(|idle| 1.0 - idle),
-            per_sec("scribe_cpu_worker_busy_seconds_total"),
+            per_sec("scribe_cpu_machine_idle_seconds_total")
+                .filter(|_| worker_busy >= Some(CONTENDING))
+                .map(|idle| 1.0 - idle),
+            worker_busy,
         ];
         let log_bytes = grown("scribe_wal_written_bytes_total", None)?;
         Some(Self {
             url: member.url.clone(),
             is_leader: member.id.is_some() && after.counter("scribe_current_leader") == member.id,
+            is_learner: member.is_learner,
             takes_load: member.takes_load,
             cpu_busy: shares.into_iter().flatten().reduce(f64::max).map(|share| share.min(1.0)),
             cpu_cores,

@@ -32,6 +32,8 @@ const DURATION_DEFAULT: Duration = Duration::from_secs(30);
 /// Without `--batch` there are so many requests a second, until they have the most events.
 const REQUESTS_PER_SEC: f64 = 50.0;
 const BATCH_MAX: f64 = 1_000.0;
+/// Connections suffice for answers this slow at least, so that a missed p99 does not also lower the rate.
+const LATENCY_MIN: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "A running cluster")]
@@ -39,7 +41,7 @@ pub struct NeedArgs {
     /// Judge the cluster at these URLs instead of starting nodes. The events stay in it.
     #[arg(long, value_name = "URL", value_delimiter = ',', requires_all = ["events_per_sec", "p99_max"])]
     #[arg(conflicts_with_all = ["targets", "spawn", "profile", "quick", "only", "count", "node_binary"])]
-    pub url: Vec<String>,
+    url: Vec<String>,
     /// The events a second that it has to take.
     #[arg(long, value_name = "N", requires = "url", value_parser = events_per_sec)]
     events_per_sec: Option<f64>,
@@ -58,12 +60,27 @@ pub struct NeedArgs {
     /// Events in one request [default: a fiftieth of the rate, at most 1000].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     batch: Option<u32>,
-    /// Connections [default: as many as the rate needs at --p99-max, at most 512].
+    /// Connections [default: as many as the rate needs, at most 512].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u16).range(1..))]
     connections: Option<u16>,
     /// Threads of this program [default: 1].
     #[arg(long, requires = "url", value_parser = clap::value_parser!(u16).range(1..))]
     threads: Option<u16>,
+}
+
+impl NeedArgs {
+    /// Whether a running cluster is to be judged. clap does not insist on `--url` beside a flag that conflicts with it.
+    pub const fn is_asked_for(&self) -> bool {
+        !self.url.is_empty()
+            || self.events_per_sec.is_some()
+            || self.p99_max.is_some()
+            || self.file.is_some()
+            || self.stream.is_some()
+            || self.duration.is_some()
+            || self.batch.is_some()
+            || self.connections.is_some()
+            || self.threads.is_some()
+    }
 }
 
 fn events_per_sec(text: &str) -> Result<f64, String> {
@@ -94,7 +111,14 @@ fn task(args: &NeedArgs, need: Need, stream: &str) -> Result<Task, String> {
     let by_rate = (need.events_per_sec / REQUESTS_PER_SEC).clamp(1.0, BATCH_MAX) as u32;
     let batch = args.batch.unwrap_or(by_rate);
     let rate = need.events_per_sec / f64::from(batch);
-    let connections = args.connections.map_or_else(|| plan::connections_for(rate, need.p99_max), usize::from);
+    if rate * need.duration.as_secs_f64() < 1.0 {
+        return Err(format!(
+            "--batch {batch} is more than all events of the run: lower it, or raise --duration"
+        ));
+    }
+    let connections = args
+        .connections
+        .map_or_else(|| plan::connections_for(rate, need.p99_max.max(LATENCY_MIN)), usize::from);
     let mut words = vec![
         "events".to_owned(),
         format!("--url={}", args.url.join(",")),
@@ -118,7 +142,11 @@ fn task(args: &NeedArgs, need: Need, stream: &str) -> Result<Task, String> {
 /// # Errors
 /// The load cannot be prepared, or the cluster cannot be reached.
 pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<ExitCode, Failure> {
-    let (events_per_sec, p99_max) = args.events_per_sec.zip(args.p99_max).expect("--url requires both");
+    let Some((events_per_sec, p99_max)) =
+        args.events_per_sec.zip(args.p99_max).filter(|_| !args.url.is_empty())
+    else {
+        return Err(Failure::Usage("to judge a running cluster, give --url, --events-per-sec and --p99-max, and no flag of the targets".to_owned()));
+    };
     let need = Need { events_per_sec, p99_max, duration: args.duration.unwrap_or(DURATION_DEFAULT) };
     let stream = args.stream.as_ref().map_or_else(|| STREAM_DEFAULT.to_owned(), ToString::to_string);
     let task = task(args, need, &stream).map_err(Failure::Usage)?;
@@ -149,7 +177,9 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
     }
     members.unread(&loads).iter().for_each(|warning| note(warning));
     let miss = failure.map(|why| why.to_string()).or_else(|| miss(need, &measured));
-    let limit = miss.is_some().then(|| limit::name(&Offer::of(&task.plan, &measured, p99_max), &loads));
+    let limit = miss
+        .is_some()
+        .then(|| limit::name(&Offer::of(&task.plan, &measured, p99_max, members.is_rate_limited()), &loads));
     let verdict = Verdict { need, measured, loads, miss, limit };
     print(&if as_json { verdict.json() } else { verdict.text() })?;
     if let Some(path) = page {
@@ -162,8 +192,10 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
 /// Why the need is not met, if it is not.
 fn miss(need: Need, measured: &Measured) -> Option<String> {
     let p99 = measured.latency_at(0.99);
-    if let Some(why) = measured.most_frequent_failure() {
-        Some(format!("{} requests failed, most with {why}", units::count(measured.failed())))
+    if measured.not_sent > 0 && measured.not_sent == measured.failed() {
+        Some(format!("{} requests were still waiting to be sent at the end", units::count(measured.not_sent)))
+    } else if let Some(why) = measured.most_frequent_failure() {
+        Some(format!("{} failures, the most frequent: {why}", units::count(measured.failed())))
     } else if measured.records() == 0 {
         Some("nothing was acknowledged".to_owned())
     } else if p99 > need.p99_max {

@@ -184,6 +184,9 @@ impl Bench for OnNodes<'_> {
     }
 
     fn trials_left(&self, share: f64) -> usize {
+        if self.trials == 0 {
+            return usize::MAX;
+        }
         let elapsed = self.began.elapsed().as_secs_f64();
         ((self.time.as_secs_f64() * share - elapsed) / (elapsed / f64::from(self.trials))) as usize
     }
@@ -243,7 +246,7 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     } else {
         let verdict = match confirmed {
             Some(_) => format!(
-                "wrote {0}: start each node with --config {0}, or add its lines to your configuration file",
+                "wrote {0}: start a node with --config {0}, or copy its lines into each member's configuration file and restart",
                 output.display()
             ),
             None if !found.tried.iter().any(is_judged)
@@ -255,10 +258,11 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
         };
         print(&format!("{}\n{verdict}", table(goal, &found)))?;
     }
-    if !found.tried.iter().any(is_judged) {
+    if !found.tried.iter().chain(&found.together).any(is_judged) {
         return Err(Failure::Failed(format!(
-            "no setting finished {ROUNDS_MIN} rounds, and a trial takes up to {}: raise --time, or try fewer with --set",
-            units::seconds(bench.longest.as_secs_f64())
+            "no setting finished {ROUNDS_MIN} rounds, and a trial takes up to {}: raise --time to {}s or more, or try fewer with --set",
+            units::seconds(bench.longest.as_secs_f64()),
+            (bench.longest * (found.tried.len() as u32 + 8)).as_secs() + 1
         )));
     }
     Ok(ExitCode::SUCCESS)
@@ -277,6 +281,7 @@ fn document(goal: Goal, candidate: &Candidate) -> Json {
         "settings": name(&candidate.settings), "gain": gain.map(|gain| gain.mean),
         "gain_interval": gain.map(|gain| [gain.low, gain.high]), "above_noise": gain.is_some_and(Gain::is_real),
         "rounds": own, "baseline_rounds": baseline, "failure": candidate.failure,
+        "dropped_for_time": candidate.is_dropped,
     })
 }
 

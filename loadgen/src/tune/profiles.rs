@@ -75,7 +75,7 @@ pub fn compare(args: &ProfilesArgs) -> Result<ExitCode, Failure> {
         let mut candidate =
             Candidate::new(vec![Setting { key: "profile".to_owned(), value: name.to_owned() }]);
         for number in 0..args.rounds.into() {
-            search::round(vec![&mut candidate], number, 1.0, &mut bench).map_err(Failure::Failed)?;
+            search::round(vec![&mut candidate], number, |_| true, &mut bench).map_err(Failure::Failed)?;
             if let Some(why) = &candidate.failure {
                 return Err(Failure::Failed(format!("{name}: {why}")));
             }

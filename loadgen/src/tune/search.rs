@@ -15,6 +15,10 @@ use super::{
 
 /// The share of the time after which the race ends and the confirmation begins.
 const RACE_SHARE: f64 = 0.7;
+/// The race also ends in time for the shortest confirmation, with one trial to spare.
+const CONFIRMATION_TRIALS: usize = 2 * ROUNDS_MIN + 1;
+/// A candidate that is so many times better is worth a confirmation even if the race has not proved it.
+const PROMISING: f64 = 1.1;
 
 /// One line of a configuration file.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,6 +94,15 @@ impl Candidate {
         Gain::of(&ratios).filter(|_| self.failure.is_none())
     }
 
+    /// The geometric mean of its rounds; 0 without any, or after a failure.
+    fn ratio(&self, goal: Goal) -> f64 {
+        if self.rounds.is_empty() || self.failure.is_some() {
+            return 0.0;
+        }
+        let logs = self.rounds.iter().map(|(own, baseline)| goal.ratio(own, baseline).ln());
+        (logs.sum::<f64>() / self.rounds.len() as f64).exp()
+    }
+
     fn is_racing(&self, goal: Goal) -> bool {
         self.failure.is_none() && !self.is_dropped && self.gain(goal).is_none_or(|gain| gain.mean >= GAIN_MIN)
     }
@@ -107,16 +120,20 @@ pub struct Found {
 ///
 /// # Errors
 /// A trial of the baseline failed.
-pub fn search(
+pub fn search<B: Bench>(
     goal: Goal,
     settings: Vec<Vec<Setting>>,
     rounds: usize,
-    bench: &mut impl Bench,
+    bench: &mut B,
 ) -> Result<Found, String> {
     let mut tried: Vec<Candidate> = settings.into_iter().map(Candidate::new).collect();
     for number in 0..rounds {
+        let reserves = number == 0 || tried.iter().any(|candidate| candidate.ratio(goal) >= PROMISING);
+        let has_time = |bench: &B| {
+            bench.has_time(RACE_SHARE) && (!reserves || bench.trials_left(1.0) >= CONFIRMATION_TRIALS)
+        };
         let racing = tried.iter_mut().filter(|candidate| candidate.is_racing(goal)).collect();
-        round(racing, number, RACE_SHARE, bench)?;
+        round(racing, number, has_time, bench)?;
         if number == 0 {
             // Each further round also measures the baseline.
             keep_best(
@@ -129,19 +146,21 @@ pub fn search(
     let winners = winners(goal, &tried);
     let mut together = (!winners.is_empty()).then(|| Candidate::new(winners));
     for number in 0..rounds {
-        round(together.iter_mut().filter(|all| all.failure.is_none()).collect(), number, 1.0, bench)?;
+        round(
+            together.iter_mut().filter(|all| all.failure.is_none()).collect(),
+            number,
+            |bench| bench.has_time(1.0),
+            bench,
+        )?;
     }
     Ok(Found { tried, together })
 }
 
 /// Leaves so many candidates in the race, by their first round.
 fn keep_best(goal: Goal, tried: &mut [Candidate], count: usize) {
-    let first = |candidate: &Candidate| {
-        candidate.rounds.first().map_or(0.0, |(own, baseline)| goal.ratio(own, baseline))
-    };
     let mut racing: Vec<&mut Candidate> =
         tried.iter_mut().filter(|candidate| candidate.is_racing(goal)).collect();
-    racing.sort_by(|a, b| first(b).total_cmp(&first(a)));
+    racing.sort_by(|a, b| b.ratio(goal).total_cmp(&a.ratio(goal)));
     racing.into_iter().skip(count).for_each(|candidate| candidate.is_dropped = true);
 }
 
@@ -149,11 +168,11 @@ fn keep_best(goal: Goal, tried: &mut [Candidate], count: usize) {
 ///
 /// # Errors
 /// The trial of the baseline failed.
-pub fn round(
+pub fn round<B: Bench>(
     mut candidates: Vec<&mut Candidate>,
     number: usize,
-    share: f64,
-    bench: &mut impl Bench,
+    has_time: impl Fn(&B) -> bool,
+    bench: &mut B,
 ) -> Result<(), String> {
     if candidates.is_empty() {
         return Ok(());
@@ -161,7 +180,7 @@ pub fn round(
     let places = candidates.len() + 1;
     let (mut baseline, mut measured) = (None, Vec::new());
     for place in (0..places).map(|turn| (turn + number) % places) {
-        if !bench.has_time(share) {
+        if !has_time(bench) {
             break;
         }
         match place.checked_sub(1) {
@@ -178,7 +197,7 @@ pub fn round(
     Ok(())
 }
 
-/// The best value of each key that has a real gain.
+/// The best value of each key that has a real gain; without any, the best candidate if it is promising.
 fn winners(goal: Goal, tried: &[Candidate]) -> Vec<Setting> {
     let gains = tried.iter().filter_map(|candidate| Some((candidate.gain(goal)?, candidate)));
     let mut real: Vec<_> = gains.filter(|(gain, _)| gain.is_real()).collect();
@@ -189,7 +208,11 @@ fn winners(goal: Goal, tried: &[Candidate]) -> Vec<Setting> {
             winners.push(setting.clone());
         }
     }
-    winners
+    let best = tried.iter().max_by(|a, b| a.ratio(goal).total_cmp(&b.ratio(goal)));
+    match best.filter(|best| winners.is_empty() && best.ratio(goal) >= PROMISING) {
+        Some(best) => best.settings.clone(),
+        None => winners,
+    }
 }
 
 #[cfg(test)]
@@ -249,7 +272,12 @@ mod tests {
     fn with_little_time_the_best_of_the_first_round_are_confirmed() {
         let mut values = [("a", "100"); 9];
         values[5] = ("b", "200");
-        assert!(found(&values, 26).together.unwrap().gain(Goal::Throughput).unwrap().is_real());
+        for (values, trials) in [(&values[..], 26), (&values[..], 14), (&values[5..6], 9)] {
+            assert!(
+                found(values, trials).together.unwrap().gain(Goal::Throughput).unwrap().is_real(),
+                "{trials}"
+            );
+        }
     }
 
     #[test]

@@ -150,7 +150,7 @@ impl Trial {
             let measured = run(&self.load, Limit::Time(WARMUP.min(time)), node)?;
             let before = std::mem::replace(&mut rate, measured.per_sec(measured.records()));
             latency = measured.latency_at(0.9);
-            if rate.max(before) <= STEADY * rate.min(before) {
+            if rate.max(before) < STEADY * rate.min(before) {
                 break;
             }
         }

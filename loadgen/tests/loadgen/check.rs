@@ -216,6 +216,7 @@ async fn what_cannot_begin_is_a_mistake_of_the_caller() {
         (&["--only", "nope"][..], "there are reads, on-three"),
         (&["--only", "on-three"], "nothing can be judged: on-three needs cluster"),
         (&["--spawn", "4"], "--spawn"),
+        (&["--quick", "--events-per-sec", "5", "--p99-max", "1s"], "--url"),
     ] {
         let output = output(check(dir.path(), &node, more)).await;
         let text = String::from_utf8(output.stderr).unwrap();

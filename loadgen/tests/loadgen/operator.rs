@@ -1,11 +1,17 @@
 //! What an operator asks of the load generator: the rate of a distant server, a cluster's limit, and what has changed.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    path::Path,
+    process::Command,
+    time::Duration,
+};
 
 use axum::{Router, http::StatusCode, routing::put};
 use support::process::{Node, Spec};
 
-use crate::tool::{document, json, loadgen, stderr, stdout};
+use crate::tool::{document, json, loadgen, start, stderr, stdout};
 
 /// A server that takes any number of writes at once, and answers each after 200 ms.
 async fn distant_server() -> String {
@@ -34,7 +40,18 @@ async fn a_distant_server_bears_what_it_is_offered() {
     let swept = json(&run(words, &distant_server().await).await);
     let knee = &swept["knee"];
     assert!(knee["offered_per_sec"].as_f64() >= Some(20.0), "{swept}");
-    assert_eq!(knee["connections"], swept["confirmations"][0]["connections"]);
+}
+
+#[tokio::test]
+async fn a_sweep_adds_the_connections_that_it_lacks() {
+    let url = distant_server().await;
+    // Only the first step is waited for.
+    let mut added =
+        start(&["put", "--sweep", "--duration", "1s", "--p99-max", "1s", "--from", "900", "--url", &url]);
+    let lines = BufReader::new(added.stdout.take().unwrap()).lines().map(Result::unwrap);
+    let third = tokio::task::spawn_blocking(move || lines.take(3).last()).await.unwrap();
+    added.kill().and_then(|()| added.wait()).unwrap();
+    assert_eq!(third.unwrap(), "going on with 512 connections");
 }
 
 #[tokio::test]
@@ -43,6 +60,7 @@ async fn requests_that_found_no_connection_are_not_called_refused() {
     let text = stdout(&output);
     assert!(text.contains("the generator was the limit") && text.contains("--connections"), "{text}");
     assert!(!text.contains("refused"), "{text}");
+    assert_eq!(output.status.success(), text.contains("unknown"), "{text}");
 }
 
 #[tokio::test]
@@ -62,9 +80,9 @@ async fn keys_take_a_prefix_and_a_ledger_in_use_gets_one_warning() {
 #[tokio::test]
 async fn a_need_is_met_or_its_limit_is_named_and_compare_shows_both() {
     let dir = tempfile::tempdir().unwrap();
-    let need = "check --events-per-sec 100 --p99-max 60s --duration 2s --json";
+    let need = "check --events-per-sec 100 --p99-max 60s --duration 2s --connections 4 --json";
     let mut files = Vec::new();
-    for (name, per_sec, limit) in [("free", "0", None), ("limited", "10", Some("setting"))] {
+    for (name, per_sec, limit) in [("free", "0", None), ("limited", "2", Some("setting"))] {
         let node = node(&dir.path().join(name), &[("LIMITS_MAX_REQUESTS_PER_CLIENT_PER_SEC", per_sec)]);
         let output = run(need, &node.url()).await;
         assert!(

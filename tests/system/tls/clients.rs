@@ -43,6 +43,24 @@ fn the_load_generator_speaks_mutual_tls() {
 }
 
 #[test]
+fn a_need_is_checked_with_tls_and_a_key() {
+    let Some(site) = Site::new() else { return };
+    site.ok("scribe access generate load 'read-write@loadgen+monitor' --key-file load.key > api-keys");
+    let node = site.start_with(
+        1,
+        &format!(
+            "{}[security.auth]\nenabled = true\napi_keys_path = {:?}",
+            site.settings,
+            site.path("api-keys")
+        ),
+    );
+    let need = "--events-per-sec 100 --p99-max 60s --duration 1s --cacert certs/ca.pem";
+    let check = format!("scribe-loadgen check {need} --url {}", https(&node, ""));
+    site.says(&format!("{check} --api-key-file load.key"), 0, "(leader)");
+    site.says(&check, 1, "--api-key-file");
+}
+
+#[test]
 fn a_member_is_added_by_its_https_address() {
     let Some(site) = Site::new() else { return };
     let toml = format!(
