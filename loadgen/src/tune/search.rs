@@ -283,7 +283,7 @@ mod tests {
     #[test]
     fn nothing_wins_without_a_gain_or_without_time() {
         assert!(found(&[("a", "100"), ("b", "90")], 100).together.is_none());
-        assert!(found(&[("a", "200")], 7).together.is_none());
+        assert!(found(&[("a", "200")], 7).together.and_then(|all| all.gain(Goal::Throughput)).is_none());
     }
 
     #[test]

@@ -115,5 +115,7 @@ fn an_export_leaves_the_read_cache_as_it_was() {
     let before = cached();
     assert!(before > at_start, "a point read fills the cache");
     assert!(export(&node) == from_memory);
-    assert_eq!(cached(), before);
+    // Background work may cache a small table meanwhile. The smallest block here has 40,000 bytes.
+    let after = cached();
+    assert!((before..before + 4_096.0).contains(&after), "from {before} to {after}");
 }
