@@ -1,7 +1,7 @@
 //! Wakes those who wait for another role, leader or membership.
 //!
 //! openraft's own channel for these also has the time of the leader's last message, so on a follower it changes with every
-//! append. Waking all of its readers so often took a fifth of a follower's CPU time for small writes.
+//! append. Waking all of its readers so often took about a tenth of a follower's CPU time for small writes.
 
 use base::runtime::Tasks;
 use openraft::{Raft, async_runtime::watch::WatchReceiver, metrics::RaftServerMetrics};
