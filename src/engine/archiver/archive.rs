@@ -414,6 +414,7 @@ impl Archive {
         let before = id.0.checked_sub(1).and_then(at).cloned();
         let bytes = segment.summary().file_bytes;
         let _stay = self.deps.gauge.enter(1, bytes);
+        let retention_waits = self.deps.state.sealed().has_removal_from(segment.summary().head.first_seq);
         let add = add(
             self.target(),
             self.manifest()?,
@@ -421,7 +422,7 @@ impl Archive {
             segment.clone(),
             before,
             self.checkpoint(&segment)?,
-            self.staging(),
+            Staging { retention_waits, ..self.staging() },
         );
         match self.deps.executor.run(add).await? {
             Added::Archived { tip, object, is_new } => {
@@ -449,6 +450,7 @@ impl Archive {
             packing: self.options.packing,
             room: self.options.room.clone(),
             archive_dir: self.options.archive_dir.clone(),
+            retention_waits: false,
         }
     }
 

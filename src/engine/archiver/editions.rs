@@ -12,7 +12,7 @@ use store::{
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
 
-use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted};
+use super::{executor::ArchiveExecutor, ledger::Ledger, mend::check_mounted, room::Room};
 
 /// Every call runs on the archive's executor, and fails as the store does.
 #[derive(Debug)]
@@ -23,6 +23,7 @@ pub struct ArchivedEditions {
     pub(super) executor: Arc<ArchiveExecutor>,
     pub(super) progress: Arc<Progress>,
     pub(super) packing: Packing,
+    pub(super) room: Room,
 }
 
 /// Checks every byte of an edition, and that it is one of the `listed` segment. Blocks.
@@ -78,9 +79,11 @@ impl ArchivedEditions {
 
     /// Puts a verified edition in the place of the object that `old` names.
     pub(crate) async fn replace(&self, old: Entry, edition: Arc<Segment>) -> Result<ObjectRef> {
-        let (manifest, claim, packing) = (self.manifest()?, self.claim, self.packing);
+        let (manifest, claim, packing, room) =
+            (self.manifest()?, self.claim, self.packing, self.room.clone());
         let replace = async move {
             let staged = Staged::without_file(edition, packing, manifest.epoch())?;
+            room.check_for_retention(staged.object().bytes)?;
             manifest.replace_object(claim, &old, &staged).await.map(|()| *staged.object())
         };
         self.executor.run(replace).await.inspect(|object| self.progress.replace_object(*object))

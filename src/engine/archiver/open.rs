@@ -206,6 +206,7 @@ impl Archiver {
             executor: executor.clone(),
             progress: progress.clone(),
             packing,
+            room: room.clone(),
         });
         let tier = evicts.then(|| {
             let deps = TierDeps {

@@ -12,7 +12,8 @@ use base::{
     data_dir::files::TIERING_RESERVE_FILE,
     env::{Io, OpenMode},
 };
-use store::{sealed::Sealed, segment::remove};
+use proof::error::Result;
+use store::{sealed::Sealed, segment::remove, wal::Reserve};
 use tokio::time::sleep;
 
 const CACHE_LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -35,6 +36,7 @@ pub struct Room {
     /// What a node writes between two chances to free room: a file of the log, and a segment.
     step_bytes: u64,
     reserve_bytes: u64,
+    for_retention: Reserve,
     /// The archive's directory, unless it is a bucket.
     archive_dir: Option<PathBuf>,
 }
@@ -52,6 +54,7 @@ impl Room {
             short_below_bytes: wal.disk_free_bytes_min.saturating_add(step_bytes),
             step_bytes,
             reserve_bytes: segment_bytes.min(RESERVE_BYTES_MAX) + RESERVE_BYTES_EXTRA,
+            for_retention: Reserve::new(wal),
             archive_dir: config.storage.s3.bucket.is_empty().then(|| super::open::directory(config)),
         }
     }
@@ -92,6 +95,11 @@ impl Room {
     /// Whether the archive can take `bytes` without taking the log's room, should both be on one disk.
     pub(super) fn has_in_archive(&self, bytes: u64) -> bool {
         self.archive_dir.as_ref().is_none_or(|dir| self.has(dir, bytes))
+    }
+
+    /// Whether the archive can take `bytes` for which retention waits. Those may take the log's room, but not a restart's.
+    pub(super) fn check_for_retention(&self, bytes: u64) -> Result<()> {
+        self.archive_dir.as_ref().map_or(Ok(()), |dir| self.for_retention.check(&*self.io, dir, bytes))
     }
 
     /// Whether the disk of `dir` has room for `bytes` beside what is the log's. A disk that does not say has.

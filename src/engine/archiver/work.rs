@@ -35,6 +35,8 @@ pub(super) struct Staging {
     pub(super) packing: Packing,
     pub(super) room: Room,
     pub(super) archive_dir: Option<PathBuf>,
+    /// Whether a removal waits for the segment: no file is rewritten before the record of the removal is archived.
+    pub(super) retention_waits: bool,
 }
 
 /// The store that a leader writes to.
@@ -292,7 +294,7 @@ async fn marker(store: &dyn Store) -> Result<StoreId> {
 impl Staging {
     /// Packs a segment: into a file where the disk has room for that, and else as it is uploaded.
     fn pack(&self, segment: &Arc<Segment>, epoch: Epoch) -> Result<Staged> {
-        let Self { io, path, packing, room, archive_dir } = self;
+        let Self { io, path, packing, room, archive_dir, retention_waits } = self;
         let bytes = segment.summary().file_bytes;
         // Twice, because the archive may be on the same disk.
         if room.has(path.parent().unwrap_or(path), bytes.saturating_mul(2)) {
@@ -303,6 +305,7 @@ impl Staging {
         }
         let staged = Staged::without_file(segment.clone(), *packing, epoch)?;
         match archive_dir {
+            _ if *retention_waits => room.check_for_retention(staged.object().bytes).map(|()| staged),
             // If this is the node's own disk, the object would take the log's room and free none.
             Some(dir) if !room.has(dir, staged.object().bytes) => {
                 let (dir, min) = (dir.display(), room.free_bytes_min);

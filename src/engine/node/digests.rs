@@ -5,7 +5,8 @@
 //! ```
 //!
 //! A round is a function of its mark, so a new leader runs the newest round again and writes what is missing. The next mark
-//! is written only after that. No write waits for a round, and none of its errors stops the node.
+//! is written only after that. No write waits for a round, and none of its errors stops the node. On a disk that is full
+//! to clients, a round is written only if events cannot expire without it.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -24,10 +25,13 @@ use store::state::batch::{Condition, Draft};
 use tokio::time::sleep;
 
 use super::NodeInfo;
-use crate::read::{
-    Consistency, Proofs, Reader, Values,
-    digests::{Chain, Digests, Idle, witnessed_key},
-    search::{Filter, Order, Searcher},
+use crate::{
+    read::{
+        Consistency, Proofs, Reader, Values,
+        digests::{Chain, Digests, Idle, witnessed_key},
+        search::{Filter, Order, Searcher},
+    },
+    retention::Retainer,
 };
 
 /// The time between two rounds where `ledger.digest_secs` is not set.
@@ -143,6 +147,7 @@ const fn next_due_ms(due_ms: TimestampMs, round_ms: TimestampMs, streams: u64) -
 pub(super) struct Rounds {
     node: NodeInfo,
     proofs: Proofs,
+    retainer: Retainer,
     searcher: Searcher,
     every_secs: Option<u64>,
     finished: Option<Finished>,
@@ -151,16 +156,22 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    pub(super) fn new(node: NodeInfo, reader: Reader, proofs: Proofs, every_secs: Option<u64>) -> Self {
+    pub(super) fn new(
+        node: NodeInfo,
+        reader: Reader,
+        proofs: Proofs,
+        retainer: Retainer,
+        every_secs: Option<u64>,
+    ) -> Self {
         let searcher = Searcher::for_digests(reader, node.repairs.clone());
-        Self { node, proofs, searcher, every_secs, finished: None, idle_end: Seq(0) }
+        Self { node, proofs, retainer, searcher, every_secs, finished: None, idle_end: Seq(0) }
     }
 
     pub(super) async fn run(mut self) {
         let mut wait = LOOK_EVERY;
         while self.every_secs != Some(0) {
             sleep(wait).await;
-            let error = self.step().await.err().filter(|_| self.node.consensus.can_commit());
+            let error = self.step_within_room().await.err().filter(|_| self.node.consensus.can_commit());
             let was_failing = self.node.digests_fail.swap(error.is_some(), Relaxed);
             wait = if error.is_some() { (2 * wait).min(BACKOFF_MAX) } else { LOOK_EVERY };
             match error {
@@ -178,7 +189,20 @@ impl Rounds {
         Ok(newest.map(|record| record.seq))
     }
 
-    async fn step(&mut self) -> Result<()> {
+    /// A step that the disk refuses is taken again with the reserve, if that lets events expire.
+    async fn step_within_room(&mut self) -> Result<()> {
+        let ingest = self.node.ingest.clone();
+        let mut result = self.step(&ingest).await;
+        let is_needed = result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
+            && self.retainer.waits_for_digests().await?;
+        if is_needed {
+            result = self.step(&ingest.with_reserve()).await;
+        }
+        self.retainer.note_round(result.as_ref().err().filter(|_| is_needed));
+        result
+    }
+
+    async fn step(&mut self, ingest: &Ingest) -> Result<()> {
         let reader = self.searcher.reader().clone();
         if !self.node.consensus.can_commit() || reader.check_has_pieces().is_err() {
             return Ok(());
@@ -190,7 +214,7 @@ impl Rounds {
         {
             return Ok(());
         }
-        seal_old_segment(&self.node.ingest, &reader).await?;
+        seal_old_segment(ingest, &reader).await?;
         self.searcher.advance(Scope::Open);
         if let Some(mark) = mark.filter(|mark| self.finished.is_none_or(|finished| finished.size != *mark)) {
             // All that an earlier leader has written of this round is applied then.
@@ -198,17 +222,16 @@ impl Rounds {
             self.searcher.advance(Scope::Open);
             match record(&self.searcher, mark).await {
                 Err(error) if error.loss().is_some() => self.finished = Some(Finished::empty(mark, 0)),
-                record => return self.finish(record?).await,
+                record => return self.finish(ingest, record?).await,
             }
         }
-        self.keep_cosignatures(Duration::ZERO).await?;
+        self.keep_cosignatures(ingest, Duration::ZERO).await?;
         if let Some(value) = self.next_mark().await? {
             let value =
                 serde_json::to_vec(&value).map_err(|error| Error::new(Code::Internal, error.to_string()))?;
             let condition = Some(mark.map_or(Condition::Absent, |mark| Condition::At(mark.0)));
-            let mark =
-                put_mark(&self.node.ingest, &mut self.searcher, (ROUND_KEY, &value), condition).await?;
-            self.finish(mark).await?;
+            let mark = put_mark(ingest, &mut self.searcher, (ROUND_KEY, &value), condition).await?;
+            self.finish(ingest, mark).await?;
         }
         Ok(())
     }
@@ -254,7 +277,7 @@ impl Rounds {
     }
 
     /// Writes the digests that a round still lacks.
-    async fn finish(&mut self, mark: Record) -> Result<()> {
+    async fn finish(&mut self, ingest: &Ingest, mark: Record) -> Result<()> {
         let damaged =
             |error| Error::new(Code::Corrupt, format!("record {} is not a round's mark: {error}", mark.seq));
         let Mark { from, start, idle_due_ms: due } = serde_json::from_slice(&mark.value).map_err(damaged)?;
@@ -270,7 +293,7 @@ impl Rounds {
                 let pass = digests.of_round(&template, (Seq(from), wanted), after).await?;
                 (quiet, dormant) = (quiet + pass.idle.quiet, dormant + pass.idle.dormant);
                 round.has_streams |= !pass.links.is_empty() || quiet + dormant > 0;
-                is_complete &= self.put_digests(&digests, &template, &pass.links).await?;
+                is_complete &= self.put_digests(ingest, &digests, &template, &pass.links).await?;
                 after = pass.last;
                 if after.is_none() {
                     break;
@@ -286,12 +309,13 @@ impl Rounds {
             }
         }
         self.finished = Some(round);
-        self.keep_cosignatures(WITNESSES_TIMEOUT).await
+        self.keep_cosignatures(ingest, WITNESSES_TIMEOUT).await
     }
 
     /// False if a stream gets no digest, because the mark's own segment has lost some of its events since.
     async fn put_digests(
         &self,
+        ingest: &Ingest,
         digests: &Digests,
         template: &Digest,
         links: &BTreeMap<StreamName, Option<Chain>>,
@@ -319,14 +343,14 @@ impl Rounds {
                 return Err(Error::new(Code::NoQuorum, "this member leads no longer"));
             }
             if !draft.is_empty() {
-                self.node.ingest.permit(draft.bytes())?.submit(draft).await?;
+                ingest.write_own(draft).await?;
             }
         }
         Ok(is_complete)
     }
 
     /// Keeps the first cosigned checkpoint above the newest round, if there is one by now. Waits this long for all witnesses.
-    async fn keep_cosignatures(&mut self, timeout: Duration) -> Result<()> {
+    async fn keep_cosignatures(&mut self, ingest: &Ingest, timeout: Duration) -> Result<()> {
         let Some(Finished { size, unwitnessed: Some(end), .. }) = self.finished else { return Ok(()) };
         let (cosigned, key) = (self.proofs.cosigned(), witnessed_key(size));
         let checkpoint = match cosigned.covering(end, self.node.witnesses.len(), timeout).await {
@@ -339,10 +363,7 @@ impl Rounds {
         };
         let Some(checkpoint) = checkpoint else { return Ok(()) };
         if self.newest(&key)?.is_none() {
-            self.node
-                .ingest
-                .put_reserved(&key, checkpoint.signed.note.as_bytes(), Some(Condition::Absent))
-                .await?;
+            ingest.put_reserved(&key, checkpoint.signed.note.as_bytes(), Some(Condition::Absent)).await?;
         }
         self.finished.iter_mut().for_each(|round| round.unwitnessed = None);
         Ok(())

@@ -18,7 +18,7 @@ impl Node {
             consensus: info.consensus.clone(),
             state: info.state.clone(),
             wal: info.wal.clone(),
-            ingest: info.ingest.clone(),
+            ingest: info.ingest.with_reserve(),
             others: info.others.clone(),
             repairs: info.repairs.clone(),
             archive: info.archive.clone(),

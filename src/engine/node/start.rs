@@ -664,6 +664,7 @@ impl Start<'_> {
     }
 
     fn start_tasks(&self, node: &mut Node, archiver: Archiver, signer: Option<Signer>) {
+        let retainer = node.retainer();
         let Node { info, tasks, watch, background, proofs, leases, reader, .. } = node;
         let consensus = || info.consensus.clone();
         let state = || info.state.clone();
@@ -692,8 +693,13 @@ impl Start<'_> {
                 tasks.push(watch.spawn("witnesses", ask));
                 tasks.push(watch.spawn("witnessed", witnessed::follow(info.clone())));
             }
-            let rounds =
-                Rounds::new(info.clone(), reader.clone(), proofs.clone(), self.options.extra.digest_secs);
+            let rounds = Rounds::new(
+                info.clone(),
+                reader.clone(),
+                proofs.clone(),
+                retainer,
+                self.options.extra.digest_secs,
+            );
             tasks.push(watch.spawn("digests", rounds.run()));
             let collect = collect_signatures(consensus(), state(), network(), shown, info.disputes.clone());
             tasks.push(watch.spawn("cosign", collect));

@@ -45,6 +45,8 @@ pub(super) struct Due {
     pub horizons: BTreeMap<String, Horizon>,
     /// Why some events stay although they are old enough.
     pub blocked: Option<String>,
+    /// Whether some stay only because no digest covers them.
+    pub lacks_digest: bool,
 }
 
 fn due_ms(segment: &Segment, keep_secs: u64) -> TimestampMs {
@@ -127,6 +129,7 @@ impl Retainer {
                     parts.iter().filter_map(|part| Some((StreamName::of_prefix(&part.prefix)?, part.last)))
                 {
                     if !self.reader.has_digest_after(&stream, last)? {
+                        due.lacks_digest = true;
                         due.blocked = Some(format!(
                             "events of {stream} wait for the next round of digests (ledger.digest_secs)"
                         ));

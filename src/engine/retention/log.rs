@@ -18,6 +18,8 @@ use super::NodeParts;
 /// When files that could not be deleted are tried again.
 const RETRY: Duration = Duration::from_secs(600);
 
+const NO_ROOM: &str = "the disk is full: free some space or grow the disk, and retention goes on by itself";
+
 /// Positions are those of versions that removed records.
 #[derive(Default)]
 pub(super) struct LogClearing {
@@ -28,11 +30,14 @@ pub(super) struct LogClearing {
 
 impl LogClearing {
     pub async fn step(&mut self, wal: &Wal, state: &Retention) -> Result<()> {
-        let is_waiting = wal.retired().borrow().is_some();
-        if is_waiting && self.rotated_at.is_some_and(|at| at.elapsed() < RETRY) {
-            return Ok(());
-        }
-        if !is_waiting {
+        let retired = *wal.retired().borrow();
+        if let Some(end) = retired {
+            // Another rotation helps only files that a purge has failed to delete, and each one takes room.
+            let is_purged = wal.state().purged.is_some_and(|purged| purged.index >= end);
+            if self.rotated_at.is_some_and(|at| !is_purged || at.elapsed() < RETRY) {
+                return Ok(());
+            }
+        } else {
             // A removal is done only after every member has cleared its log, so a restart does not repeat that.
             self.rotated = self.rotated.max(state.done.map(|done| done.removal));
             self.cleared = self.rotated;
@@ -43,6 +48,11 @@ impl LogClearing {
         }
         Ok(())
     }
+}
+
+/// What to do for a member whose disk takes no more entries or segments, so that it may not even learn of a removal.
+pub(super) fn out_of_room(node: &NodeParts) -> Option<String> {
+    (*node.wal.out_of_room().borrow() || node.ingest.check_disk().is_err()).then(|| NO_ROOM.to_owned())
 }
 
 /// Lets the retired files go once every member has their entries. Nothing is done before an absent member returns, and without those
@@ -58,7 +68,16 @@ pub(super) fn purge_retired_log(node: &NodeParts) {
 }
 
 async fn rotate(wal: &Wal) -> io::Result<()> {
-    let (tell, told) = oneshot::channel();
+    let ((tell, told), mut out_of_room) = (oneshot::channel(), wal.out_of_room());
+    // A log that waits for room takes no rotation, and the rewrites that make room must not wait with it.
+    let no_room = || io::Error::new(io::ErrorKind::StorageFull, NO_ROOM);
+    if *out_of_room.borrow_and_update() {
+        return Err(no_room());
+    }
     wal.rotate(Box::new(move |result| drop(tell.send(result))))?;
-    told.await.map_err(io::Error::other)?
+    tokio::select! {
+        biased;
+        result = told => result.map_err(io::Error::other)?,
+        _ = out_of_room.changed() => Err(no_room()),
+    }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Retainer,
-    log::{LogClearing, purge_retired_log},
+    log::{LogClearing, out_of_room, purge_retired_log},
     records::Records,
     segment::Rewriter,
 };
@@ -254,6 +254,7 @@ impl Member {
         let needs_sealed = self.retainer.node.wal.retired().borrow().map(|index| index.0);
         let waits_for = error
             .map(ToString::to_string)
+            .or_else(|| out_of_room(&self.retainer.node))
             .or_else(|| self.segments.why("rewriting segments"))
             .or_else(|| too_early(&self.retainer, &self.next.as_ref()?.state))
             .or_else(|| {

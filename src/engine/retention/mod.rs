@@ -15,6 +15,7 @@ mod leader;
 mod log;
 mod member;
 mod records;
+mod reserve;
 mod segment;
 mod status;
 
@@ -58,12 +59,21 @@ pub(crate) struct Shared {
     erasures: Mutex<Arc<records::Erasures>>,
     searched: Mutex<due::Searched>,
     report: Mutex<RetentionReport>,
+    /// Why the digests that due events need cannot be written to a full disk.
+    round_error: Mutex<Option<String>>,
 }
 
 impl Shared {
     pub(crate) fn new(settings: &ExtraConfig) -> Arc<Self> {
         let (state, erasures, searched, report) = Default::default();
-        Arc::new(Self { settings: settings.clone(), state, erasures, searched, report })
+        Arc::new(Self {
+            settings: settings.clone(),
+            state,
+            erasures,
+            searched,
+            report,
+            round_error: Mutex::default(),
+        })
     }
 
     fn is_in_use(&self) -> bool {
@@ -72,7 +82,8 @@ impl Shared {
 
     /// For the vitals.
     pub(crate) fn report(&self) -> Option<RetentionReport> {
-        self.is_in_use().then(|| self.report.lock().clone())
+        let report = self.is_in_use().then(|| self.report.lock().clone())?;
+        Some(RetentionReport { blocked: self.round_error.lock().clone().or(report.blocked), ..report })
     }
 }
 
@@ -82,6 +93,7 @@ pub(crate) struct NodeParts {
     pub consensus: Consensus,
     pub state: Arc<State>,
     pub wal: Wal,
+    /// With the reserve.
     pub ingest: Ingest,
     pub others: PeerVitals,
     pub repairs: Repairs,

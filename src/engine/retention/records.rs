@@ -218,7 +218,8 @@ impl Retainer {
         version.check()?;
         self.node.ingest.check_first_record().await?;
         let condition = before.seq.map_or(Condition::Absent, Condition::At);
-        let seq = self.node.ingest.put_reserved(RETENTION_KEY, &version.encode(), Some(condition)).await?;
+        let ingest = self.ingest_for(before, &version.change);
+        let seq = ingest.put_reserved(RETENTION_KEY, &version.encode(), Some(condition)).await?;
         self.reader.written_beyond(seq).await;
         Ok(seq.0)
     }

@@ -32,9 +32,11 @@ use super::{
     budget::{Budget, Reservation},
     disk_space::check_log,
     end_segment::EndSegment,
+    forward::Forward,
     founding::Founding,
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
+    reserve::{lacks_room, write_alone},
     stage::Inbox,
     waiting_room::{WAIT_MAX, WaitingRoom},
 };
@@ -45,7 +47,27 @@ pub(super) const REQUEST_OVERHEAD_BYTES: usize = 512;
 
 /// The entrance of the pipeline. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Ingest(Arc<Admission>);
+pub struct Ingest(Arc<Admission>, Allowance);
+
+/// How much of the disk the ledger's own records and seals may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Allowance {
+    /// As much as clients' writes.
+    Ordinary,
+    Reserve,
+}
+
+/// What [`Ingest`] stands on.
+#[derive(Debug)]
+pub(super) struct IngestDeps {
+    pub wal: Wal,
+    pub consensus: Consensus,
+    pub batch: Inbox<ToBatch>,
+    pub gauge: Arc<Gauge>,
+    pub unsealed: Backpressure,
+    pub end_segment: EndSegment,
+    pub forward: Forward,
+}
 
 #[derive(Debug)]
 struct Admission {
@@ -58,6 +80,7 @@ struct Admission {
     gauge: Arc<Gauge>,
     unsealed: Backpressure,
     end_segment: EndSegment,
+    forward: Forward,
     founding: OnceLock<Founding>,
     /// How long a request waits for an entry, unless its permit says otherwise.
     wait_max: Duration,
@@ -80,18 +103,11 @@ pub struct Permit {
 impl Ingest {
     /// An entrance with a budget of `pipeline.ingest_bytes_max`.
     #[must_use]
-    pub fn new(
-        config: &Config,
-        wal: Wal,
-        consensus: Consensus,
-        batch: Inbox<ToBatch>,
-        gauge: Arc<Gauge>,
-        unsealed: Backpressure,
-        end_segment: EndSegment,
-    ) -> Self {
+    pub(super) fn new(config: &Config, deps: IngestDeps) -> Self {
+        let IngestDeps { wal, consensus, batch, gauge, unsealed, end_segment, forward } = deps;
         let bytes_max = config.pipeline.ingest_bytes_max;
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
-        Self(Arc::new(Admission {
+        let admission = Admission {
             budget,
             waiting_room: WaitingRoom::new(bytes_max),
             stopping,
@@ -101,10 +117,26 @@ impl Ingest {
             gauge,
             unsealed,
             end_segment,
+            forward,
             founding: OnceLock::new(),
             // Requests also queue while a leader is elected.
             wait_max: WAIT_MAX.max(config.consensus.leader_patience),
-        }))
+        };
+        Self(Arc::new(admission), Allowance::Ordinary)
+    }
+
+    /// The same entrance, for what retention needs in order to free the disk: [`Ingest::put_reserved`], [`Ingest::write_own`]
+    /// and [`Ingest::end_segment`] may use the [reserve](store::wal::Reserve). Permits are refused as before.
+    #[must_use]
+    pub fn with_reserve(&self) -> Self {
+        let is_broken = is_planted(self.0.consensus.sabotage().no_reserve_for_retention);
+        Self(self.0.clone(), if is_broken { Allowance::Ordinary } else { Allowance::Reserve })
+    }
+
+    /// The same entrance as clients have it.
+    #[must_use]
+    pub fn without_reserve(&self) -> Self {
+        Self(self.0.clone(), Allowance::Ordinary)
     }
 
     /// From now on `founding` decides whether the first record may be written.
@@ -158,7 +190,18 @@ impl Ingest {
         let mut draft = Draft::new();
         draft.put_reserved(key, value)?;
         condition.into_iter().for_each(|condition| draft.set_condition(condition));
-        Ok(self.permit(draft.bytes())?.submit(draft).await?.first_seq)
+        self.write_own(draft).await
+    }
+
+    /// Writes records of the ledger's own, and returns the position of the first. Fails as any write does.
+    pub async fn write_own(&self, draft: Draft) -> Result<Seq> {
+        let copy = (self.1 == Allowance::Reserve).then(|| draft.clone());
+        let written = async { Ok(self.permit(draft.bytes())?.submit(draft).await?.first_seq) }.await;
+        let Some(draft) = copy.filter(|_| lacks_room(&written)) else { return written };
+        self.0.check_reserve(draft.bytes())?;
+        self.0.check_first_record().await?;
+        // Boxed, so that the futures of all callers stay small.
+        Box::pin(write_alone(&self.0.forward, draft)).await
     }
 
     pub(super) fn waiting_room(&self) -> &WaitingRoom {
@@ -190,7 +233,11 @@ impl Ingest {
     /// # Errors
     /// Those of ending the segment, and of [`Ingest::permit`].
     pub async fn end_segment(&self) -> Result<Seq> {
-        self.0.check_open()?;
+        match self.0.check_open() {
+            // The open segment does not count: it is sealed at its age anyway, and the log before it can go then.
+            open if self.1 == Allowance::Reserve && lacks_room(&open) => self.0.check_reserve(0)?,
+            open => open?,
+        }
         self.0.check_first_record().await?;
         self.0.end_segment.end().await
     }
@@ -208,6 +255,11 @@ impl Admission {
             Some(founding) => Box::pin(founding.check()).await,
             None => Ok(()),
         }
+    }
+
+    /// A follower leaves the decision to the leader.
+    fn check_reserve(&self, bytes: usize) -> Result<()> {
+        if self.consensus.is_leader() { self.wal.check_reserve(bytes as u64) } else { Ok(()) }
     }
 
     fn check_open(&self) -> Result<()> {

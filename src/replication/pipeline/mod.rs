@@ -45,6 +45,7 @@ pub mod packing;
 pub mod prove;
 mod queue;
 pub mod replicate;
+mod reserve;
 pub mod seal;
 pub mod search_filters;
 pub mod stage;
@@ -72,7 +73,7 @@ use self::{
     entry_clock::EntryClock,
     forward::{Accept, Forward, Numbers, Proposer},
     gauge::{Gauge, Reading},
-    ingest::Ingest,
+    ingest::{Ingest, IngestDeps},
     packing::OwnEntries,
     replicate::{Replicate, ReplicateDeps},
     stage::Running,
@@ -205,7 +206,7 @@ impl Pipeline {
             consensus: consensus.clone(),
             state,
             clock: clock.clone(),
-            forward,
+            forward: forward.clone(),
             settled: inbox.clone(),
             compression: deps.compression,
             own_entries: deps.own_entries,
@@ -225,7 +226,10 @@ impl Pipeline {
         let no_quorum = tasks.spawn("no-quorum", no_quorum);
         let stalled = tasks.spawn("stalled", stalled::answer_who_waits(consensus.clone(), inbox.clone()));
         let gauge = gauges.ingest.clone();
-        let ingest = Ingest::new(config, wal, consensus, inbox, gauge, unsealed, end_segment);
+        let ingest = Ingest::new(
+            config,
+            IngestDeps { wal, consensus, batch: inbox, gauge, unsealed, end_segment, forward },
+        );
         Self {
             ingest,
             clock,

@@ -41,6 +41,8 @@ pub struct Sabotage {
     pub forget_answers: Planted,
     /// Fetched segments are put in place as they came.
     pub skip_verification: Planted,
+    /// Retention is refused on a full disk as clients are.
+    pub no_reserve_for_retention: Planted,
     /// Events expire one segment too far.
     pub expire_too_far: Planted,
 }

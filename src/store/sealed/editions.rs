@@ -88,7 +88,8 @@ impl Sealed {
     }
 
     /// Whether records were removed at or after a position, so that the ledger as it was there cannot be read whole.
-    pub(crate) fn has_removal_from(&self, position: Seq) -> bool {
+    #[must_use]
+    pub fn has_removal_from(&self, position: Seq) -> bool {
         self.editions.lock().last_removal >= Some(position)
     }
 

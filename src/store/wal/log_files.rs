@@ -70,6 +70,7 @@ impl LogFiles {
             current.offset += bytes;
             current.groups += 1;
         }
+        self.note_ready();
     }
 
     /// The current file holds entries up to this index.
@@ -212,6 +213,7 @@ impl LogFiles {
     /// Deletes every spare, also those that could not be deleted before.
     pub(super) fn remove_spares(&self) -> io::Result<()> {
         self.pool.forget_spares();
+        self.note_disk();
         let names = self.dir.env.io.list(&self.dir.path)?;
         self.dir.remove_spares(&Vec::from_iter(
             names.iter().filter(|name| super::files::is_spare(name)).map(|name| self.dir.path.join(name)),
@@ -235,6 +237,11 @@ impl LogFiles {
         let bytes = self.files.iter().map(|file| file.bytes).sum::<u64>() + spare_bytes;
         self.shared.counters.files.store(self.files.len() as u64 + spares, Relaxed);
         self.shared.counters.disk_bytes.store(bytes, Relaxed);
+        self.note_ready();
+    }
+
+    fn note_ready(&self) {
+        self.shared.counters.ready_bytes.store(self.room() + self.pool.ready().1, Relaxed);
     }
 }
 

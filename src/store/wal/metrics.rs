@@ -92,6 +92,8 @@ pub(super) struct Counters {
     pub(super) bytes_written: AtomicU64,
     pub(super) files: AtomicU64,
     pub(super) disk_bytes: AtomicU64,
+    /// What the log can take without a new file: the rest of the current one, and the spares.
+    pub(super) ready_bytes: AtomicU64,
 }
 
 #[cfg(test)]

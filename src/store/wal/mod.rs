@@ -62,6 +62,7 @@ mod options;
 mod pool;
 mod read;
 mod recover;
+mod reserve;
 mod shared;
 mod sink;
 mod space;
@@ -80,6 +81,7 @@ pub use options::WalOptions;
 pub use proof::types::LogId;
 #[doc(hidden)]
 pub use recover::GroupPlace;
+pub use reserve::Reserve;
 use shared::{Log, Shared};
 use space::Space;
 pub use uring::try_uring;
@@ -228,7 +230,7 @@ impl Wal {
     /// once: all of them may hold values that retention has removed.
     ///
     /// # Errors
-    /// As [`Wal::purge`]. If there is no room for the file, `done` is told, and the log goes on as it was.
+    /// As [`Wal::purge`]. If the [`Reserve`] has no room for the file, `done` is told, and the log goes on in its old one.
     pub fn rotate(&self, done: Completion) -> io::Result<()> {
         self.change(done, |_| Ok(Change::Rotate))
     }
@@ -343,6 +345,16 @@ impl Wal {
             Some(why) => WalHealth::Poisoned { why },
             None => self.inner.space.health(shared.is_full()),
         }
+    }
+
+    /// Whether retention may append `bytes` although the disk is full to clients. Asks the file system each time.
+    ///
+    /// # Errors
+    /// Those of [`Reserve::check`].
+    pub fn check_reserve(&self, bytes: u64) -> Result<()> {
+        let shared = &self.inner.shared;
+        let ready_bytes = if shared.is_full() { 0 } else { shared.counters.ready_bytes.load(Relaxed) };
+        self.inner.space.check_reserve(bytes, ready_bytes)
     }
 
     /// How many groups have been written, while changes wait for the disk; `None` while none do, or they wait for room.

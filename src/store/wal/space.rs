@@ -13,12 +13,17 @@ use std::{
 
 use base::{config::WalConfig, env::Io};
 use parking_lot::Mutex;
+use proof::error::Result;
 use tokio::time::Instant;
 
-use super::{Disk, DiskFull, WalHealth, files::LogDir};
+use super::{Disk, DiskFull, Reserve, WalHealth, files::LogDir};
 
 /// Free space is asked for at most this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Room for the entries that follow a record of retention and are never refused: its seal, attestation and the like. Each takes
+/// a block.
+const FOLLOWING_BYTES: u64 = 64 << 10;
 
 /// Tracks the free space of the log's disk.
 pub(super) struct Space {
@@ -26,6 +31,7 @@ pub(super) struct Space {
     dir: PathBuf,
     free_bytes_min: u64,
     file_bytes: u64,
+    reserve: Reserve,
     /// Set by the pool while it makes no spare because of the watermark.
     held_back: Arc<AtomicBool>,
     seen: Mutex<Option<(Instant, u64)>>,
@@ -38,6 +44,7 @@ impl Space {
             dir: dir.path.clone(),
             free_bytes_min: config.disk_free_bytes_min,
             file_bytes: config.file_bytes,
+            reserve: Reserve::new(config),
             held_back,
             seen: Mutex::new(None),
         }
@@ -59,6 +66,13 @@ impl Space {
         } else {
             WalHealth::Ok
         }
+    }
+
+    /// Whether the reserve has room for `bytes` in a segment, and in a log that takes `ready_bytes` without a new file.
+    pub(super) fn check_reserve(&self, bytes: u64, ready_bytes: u64) -> Result<()> {
+        let bytes = bytes.saturating_add(FOLLOWING_BYTES);
+        let next_file = if bytes > ready_bytes { self.file_bytes.max(bytes) } else { 0 };
+        self.reserve.check(&*self.io, &self.dir, bytes.saturating_add(next_file))
     }
 
     /// What the file system says of itself.

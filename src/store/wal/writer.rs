@@ -9,6 +9,7 @@ use std::{
     collections::VecDeque,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
+    path::PathBuf,
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
@@ -18,7 +19,7 @@ use crossbeam_channel::Receiver;
 use tokio::time::Instant;
 
 use super::{
-    Completion, LogEntry, LogId, Sabotage,
+    Completion, LogEntry, LogId, Reserve, Sabotage,
     change::{Change, OpeningState, Work, bare, entry_record},
     files::{is_no_space, whole_blocks},
     format::{FLAG_CLOSING, FLAG_OPENING, GROUP_HEADER_BYTES, GroupHeader, Kind, VERSION, group_bytes},
@@ -195,9 +196,17 @@ impl Writer {
         self.commit(sink, if closes { FLAG_CLOSING } else { 0 })
     }
 
+    fn file_to_rotate_into(&self) -> io::Result<(PathBuf, u64)> {
+        let (bytes, dir) = (START_FILE_BYTES_MAX.min(self.config.file_bytes), &self.files.dir);
+        self.files.remove_spares()?;
+        Reserve::new(&self.config)
+            .check(&*dir.env.io, &dir.path, bytes)
+            .map_err(|error| io::Error::new(io::ErrorKind::StorageFull, error.message()))?;
+        self.files.pool.take_small(bytes)
+    }
+
     fn rotate(&mut self, work: Work, sink: &mut dyn GroupSink) -> Round {
-        let bytes = START_FILE_BYTES_MAX.min(self.config.file_bytes);
-        let taken = match self.files.remove_spares().and_then(|()| self.files.pool.take_small(bytes)) {
+        let taken = match self.file_to_rotate_into() {
             Ok(taken) => taken,
             Err(error) => {
                 self.shared.unqueue(&work);

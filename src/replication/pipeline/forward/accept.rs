@@ -25,7 +25,11 @@ use store::state::{
 
 use super::{Proposer, reply::Reply};
 use crate::pipeline::{
-    backpressure::Backpressure, disk_space::DiskSpace, message::Size, waiting_room::WAIT_MAX,
+    backpressure::Backpressure,
+    disk_space::DiskSpace,
+    message::Size,
+    reserve::{is_of_retention, lacks_room},
+    waiting_room::WAIT_MAX,
 };
 
 /// The entrance for other members' batches. Cheap to clone; with the last clone it is gone, and holds nothing of the
@@ -106,10 +110,16 @@ impl Inner {
             if is_seal_entry(&entry) {
                 return Ok(());
             }
-            self.room.check()?;
             // The entry is about to be every member's, so what this one cannot read must not get that far.
             let (batch, bytes) = (batch_of(from, &entry)?, plain_len(&entry));
-            without_blocking_others(bytes - entry.len().min(bytes), || BatchView::open(batch).map(drop))?;
+            let open = || BatchView::open(batch).map(|batch| is_of_retention(&batch));
+            let may_use_reserve = without_blocking_others(bytes - entry.len().min(bytes), open)?;
+            match self.room.check() {
+                room if may_use_reserve && lacks_room(&room) => {
+                    self.proposer.wal.check_reserve(bytes as u64)?
+                }
+                room => room?,
+            }
             self.unsealed.wait_for_room(Size::of(bytes), WAIT_MAX).await
         };
         let admitted: Result<(), Error> = admitted.await;

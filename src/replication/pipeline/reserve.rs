@@ -1,0 +1,34 @@
+//! Writes what retention needs in order to free a disk that is full to clients.
+//!
+//! While the disk has room, such a record is a write like any other. Once that is refused, the record goes to the leader in an
+//! entry of its own, because a follower's batches also hold its clients' writes. The leader takes the entry while its disk
+//! keeps the room for a restart ([`store::wal::Reserve`]). The caller decides whether a record is worth that room.
+
+use proof::{
+    error::{Code, Result},
+    types::{RETENTION_KEY, Seq},
+};
+use store::state::batch::{Batch, BatchView, Draft};
+use tokio::time::Instant;
+
+use super::{forward::Forward, message::sole_answer};
+
+/// Whether a follower's entry may use the leader's reserve. Digests may too, but only a leader writes them.
+pub(super) fn is_of_retention(batch: &BatchView) -> bool {
+    batch.len() == 1 && batch.op(0).key == RETENTION_KEY
+}
+
+/// Whether a write was refused for want of room, so that nothing of it was written.
+pub(super) fn lacks_room<T>(result: &Result<T>) -> bool {
+    result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
+}
+
+/// Writes a request as an entry of its own, and gives its first position.
+pub(super) async fn write_alone(forward: &Forward, draft: Draft) -> Result<Seq> {
+    let (mut batch, proposed) = (Batch::default(), Instant::now());
+    let op_count = u32::try_from(draft.len()).unwrap_or(u32::MAX);
+    batch.append(draft);
+    // The leader sets the time.
+    let outcome = forward.deliver(batch.encode(0)?).await?;
+    Ok(sole_answer(&outcome, op_count, proposed)?.first_seq)
+}
