@@ -79,8 +79,8 @@ def relay_to(port: int, round_trip: float) -> str:
     return f"127.0.0.1:{listener.getsockname()[1]}"
 
 
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 30
+def wait_until(what: str, holds: Callable[[], bool], secs: float = 30) -> None:
+    deadline = time.monotonic() + secs
     while not holds():
         if time.monotonic() > deadline:
             raise TimeoutError(what)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
 import ssl
 import subprocess
@@ -19,7 +20,7 @@ from local_nodes import BIN, Node, free_port
 from slow_disk import SlowDisk
 
 from journeys.bucket import Bucket
-from journeys.machine import CLIENTS, IS_ISOLATED, Network, control_group, mount_disk
+from journeys.machine import CLIENTS, IS_ISOLATED, Clock, Network, control_group, mount_disk
 from journeys.processes import Processes
 from journeys.report import Bounds, Report, expect, wait_for
 from journeys.web import Answer, Door, url
@@ -27,6 +28,7 @@ from journeys.web import Answer, Door, url
 PROGRAMS = BIN.resolve()
 MEMORY_MIB = 512
 MEMBERS_MAX = 4
+ARCHIVE_DIR = "storage.archive_dir"
 SETTINGS: dict[str, object] = {
     "node.memory_limit": f"{MEMORY_MIB}MiB",
     "ledger.digest_secs": 2,
@@ -67,11 +69,12 @@ class Member:
         self._node, self._host = Node(cluster.run.home, number), cluster.network.add_host(number)
         self.address = f"{self._host.for_clients}:{self._node.port}"
         self.raft_address = self._node.address = f"{self._host.for_members}:{self._node.raft_port}"
-        self.disk = self._node.dir / "disk"
+        self.disk, self.config = self._node.dir / "disk", self._node.dir / "node.toml"
         self.disk.mkdir()
         if disk_mib and IS_ISOLATED:
             mount_disk(stack, self.disk, disk_mib)
         self.slow_disk = SlowDisk(cluster.run.home, str(number)) if cluster.has_slow_disks else None
+        self.clock = Clock(cluster.run.home / f"clock{number}") if cluster.has_wrong_clocks else None
         self.group = control_group(stack, str(number), MEMORY_MIB)
         # Before its group and its disk are removed.
         stack.callback(cluster.processes.end_all)
@@ -89,6 +92,7 @@ class Member:
         }
         command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, PROGRAMS)
         launcher = [*self.group, *self._host.launcher, *(self.slow_disk.launcher if self.slow_disk else ())]
+        launcher += self.clock.launcher if self.clock else ()
         self._process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
 
     @property
@@ -113,6 +117,12 @@ class Member:
         with suppress(OSError), (self.disk / "filler").open("wb", buffering=0) as file:
             while True:
                 file.write(bytes(1 << 20))
+
+    def leave_free(self, mebibytes: int) -> None:
+        """Fill the disk up to its last so many MiB."""
+        assert self.disk.is_mount()
+        with (self.disk / "filler").open("wb") as file:
+            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.disk).free - (mebibytes << 20))
 
     def free_disk(self) -> None:
         (self.disk / "filler").unlink()
@@ -144,6 +154,11 @@ class Member:
         answer = self.door().line(timeout=3).call("/api/v1/status")
         return answer.json() if answer.is_ok else {}
 
+    def gauge(self, name: str) -> float:
+        """0 if it has none of that name."""
+        found = re.search(rf"^{name} (\S+)$", self.door().call("/metrics/prometheus").body.decode(), re.MULTILINE)
+        return float(found[1]) if found else 0
+
     def readiness(self) -> Answer:
         return self.door().line(timeout=3).call("/readyz?verbose")
 
@@ -167,9 +182,14 @@ class Cluster:
         settings: dict[str, object],
         disk_mib: int | None = None,
         has_slow_disks: bool = False,
+        has_wrong_clocks: bool = False,
     ) -> None:
-        """With `has_slow_disks`, each member has a `slow_disk`, which is fast until it gets a limit."""
-        self.run, home, self.has_slow_disks = run, run.home, has_slow_disks
+        """The last two give each member a `slow_disk` and a `clock`, which are sound until they are set.
+
+        The archive is in the bucket, unless the settings have `storage.archive_dir`.
+        """
+        self.run, home = run, run.home
+        self.has_slow_disks, self.has_wrong_clocks = has_slow_disks, has_wrong_clocks
         self.network, self.processes = Network(run.stack), Processes(home)
         self.bucket = Bucket(run.stack, self.network.own_address)
         self.ca, self.keys_file = home / "certs/ca.pem", home / "keys.json"
@@ -187,7 +207,7 @@ class Cluster:
             "security.auth.api_keys": [admin],
             "ledger.witnesses": [f"{self.witness} http://{witness_address}"],
         }
-        self.settings = SETTINGS | self.bucket.settings | secured | settings
+        self.settings = SETTINGS | ({} if ARCHIVE_DIR in settings else self.bucket.settings) | secured | settings
         self.members = [Member(self, number + 1, disk_mib) for number in range(size)]
         for member in self.members:
             member.start(self.members)
@@ -260,6 +280,37 @@ class Cluster:
         return int(
             self.leader().door().call("/api/v1/seal", b"{}", {"Content-Type": "application/json"}).json()["sealed"]
         )
+
+    def archive_all(self) -> None:
+        """Seal, and wait until the archive has all of it."""
+        sealed, leader = self.seal(), self.leader()
+
+        def is_archived() -> bool:
+            return bool(leader.status().get("records", {}).get("archived", 0) >= sealed)
+
+        wait_for(self.run.bounds.heal, "all is archived", is_archived, lambda: leader.status().get("archive"))
+
+    @property
+    def archive(self) -> str:
+        """As `scribe` names it."""
+        return str(self.settings.get(ARCHIVE_DIR, "s3://ledger"))
+
+    def move_to_bucket(self) -> None:
+        """Start all members again, with the bucket in place of their directory."""
+        del self.settings[ARCHIVE_DIR]
+        self.settings |= self.bucket.settings
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            member.start([])
+        for member in self.members:
+            member.await_ready()
+
+    def lose_volumes(self) -> None:
+        for member in self.members:
+            member.kill()
+        for member in self.members:
+            shutil.rmtree(member.disk / "data")
 
     def check_digests(self, stream: str) -> None:
         """Check that rounds, which nobody asks for, come to cover all that is written, and that the witness cosigns."""

@@ -1,4 +1,4 @@
-"""What faults need of Linux: a network for each member, small disks and control groups."""
+"""What faults need of Linux: a network for each member, small disks, wrong clocks and control groups."""
 
 from __future__ import annotations
 
@@ -12,6 +12,14 @@ from pathlib import Path
 
 IS_ISOLATED = "JOURNEY_IN_OWN_NAMESPACES" in os.environ
 CLIENTS, MEMBERS = "10.1.0", "10.2.0"
+FAKETIME = next(
+    (
+        path
+        for dirs in ("lib*", "lib/*", "local/lib")
+        for path in Path("/usr").glob(f"{dirs}/faketime/libfaketimeMT.so.1")
+    ),
+    None,
+)
 
 
 def isolate() -> None:
@@ -115,6 +123,22 @@ class Network:
 def mount_disk(stack: ExitStack, path: Path, mebibytes: int) -> None:
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={mebibytes}m", "disk", path], check=True)
     stack.callback(subprocess.call, ["umount", "--lazy", path])
+
+
+class Clock:
+    """`launcher` is a command that runs a program by this wall clock. Needs libfaketime."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        reading = [f"FAKETIME_TIMESTAMP_FILE={file}", "FAKETIME_CACHE_DURATION=1", "FAKETIME_DONT_FAKE_MONOTONIC=1"]
+        self.launcher = ("env", f"LD_PRELOAD={FAKETIME}", *reading)
+        self.set(0)
+
+    def set(self, days_ahead: int) -> None:
+        """The program follows within two seconds."""
+        new = self._file.with_suffix(".new")
+        new.write_text(f"{days_ahead:+}d\n")
+        new.replace(self._file)
 
 
 def control_group(stack: ExitStack, name: str, mebibytes: int) -> tuple[str, ...]:

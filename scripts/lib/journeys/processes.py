@@ -29,7 +29,9 @@ class Processes:
             if self._has_ended:
                 raise Failure("the run is over")
             self._started.append(
-                subprocess.Popen(command, cwd=self._home, env=environment, stdout=output, stderr=errors)
+                subprocess.Popen(
+                    command, cwd=self._home, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=errors
+                )
             )
             return self._started[-1]
 

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from journeys.cluster import Cluster, Member
+from journeys.cluster import ARCHIVE_DIR, Cluster, Member
 from journeys.events import new_id
 from journeys.excuses import Call, Excuses
 from journeys.report import expect, wait_for
@@ -62,8 +62,8 @@ class Remains:
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        # Backups and restored directories.
-        self.copies: list[Path] = []
+        # Backups, restored directories, and archives in a directory, present or former.
+        self.copies = [Path(str(place))] if (place := cluster.settings.get(ARCHIVE_DIR)) else []
 
         def has_own_level() -> bool:
             status = cluster.leader().status()
@@ -86,7 +86,8 @@ class Remains:
     def holders_of(self, *words: str) -> list[str]:
         """Name the files of members and copies, and the versions of objects, that hold any of the words."""
         with self.cluster.bucket.lock:
-            contents = {str(version): content for version, content in self.cluster.bucket.all_versions().items()}
+            versions = self.cluster.bucket.all_versions()
+        contents = {f"{name}, version {etag}": content for (name, etag), content in versions.items()}
         for root in [member.disk for member in self.cluster.members] + self.copies:
             for path in root.rglob("*"):
                 with suppress(IsADirectoryError, FileNotFoundError):

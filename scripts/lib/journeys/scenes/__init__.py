@@ -7,7 +7,19 @@ from functools import partial
 from typing import NamedTuple
 
 from journeys.cluster import Run
-from journeys.scenes import archive, bulk, cut_off, losses, queries, retention, scrub, slow, volume
+from journeys.scenes import (
+    archive,
+    bulk,
+    cut_off,
+    losses,
+    queries,
+    removal_faults,
+    removal_readers,
+    retention,
+    scrub,
+    slow,
+    volume,
+)
 
 
 class Scene(NamedTuple):
@@ -18,6 +30,7 @@ class Scene(NamedTuple):
     is_in_short: bool = False
     needs_namespaces: bool = False
     has_slow_parts: bool = False
+    has_wrong_clocks: bool = False
 
 
 SCENES = {
@@ -34,6 +47,16 @@ SCENES = {
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
     "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
     "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each step", is_in_short=True),
+    "R3": Scene(removal_faults.hold_outlives_volume, "a hold outlives the loss of the volume", is_in_short=True),
+    "R4": Scene(removal_faults.rehearsal, "a rehearsed restore deletes nothing that production reads"),
+    "R5": Scene(removal_faults.hold_without_archive, "a hold is in time while the archive is away"),
+    "R6": Scene(removal_faults.default_archive, "an erasure reaches the former default archive", is_in_short=True),
+    "R7": Scene(
+        removal_faults.full_disk, "a node on a full disk takes a hold, and frees itself", needs_namespaces=True
+    ),
+    "R8": Scene(removal_faults.one_bad_bit, "a damaged object holds up no other, and is alerted"),
+    "R9": Scene(removal_faults.start_ahead, "events that a wrong clock keeps are alerted", has_wrong_clocks=True),
+    "R10": Scene(removal_readers.after_removals, "erase --query, then import, export and a report", is_in_short=True),
     "S1": Scene(slow.converges, "a follower catches up over a narrow link", has_slow_parts=True),
     "S2": Scene(partial(slow.overload, size=1), "a slow disk works for shippers that still wait", has_slow_parts=True),
     "S3": Scene(partial(slow.overload, size=3), "so do the slow disks of three members", has_slow_parts=True),
