@@ -24,7 +24,7 @@ use super::{
     follower_acks::FollowerAcks,
     gone::SHORT_LEASE_LEVEL,
     read_index::ReadIndex,
-    room::Room,
+    room::{Room, check_log},
     rpc::{Appended, HINT_LEVEL, Reply, Request},
     state_machine::{Replica, StateMachine},
     tie_break::TieBreak,
@@ -91,9 +91,9 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
         let deps = deps.clone();
         Box::pin(async move {
             let Deps { raft, reads, behind, gates: Gates { leases, ties, stall }, .. } = &*deps;
-            // Requests would pile up in memory for as long as the disk hangs.
-            if stall.borrow().as_ref().is_some_and(|stall| stall.is_log) {
-                return Err(io::Error::new(io::ErrorKind::NotConnected, "this member's log is stalled"));
+            // Requests would pile up in memory for as long as the disk hangs. The leader's window bounds the appends that wait.
+            if lane == Lane::Urgent {
+                check_log(stall)?;
             }
             let may_vote = leases.end.lock().is_none_or(|end| Instant::now() >= end);
             let not_yet = || {
@@ -118,7 +118,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 Request::Append(append) => {
                     // What says nothing new on the lane of entries is about those before it, which may still wait.
                     if lane == Lane::Append {
-                        deps.room.wait_for(&append, raft, &*deps.replica).await?;
+                        deps.room.wait_for(&append, raft, &*deps.replica, stall).await?;
                     }
                     Reply::Append(deps.append(from, append).await?)
                 }

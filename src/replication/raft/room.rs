@@ -1,4 +1,4 @@
-//! Holds a leader's entries back while this member has no memory for them.
+//! Holds a leader's entries back while this member has no memory for them, or its log is stalled.
 //!
 //! Apply never waits, so whatever the log takes will be in memory soon. A member therefore waits while too much is unsealed,
 //! and also while apply is behind the log, which takes packed entries far faster than they are applied.
@@ -7,11 +7,11 @@ use std::{collections::VecDeque, io, time::Duration};
 
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver, raft::AppendEntriesRequest};
 use tokio::{
-    sync::Mutex,
+    sync::{Mutex, watch},
     time::{Instant, sleep},
 };
 
-use super::{Replica, TypeConfig, state_machine::StateMachine, types::plain_bytes};
+use super::{Replica, Stall, TypeConfig, state_machine::StateMachine, types::plain_bytes};
 
 /// How long an append waits while no other goes on. A refusal makes the leader send everything in flight again, so it comes only shortly before
 /// the leader's own timeout.
@@ -46,16 +46,26 @@ impl Room {
     /// Waits until the appends before this one have gone on, and for room if it has entries.
     ///
     /// # Errors
-    /// `WouldBlock` when there is none for long: the leader tries again after a pause.
+    /// `WouldBlock` when there is none for long, `NotConnected` when the log stays stalled: the leader tries again after a pause.
     pub async fn wait_for(
         &self,
         append: &AppendEntriesRequest<TypeConfig>,
         raft: &Raft<TypeConfig, StateMachine>,
         replica: &dyn Replica,
+        stall: &watch::Receiver<Option<Stall>>,
     ) -> io::Result<()> {
         let came = Instant::now();
         let Admitted { unapplied, at } = &mut *self.admitted.lock().await;
         let deadline = at.map_or(came, |at| at.max(came)) + WAIT_MAX;
+        let gives_up =
+            || Instant::now() >= deadline || raft.metrics().borrow_watched().state == ServerState::Shutdown;
+        // One large entry on a slow disk looks like a stall.
+        while let Err(error) = check_log(stall) {
+            if gives_up() {
+                return Err(error);
+            }
+            sleep(PAUSE).await;
+        }
         let Some(last) = append.entries.last() else { return Ok(()) };
         let is_catching_up =
             append.leader_commit.is_some_and(|commit| commit.index > last.log_id.index + BEHIND_ENTRIES);
@@ -63,7 +73,7 @@ impl Room {
             || is_catching_up && replica.is_half_full()
             || is_apply_behind(unapplied, raft)
         {
-            if Instant::now() >= deadline || raft.metrics().borrow_watched().state == ServerState::Shutdown {
+            if gives_up() {
                 let why = "this member's segments are written more slowly than records come";
                 return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
             }
@@ -77,6 +87,14 @@ impl Room {
             unapplied.push_back((index, bytes));
         }
         Ok(())
+    }
+}
+
+/// Fails while this member's log is stalled.
+pub fn check_log(stall: &watch::Receiver<Option<Stall>>) -> io::Result<()> {
+    match stall.borrow().as_ref().is_some_and(|stall| stall.is_log) {
+        true => Err(io::Error::new(io::ErrorKind::NotConnected, "this member's log is stalled")),
+        false => Ok(()),
     }
 }
 

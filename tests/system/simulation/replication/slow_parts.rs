@@ -115,6 +115,13 @@ fn a_slow_member_converges_and_is_sent_little_more_than_it_lacks() {
     sim::runtime(1).block_on(converges(1, Return::ByLog, planted)).unwrap_err();
 }
 
+/// Entries of 1 MiB took this disk more than 5 s each. The member refused appends meanwhile, and all in flight were sent again.
+#[test]
+fn appends_wait_for_a_log_that_looks_stalled() {
+    const SEED: u64 = 10_916_154;
+    sim::runtime(SEED).block_on(converges(SEED, Return::WithSlowDisk, Sabotage::default())).unwrap();
+}
+
 /// Shippers send several times what the disks carry, give up after 15 s, and send again.
 async fn finishes_for_who_waits(seed: u64, members: u64, sabotage: Sabotage) -> Verdict {
     const RATE: u64 = 128 * KIB;
