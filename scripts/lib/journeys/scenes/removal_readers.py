@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from typing import Any
 
 from journeys.cluster import Cluster, Run
 from journeys.events import new_id
@@ -28,11 +27,10 @@ def after_removals(run: Run) -> None:
     erase_by_search(site, person)
     site.wait("all is removed", lambda: LOGS in site.status()["expired"] and site.is_done())
 
-    before = counts(site)
-    for stream in (USERS, LOGS):
+    for stream, left in {USERS: EVENTS, LOGS: 0}.items():
         for flags in ([], ["--id-field", "id"], ["--id-field", "id"]):
             site.scribe("import", "--stream", stream, *flags, f"{stream}.ndjson")
-            expect(counts(site) == before, f"that import {flags} stores nothing of {stream} again", counts(site))
+            expect((count := count_of(site, stream)) == left, f"that import {flags} leaves {left} in {stream}", count)
     users.append(json.dumps({"id": EVENTS, "user": "bob"}))
     (run.home / "overlap.ndjson").write_text("\n".join([users[-2], users[-1]]) + "\n")
     site.scribe("import", "--stream", USERS, "--id-field", "id", "overlap.ndjson")
@@ -55,10 +53,9 @@ def after_removals(run: Run) -> None:
     run.report.check(person not in told, "the query is neither in the ledger, nor in the audit, nor in the log", person)
 
 
-def counts(site: Promises) -> Any:
-    """Return the last position of each stream."""
-    listed = site.cluster.leader().door().call("/api/v1/streams").json()["streams"]
-    return {row["name"]: row.get("last_seq") for row in listed}
+def count_of(site: Promises, stream: str) -> int:
+    """Erased events count."""
+    return sum(len(page.json()["records"]) for page in site.cluster.leader().door().pages(stream=stream, erased="mark"))
 
 
 def erase_by_search(site: Promises, person: str) -> None:
