@@ -350,8 +350,7 @@ fn the_program_takes_a_hold_and_expires_events_below_the_watermark() {
     node.call("POST", "/api/v1/seal", &[("content-type", "application/json")], b"{}").is(200);
     node.stop();
 
-    let node =
-        spec.with(&[("WAL_DISK_FREE_BYTES_MIN", "1000000GiB"), ("LEDGER_DIGEST_SECS", "1")]).start_ready();
+    let node = spec.with(&[("WAL_DISK_FREE_BYTES_MIN", "16TiB"), ("LEDGER_DIGEST_SECS", "1")]).start_ready();
     let policy = json!({
         "rules": [{ "streams": "logs", "keep_secs": 1 }],
         "holds": [{ "name": "case", "streams": "audit" }],
