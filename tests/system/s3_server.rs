@@ -4,6 +4,10 @@
 //! does not read to its end, and the connection ends under whoever is still sending. Each fault is armed for
 //! requests of one method, fires for as many of them as it was armed for, and is counted.
 
+// A benchmark includes this file by its path, which changes where a module is looked for.
+#[path = "s3_server/versions.rs"]
+mod versions;
+
 use std::{
     collections::BTreeMap,
     convert::Infallible,
@@ -34,6 +38,9 @@ use scribe_ledger::{
     config::Secret,
 };
 use tokio::{net::TcpListener, task::JoinHandle};
+
+pub use self::versions::VersionList;
+use self::versions::Versions;
 
 pub const BUCKET: &str = "ledger-archive";
 const KEY_ID: &str = "AKIDLEDGER";
@@ -140,6 +147,7 @@ struct Plan {
     /// Headers with which a write is answered 501.
     unknown: &'static [&'static str],
     habits: Vec<Habit>,
+    versions: Versions,
     /// What happens at which request, and whether that is done before; its answer is lost.
     at: Option<(u64, bool, Happens)>,
 }
@@ -212,6 +220,35 @@ impl Server {
     /// It does nothing of the kind any more.
     pub fn stops(&self, habit: Habit) {
         self.plan.lock().unwrap().habits.retain(|has| *has != habit);
+    }
+
+    /// From now on the bucket keeps versions.
+    pub fn keep_versions(&self) {
+        self.plan.lock().unwrap().versions.are_kept = true;
+    }
+
+    /// From now on it answers a request for versions like this.
+    pub fn lists_versions(&self, list: VersionList) {
+        self.plan.lock().unwrap().versions.list = list;
+    }
+
+    /// Deletes an object as a request without a version's id does.
+    pub fn delete_plainly(&self, name: &str) {
+        self.plan.lock().unwrap().versions.delete(&self.path(name), None);
+    }
+
+    /// Deletes all versions of an object, and leaves its delete markers.
+    pub fn delete_versions(&self, name: &str) {
+        self.plan.lock().unwrap().versions.delete_all_but_markers(&self.path(name));
+    }
+
+    /// Whether the bucket has an object's bytes, in any version.
+    pub fn holds(&self, name: &str) -> bool {
+        self.plan.lock().unwrap().versions.holds(&self.path(name))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.bucket().join("some/prefix").join(name)
     }
 
     /// How many requests have come.
@@ -383,10 +420,14 @@ async fn answer(
         }
         _ => {}
     }
+    let path = home.join(request.uri().path().trim_start_matches('/'));
+    if let Some(answer) = plan.lock().unwrap().versions.answer(&request, &path) {
+        return Ok(answer);
+    }
     let conditional = ["if-match", "if-none-match"].iter().any(|name| request.headers().contains_key(*name));
     let (parts, body) = request.into_parts();
-    let is_head = parts.method == Method::HEAD;
-    let object = (parts.method == Method::GET).then(|| home.join(parts.uri.path().trim_start_matches('/')));
+    let method = parts.method.clone();
+    let object = (method == Method::GET).then(|| path.clone());
     let body = match fault {
         Some(Fault::FlipUpload) => {
             let mut sent = body.collect().await.map_err(io::Error::other)?.to_bytes().to_vec();
@@ -408,14 +449,15 @@ async fn answer(
         // Nor does it give bytes and their version at one moment.
         let _beside = if conditional { None } else { Some(alone.read().await) };
         let answered = service.call(request).await.map_err(|error| io::Error::other(format!("{error:?}")))?;
-        let (parts, body) = answered.into_parts();
+        let (mut parts, body) = answered.into_parts();
+        plan.lock().unwrap().versions.follow(&method, &path, &mut parts);
         let bytes = match object.filter(|path| parts.status.is_success() && path.is_file()) {
             Some(path) => read(&path, &parts.headers)?,
             None => body.collect().await.map_err(|error| io::Error::other(error.to_string()))?.to_bytes(),
         };
         (parts, bytes)
     };
-    if is_frozen && is_head {
+    if is_frozen && method == Method::HEAD {
         parts.headers.insert("x-amz-storage-class", "GLACIER".parse().unwrap());
     }
     if let Some((_, true, happens)) = &happens {

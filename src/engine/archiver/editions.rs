@@ -7,7 +7,10 @@ use proof::{
     types::SegmentId,
 };
 use store::{
-    archive::{Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout, marks},
+    archive::{
+        Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout,
+        manifest::DeletionCache, marks,
+    },
     sealed::ListedSegment,
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
@@ -23,6 +26,7 @@ pub struct ArchivedEditions {
     pub(super) executor: Arc<ArchiveExecutor>,
     pub(super) progress: Arc<Progress>,
     pub(super) packing: Packing,
+    pub(super) cache: Arc<DeletionCache>,
     pub(super) room: Room,
 }
 
@@ -70,7 +74,7 @@ impl ArchivedEditions {
                 Segment::from_file(fetched::fetch(&*store, &object).await?, &path, BlockCache::scratch())?;
             check_copy(&copy, &listed).map(|()| Arc::new(copy))
         };
-        self.executor.run(fetch).await.inspect_err(|error| {
+        self.executor.run(fetch).await.inspect(|_| self.cache.note_verified(object)).inspect_err(|error| {
             if error.code() == Code::Corrupt {
                 self.progress.suspect(object.segment);
             }
@@ -86,11 +90,16 @@ impl ArchivedEditions {
             room.check_for_retention(staged.object().bytes)?;
             manifest.replace_object(claim, &old, &staged).await.map(|()| *staged.object())
         };
-        self.executor.run(replace).await.inspect(|object| self.progress.replace_object(*object))
+        self.executor.run(replace).await.inspect(|object| {
+            self.cache.note_verified(*object);
+            self.progress.replace_object(*object);
+        })
     }
 
     /// Fails while an earlier epoch has records that this ledger lacks: restoring that epoch needs the objects as they are.
+    /// Call it once before each round of [`Self::delete_earlier`], whose calls then share one listing of a directory.
     pub(crate) async fn check_no_fork(&self) -> Result<()> {
+        self.cache.forget_listing();
         let (manifest, segments) = (self.manifest()?, self.ledger.state.sealed().segments());
         let own = move |id: SegmentId| {
             let segment = segments.get(usize::try_from(id.0).ok()?)?;
@@ -105,19 +114,23 @@ impl ArchivedEditions {
         let (epoch, first) = (fork.epoch.0, fork.segments);
         let why = format!(
             "epoch {epoch} of the archive has records that this ledger lacks, so old objects are kept. Save what you need with scribe \
-             restore --epoch {epoch}, then delete the names from segment {first} on in {} and {}",
-            layout::entries(fork.epoch),
-            layout::segments(fork.epoch)
+             restore --epoch {epoch}, then delete the names from segment {first} on, first in {} and then in {}. In a versioned \
+             bucket delete each version by its id, because a plain delete only hides an object",
+            layout::segments(fork.epoch),
+            layout::entries(fork.epoch)
         );
         Err(Error::new(Code::Conflict, why))
     }
 
     /// Deletes what the archive has of a segment's editions before `edition`. No member may still need them.
     pub(crate) async fn delete_earlier(&self, listed: Arc<ListedSegment>, edition: u32) -> Result<()> {
-        let (manifest, claim) = (self.manifest()?, self.claim);
+        let (manifest, claim, cache) = (self.manifest()?, self.claim, self.cache.clone());
+        if self.progress.is_suspect(listed.summary().id()) {
+            cache.forget_verified(listed.summary().id());
+        }
         let delete = async move {
             let entry = manifest.entry_with(listed.summary().id(), &listed.summary().digest).await?;
-            manifest.delete_earlier(claim, &entry, edition, &listed.filter_digest()).await
+            manifest.delete_earlier(claim, &entry, edition, &listed.filter_digest(), &cache).await
         };
         self.executor.run(delete).await
     }

@@ -206,6 +206,7 @@ impl Archiver {
             executor: executor.clone(),
             progress: progress.clone(),
             packing,
+            cache: Arc::default(),
             room: room.clone(),
         });
         let tier = evicts.then(|| {

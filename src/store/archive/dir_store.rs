@@ -10,6 +10,9 @@
 //! compare_and_set   lock ─► compare ─► .tmp ─► write ─► sync ─► rename to the name ─► sync directory
 //! ```
 //!
+//! Retention deletes every owner's .tmp files, because it cannot tell whose writer is dead. A writer that finds its file gone
+//! writes another.
+//!
 //! Whatever has its name is whole. Calls block the thread for as long as the disk takes, after handing its other tasks
 //! on.
 
@@ -50,6 +53,12 @@ const PAST_CACHE_BYTES_MIN: u32 = 2 << 20;
 
 const LOCK_NAME: &str = ".lock";
 
+/// How the names of all unfinished files begin.
+const UNFINISHED: &str = ".tmp-";
+
+/// How often a body is written whose unfinished file is deleted each time.
+const WRITES_MAX: usize = 3;
+
 /// A store in a directory.
 #[derive(Debug)]
 pub struct DirectoryStore {
@@ -72,7 +81,7 @@ impl DirectoryStore {
             io,
             root: root.to_path_buf(),
             place: root.display().to_string(),
-            unfinished: format!(".tmp-{owner}-"),
+            unfinished: format!("{UNFINISHED}{owner}-"),
             next: AtomicU64::new(0),
             prepared: Mutex::default(),
         }
@@ -92,7 +101,7 @@ impl DirectoryStore {
         self.io.create_dir_all(dir)?;
         for name in self.io.list(dir)? {
             if name.starts_with(&self.unfinished) {
-                self.io.remove(&dir.join(name))?;
+                self.remove_if_there(&dir.join(name))?;
             }
         }
         // Names are used again in each life: one that came back behind a crash could give an object's name to what
@@ -142,30 +151,59 @@ impl DirectoryStore {
         let _ = self.io.remove(unfinished);
     }
 
+    fn remove_if_there(&self, path: &Path) -> io::Result<()> {
+        self.io
+            .remove(path)
+            .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    }
+
+    /// Writes a body beside `path`, and has `name` give that file its name. The unfinished name, and what `name` gave. Blocks.
+    fn write_and_name<T>(
+        &self,
+        path: &Path,
+        body: &Body,
+        name: impl Fn(&Path) -> io::Result<T>,
+    ) -> io::Result<(PathBuf, T)> {
+        for _ in 0..WRITES_MAX {
+            let unfinished = match self.write_beside(path, body) {
+                // This is how NFS tells a writer that another machine has deleted its file.
+                Err(error) if error.kind() == ErrorKind::StaleNetworkFileHandle => continue,
+                written => written?,
+            };
+            match name(&unfinished).inspect_err(|_| self.remove(&unfinished)) {
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::StaleNetworkFileHandle) => {}
+                named => return named.map(|named| (unfinished, named)),
+            }
+        }
+        Err(io::Error::other(format!("its temporary file disappeared {WRITES_MAX} times")))
+    }
+
     /// Gives the body its name; whether the name was free. Blocks.
     fn link(&self, path: &Path, body: &Body) -> io::Result<bool> {
         if self.io.open(path, OpenMode::Read).is_ok() {
             // Its name may be no older than this call.
             return self.sync_dir_of(path).map(|()| false);
         }
-        let unfinished = self.write_beside(path, body)?;
-        let linked = match self.io.link(&unfinished, path) {
-            Ok(()) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            Err(error) => Err(error),
-        };
+        let (unfinished, linked) =
+            self.write_and_name(path, body, |unfinished| match self.io.link(unfinished, path) {
+                Ok(()) => Ok(true),
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
+                Err(error) => Err(error),
+            })?;
         // From here on every reader finds the object, or that of a writer that was faster; after the next line, also
         // behind a crash.
-        let lasts = linked.and_then(|linked| self.sync_dir_of(path).map(|()| linked));
+        let lasts = self.sync_dir_of(path).map(|()| linked);
         self.remove(&unfinished);
         lasts
     }
 
     /// Puts the body in the place of whatever has the name. Blocks.
     fn replace(&self, path: &Path, body: &Body) -> io::Result<()> {
-        let unfinished = self.write_beside(path, body)?;
-        keep_mode(&*self.io, path, &unfinished);
-        self.io.rename(&unfinished, path).inspect_err(|_| self.remove(&unfinished))?;
+        self.write_and_name(path, body, |unfinished| {
+            keep_mode(&*self.io, path, unfinished);
+            self.io.rename(unfinished, path)
+        })?;
         self.sync_dir_of(path)
     }
 
@@ -225,7 +263,8 @@ impl DirectoryStore {
         Ok(Object { version: version_of(&bytes), bytes })
     }
 
-    fn page(&self, dir: &str, after: Option<&str>) -> Result<Page> {
+    /// The names of a directory's objects behind `after`, in order. Blocks.
+    fn names(&self, dir: &str, after: Option<&str>, count_max: usize) -> Result<Vec<Name>> {
         let path = if dir.is_empty() { self.root.clone() } else { self.root.join(dir) };
         let found = self.io.list(&path).map_err(|error| self.judge("listing", dir, &error))?;
         // The names of objects have a dot, those of directories none.
@@ -233,7 +272,11 @@ impl DirectoryStore {
         let names = found.iter().map(String::as_str).filter(is_object).filter_map(|last| {
             Name::parse(&if dir.is_empty() { last.to_owned() } else { format!("{dir}/{last}") })
         });
-        let mut names: Vec<_> = names.take(PAGE_NAMES_MAX + 1).collect();
+        Ok(names.take(count_max).collect())
+    }
+
+    fn page(&self, dir: &str, after: Option<&str>) -> Result<Page> {
+        let mut names = self.names(dir, after, PAGE_NAMES_MAX + 1)?;
         let has_more = names.len() > PAGE_NAMES_MAX;
         names.truncate(PAGE_NAMES_MAX);
         let next = names.last().filter(|_| has_more).map(|name| name.last().to_owned());
@@ -294,6 +337,12 @@ impl DirectoryStore {
     }
 }
 
+/// Whether a store has named this file `.tmp-<owner>-<n>`.
+fn is_unfinished(last: &str) -> bool {
+    let numbers = last.strip_prefix(UNFINISHED).and_then(|rest| rest.split_once('-'));
+    numbers.is_some_and(|(owner, count)| owner.parse::<u64>().is_ok() && count.parse::<u64>().is_ok())
+}
+
 fn version_of(bytes: &[u8]) -> Version {
     Version(blake3::hash(bytes).to_hex().to_string())
 }
@@ -339,11 +388,13 @@ impl Store for DirectoryStore {
         Box::pin(async move { without_blocking_others(HEAVY_BYTES, || self.page(dir, after)) })
     }
 
+    fn list_whole(&self, dir: &str) -> Result<Option<Vec<Name>>> {
+        without_blocking_others(HEAVY_BYTES, || self.names(dir, None, usize::MAX)).map(Some)
+    }
+
     fn destroy<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {
-        let destroy = || match self.io.remove(&self.path(name)) {
-            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-            _ => self.sync_dir_of(&self.path(name)),
-        };
+        let destroy =
+            || self.remove_if_there(&self.path(name)).and_then(|()| self.sync_dir_of(&self.path(name)));
         Box::pin(async move {
             without_blocking_others(HEAVY_BYTES, destroy)
                 .map_err(|error| self.failed("deleting", name, &error))
@@ -353,6 +404,22 @@ impl Store for DirectoryStore {
     fn remove_unfinished(&self, dir: &str) -> Result<()> {
         self.prepare(&self.root.join(dir)).map_err(|error| {
             StoreError::new(Trouble::Away, format!("cleaning {dir} in {}: {error}", self.place))
+        })
+    }
+
+    fn remove_all_unfinished(&self, dir: &str) -> Result<()> {
+        let path = self.root.join(dir);
+        without_blocking_others(HEAVY_BYTES, || {
+            let found = self.io.list(&path).map_err(|error| self.judge("listing", dir, &error))?;
+            for last in found.iter().filter(|last| is_unfinished(last)) {
+                self.remove_if_there(&path.join(last))
+                    .map_err(|error| self.judge("deleting", &format!("{dir}/{last}"), &error))?;
+            }
+            // Also where nothing was found: whoever deleted a file may have died before its sync.
+            match self.io.sync_dir(&path) {
+                Err(error) if error.kind() != ErrorKind::NotFound => Err(self.judge("syncing", dir, &error)),
+                _ => Ok(()),
+            }
         })
     }
 

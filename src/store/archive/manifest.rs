@@ -12,6 +12,7 @@
 //! node archives, nor the tree: that a root is right is for whoever verifies segments to say.
 
 mod carry;
+mod deletion_cache;
 mod derive;
 mod editions;
 mod fork;
@@ -26,7 +27,10 @@ use proof::{
     types::{SegmentId, Seq},
 };
 
-pub use self::fork::{Fork, Own};
+pub use self::{
+    deletion_cache::DeletionCache,
+    fork::{Fork, Own},
+};
 use super::{
     entry::Entry,
     fence,

@@ -177,6 +177,12 @@ impl Progress {
         self.damaged.suspect(id);
     }
 
+    /// Whether a segment's object is damaged, or still to be checked.
+    #[must_use]
+    pub fn is_suspect(&self, id: SegmentId) -> bool {
+        self.damaged.all().contains(&id)
+    }
+
     /// Has the leader read the manifest anew, and archive again what that lacks.
     pub fn request_audit(&self) {
         self.wants_audit.store(true, Relaxed);

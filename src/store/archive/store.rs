@@ -110,9 +110,17 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// The few names of a directory that begin with `start`, also those of which only earlier versions are left.
     ///
     /// # Errors
-    /// As [`Store::list`].
+    /// As [`Store::list`]; [`Trouble::Denied`] where the store keeps versions and does not list them.
     fn list_with_deleted<'a>(&'a self, dir: &'a str, start: &'a str) -> BoxFuture<'a, Result<Vec<Name>>> {
         Box::pin(async move { Ok(self.list(dir, Some(start)).await?.beginning_with(start)) })
+    }
+
+    /// All names of a directory, where listing a few costs as much. None from a store that lists a few for less. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::list`].
+    fn list_whole(&self, _dir: &str) -> Result<Option<Vec<Name>>> {
+        Ok(None)
     }
 
     /// Deletes an object with all its versions, durably. It never bypasses a lock.
@@ -130,6 +138,14 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// # Errors
     /// Any but [`Trouble::NotFound`].
     fn remove_unfinished(&self, _dir: &str) -> Result<()> {
+        Ok(())
+    }
+
+    /// Deletes what any node's uploads have left in a directory, durably. An upload that still runs begins again. Blocks.
+    ///
+    /// # Errors
+    /// Any but [`Trouble::NotFound`].
+    fn remove_all_unfinished(&self, _dir: &str) -> Result<()> {
         Ok(())
     }
 }

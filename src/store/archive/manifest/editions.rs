@@ -6,13 +6,15 @@
 //!
 //! An entry only ever moves to a later edition, and only earlier editions are deleted. So a former leader that is late harms nothing.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use proof::{
     error::{Code, Error, Result},
     types::SegmentId,
 };
 
-use super::{EPOCHS_MAX, Manifest};
+use super::{DeletionCache, EPOCHS_MAX, Manifest};
 use crate::{
     archive::{
         Cold, Entry, Epoch, ObjectRef, Staged, Trouble,
@@ -75,7 +77,8 @@ impl Manifest {
         ))
     }
 
-    /// Deletes the objects of a segment's editions before `edition`, in every epoch, and all filters but that of `filter_digest`.
+    /// Deletes the objects of a segment's editions before `edition`, in every epoch, all filters but that of `filter_digest`, and
+    /// what interrupted uploads have left. Where something may remain, it deletes the rest and fails.
     #[doc(hidden)]
     pub async fn delete_earlier(
         &self,
@@ -83,30 +86,94 @@ impl Manifest {
         entry: &Entry,
         edition: u32,
         filter_digest: &[u8; 32],
+        cache: &DeletionCache,
     ) -> Result<()> {
-        let id = entry.object.segment;
-        let (start, mut earlier) = (format!("{:020}-", id.0), Vec::new());
-        for epoch in (Epoch::FIRST.0..=self.epoch.0).rev().take(EPOCHS_MAX as usize).map(Epoch) {
-            for name in self.store.list_with_deleted(&layout::segments(epoch), &start).await? {
-                if self.edition_of(&name).await? < Some(edition) && self.is_copy(entry, epoch, &name).await? {
-                    earlier.push(name);
+        let (names, mut remains) = self.names_of(own, &entry.object, cache).await?;
+        let (mut earlier, mut unknown) = (Vec::new(), None);
+        for epoch in self.epochs() {
+            let dir = layout::segments(epoch);
+            for name in names.iter().filter(|name| name.dir() == dir) {
+                if self.edition_of(name).await? >= Some(edition) {
+                    continue;
+                }
+                match self.is_copy(entry, epoch, name).await {
+                    Ok(is_copy) => earlier.extend(is_copy.then_some(name)),
+                    Err(error) => unknown = Some(self.cannot_tell(epoch, name, error)?),
                 }
             }
         }
-        if !earlier.is_empty() {
-            let kept = self.entry_with(id, &entry.digest).await?.object;
-            object::check(&*self.store, &kept).await?;
-            if earlier.contains(&kept.name()) {
+        // Nor is the operator told to delete an object before the kept one is known to be sound.
+        if !earlier.is_empty() || unknown.is_some() {
+            let kept = self.entry_with(entry.object.segment, &entry.digest).await?.object;
+            self.check_kept(&kept, cache).await?;
+            if earlier.contains(&&kept.name()) {
                 return Err(Error::new(Code::Conflict, format!("the manifest still names {}", kept.name())));
             }
         }
-        let filters = self.store.list_with_deleted(layout::SEARCH_FILTERS, &start).await?;
-        let is_earlier = |name: &Name| {
+        let is_earlier = |name: &&Name| {
             layout::parse_search_filter(name).is_some_and(|(_, digest)| digest != *filter_digest)
         };
-        for name in earlier.into_iter().chain(filters.into_iter().filter(is_earlier)) {
+        earlier.extend(names.iter().filter(is_earlier));
+        for name in earlier {
             self.check_fence(own).await?;
-            self.store.destroy(&name).await?;
+            if let Err(error) = self.store.destroy(name).await {
+                remains.get_or_insert(error.into());
+            }
+        }
+        remains.or(unknown).map_or(Ok(()), Err)
+    }
+
+    /// This epoch and the earlier ones, the newest first.
+    fn epochs(&self) -> impl Iterator<Item = Epoch> + use<> {
+        (Epoch::FIRST.0..=self.epoch.0).rev().take(EPOCHS_MAX as usize).map(Epoch)
+    }
+
+    /// The names of a segment's objects and filters, and why the store may hold more.
+    async fn names_of(
+        &self,
+        own: Claim,
+        kept: &ObjectRef,
+        cache: &DeletionCache,
+    ) -> Result<(Vec<Name>, Option<Error>)> {
+        let dirs = Vec::from_iter(self.epochs().map(layout::segments).chain([layout::SEARCH_FILTERS.into()]));
+        if let Some(names) = cache.take_names(&dirs, kept) {
+            return Ok((names, None));
+        }
+        self.check_fence(own).await?;
+        let start = format!("{:020}-", kept.segment.0);
+        let (mut names, mut doubt) = (BTreeSet::new(), None);
+        let mut is_whole = true;
+        for dir in &dirs {
+            // Before the listing, which then has whatever an upload finished meanwhile.
+            doubt = doubt.or(self.store.remove_all_unfinished(dir).err());
+            if let Some(all) = self.store.list_whole(dir)? {
+                names.extend(all);
+                continue;
+            }
+            is_whole = false;
+            match self.store.list_with_deleted(dir, &start).await {
+                Err(error) if error.trouble() == Trouble::Denied => {
+                    doubt.get_or_insert(error);
+                    names.extend(self.store.list(dir, Some(&start)).await?.beginning_with(&start));
+                }
+                listed => names.extend(listed?),
+            }
+        }
+        if is_whole && doubt.is_none() {
+            return Ok((cache.keep_listing(names, &dirs, kept.segment), None));
+        }
+        Ok((
+            names.into_iter().filter(|name| name.last().starts_with(&start)).collect(),
+            doubt.map(Error::from),
+        ))
+    }
+
+    /// Makes sure that the object which stays is sound. One that was verified a short while ago only has to be there.
+    async fn check_kept(&self, kept: &ObjectRef, cache: &DeletionCache) -> Result<()> {
+        if !cache.is_verified(kept) || self.store.head(&kept.name()).await? != kept.bytes {
+            cache.forget_verified(kept.segment);
+            object::check(&*self.store, kept).await?;
+            cache.note_verified(*kept);
         }
         Ok(())
     }
@@ -114,10 +181,29 @@ impl Manifest {
     /// Whether an object holds the segment of `entry`. An earlier epoch may have other records under the same number.
     async fn is_copy(&self, entry: &Entry, epoch: Epoch, name: &Name) -> Result<bool> {
         let Some((segment, hash)) = layout::parse_segment_and_hash(name) else { return Ok(false) };
+        if *name == entry.object.name() {
+            return Ok(true);
+        }
         if let Some(there) = (Self { epoch, ..self.clone() }).sound_entry(segment).await? {
             return Ok(there.digest == entry.digest);
         }
         let object = ObjectRef { epoch, segment, bytes: self.store.head(name).await?, hash };
         Ok(Cold::open_any(self.store.clone(), &object).await?.summary().digest == entry.digest)
+    }
+
+    /// The advice for an object that has no entry and cannot be read. Any other `error` is passed on.
+    fn cannot_tell(&self, epoch: Epoch, name: &Name, error: Error) -> Result<Error> {
+        let state = match error.code() {
+            Code::NotFound => "was deleted, but the bucket keeps earlier versions of it",
+            Code::Corrupt => "is damaged",
+            _ => return Err(error),
+        };
+        let what = format!(
+            "{name} in {} {state}. It may hold removed records, or records that only epoch {} had. This ledger does not \
+             need it: delete it, in a versioned bucket each version by its id",
+            self.store.place(),
+            epoch.0
+        );
+        Ok(Error::new(Code::Conflict, what))
     }
 }

@@ -108,11 +108,9 @@ impl S3Store {
     }
 
     async fn is_listed(&self, name: &Name) -> Result<bool> {
-        let (doing, key) = (format!("listing {name}"), self.key(name.as_str()));
-        let request =
-            self.client().list_objects_v2().bucket(&self.options.bucket).prefix(&key).delimiter("/");
-        let request = request.customize().config_override(self.timed_to_answer());
-        let answer = self.in_time(&doing, 0, self.ask(&doing, request.send())).await?;
-        Ok(answer.contents().iter().any(|object| object.key() == Some(&key)))
+        Ok(self
+            .in_time(&format!("listing {name}"), 0, self.names_beginning(name.as_str()))
+            .await?
+            .contains(name))
     }
 }

@@ -1,93 +1,98 @@
 //! Deletes objects for good. In a versioned bucket a plain delete only hides an object, so each version is deleted by its id.
+//!
+//! ```text
+//! each listed version ─► each version that a read still names ─► the listings lack the name
+//! ```
+//!
+//! Only the listings prove anything: a gateway may answer 404 to a delete and to a read of an object that it cannot reach.
 
 use aws_sdk_s3::error::ProvideErrorMetadata;
 
-use super::{S3Store, judge::judge};
+use super::{
+    S3Store,
+    judge::judge,
+    versions::{NULL_ID, ObjectVersion},
+};
 use crate::archive::{
     name::Name,
     store::{Result, StoreError, Trouble},
 };
 
-/// The key and the id of a version or a delete marker.
-type ObjectVersion = (String, Option<String>);
-
 impl S3Store {
-    /// The versions of all names that begin with `start`; none in a store that does not know versions.
-    async fn versions(&self, start: &str) -> Result<Option<Vec<ObjectVersion>>> {
-        let (mut found, mut after) = (Vec::new(), (None, None));
-        loop {
-            let request =
-                self.client().list_object_versions().bucket(&self.options.bucket).prefix(self.key(start));
-            let page = match request.set_key_marker(after.0).set_version_id_marker(after.1).send().await {
-                Err(error) if error.code() == Some("NotImplemented") => return Ok(None),
-                page => page.map_err(|error| {
-                    judge("listing versions (s3:ListBucketVersions)", &self.place, &error)
-                })?,
-            };
-            let versions = page.versions().iter().map(|version| (version.key(), version.version_id()));
-            let markers = page.delete_markers().iter().map(|marker| (marker.key(), marker.version_id()));
-            found.extend(
-                versions
-                    .chain(markers)
-                    .filter_map(|(key, id)| Some((key?.to_owned(), id.map(str::to_owned)))),
-            );
-            if page.is_truncated() != Some(true) {
-                return Ok(Some(found));
-            }
-            after = (page.next_key_marker, page.next_version_id_marker);
-        }
-    }
-
-    pub(super) async fn names_of_versions(&self, dir: &str, start: &str) -> Result<Vec<Name>> {
-        // Some stores answer a request for versions with an empty list.
-        let mut names = self.page(dir, Some(start)).await?.beginning_with(start);
-        for (key, _) in self.versions(&format!("{dir}/{start}")).await?.unwrap_or_default() {
-            let name = key.strip_prefix(&self.key("")).and_then(Name::parse);
-            let is_new =
-                |name: &Name| name.dir() == dir && name.last().starts_with(start) && !names.contains(name);
-            let name = name.filter(is_new);
-            names.extend(name);
-        }
-        Ok(names)
-    }
-
-    async fn version_ids(&self, name: &Name) -> Result<Vec<Option<String>>> {
-        let versions = self.versions(name.as_str()).await?.unwrap_or_default();
-        Ok(versions
-            .into_iter()
-            .filter(|(key, _)| *key == self.key(name.as_str()))
-            .map(|(_, id)| id)
-            .collect())
-    }
-
     pub(super) async fn delete_versions(&self, name: &Name) -> Result<()> {
-        let ids = self.version_ids(name).await?;
-        for id in if ids.is_empty() { vec![None] } else { ids } {
-            let request =
-                self.client().delete_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
-            let Err(error) = request.set_version_id(id).send().await else { continue };
-            match error.raw_response().map(|response| response.status().as_u16()) {
-                Some(404) => {}
-                Some(400 | 403) => {
-                    let what = format!(
-                        "{} refuses to delete {name} ({}: {}): the object is under Object Lock, or the credentials lack \
-                         s3:DeleteObjectVersion",
-                        self.place,
-                        error.code().unwrap_or("no code"),
-                        error.message().unwrap_or("no reason given")
-                    );
-                    return Err(StoreError::new(Trouble::Denied, what));
-                }
-                _ => return Err(judge(&format!("deleting {name}"), &self.place, &error)),
+        let mut listed = self.list_versions(name.as_str()).await?;
+        listed.retain(|version| version.name == *name);
+        // Markers come last, so an object that is locked stays hidden.
+        listed.sort_by_key(|version| version.is_marker);
+        for id in listed.iter().filter_map(|version| version.id.as_deref()) {
+            self.delete(name, Some(id)).await?;
+        }
+        let mut tried = Vec::new();
+        while let Some(version) = self.newest_version(name).await? {
+            if tried.contains(&version) {
+                return Err(self.still_there(name, ""));
             }
+            match &version.id {
+                Some(id) if version.is_marker || id != NULL_ID => {
+                    self.delete(name, Some(id)).await.map(drop)?
+                }
+                _ if version.is_marker => {}
+                _ => self.delete_without_id(name).await?,
+            }
+            tried.push(version);
         }
-        match self.size(name).await {
-            Err(error) if error.trouble() != Trouble::NotFound => Err(error),
-            Err(_) if self.version_ids(name).await?.is_empty() => Ok(()),
-            _ => Err(StoreError::new(
-                Trouble::Away,
-                format!("{name} is still in {} after it was deleted", self.place),
-            )),
+        if !self.names_with_bytes(name.as_str()).await?.contains(name) {
+            return Ok(());
         }
+        let advice = match listed.iter().any(|version| version.id.is_none()) {
+            true => {
+                ": the store lists versions without ids, as Google Cloud Storage does. Delete the object's noncurrent \
+                 versions, or let a lifecycle rule do that"
+            }
+            false => "",
+        };
+        Err(self.still_there(name, advice))
+    }
+
+    /// Deletes an object whose reads name no version. It may be older than the bucket's versioning.
+    async fn delete_without_id(&self, name: &Name) -> Result<()> {
+        let Some(marker) = self.delete(name, None).await? else { return Ok(()) };
+        // The delete has only hidden the object. Behind the marker, a store that lists no versions would never show it again.
+        let Some(id) = marker.id else { return Err(self.still_there(name, ", behind a delete marker")) };
+        self.delete(name, Some(&id)).await?;
+        self.delete(name, Some(NULL_ID)).await.map(drop)
+    }
+
+    /// Sends one delete. Gives the delete marker that the answer names.
+    async fn delete(&self, name: &Name, id: Option<&str>) -> Result<Option<ObjectVersion>> {
+        let request = self.client().delete_object().bucket(&self.options.bucket).key(self.key(name.as_str()));
+        let error = match request.set_version_id(id.map(str::to_owned)).send().await {
+            Ok(answer) => {
+                let is_marker = answer.delete_marker() == Some(true);
+                return Ok(is_marker.then(|| self.seen(name.clone(), answer.version_id(), true)));
+            }
+            Err(error) => error,
+        };
+        match error.raw_response().map(|response| response.status().as_u16()) {
+            Some(404) => Ok(None),
+            Some(400 | 403) => {
+                let what = format!(
+                    "{} refuses to delete {name} ({}: {}): the object is under Object Lock, or the credentials lack \
+                     s3:DeleteObjectVersion",
+                    self.place,
+                    error.code().unwrap_or("no code"),
+                    error.message().unwrap_or("no reason given")
+                );
+                Err(StoreError::new(Trouble::Denied, what))
+            }
+            _ => Err(judge(&format!("deleting {name}"), &self.place, &error)),
+        }
+    }
+
+    fn still_there(&self, name: &Name, advice: &str) -> StoreError {
+        StoreError::new(
+            Trouble::Away,
+            format!("{name} is still in {} after it was deleted{advice}", self.place),
+        )
     }
 }

@@ -57,4 +57,27 @@ impl S3Store {
             token = further;
         }
     }
+
+    /// The few names that begin with `start` and lie in its directory, from all pages.
+    pub(super) async fn names_beginning(&self, start: &str) -> Result<Vec<Name>> {
+        let (doing, root) = (format!("listing {start}"), self.key(""));
+        let (mut names, mut token) = (Vec::new(), None);
+        loop {
+            let request =
+                self.client().list_objects_v2().bucket(&self.options.bucket).prefix(self.key(start));
+            let request = request.delimiter("/").set_continuation_token(token.clone());
+            let request = request.customize().config_override(self.timed_to_answer());
+            let answer = self.ask(&doing, request.send()).await?;
+            let listed = answer.contents().iter().filter_map(|object| object.key()?.strip_prefix(&root));
+            names.extend(listed.filter(|name| name.starts_with(start)).filter_map(Name::parse));
+            if answer.is_truncated() != Some(true) {
+                return Ok(names);
+            }
+            if answer.next_continuation_token.is_none() || answer.next_continuation_token == token {
+                let what = format!("{doing} in {} does not end: it does not list as S3 does", self.place);
+                return Err(StoreError::new(Trouble::Denied, what));
+            }
+            token = answer.next_continuation_token;
+        }
+    }
 }

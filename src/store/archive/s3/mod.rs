@@ -9,7 +9,7 @@
 //! `write`, names in `list`, what an error means in `judge`. The SDK sends and checks no checksums of its own, which
 //! some servers refuse: what the ledger stores carries its own, and `Content-MD5` goes with every write.
 
-use std::{fmt, future::Future, time::Duration};
+use std::{fmt, future::Future, sync::atomic::AtomicBool, time::Duration};
 
 use aws_sdk_s3::{
     Client,
@@ -54,6 +54,7 @@ mod list;
 mod options;
 mod providers;
 mod trust;
+mod versions;
 mod write;
 
 /// A store in a bucket.
@@ -70,6 +71,8 @@ pub struct S3Store {
     /// How long an answer may take to begin. It grows with each that does not come in time, up to `attempt_timeout`: a slow
     /// store is used as well as it goes.
     answer_time: Mutex<Duration>,
+    /// Whether an answer has named a version or a delete marker.
+    has_versions: AtomicBool,
 }
 
 impl S3Store {
@@ -93,6 +96,7 @@ impl S3Store {
             unknown: Unknown::default(),
             silence: Mutex::default(),
             answer_time,
+            has_versions: AtomicBool::new(false),
         })
     }
 
@@ -333,7 +337,9 @@ impl Store for S3Store {
     }
 
     fn list_with_deleted<'a>(&'a self, dir: &'a str, start: &'a str) -> BoxFuture<'a, Result<Vec<Name>>> {
-        Box::pin(self.in_time("listing versions", 0, self.names_of_versions(dir, start)))
+        Box::pin(async move {
+            self.in_time("listing versions", 0, self.names_with_bytes(&format!("{dir}/{start}"))).await
+        })
     }
 
     fn destroy<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<()>> {

@@ -99,6 +99,7 @@ async fn conforms_alone(store: &dyn Store) {
     ranges_are_exact(store).await;
     listings_come_in_pages(store).await;
     replacements_compare(store).await;
+    what_is_destroyed_is_gone(store).await;
 }
 
 async fn conforms(store: Arc<dyn Store>) {
@@ -196,6 +197,19 @@ async fn replacements_compare(store: &dyn Store) {
     assert_eq!(swap(Some(&one), "three").await, Swap::Changed(Some(two.clone())));
     let there = store.get(&at).await.unwrap();
     assert_eq!((there.bytes, there.version), (Bytes::from_static(b"two"), two));
+}
+
+async fn what_is_destroyed_is_gone(store: &dyn Store) {
+    let names = ["gone/1-a.x", "gone/1-a.xy", "gone/2-a.x"].map(name);
+    for at in &names {
+        store.put_once(at, Bytes::from_static(b"x").into()).await.unwrap();
+    }
+    assert_eq!(store.list_with_deleted("gone", "1-").await.unwrap(), names[..2]);
+    for _ in 0..2 {
+        store.destroy(&names[0]).await.unwrap();
+        assert_eq!(trouble(store.head(&names[0]).await), Trouble::NotFound);
+        assert_eq!(store.list_with_deleted("gone", "1-").await.unwrap(), names[1..2]);
+    }
 }
 
 async fn one_of_many_writers_wins(store: &Arc<dyn Store>) {

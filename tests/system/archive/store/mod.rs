@@ -5,6 +5,7 @@ mod backing_up;
 mod carrying;
 mod conformance;
 mod crash;
+mod deleting;
 mod ends;
 mod faults;
 mod forked;
