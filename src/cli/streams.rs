@@ -24,13 +24,17 @@ pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> 
     let streams = client.streams().await?;
     if printer.format() == Format::Json {
         let rows = streams.iter().map(|info| {
-            json!({
+            let mut row = json!({
                 "stream": info.stream.as_str(),
                 "first_seq": info.first_seq.0,
                 "last_seq": info.last_seq.0,
                 "first_time": Iso(info.first_timestamp_ms).to_string(),
                 "last_time": Iso(info.last_timestamp_ms).to_string(),
-            })
+            });
+            if info.expired_before.0 > 0 {
+                row["expired_before"] = info.expired_before.0.into();
+            }
+            row
         });
         return Ok(printer.document(&json!({ "streams": rows.collect::<Vec<_>>() }))?);
     }
@@ -47,7 +51,13 @@ pub(super) async fn run<W: Write>(client: &Client, printer: &mut Printer<W>) -> 
     for info in &streams {
         let (first, last) = (Iso(info.first_timestamp_ms), Iso(info.last_timestamp_ms));
         let (name, first_seq, last_seq) = (&info.stream, info.first_seq.0, info.last_seq.0);
-        printer.text(&format!("{name:<width$}  {first_seq:>12}  {last_seq:>12}  {first}  {last}\n"))?;
+        let expiry = match info.expired_before.0 {
+            0 => String::new(),
+            end if last_seq < end => "  all expired".to_owned(),
+            end => format!("  expired before {end}"),
+        };
+        printer
+            .text(&format!("{name:<width$}  {first_seq:>12}  {last_seq:>12}  {first}  {last}{expiry}\n"))?;
     }
     Ok(())
 }
@@ -143,10 +153,13 @@ fn cause(selection: &Selection, streams: &[StreamInfo]) -> Option<String> {
         ));
     }
     let (seq, time) = (last.last_seq, last.last_timestamp_ms);
-    (selection.since.and_then(|since| is_reached(since, seq, time)) == Some(false)).then(|| {
-        format!(
+    if selection.since.and_then(|since| is_reached(since, seq, time)) == Some(false) {
+        return Some(format!(
             "the range begins after the last event of {whose}, which arrived at {} (position {seq})",
             Iso(time)
-        )
-    })
+        ));
+    }
+    selected()
+        .all(|info| info.last_seq < info.expired_before)
+        .then(|| format!("all events of {whose} have expired under the retention policy"))
 }

@@ -2,8 +2,9 @@
 
 use std::{ffi::OsString, io::Write, os::unix::ffi::OsStringExt, time::Duration};
 
+use base::wire::{ERASED, EXPIRED};
 use clap::Args;
-use client::{Client, ClientError, Watch};
+use client::{Client, ClientError, RecordFilter, Watch};
 use proof::{
     stream_name::StreamName,
     types::{Op, Record},
@@ -12,6 +13,7 @@ use proof::{
 use super::{
     Failure, bar,
     moment::Moment,
+    patience::until_answered,
     positive,
     print::{Printer, stream_of},
     streams,
@@ -74,10 +76,36 @@ pub(super) async fn run<W: Write>(
                 bar::say(&format!("{error}; going on when it is back"));
                 resume(&mut watch).await?;
             }
+            Err(error)
+                if error.slug() == ERASED && until_answered(async || watch.pass_erased().await).await? =>
+            {
+                printer.flush()?;
+                bar::say(&format!("warning: {error}"));
+                if watch.resume().await.is_err() {
+                    resume(&mut watch).await?;
+                }
+            }
+            Err(error) if error.slug() == EXPIRED => {
+                return Err(with_way_on(client, &prefix, error).await.into());
+            }
             Err(error) => return Err(error.into()),
         }
     }
     Ok(())
+}
+
+/// A follower must learn of a gap, so expired events end a watch. Adds where they end.
+async fn with_way_on(client: &Client, prefix: &[u8], refusal: ClientError) -> ClientError {
+    let filter = match StreamName::of_prefix(prefix) {
+        None => RecordFilter { prefix: prefix.to_vec(), ..RecordFilter::default() },
+        stream => RecordFilter { stream, ..RecordFilter::default() },
+    };
+    match client.expired_before(&filter).await {
+        Ok(end) if end.0 > 0 => refusal.with_advice(&format!(
+            "go on with --from {end}. scribe export --records gives what remains before that"
+        )),
+        _ => refusal,
+    }
 }
 
 /// A prefix need not be a stream's, so only a name that resembles one is worth a warning.

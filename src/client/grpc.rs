@@ -152,7 +152,11 @@ pub(super) async fn history(
     };
     let (mut versions, mut bytes) = (Vec::new(), 0);
     loop {
-        let page: pb::HistoryResponse = call(client, "/scribe.v1.Kv/History", frame(&request)).await?;
+        let page: pb::HistoryResponse = match call(client, "/scribe.v1.Kv/History", frame(&request)).await {
+            // As over HTTP, the versions end before an erased one.
+            Err(error) if error.is_removed() && !versions.is_empty() => break,
+            page => page?,
+        };
         bytes += page.encoded_len();
         request.limit = request.limit.saturating_sub(limit(Some(page.versions.len())));
         request.before = page.next_before;

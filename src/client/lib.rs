@@ -76,6 +76,7 @@ pub use self::{
     digests::ProofQuery,
     key_proofs::{heads_path, read_heads},
     records::RecordFilter,
+    retention::Remains,
 };
 use self::{
     error::{BAD_ANSWER, BAD_CALL, MAYBE_WRITTEN},

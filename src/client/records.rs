@@ -60,6 +60,8 @@ pub struct RecordLines<'a> {
     accepts_removed: bool,
     /// Older servers refuse the parameter, so marks are asked for only once an erased value was met.
     asks_for_marks: bool,
+    /// Expired events before this position were left out.
+    expired_before: Option<u64>,
 }
 
 impl Client {
@@ -137,6 +139,7 @@ impl Client {
             unread: Bytes::new(),
             accepts_removed: false,
             asks_for_marks: false,
+            expired_before: None,
         }
     }
 
@@ -243,10 +246,17 @@ impl RecordLines<'_> {
             .record_range_and_expiry(self.filter, Some(Bound::Seq(self.remaining.start)), None)
             .await?;
         let end = end.filter(|end| self.remaining.start < *end).ok_or(refusal)?;
+        self.expired_before = self.expired_before.max(Some(end));
         if self.filter.stream.is_some() {
             self.remaining.start = end.min(self.remaining.end);
         }
         Ok(())
+    }
+
+    /// The position before which the transfer has left out expired events, if it may have.
+    #[doc(hidden)]
+    pub const fn expired_before(&self) -> Option<u64> {
+        self.expired_before
     }
 
     /// The positions that have not been read yet.
@@ -276,7 +286,7 @@ impl RecordLines<'_> {
         lines.map(Some)
     }
 
-    async fn request(&self) -> Result<(Incoming, u64), ClientError> {
+    async fn request(&mut self) -> Result<(Incoming, u64), ClientError> {
         let from = self.remaining.start;
         let to = self.remaining.end.min(from.saturating_add(self.window));
         let mut path = self.client.records_path(self.filter, Some(Bound::Seq(from)), Some(Bound::Seq(to)));
@@ -290,6 +300,9 @@ impl RecordLines<'_> {
         if response.headers().get(SCRIBE_END).is_none_or(|end| *end != to.to_string()) {
             return Err(self.broken(&format!("the server has fewer than {to} records")));
         }
+        let expired =
+            response.headers().get(SCRIBE_EXPIRED_BEFORE).and_then(|end| end.to_str().ok()?.parse().ok());
+        self.expired_before = self.expired_before.max(expired);
         Ok((response.into_body(), to))
     }
 

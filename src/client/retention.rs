@@ -1,12 +1,113 @@
-//! The calls of retention that are no plain JSON calls.
+//! The calls of retention that are no plain JSON calls, and reads that go on behind removed records.
 
+use base::wire::{ERASED, EXPIRED};
 use hyper::{HeaderMap, Method, header::IF_MATCH};
-use proof::types::Seq;
+use proof::{
+    evidence::Bound,
+    retention::Erased,
+    stream_name::StreamName,
+    types::{Record, Seq},
+};
+use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::{Client, ClientError, answers, as_json, error::BAD_ANSWER, kv_path};
+use super::{
+    Client, ClientError, RecordFilter, answers, as_json, error::BAD_ANSWER, kv_path, matching,
+    stream::RawPage,
+};
+
+/// A page of what is left of a stream.
+#[derive(Debug)]
+#[doc(hidden)]
+pub struct Remains {
+    /// An erased event has an empty value, and its mark.
+    pub events: Vec<(Record, Option<Erased>)>,
+    pub next: Seq,
+    pub end: Seq,
+}
+
+#[derive(Deserialize)]
+struct RawMark {
+    erased: Option<Erased>,
+}
 
 impl Client {
+    /// The position behind the expired events of the filter's stream, or of all streams; 0 if there are none.
+    #[doc(hidden)]
+    pub async fn expired_before(&self, filter: &RecordFilter) -> Result<Seq, ClientError> {
+        // An empty range, so that the server reads no records.
+        let start = Some(Bound::Seq(0));
+        Ok(Seq(self.record_range_and_expiry(filter, start, start).await?.1.unwrap_or(0)))
+    }
+
+    /// As [`Client::read_events`], but leaves expired events out, and marks erased ones.
+    #[doc(hidden)]
+    pub async fn read_remains(
+        &self,
+        stream: &StreamName,
+        mut from: Seq,
+        limit: usize,
+    ) -> Result<Remains, ClientError> {
+        // Older servers refuse the parameter, so marks are asked for only once an erased value was met.
+        let mut asks_for_marks = false;
+        loop {
+            let selection = ("stream", stream.as_str().as_bytes());
+            match self.marked_page(selection, stream.prefix(), from, limit, asks_for_marks).await {
+                Err(error) if error.slug() == ERASED && !asks_for_marks => asks_for_marks = true,
+                Err(error) if error.slug() == EXPIRED => {
+                    let filter = RecordFilter { stream: Some(stream.clone()), ..RecordFilter::default() };
+                    from =
+                        Some(self.expired_before(&filter).await?).filter(|kept| from < *kept).ok_or(error)?;
+                }
+                page => return page,
+            }
+        }
+    }
+
+    /// The position of the first record from `from` on whose key has the prefix, if its value is erased.
+    pub(super) async fn next_erased(&self, prefix: &[u8], mut from: Seq) -> Result<Option<Seq>, ClientError> {
+        loop {
+            let page = self.marked_page(("prefix", prefix), prefix, from, 1, true).await?;
+            match page.events.first() {
+                None if from < page.next && page.next < page.end => from = page.next,
+                first => return Ok(first.and_then(|(record, mark)| mark.map(|_| record.seq))),
+            }
+        }
+    }
+
+    /// A page of `/api/v1/records`. The keys that the parameter `selection` selects begin with `prefix`.
+    async fn marked_page(
+        &self,
+        selection: (&str, &[u8]),
+        prefix: &[u8],
+        from: Seq,
+        limit: usize,
+        asks_for_marks: bool,
+    ) -> Result<Remains, ClientError> {
+        let mut path = self.read_of("/api/v1/records");
+        if !prefix.is_empty() {
+            path.add(selection.0, selection.1);
+        }
+        path.add("from", from.to_string().as_bytes());
+        path.add("limit", limit.to_string().as_bytes());
+        if asks_for_marks {
+            path.add("erased", b"mark");
+        }
+        let answer = self.send(Method::GET, &path.text, HeaderMap::new(), Default::default()).await?;
+        let page: RawPage<'_> = serde_json::from_slice(&answer.body)
+            .map_err(|error| ClientError::local(BAD_ANSWER, format!("invalid page of records: {error}")))?;
+        let (mut events, mut next) = (Vec::new(), Some(from));
+        for raw in page.records.iter().map(|record| record.get().as_bytes()) {
+            let mark = if asks_for_marks {
+                answers::parse::<RawMark>("a page of records", raw)?.erased
+            } else {
+                None
+            };
+            events.push((matching::record(answers::read_record(raw)?, prefix, &mut next)?, mark));
+        }
+        Ok(Remains { events, next: Seq(page.next), end: Seq(page.end) })
+    }
+
     /// The position of the erased version at which a key's history was refused.
     #[doc(hidden)]
     pub async fn erased_version(&self, key: &[u8], before: Option<Seq>) -> Result<Seq, ClientError> {

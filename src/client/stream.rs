@@ -46,6 +46,8 @@ pub struct StreamInfo {
     pub first_timestamp_ms: TimestampMs,
     /// When its last event arrived.
     pub last_timestamp_ms: TimestampMs,
+    /// Its events before this position have expired; 0 if none has.
+    pub expired_before: Seq,
 }
 
 #[derive(Deserialize)]
@@ -61,6 +63,8 @@ struct RawStream {
     last_seq: u64,
     first_time: String,
     last_time: String,
+    #[serde(default)]
+    expired_before: u64,
 }
 
 impl RawStream {
@@ -71,6 +75,7 @@ impl RawStream {
             last_seq: Seq(self.last_seq),
             first_timestamp_ms: parse_time(&self.first_time)?,
             last_timestamp_ms: parse_time(&self.last_time)?,
+            expired_before: Seq(self.expired_before),
         })
     }
 }

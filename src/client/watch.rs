@@ -111,6 +111,15 @@ impl Watch {
         Err(ClientError::from_answer(parts.status.as_u16(), None, &body))
     }
 
+    /// After a refusal of the type `erased`: makes [`Watch::resume`] go on behind that record. False if the next one is not erased.
+    #[doc(hidden)]
+    pub async fn pass_erased(&mut self) -> Result<bool, ClientError> {
+        let Some(from) = self.next else { return Ok(false) };
+        let erased = self.client.next_erased(&self.prefix, from).await?;
+        self.next = erased.map(|seq| seq.plus(1)).or(self.next);
+        Ok(erased.is_some())
+    }
+
     /// Whether records have come that were not taken yet.
     #[must_use]
     pub fn has_more(&self) -> bool {

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! The walk is in `walk`; what is held against it besides the entries in `notes` (signed checkpoints) and `ends` (whether
-//! there was more than the manifest tells).
+//! there was more than the manifest tells). `editions` is about objects that retention replaces meanwhile.
 //!
 //! Takes a store, gives a [`Report`] or the first thing that is wrong, by its object's name. Memory is an object for
 //! each thread (large ones lie in a file meanwhile), its keys, and the manifest's entries. There are two threads at
@@ -19,6 +19,7 @@
 //!
 //! This module does not own what becomes of a verified segment: a [`Keeper`] may put it somewhere, or have it already.
 
+mod editions;
 mod ends;
 mod notes;
 mod remains;
@@ -49,7 +50,8 @@ use store::{
 };
 use tokio::runtime::Handle;
 
-use self::{notes::Places, walk::Walked};
+use self::notes::Places;
+pub use self::walk::Walked;
 use super::{
     directory::{LeftBehind, Note, Progress, Report, whole},
     links,
@@ -339,22 +341,36 @@ impl Archived {
         progress: &Progress,
         keeper: &impl Keeper,
     ) -> Result<(Report, Vec<Loss>)> {
+        self.verify_behind(&mut Walked::default(), runtime, notes, threads, progress, keeper)
+    }
+
+    /// Verifies the segments that `walked` has not passed, and reports on all.
+    fn verify_behind(
+        &self,
+        walked: &mut Walked,
+        runtime: &Handle,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        keeper: &impl Keeper,
+    ) -> Result<(Report, Vec<Loss>)> {
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
         // The root at a segment's end is in its footer, and need not be computed.
         let sizes = notes.iter().map(|note| note.checkpoint.size());
         let mut sizes: Vec<u64> = sizes.filter(|size| self.root_at_end(*size).is_none()).collect();
         sizes.sort_unstable();
-        let Walked { roots, links, chain, raw_bytes, mut losses, .. } =
-            walk::all(self, runtime, threads, sizes, progress, keeper)?;
+        walk::rest(self, walked, runtime, threads, sizes, progress, keeper)?;
+        let Walked { roots, links, chain, raw_bytes, .. } = &*walked;
+        let mut losses = walked.losses.clone();
         losses.sort_by_key(|loss| loss.segment);
         losses.extend(self.lost_end.iter().cloned());
         // Which names a log had before its last one is its operator's affair.
         let newest: Vec<&Note> = notes.iter().copied().filter(|note| !note.is_earlier).collect();
-        links::check_order(&links, &newest, Some(&self.marker.ledger.to_string()))?;
+        links::check_order(links, &newest, Some(&self.marker.ledger.to_string()))?;
         let (mut checkpoints, mut earlier_checkpoints) = (Vec::new(), 0);
         for note in notes {
-            let root = self.known_root(note.checkpoint.size(), &roots);
+            let root = self.known_root(note.checkpoint.size(), roots);
             if root.is_none() && !losses.is_empty() {
                 continue;
             }
@@ -372,7 +388,7 @@ impl Archived {
             root: chain.root,
             last_log: chain.last_log,
             last_timestamp_ms: chain.last_timestamp_ms,
-            raw_bytes,
+            raw_bytes: *raw_bytes,
             file_bytes: self.entries.iter().map(|entry| entry.object.bytes).sum(),
             checkpoints,
             ahead: ahead.into_iter().map(Note::told).collect(),
@@ -389,10 +405,8 @@ impl Archived {
         Ok((report, losses))
     }
 
-    /// Fetches the segment with this number. Its bytes are those that its entry names.
-    #[doc(hidden)]
-    pub fn segment(&self, runtime: &Handle, number: u64) -> Result<Segment> {
-        let entry = self.entry(number)?;
+    /// Fetches a segment. Its bytes are those that the entry names.
+    fn fetch(&self, runtime: &Handle, entry: &Entry) -> Result<Segment> {
         let file = runtime.block_on(remains::fetch(&*self.store, entry, self.skips_damage))?;
         Segment::from_file(file, &self.path(entry), Arc::clone(&self.cache))
     }

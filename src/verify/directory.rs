@@ -11,7 +11,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
-    path::Path,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -202,9 +202,25 @@ struct Part {
     is_cold: bool,
 }
 
+impl Part {
+    /// What all editions of a segment share.
+    const fn identity(&self) -> (Seq, Hash, [u8; 32]) {
+        (self.end_seq, self.root_after, self.digest)
+    }
+}
+
+/// What the verified segments have shown, which are the first `segments`.
+#[derive(Default)]
+struct Passed {
+    segments: u64,
+    roots: BTreeMap<u64, Hash>,
+    links: Links,
+}
+
 /// Segments that fit together, and whose records are to be verified.
 pub struct Plan {
     io: Arc<dyn Io>,
+    dir: PathBuf,
     listing: Listing,
     cache: Arc<BlockCache>,
     parts: Vec<Part>,
@@ -228,6 +244,7 @@ impl Plan {
         let (parts, chain, boundary) = (Vec::new(), Chain::new(), Vec::new());
         let mut plan = Self {
             io,
+            dir: dir.to_owned(),
             listing,
             cache,
             parts,
@@ -333,10 +350,11 @@ impl Plan {
         threads: usize,
         progress: &Progress,
     ) -> Result<(Report, Vec<Loss>)> {
-        self.verify_each(notes, threads, progress, None)
+        self.verify_behind(Passed::default(), notes, threads, progress, None)
     }
 
-    /// As [`Plan::verify`], and gives each verified segment to `digests`.
+    /// As [`Plan::verify`], and gives each verified segment to `digests`. If retention rewrites a segment meanwhile, the report
+    /// also covers those that were sealed since [`Plan::open`]: the record that allows the removal is among them.
     #[doc(hidden)]
     pub fn verify_with(
         &self,
@@ -345,30 +363,43 @@ impl Plan {
         progress: &Progress,
         digests: &DigestCheck,
     ) -> Result<Report> {
-        whole(self.verify_each(notes, threads, progress, Some(digests))?)
+        whole(self.verify_behind(Passed::default(), notes, threads, progress, Some(digests))?)
     }
 
-    fn verify_each(
+    fn verify_behind(
         &self,
+        Passed { segments: first, mut roots, mut links }: Passed,
         notes: &[Note],
         threads: usize,
         progress: &Progress,
         digests: Option<&DigestCheck>,
     ) -> Result<(Report, Vec<Loss>)> {
+        let all_notes = notes;
         let (notes, ahead): (Vec<&Note>, Vec<&Note>) =
             notes.iter().partition(|note| note.checkpoint.size() <= self.records());
         let sizes: Vec<u64> = notes.iter().map(|note| note.checkpoint.size()).collect();
-        let (mut roots, mut links) = (BTreeMap::new(), Links::new());
-        let verify = |number| {
-            let segment = self.segment(number)?;
+        let verify = |nth| {
+            let (number, segment) = (first + nth, self.segment(first + nth)?);
             let found = self.verify_segment(number, &segment, &sizes, progress)?;
-            digests.map_or(Ok(()), |digests| digests.push(&segment)).map(|()| found)
+            let is_rewritten = self.parts[number as usize].edition != segment.edition();
+            match digests {
+                Some(digests) => digests.push(&segment)?,
+                None if is_rewritten => return Err(removals::rewritten(segment.summary().id())),
+                None => {}
+            }
+            Ok((found, is_rewritten))
         };
-        in_turn::all(self.segments(), threads, verify, |_, (in_it, its_links)| {
+        let mut is_overtaken = false;
+        in_turn::all(self.segments() - first, threads, verify, |_, ((in_it, its_links), is_rewritten)| {
             roots.extend(in_it);
             links.extend(its_links);
+            is_overtaken |= is_rewritten;
             Ok(())
         })?;
+        if is_overtaken {
+            let passed = Passed { segments: self.segments(), roots, links };
+            return self.reopen()?.verify_behind(passed, all_notes, threads, progress, digests);
+        }
         links::check_order(&links, &notes, None)?;
         let checkpoints = notes
             .iter()
@@ -404,6 +435,24 @@ impl Plan {
         Ok((report, self.losses.clone()))
     }
 
+    /// The directory as it is now. It has to begin with the same segments.
+    fn reopen(&self) -> Result<Self> {
+        let mut now = Self::open(Arc::clone(&self.io), &self.dir)?;
+        for (number, old) in (0..).zip(&self.parts) {
+            let new = now.parts.get_mut(number as usize).filter(|new| new.identity() == old.identity());
+            *new.ok_or_else(|| self.changed(number))? = *old;
+        }
+        Ok(now)
+    }
+
+    fn changed(&self, number: u64) -> Error {
+        let path = self.listing.path(number);
+        Error::new(
+            Code::Corrupt,
+            format!("{} changed while it was verified: sealed segments never do", path.display()),
+        )
+    }
+
     fn known_root<'a>(&'a self, size: u64, roots: &'a BTreeMap<u64, Hash>) -> Option<&'a Hash> {
         let at_an_end = || self.parts.iter().find(|part| part.end_seq.0 == size).map(|part| &part.root_after);
         if size == 0 { Some(&Hash::EMPTY_ROOT) } else { roots.get(&size).or_else(at_an_end) }
@@ -418,13 +467,9 @@ impl Plan {
         progress: &Progress,
     ) -> Result<(Vec<(u64, Hash)>, Links)> {
         let summary = segment.summary();
-        if self.parts.get(number as usize).is_none_or(|part| part.digest != summary.digest) {
-            let path = self.listing.path(number);
-            let what = format!("{} changed while it was verified: sealed segments never do", path.display());
-            return Err(Error::new(Code::Corrupt, what));
-        }
-        if self.parts[number as usize].edition != segment.edition() {
-            return Err(removals::rewritten(summary.id()));
+        let found = (summary.end_seq, Hash(summary.root_after), summary.digest);
+        if self.parts.get(number as usize).is_none_or(|part| part.identity() != found) {
+            return Err(self.changed(number));
         }
         let mut roots = Roots::new(&summary.frontier_before, summary.end_seq.0, sizes);
         if segment.has_streams() && segment.stub().is_some() {

@@ -43,6 +43,8 @@ mod roots;
 mod visit;
 
 pub use answers::{ConsistencyAnswer, InclusionAnswer, RecordAnswer};
+#[doc(hidden)]
+pub use archive::Walked;
 pub use archive::{Archived, Keeper, LookOnly};
 pub use base::data_dir::files::RESTORING_FILE;
 pub use chain::Chain;

@@ -16,7 +16,7 @@ use store::segment::Segment;
 
 use super::digests::found::records_below;
 
-/// The error of a check that a rewrite has overtaken.
+/// The error of a restore or a copy that a rewrite has overtaken.
 pub(super) fn rewritten(id: SegmentId) -> Error {
     Error::new(
         Code::Unavailable,

@@ -101,14 +101,11 @@ async fn fetch_records(
     cursor: Option<String>,
     sender: &Sender,
 ) -> Result<(), Failure> {
-    let range = match cursor {
-        Some(cursor) => read_cursor(args, &cursor)?,
-        None => {
-            let (range, expired) = positions_and_expiry(args, client).await?;
-            expired.inspect(|end| warn_of_expiry(*end));
-            range
-        }
+    let (range, expired) = match cursor {
+        Some(cursor) => (read_cursor(args, &cursor)?, None),
+        None => positions_and_expiry(args, client).await?,
     };
+    expired.inspect(|end| warn_of_expiry(*end));
     let filter = args.filter();
     let (mut transfer, mut erased) = (client.record_lines(&filter, range).accepting_removed(), 0);
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
@@ -121,6 +118,8 @@ async fn fetch_records(
             break;
         }
     }
+    // Events may have expired meanwhile, or since the run that this one resumes.
+    transfer.expired_before().filter(|end| Some(*end) > expired).inspect(|end| warn_of_expiry(*end));
     if erased > 0 {
         bar::say(&format!(
             "warning: erased values: {erased}; they are empty here, and only NDJSON has their marks"

@@ -5,7 +5,7 @@ use std::{io::Write, time::Duration};
 use proof::proof::key::VerifierKey;
 use store::archive::Epoch;
 use tokio::runtime::Runtime;
-use verify::{Archived, Note, Progress, Report, digests::DigestCheck};
+use verify::{Archived, Note, Progress, Report, Walked, digests::DigestCheck};
 
 use super::{
     VerifyArgs,
@@ -27,10 +27,12 @@ pub(super) fn verify<W: Write>(
     let store = place::open(place, &args.config, timeout)?;
     let runtime = runtime_beside()?;
     let epoch = args.epoch.map(Epoch);
-    let archived = runtime.block_on(Archived::open_epoch(store, epoch)).map_err(failure)?;
-    let signers = keys_named_by(archived.boundary());
-    let named = if args.key.is_empty() { signers.clone() } else { Vec::new() };
-    let keys = if args.key.is_empty() { &named } else { &args.key };
+    let mut archived = runtime.block_on(Archived::open_epoch(store, epoch)).map_err(failure)?;
+    let keys_of = |archived: &Archived| match args.key.is_empty() {
+        true => keys_named_by(archived.boundary()),
+        false => args.key.clone(),
+    };
+    let keys = keys_of(&archived);
     if keys.is_empty() && !args.checkpoint.is_empty() {
         return Err(Failure::Usage(match archived.entries() {
             [] => format!(
@@ -40,15 +42,24 @@ pub(super) fn verify<W: Write>(
             _ => format!("{place} does not say who signs for it: give --key"),
         }));
     }
-    let mut notes: Vec<Note> =
-        args.checkpoint.iter().map(|path| note(path, keys)).collect::<Result<_, Failure>>()?;
-    notes.extend(notes_within(&runtime, &archived, keys)?);
-    let digests = DigestCheck::default();
-    let check =
-        |threads, progress: &Progress| archived.verify(runtime.handle(), &notes, threads, progress, &digests);
-    let verified = bar::beside(archived.records(), check);
+    let given: Vec<Note> =
+        args.checkpoint.iter().map(|path| note(path, &keys)).collect::<Result<_, Failure>>()?;
+    let (digests, mut walked) = (DigestCheck::default(), Walked::default());
+    let verified = loop {
+        let mut notes = given.clone();
+        notes.extend(notes_within(&runtime, &archived, &keys_of(&archived))?);
+        let verified = bar::beside(archived.records() - walked.records(), |threads, progress: &Progress| {
+            archived.verify_live(&mut walked, runtime.handle(), &notes, threads, progress, &digests)
+        });
+        match verified.transpose() {
+            Some(verified) => break verified,
+            None => archived = runtime.block_on(archived.reopen()).map_err(failure)?,
+        }
+    };
     let (report, digests) = digests.finish(verified).map_err(failure)?;
-    let segment = |number| archived.segment(runtime.handle(), number);
+    let signers = keys_named_by(archived.boundary());
+    let named = if args.key.is_empty() { signers.clone() } else { Vec::new() };
+    let segment = |number| archived.verified_segment(&walked, runtime.handle(), number);
     let heads = args.key_map.then(|| heads::check(args, &report, segment)).transpose()?;
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));

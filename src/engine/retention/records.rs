@@ -133,7 +133,7 @@ impl Retainer {
         let state = Arc::new(Box::pin(self.state_at(seq)).await?);
         let mut known = self.shared().state.lock();
         if known.seq < state.seq {
-            ledger.sealed().note_removal(state.last_removal.map(Seq));
+            ledger.sealed().note_removal(&state);
             *known = state;
         }
         Ok(known.clone())

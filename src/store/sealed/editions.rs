@@ -7,6 +7,7 @@ use std::{
 
 use proof::{
     error::{Error, Result},
+    retention::{Horizons, Retention},
     types::{SegmentId, Seq},
 };
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -24,6 +25,8 @@ pub(super) struct Editions {
     unlawful: BTreeSet<(SegmentId, u32)>,
     /// The position of the newest record of a removal.
     last_removal: Option<Seq>,
+    /// How far events have expired by that record.
+    horizons: Arc<Horizons>,
 }
 
 impl Sealed {
@@ -82,9 +85,17 @@ impl Sealed {
         std::mem::take(&mut self.editions.lock().unchecked)
     }
 
-    /// Notes the position of the newest record of a removal.
-    pub fn note_removal(&self, seq: Option<Seq>) {
-        self.editions.lock().last_removal = seq;
+    /// Notes what the newest state of retention has removed.
+    pub fn note_removal(&self, state: &Retention) {
+        let mut editions = self.editions.lock();
+        (editions.last_removal, editions.horizons) =
+            (state.last_removal.map(Seq), Arc::new(state.expired.clone()));
+    }
+
+    /// How far events have expired. Files may still have them.
+    #[must_use]
+    pub fn horizons(&self) -> Arc<Horizons> {
+        Arc::clone(&self.editions.lock().horizons)
     }
 
     /// Whether records were removed at or after a position, so that the ledger as it was there cannot be read whole.

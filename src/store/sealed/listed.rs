@@ -129,6 +129,14 @@ impl ListedSegment {
         self.row.edition
     }
 
+    /// Whether all of its events have expired; `true` is certain. With keys of clients, the row cannot tell.
+    #[must_use]
+    pub fn has_wholly_expired(&self) -> bool {
+        // Only events can be removed then, and an erased one counts half as much as an expired one.
+        let Row { flags, edition, keyless, .. } = &self.row;
+        !flags.has_client_keys && *edition > 0 && u64::from(*edition) == 2 * u64::from(*keyless)
+    }
+
     /// What the segment's search filter is known by: each edition has its own.
     #[must_use]
     pub fn filter_digest(&self) -> [u8; 32] {

@@ -42,6 +42,7 @@ mod prefetch;
 mod reads;
 pub mod record;
 mod records;
+mod removed_before;
 mod run;
 mod scan;
 mod segment;

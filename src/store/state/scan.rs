@@ -6,7 +6,6 @@ use base::memory::Meter;
 use bytes::Bytes;
 use proof::{
     error::Result,
-    stream_name::own_prefix,
     types::{Op, Seq, end_of_unlisted},
 };
 
@@ -16,6 +15,7 @@ use super::{
     memtable::Memtable,
     newer_keys::NewerKeys,
     record::{Page, Record, Scan},
+    removed_before::RemovedBefore,
     values::{Values, without_value},
     view::View,
 };
@@ -53,6 +53,7 @@ impl State {
         let (mut bytes, mut visited) = (0, 0);
         let mut last = Bytes::new();
         let (mut missing, mut newer) = (Missing::default(), NewerKeys::default());
+        let mut removed = RemovedBefore::new(self, position);
         while let Some((key, newest_sealed)) = keys.next()? {
             if let Some(end) = end_of_unlisted(&key).filter(|_| end_of_unlisted(&scan.prefix).is_none()) {
                 // One seek, however many audit records there are.
@@ -71,8 +72,9 @@ impl State {
                 page.next = Some(last);
                 break;
             }
-            let version =
-                view.live_version(sealed, &key, newest_sealed, position, (values, meter), &mut newer);
+            let version = view
+                .live_version(sealed, &key, newest_sealed, position, (values, meter), &mut newer)
+                .or_else(|error| removed.excuse(&key, newest_sealed, error, meter).map(|()| None));
             // Reading the page again would need all of its blocks at once. The next page begins with the download.
             if visited > 0
                 && missing.is_empty()
@@ -144,17 +146,7 @@ impl View {
                 } else if values == Values::Skip {
                     Some(without_value(key, newest.seq, Op::Put))
                 } else {
-                    match sealed.record_with(newest.seq, meter) {
-                        // Only an event can be removed while it is its key's newest version. A scan of the present gives what remains.
-                        Err(error)
-                            if error.removal().is_some()
-                                && own_prefix(key, newest.seq).is_some()
-                                && !sealed.has_removal_from(position) =>
-                        {
-                            None
-                        }
-                        record => record?,
-                    }
+                    sealed.record_with(newest.seq, meter)?
                 }
             }
             (None, Some(_)) => newer.version_below(sealed, key, position, values, meter)?,

@@ -135,7 +135,13 @@ impl Archived {
             if number > 0 && entry.end_seq.0 > size {
                 break;
             }
-            let segment = Cold::open(self.store.clone(), &entry.object, &entry.digest).await?;
+            let segment = match Cold::open(self.store.clone(), &entry.object, &entry.digest).await {
+                Ok(segment) => segment,
+                Err(error) => {
+                    let now = self.replacement(entry).await.ok_or(error)?;
+                    Cold::open(self.store.clone(), &now.object, &now.digest).await?
+                }
+            };
             keys.extend(named(&segment.summary().boundary));
         }
         Ok(keys)

@@ -2,14 +2,14 @@
 //!
 //! Threads take segments in order and finish them in any; the chain is followed behind them without a gap.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proof::{
     error::{Code, Error, Result},
     proof::Hash,
 };
 use store::{
-    archive::{Entry, Manifest, layout},
+    archive::{Entry, layout},
     segment::{Loss, Segment, SegmentSummary},
 };
 use tokio::runtime::Handle;
@@ -29,31 +29,33 @@ const THREADS_MIN: usize = 2;
 /// What a segment says of itself, the roots that checkpoints need, and its links.
 type Verified = (SegmentSummary, Vec<(u64, Hash)>, Links, Option<Loss>);
 
-/// Verifies every segment on `threads` threads, two at least. What was found, where nothing is wrong.
+/// Verifies the segments that `found` has not passed on `threads` threads, two at least.
 ///
 /// # Errors
 /// [`Code::Corrupt`] with the first object that is damaged; others as the store's and those of `keeper`.
-pub(super) fn all(
+pub(super) fn rest(
     archived: &Archived,
+    found: &mut Walked,
     runtime: &Handle,
     threads: usize,
     sizes: Vec<u64>,
     progress: &Progress,
     keeper: &impl Keeper,
-) -> Result<Walked> {
-    let walk = Walk { archived, runtime, keeper, sizes, progress };
-    let mut found = Walked::default();
-    let segment = |number| walk.segment(number);
-    in_turn::all(archived.entries.len() as u64, threads.max(THREADS_MIN), segment, |number, verified| {
+) -> Result<()> {
+    let walk = Walk { archived, runtime, keeper, sizes, progress, follows_editions: found.follows_editions };
+    let first = found.chain.segments;
+    let count = (archived.entries.len() as u64).saturating_sub(first);
+    let segment = |nth| walk.segment(first + nth);
+    in_turn::all(count, threads.max(THREADS_MIN), segment, |nth, (verified, is_replaced)| {
         let (summary, roots, links, loss) = verified;
+        found.replaced.extend(is_replaced.then_some(first + nth));
         found.losses.extend(loss);
         found.roots.extend(roots);
         found.links.extend(links);
         found.raw_bytes = found.raw_bytes.saturating_add(summary.raw_bytes);
-        found.waiting.insert(number, summary);
-        walk.follow(&mut found)
-    })?;
-    Ok(found)
+        found.waiting.insert(first + nth, summary);
+        walk.follow(found).map_err(|(number, error)| (number - first, error))
+    })
 }
 
 /// What threads share.
@@ -63,11 +65,16 @@ struct Walk<'a, K> {
     keeper: &'a K,
     sizes: Vec<u64>,
     progress: &'a Progress,
+    follows_editions: bool,
 }
 
 /// What a walk has found.
 #[derive(Default)]
-pub(super) struct Walked {
+#[doc(hidden)]
+pub struct Walked {
+    /// Whether the walk takes a later edition in the place of an object that is gone, and for which segments it has.
+    pub(super) follows_editions: bool,
+    pub(super) replaced: BTreeSet<u64>,
     /// Roots in the middle of segments.
     pub(super) roots: BTreeMap<u64, Hash>,
     pub(super) links: Links,
@@ -81,6 +88,14 @@ pub(super) struct Walked {
     pub(super) losses: Vec<Loss>,
 }
 
+impl Walked {
+    /// How many records have been verified.
+    #[must_use]
+    pub const fn records(&self) -> u64 {
+        self.chain.end_seq.0
+    }
+}
+
 impl<K: Keeper> Walk<'_, K> {
     /// Goes on behind the last one without a gap.
     fn follow(&self, found: &mut Walked) -> Result<(), (u64, Error)> {
@@ -92,74 +107,77 @@ impl<K: Keeper> Walk<'_, K> {
         }
     }
 
-    /// Verifies a segment.
-    fn segment(&self, number: u64) -> Result<Verified> {
-        let entry = self.archived.entry(number)?;
-        if let Some(segment) = self.keeper.at_hand(entry)?.filter(|segment| !segment.is_salvaged()) {
-            match self.verify(entry, &segment) {
+    /// Verifies a segment, and says whether a later edition has taken the place of its object.
+    fn segment(&self, number: u64) -> Result<(Verified, bool)> {
+        let Self { archived, runtime, sizes, progress, .. } = self;
+        let listed = archived.entry(number)?;
+        if let Some(segment) = self.keeper.at_hand(listed)?.filter(|segment| !segment.is_salvaged()) {
+            match verify(archived, listed, &segment, sizes, progress) {
                 Err(error) if error.code() == Code::Corrupt => {
                     base::warn!(%error, "what was in place is damaged: it is fetched again");
                 }
-                outcome => return outcome,
+                outcome => return Ok((outcome?, false)),
             }
         }
-        let segment = match self.archived.segment(self.runtime, number) {
-            Err(_) if self.is_replaced(entry) => {
-                return Err(crate::removals::rewritten(entry.object.segment));
+        let (entry, segment) = match self.follows_editions {
+            true => archived.fetch_newest(runtime, listed)?,
+            false => (listed.clone(), self.fetch_listed(listed)?),
+        };
+        let outcome = verify(archived, &entry, &segment, sizes, progress)?;
+        self.keeper.keep(&entry, &segment)?;
+        Ok((outcome, entry.object != listed.object))
+    }
+
+    /// Fetches this very object, or what is left of it.
+    fn fetch_listed(&self, entry: &Entry) -> Result<Segment> {
+        match self.archived.fetch(self.runtime, entry) {
+            Err(_) if self.runtime.block_on(self.archived.replacement(entry)).is_some() => {
+                Err(crate::removals::rewritten(entry.object.segment))
             }
             Err(error) if self.archived.skips_damage && error.code() == Code::Corrupt => {
-                self.runtime.block_on(self.archived.salvage(entry))?
+                self.runtime.block_on(self.archived.salvage(entry))
             }
-            segment => segment?,
-        };
-        let outcome = self.verify(entry, &segment)?;
-        self.keeper.keep(entry, &segment)?;
-        Ok(outcome)
+            segment => segment,
+        }
     }
+}
 
-    /// Whether the manifest names another object by now.
-    fn is_replaced(&self, entry: &Entry) -> bool {
-        let manifest = Manifest::new(self.archived.store.clone(), entry.ledger, entry.epoch);
-        self.runtime
-            .block_on(manifest.entry_with(entry.object.segment, &entry.digest))
-            .is_ok_and(|now| now.object != entry.object)
-    }
-
-    fn verify(&self, entry: &Entry, segment: &Segment) -> Result<Verified> {
-        let summary = segment.summary();
-        let digest = if summary.digest == entry.digest { entry.digest } else { segment.original_digest()? };
-        let says = (entry.object.segment, entry.first_seq, entry.end_seq, entry.last_log, entry.digest);
-        let is = (summary.id(), summary.head.first_seq, summary.end_seq, summary.last_log, digest);
-        if says != is || entry.root_after != summary.root_after {
-            let name = layout::entry(self.archived.epoch, entry.object.segment);
-            let what = format!(
-                "{name} in {} says other things of its segment than the segment does: one of them was put in the \
+/// Verifies that a segment is whole, and is the one of its entry. Finds the roots at those `sizes` that lie in it.
+pub(super) fn verify(
+    archived: &Archived,
+    entry: &Entry,
+    segment: &Segment,
+    sizes: &[u64],
+    progress: &Progress,
+) -> Result<Verified> {
+    let summary = segment.summary();
+    let digest = if summary.digest == entry.digest { entry.digest } else { segment.original_digest()? };
+    let says = (entry.object.segment, entry.first_seq, entry.end_seq, entry.last_log, entry.digest);
+    let is = (summary.id(), summary.head.first_seq, summary.end_seq, summary.last_log, digest);
+    if says != is || entry.root_after != summary.root_after {
+        let name = layout::entry(archived.epoch, entry.object.segment);
+        let what = format!(
+            "{name} in {} says other things of its segment than the segment does: one of them was put in the \
                  place of another",
-                self.archived.store.place()
-            );
-            return Err(Error::new(Code::Corrupt, what));
-        }
-        let mut roots = Roots::new(&summary.frontier_before, summary.end_seq.0, &self.sizes);
-        let (mut seen, mut told) = (0, 0);
-        let verified = segment.verify(|leaf_hash| {
-            roots.leaf(leaf_hash);
-            seen += 1;
-            if seen - told == TICK_RECORDS {
-                self.progress.add(TICK_RECORDS);
-                told = seen;
-            }
-        });
-        if let Err(error) = verified {
-            self.progress.take_back(told);
-            return Err(error);
-        }
-        self.progress.add(seen - told);
-        let summary = SegmentSummary { high_subtrees: Vec::new(), boundary: Vec::new(), ..summary.clone() };
-        Ok((
-            summary,
-            roots.found(segment)?,
-            links::within(segment, &self.archived.path(entry))?,
-            segment.loss()?,
-        ))
+            archived.store.place()
+        );
+        return Err(Error::new(Code::Corrupt, what));
     }
+    let mut roots = Roots::new(&summary.frontier_before, summary.end_seq.0, sizes);
+    let (mut seen, mut told) = (0, 0);
+    let verified = segment.verify(|leaf_hash| {
+        roots.leaf(leaf_hash);
+        seen += 1;
+        if seen - told == TICK_RECORDS {
+            progress.add(TICK_RECORDS);
+            told = seen;
+        }
+    });
+    if let Err(error) = verified {
+        progress.take_back(told);
+        return Err(error);
+    }
+    progress.add(seen - told);
+    let summary = SegmentSummary { high_subtrees: Vec::new(), boundary: Vec::new(), ..summary.clone() };
+    Ok((summary, roots.found(segment)?, links::within(segment, &archived.path(entry))?, segment.loss()?))
 }

@@ -12,10 +12,10 @@ use tokio::sync::mpsc::Sender;
 use super::{
     files,
     fingerprint::{Digest, Prefix},
-    ids::Ids,
+    ids::{Id, Ids},
     plan::Step,
     scan::{Input, decode},
-    state::{Content, Mark},
+    state::{Content, Mark, RememberedIds},
 };
 use crate::cli::{
     Failure,
@@ -28,16 +28,18 @@ use crate::cli::{
 /// A request ends with the event that makes it this large.
 const REQUEST_BYTES: usize = 4 << 20;
 
+/// Without events, it only has ids to remember.
 #[derive(Debug)]
 pub(super) struct Request {
     pub(super) events: Draft,
     pub(super) content: Content,
     pub(super) marks: Vec<Mark>,
+    pub(super) ids: Option<RememberedIds>,
 }
 
 impl Request {
     fn new() -> Self {
-        Self { events: Draft::new(), content: Content::default(), marks: Vec::new() }
+        Self { events: Draft::new(), content: Content::default(), marks: Vec::new(), ids: None }
     }
 }
 
@@ -47,8 +49,9 @@ struct Reader<'a> {
     next: Request,
     /// The size of `next` at each of its marks.
     mark_ends: Vec<u64>,
-    last_file_id: u64,
     ids: Option<Ids>,
+    /// The ids that the state file gets with `next`.
+    next_ids: Vec<Id>,
 }
 
 /// Sends the requests for `inputs`, each of which has its step. Ends early if the receiver is closed.
@@ -56,17 +59,19 @@ pub(super) fn read(
     args: &ImportArgs,
     inputs: &[(Input, Step)],
     requests: &Sender<Request>,
-    ids: Option<Ids>,
+    mut ids: Option<Ids>,
 ) -> Result<(), Failure> {
-    let last_file_id = real_env().rng.next_u64();
-    let mut reader =
-        Reader { args, requests, next: Request::new(), mark_ends: Vec::new(), last_file_id, ids };
-    for members in inputs.chunk_by(|(a, _), (b, _)| a.file == b.file) {
-        if members.iter().any(|(_, step)| matches!(step, Step::Send { .. })) {
-            let path = members[0].0.path.display();
-            reader.file(members).map_err(|error| Failure::Undecided(format!("{path}: {error}")))?;
-        }
+    // First, because an earlier file may have another event with the id of a removed one.
+    if let Some(ids) = ids.as_mut().filter(|ids| inputs.iter().any(|(input, _)| ids.may_recall(input))) {
+        each_to_send(args, inputs, &mut |input, _, _, text| recall(args, ids, input, text))?;
     }
+    let (mark_ends, next_ids) = Default::default();
+    let mut reader = Reader { args, requests, next: Request::new(), mark_ends, ids, next_ids };
+    let mut last_file_id = real_env().rng.next_u64();
+    each_to_send(args, inputs, &mut |input, file, stored, text| {
+        last_file_id = last_file_id.wrapping_add(1);
+        reader.input(input, file.unwrap_or(last_file_id), stored, text)
+    })?;
     reader.ids.iter().for_each(Ids::warn);
     reader.send().map_err(|error| Failure::Undecided(error.to_string()))
 }
@@ -75,29 +80,56 @@ fn changed() -> io::Error {
     io::Error::other("the file was replaced or rewritten after it was checked")
 }
 
-impl Reader<'_> {
-    fn file(&mut self, members: &[(Input, Step)]) -> io::Result<()> {
-        let (checked, _) = &members[0];
-        let file = File::open(&checked.path)?;
-        let about = file.metadata()?;
-        if files::identity(&about) != checked.source.identity || about.len() < checked.source.file_bytes {
-            return Err(changed());
-        }
-        let mut members = members.iter();
-        let choice = &mut input::files::Choice { excluded: &self.args.exclude, warn: &mut |_, _| {} };
-        input::files::for_each_chosen(file.take(checked.source.file_bytes), choice, &mut |_, text| {
-            match members.next() {
-                Some((input, Step::Send { file, stored })) => {
-                    self.last_file_id = self.last_file_id.wrapping_add(1);
-                    self.input(input, file.unwrap_or(self.last_file_id), *stored, text)
-                }
-                Some(_) => io::copy(text, &mut io::sink()).map(drop),
-                None => Err(changed()),
-            }
-        })?;
-        members.next().map_or(Ok(()), |_| Err(changed()))
-    }
+/// Takes an input, the fields of its [`Step::Send`], and its text.
+type Visit<'a> = dyn FnMut(&Input, Option<u64>, Prefix, &mut dyn BufRead) -> io::Result<()> + 'a;
 
+fn each_to_send(args: &ImportArgs, inputs: &[(Input, Step)], visit: &mut Visit<'_>) -> Result<(), Failure> {
+    for members in inputs.chunk_by(|(a, _), (b, _)| a.file == b.file) {
+        if members.iter().any(|(_, step)| matches!(step, Step::Send { .. })) {
+            let path = members[0].0.path.display();
+            each_in_file(args, members, visit)
+                .map_err(|error| Failure::Undecided(format!("{path}: {error}")))?;
+        }
+    }
+    Ok(())
+}
+
+fn each_in_file(args: &ImportArgs, members: &[(Input, Step)], visit: &mut Visit<'_>) -> io::Result<()> {
+    let (checked, _) = &members[0];
+    let file = File::open(&checked.path)?;
+    let about = file.metadata()?;
+    if files::identity(&about) != checked.source.identity || about.len() < checked.source.file_bytes {
+        return Err(changed());
+    }
+    let mut members = members.iter();
+    let choice = &mut input::files::Choice { excluded: &args.exclude, warn: &mut |_, _| {} };
+    input::files::for_each_chosen(
+        file.take(checked.source.file_bytes),
+        choice,
+        &mut |_, text| match members.next() {
+            Some((input, Step::Send { file, stored })) => visit(input, *file, *stored, text),
+            Some(_) => io::copy(text, &mut io::sink()).map(drop),
+            None => Err(changed()),
+        },
+    )?;
+    members.next().map_or(Ok(()), |_| Err(changed()))
+}
+
+/// Finds the ids of removed events in an input.
+fn recall(args: &ImportArgs, ids: &mut Ids, input: &Input, text: &mut dyn BufRead) -> io::Result<()> {
+    let (form, mut expired) =
+        (args.form(&input.path, input.source.member.as_deref()), ids.expired_events(input));
+    decode(Decoder::new(form), text, |_, events| {
+        for (_, _, event) in events.operations() {
+            ids.recall(event, expired > 0);
+            expired = expired.saturating_sub(1);
+        }
+        Ok(())
+    })
+    .map(drop)
+}
+
+impl Reader<'_> {
     fn input(&mut self, input: &Input, file: u64, stored: Prefix, text: &mut dyn BufRead) -> io::Result<()> {
         let form = self.args.form(&input.path, input.source.member.as_deref());
         let mut read = Prefix::default();
@@ -115,7 +147,9 @@ impl Reader<'_> {
                 if before.events == stored.events && before != stored {
                     return Err(changed());
                 }
-                if self.ids.as_mut().is_some_and(|ids| !ids.is_new(event)) {
+                let (is_new, id) = self.ids.as_mut().map_or((true, None), |ids| ids.note(event));
+                if !is_new {
+                    self.next_ids.extend(id);
                     continue;
                 }
                 if self.next.events.bytes() >= REQUEST_BYTES {
@@ -129,6 +163,7 @@ impl Reader<'_> {
                     .put(EVENT_KEY, event)
                     .map_err(|error| io::Error::other(error.to_string()))?;
                 self.next.content.add(digest);
+                self.next_ids.extend(id);
             }
             Ok(())
         })?;
@@ -149,7 +184,8 @@ impl Reader<'_> {
         for (mark, end) in request.marks.iter_mut().zip(self.mark_ends.drain(..)) {
             mark.followed_by = request.content.events - end;
         }
-        if request.events.is_empty() {
+        request.ids = self.ids.as_ref().and_then(|ids| ids.to_remember(&std::mem::take(&mut self.next_ids)));
+        if request.events.is_empty() && request.ids.is_none() {
             return Ok(());
         }
         self.requests.blocking_send(request).map_err(|_| io::Error::other("the import has ended"))

@@ -38,7 +38,7 @@ pub(in crate::cli::import) fn run<W: Write>(
     };
     let (mut ids, mut repeated) = (Ids::new(args)?, 0);
     let preview = &mut |key: &[u8], value: &[u8]| {
-        repeated += u64::from(ids.as_mut().is_some_and(|ids| !ids.is_new(value)));
+        repeated += u64::from(ids.as_mut().is_some_and(|ids| !ids.note(value).0));
         if first.len() < SHOWN_EVENTS {
             first.push(if is_events { shown(value) } else { format!("{} = {}", shown(key), shown(value)) });
         }

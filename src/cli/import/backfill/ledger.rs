@@ -12,7 +12,7 @@ use super::{
     fingerprint::Digest,
     state::{Batch, Content, Line, State},
 };
-use crate::cli::{Failure, patience::until_answered};
+use crate::cli::{Failure, bar, patience::until_answered};
 
 const PAGE_EVENTS: u64 = 10_000;
 
@@ -38,6 +38,12 @@ impl Ledger {
             end => Some(end?.0),
         };
         Ok(Self { client, stream, server, cluster, end })
+    }
+
+    /// The position behind the stream's expired events. The API key has to be one that may read.
+    pub(super) async fn expired_before(&self) -> Result<u64, ClientError> {
+        let filter = RecordFilter { stream: Some(self.stream.clone()), ..RecordFilter::default() };
+        Ok(until_answered(async || self.client.expired_before(&filter).await).await?.0)
     }
 
     pub(super) fn was_sent(&self, batch: &Batch) -> bool {
@@ -66,6 +72,13 @@ impl Ledger {
             }
         }
         let Some((id, last_seq)) = found else { return Ok(None) };
+        if !self.was_sent(&state.batches[&id]) && last_seq < self.expired_before().await? {
+            bar::say(&format!(
+                "warning: the state file has imports into another cluster, at positions where events of {} have expired here. \
+                 They count as stored; if this ledger was not restored from that one, give another --state",
+                self.stream
+            ));
+        }
         if state.last_seq(id).is_none() {
             state.note(Line::Stored { id, last_seq: Some(last_seq) })?;
         }
@@ -111,7 +124,7 @@ impl Ledger {
     /// The position of the batch's last event, which is `last_seq` if the batch was acknowledged.
     async fn find(&self, batch: &Batch, last_seq: Option<u64>) -> Result<Option<u64>, ClientError> {
         let found = match last_seq {
-            None => self.search(batch.content, batch.from_seq, u64::MAX).await,
+            None => self.search_unanswered(batch).await,
             Some(last) if self.ends_at(batch, last).await? => {
                 self.search(batch.content, (last + 1).saturating_sub(batch.content.events), last + 1).await
             }
@@ -120,34 +133,47 @@ impl Ledger {
         or_if_removed(found, last_seq)
     }
 
+    /// Looks for a batch whose position is not known. Removed events must not end that search: they may be another sender's.
+    async fn search_unanswered(
+        &self,
+        Batch { content, from_seq, .. }: &Batch,
+    ) -> Result<Option<u64>, ClientError> {
+        let (mut window, mut from) = (Window::default(), Seq(*from_seq));
+        while Some(from.0) < self.end {
+            let page = until_answered(async || {
+                self.client.read_remains(&self.stream, from, PAGE_EVENTS as usize).await
+            })
+            .await?;
+            for (event, mark) in page.events.iter().filter(|(event, _)| Some(event.seq.0) < self.end) {
+                if window.push(event.seq.0, mark.is_none().then(|| Digest::of(&event.value)), *content) {
+                    return Ok(Some(event.seq.0));
+                }
+            }
+            if page.next >= page.end {
+                break;
+            }
+            from = page.next;
+        }
+        Ok(None)
+    }
+
     /// Looks for these events at consecutive positions in `from..to`, and returns the last position.
     async fn search(&self, content: Content, mut from: u64, to: u64) -> Result<Option<u64>, ClientError> {
         // A read from position 0 leaves expired events out instead of failing.
         if from == 0
-            && to < u64::MAX
             && let Err(error) = self.client.get_json("/api/v1/records/0").await
             && error.is_removed()
         {
             return Err(error);
         }
         let to = to.min(self.end.unwrap_or_default());
-        let (mut window, mut sum, mut next_seq) = (VecDeque::new(), 0u128, from);
+        let mut window = Window::default();
         while from < to {
             let limit = (to - from).min(PAGE_EVENTS) as usize;
             let page = until_answered(async || self.client.read_events(&self.stream, Seq(from), limit).await)
                 .await?;
             for event in page.events.iter().filter(|event| event.seq.0 < to) {
-                if event.seq.0 != next_seq {
-                    window.clear();
-                    sum = 0;
-                }
-                let digest = Digest::of(&event.value);
-                window.push_back(digest.0);
-                (sum, next_seq) = (sum.wrapping_add(digest.0), event.seq.0 + 1);
-                if window.len() as u64 > content.events {
-                    sum = sum.wrapping_sub(window.pop_front().unwrap_or_default());
-                }
-                if (Content { events: window.len() as u64, sum: Digest(sum), last: digest }) == content {
+                if window.push(event.seq.0, Some(Digest::of(&event.value)), content) {
                     return Ok(Some(event.seq.0));
                 }
             }
@@ -160,10 +186,70 @@ impl Ledger {
     }
 }
 
+/// The last events of a stream that are at consecutive positions, as many as a batch has.
+#[derive(Default)]
+struct Window {
+    digests: VecDeque<u128>,
+    sum: u128,
+    next_seq: u64,
+    last_erased: Option<u64>,
+}
+
+impl Window {
+    /// Takes the next event, without a digest if it is erased. Says whether the window is the batch with this content.
+    fn push(&mut self, seq: u64, digest: Option<Digest>, content: Content) -> bool {
+        if seq != self.next_seq {
+            *self = Self::default();
+        }
+        let summand = digest.unwrap_or_default().0;
+        self.digests.push_back(summand);
+        (self.sum, self.next_seq) = (self.sum.wrapping_add(summand), seq.saturating_add(1));
+        if self.digests.len() as u64 > content.events {
+            self.sum = self.sum.wrapping_sub(self.digests.pop_front().unwrap_or_default());
+        }
+        if digest.is_none() {
+            self.last_erased = Some(seq);
+        }
+        // With an erased event the sum is unknown, and the length and the last event have to do.
+        let has_erased = self.last_erased.is_some_and(|erased| seq - erased < content.events);
+        self.digests.len() as u64 == content.events
+            && digest == Some(content.last)
+            && (has_erased || Digest(self.sum) == content.sum)
+    }
+}
+
 /// An acknowledged batch counts as stored where retention has removed its events, or an import would bring them back.
 fn or_if_removed(
     found: Result<Option<u64>, ClientError>,
     last_seq: Option<u64>,
 ) -> Result<Option<u64>, ClientError> {
     found.or_else(|error| if error.is_removed() { Ok(last_seq) } else { Err(error) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_batch_is_found_although_one_of_its_events_is_erased() {
+        let mut content = Content::default();
+        b"abc".iter().for_each(|event| content.add(Digest::of(&[*event])));
+        // A letter is an event, `_` an erased one, and a space a record of another stream.
+        for (stream, found) in [
+            ("xabcx", Some(3)),
+            ("_abc", Some(3)),
+            ("a_c", Some(2)),
+            ("_xbc", None),
+            ("a _c", None),
+            ("ab_", None),
+            ("ab c", None),
+        ] {
+            let (mut window, mut events) =
+                (Window::default(), (0..).zip(stream.bytes()).filter(|(_, event)| *event != b' '));
+            let last = events.find(|(seq, event)| {
+                window.push(*seq, (*event != b'_').then(|| Digest::of(&[*event])), content)
+            });
+            assert_eq!(last.map(|(seq, _)| seq), found, "{stream}");
+        }
+    }
 }

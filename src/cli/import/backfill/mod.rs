@@ -212,7 +212,7 @@ impl Backfill {
         let inputs = Scan { args, known: &known, runs, stop, warnings: &mut warnings, preview }.run(paths)?;
         let mut ids = Ids::new(args)?;
         let steps = match &mut ids {
-            Some(ids) => runtime.block_on(ids.load(&writer.ledger)).map(|()| plan::by_ids(&inputs))?,
+            Some(ids) => runtime.block_on(ids.load(writer)).map(|()| plan::by_ids(&inputs))?,
             None => plan(&inputs, &known, args.again, &mut warnings)?,
         };
         drop(warnings);
@@ -277,13 +277,17 @@ impl Backfill {
     ) -> Result<bool, Failure> {
         thread::scope(|scope| {
             let (sender, mut requests) = mpsc::channel(CHUNKS_AHEAD);
-            let args = &self.args;
+            let (args, last_event) = (&self.args, ids.as_ref().and_then(|ids| ids.last_event));
             let reader = scope.spawn(move || batches::read(args, inputs, &sender, ids));
             while let Some(request) = requests.blocking_recv() {
                 if self.stop.load(Ordering::Relaxed) {
                     return Err(interrupted());
                 }
                 let events = request.content.events;
+                if events == 0 {
+                    request.ids.zip(last_event).map_or(Ok(()), |(ids, last)| writer.remember(ids, last))?;
+                    continue;
+                }
                 match runtime.block_on(writer.send(request))? {
                     Outcome::Added => _ = self.added.fetch_add(events, Ordering::Relaxed),
                     Outcome::Replayed => {}

@@ -91,6 +91,18 @@ pub(super) struct Batch {
     pub(super) from_seq: u64,
     pub(super) content: Content,
     pub(super) marks: Vec<Mark>,
+    /// Only in the file: see [`State::each_remembered`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) ids: Option<RememberedIds>,
+}
+
+/// Ids that a ledger has once it has a batch, and that no earlier batch names.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RememberedIds {
+    /// The paths of `--id-field`.
+    pub(super) fields: Vec<String>,
+    /// Base64 of 16 bytes for each id.
+    pub(super) hashes: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -175,6 +187,22 @@ impl State {
         Ok(sources.into_values().collect())
     }
 
+    /// Reads the file again, and gives each batch's id with the ids of its events. They are too many to keep for every import.
+    pub(super) fn each_remembered(
+        &self,
+        mut take: impl FnMut(u64, RememberedIds) -> io::Result<()>,
+    ) -> Result<(), Failure> {
+        let mut read = || {
+            for line in BufReader::new(File::open(&self.path)?).split(b'\n').skip(1) {
+                if let Line::Send(Batch { id, ids: Some(ids), .. }) = serde_json::from_slice(&line?)? {
+                    take(id, ids)?;
+                }
+            }
+            Ok(())
+        };
+        read().map_err(|error: io::Error| Failure::Undecided(format!("{}: {error}", self.path.display())))
+    }
+
     fn can_follow(&self, line: &Line) -> bool {
         match line {
             Line::Send(batch) => {
@@ -189,7 +217,7 @@ impl State {
 
     fn apply(&mut self, line: Line) {
         match line {
-            Line::Send(batch) => _ = self.batches.insert(batch.id, batch),
+            Line::Send(batch) => _ = self.batches.insert(batch.id, Batch { ids: None, ..batch }),
             Line::Stored { id, last_seq } => _ = self.stored.insert(id, last_seq),
             Line::Finished(round) => _ = self.finished_rounds.insert(round),
         }

@@ -8,8 +8,9 @@ use base::env::real::real_env;
 
 use super::{
     batches::Request,
+    fingerprint::Digest,
     ledger::Ledger,
-    state::{Batch, Content, Line, Mark, State},
+    state::{Batch, Content, Line, Mark, RememberedIds, State},
 };
 use crate::cli::{Failure, bar, patience::until_written};
 
@@ -58,11 +59,12 @@ impl Writer {
     }
 
     pub(super) async fn send(&mut self, request: Request) -> Result<Outcome, Failure> {
-        let Request { events, content, marks } = request;
+        let Request { events, content, marks, ids } = request;
         let unanswered = std::mem::take(&mut self.unanswered);
         let earlier = unanswered.first().map(|id| &self.state.batches[id]);
         let key = earlier.map_or_else(new_key, |batch| batch.idempotency_key.clone());
-        let id = self.announce(key.clone(), content, marks)?;
+        let earlier_from = earlier.map_or(u64::MAX, |batch| batch.from_seq);
+        let id = self.announce(key.clone(), content, marks, ids)?;
         let Ledger { client, stream, .. } = &self.ledger;
         let events = || events.operations().map(|(_, _, event)| event);
         let written =
@@ -82,14 +84,21 @@ impl Writer {
         if unanswered.is_empty() {
             return Ok(Outcome::Added);
         }
-        if !written.replayed && self.ledger.end.is_none() {
-            bar::say(&format!(
-                "warning: the API key cannot read {}, so the last request of the interrupted import was sent again; its \
-                 events are stored twice if it had arrived and the server's idempotency window has passed",
-                self.ledger.stream
-            ));
+        if written.replayed {
+            return Ok(Outcome::Replayed);
         }
-        Ok(if written.replayed { Outcome::Replayed } else { Outcome::Added })
+        let why = match self.ledger.end {
+            None => format!("the API key cannot read {}", self.ledger.stream),
+            Some(_) if self.ledger.expired_before().await.is_ok_and(|end| earlier_from < end) => {
+                format!("events of {} have expired", self.ledger.stream)
+            }
+            Some(_) => return Ok(Outcome::Added),
+        };
+        bar::say(&format!(
+            "warning: {why}, so the last request of the interrupted import was sent again; its events are stored twice if \
+             it had arrived and the server's idempotency window has passed"
+        ));
+        Ok(Outcome::Added)
     }
 
     /// Finds the unanswered batch that the server has, which is not the one with the content `refused`.
@@ -116,8 +125,20 @@ impl Writer {
     /// Remembers inputs that were stored without the state file. `last` is their last event.
     pub(super) fn adopt(&mut self, marks: Vec<Mark>, last: Content, last_seq: u64) -> Result<(), Failure> {
         self.unanswered.clear();
-        let id = self.announce(new_key(), last, marks)?;
+        let id = self.announce(new_key(), last, marks, None)?;
         self.acknowledge(id, Some(last_seq))
+    }
+
+    /// Remembers ids that the stream has without this import. A ledger that has `event` at its position has them, too.
+    pub(super) fn remember(
+        &mut self,
+        ids: RememberedIds,
+        (event, seq): (Digest, u64),
+    ) -> Result<(), Failure> {
+        self.unanswered.clear();
+        let id =
+            self.announce(new_key(), Content { events: 1, sum: event, last: event }, Vec::new(), Some(ids))?;
+        self.acknowledge(id, Some(seq))
     }
 
     fn announce(
@@ -125,6 +146,7 @@ impl Writer {
         idempotency_key: String,
         content: Content,
         marks: Vec<Mark>,
+        ids: Option<RememberedIds>,
     ) -> Result<u64, Failure> {
         let id = self.state.next_id();
         let before = self.state.branch(self.newest).find_map(|batch| self.state.last_seq(batch.id));
@@ -139,6 +161,7 @@ impl Writer {
             from_seq: before.map(|seq| seq.saturating_add(1)).max(self.ledger.end).unwrap_or_default(),
             content,
             marks,
+            ids,
         }))?;
         Ok(id)
     }

@@ -124,6 +124,7 @@ impl Searcher {
         let (source, (mut segments, unsealed)) =
             (Source::of(selector, &self.scope), self.segments_within(&(Seq(0)..self.end)));
         segments.retain(|listed| Zone::arrival_ns(0, listed.summary().last_timestamp_ms).end > since_ns);
+        let segments = self.unexpired(&source, segments).await?;
         let sink =
             LabelSets { bytes_max: self.caller.budget.size(Share::Searches) / 2, ..LabelSets::default() };
         let scan = Arc::new(Mutex::new(Scan::new(self, Wants::of(source.clone()), None, sink)));

@@ -14,6 +14,7 @@ mod caller;
 mod count;
 mod count_plan;
 mod driver;
+mod expired;
 mod filter;
 mod hits;
 mod labels;

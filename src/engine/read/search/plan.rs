@@ -20,7 +20,7 @@ use store::{
     segment::BlockRuns,
 };
 
-use super::{Order, Source, labels, overlap, segment_plan::SegmentPlan};
+use super::{Order, Source, expired::Expired, labels, overlap, segment_plan::SegmentPlan};
 
 /// The positions of a window that is read by position: at first, and at most.
 const WALK_POSITIONS: (u64, u64) = (256, 4_096);
@@ -113,9 +113,14 @@ pub(super) struct Planner {
     pub fetched_positions: Range<Seq>,
     segment: Option<SegmentPlan>,
     walk_positions: u64,
+    expired: Expired,
 }
 
 impl Planner {
+    pub(super) fn new(expired: Expired) -> Self {
+        Self { expired, ..Self::default() }
+    }
+
     /// Begins with these positions. What was fetched still holds.
     pub(super) fn start(&mut self, left: Range<Seq>) {
         (self.left, self.segment, self.walk_positions) = (left, None, WALK_POSITIONS.0);
@@ -187,6 +192,9 @@ impl Planner {
         {
             return Ok(self.skip(wants, &without));
         }
+        if events_only && let Some(expired) = self.expired_run(sealed, wants, segments, at)? {
+            return Ok(self.skip(wants, &expired));
+        }
         if let Some(selector) = &wants.labels
             && labels::rules_out(sealed, listed, &wants.source, selector)?
         {
@@ -229,6 +237,28 @@ impl Planner {
         Ok(Planned::Skipped)
     }
 
+    /// The positions of the segments from `at` on, in the search's order, whose wanted events have all expired. None if that at
+    /// `at` may have one.
+    fn expired_run(
+        &mut self,
+        sealed: &Sealed,
+        wants: &Wants,
+        segments: &[Arc<ListedSegment>],
+        at: usize,
+    ) -> Result<Option<Range<Seq>>> {
+        let (mut run, mut next) = (None::<Range<Seq>>, Some(at));
+        while let Some((number, listed)) = next.and_then(|next| Some((next, segments.get(next)?))) {
+            let positions = overlap(&self.left, &positions_of(listed));
+            if positions.is_empty() || !self.expired.covers(sealed, &wants.source, listed)? {
+                break;
+            }
+            let so_far = run.unwrap_or(positions.clone());
+            run = Some(so_far.start.min(positions.start)..so_far.end.max(positions.end));
+            next = step_from(number, 1, wants.order);
+        }
+        Ok(run)
+    }
+
     /// Positions from the last of `segments` on, in `order`, that have no event of the stream. None if that segment may have
     /// one.
     fn without_stream(
@@ -263,7 +293,7 @@ impl Planner {
 
     /// The segment at `at`, and the next ones whose filters the search will need from the archive.
     fn remote(
-        &self,
+        &mut self,
         sealed: &Sealed,
         wants: &Wants,
         pieces: &Plan,
@@ -272,14 +302,12 @@ impl Planner {
     ) -> Result<Vec<Arc<ListedSegment>>> {
         let mut remote = vec![Arc::clone(&segments[at])];
         for distance in 1..REMOTE_FILTERS_MAX {
-            let next = match wants.order {
-                Order::Ascending => Some(at + distance),
-                Order::Descending => at.checked_sub(distance),
-            };
+            let next = step_from(at, distance, wants.order);
             let Some(listed) = next.and_then(|next| segments.get(next)) else { break };
             let positions = overlap(&self.left, &positions_of(listed));
             let is_wanted = match &wants.source {
                 _ if positions.is_empty() => break,
+                source if self.expired.covers(sealed, source, listed)? => false,
                 Source::Stream(stream) => sealed.skip_to_stream(stream, positions.start)? < positions.end,
                 _ => true,
             };
@@ -288,6 +316,14 @@ impl Planner {
             }
         }
         Ok(remote)
+    }
+}
+
+/// The place of the segment that comes `distance` after that at `at`.
+const fn step_from(at: usize, distance: usize, order: Order) -> Option<usize> {
+    match order {
+        Order::Ascending => Some(at + distance),
+        Order::Descending => at.checked_sub(distance),
     }
 }
 

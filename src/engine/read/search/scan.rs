@@ -28,7 +28,9 @@ use store::{
 use tokio::time::Instant;
 
 use super::{
-    Searcher, Source, Stats, overlap,
+    Searcher, Source, Stats,
+    expired::Expired,
+    overlap,
     plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
     segment_plan::open_at,
     stream_name,
@@ -177,7 +179,7 @@ impl<S: Sink> Scan<S> {
             sink,
             stats: Stats::default(),
             wants,
-            planner: Planner::default(),
+            planner: Planner::new(Expired::of(&searcher.reader)),
             work_bytes: 0,
             scratch: searcher.caller.portion(Share::Fields),
             lacking_bytes: None,

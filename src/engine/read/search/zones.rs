@@ -52,6 +52,7 @@ impl Searcher {
         times: Range<i64>,
     ) -> Result<Vec<Zone>> {
         let (segments, unsealed) = self.segments_within(&positions);
+        let segments = self.unexpired(source, segments).await?;
         let mut zones = vec![Zone { positions: unsealed, times: times.clone() }];
         for some in segments.rchunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
             let (sealed, settings) = (Arc::clone(self.reader.state.sealed()), Arc::clone(clock.settings()));

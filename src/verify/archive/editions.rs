@@ -1,0 +1,92 @@
+//! Verifying an archive while retention replaces its objects by later editions.
+//!
+//! ```text
+//! an object is gone ─► its entry names another ─► that one is verified ─► after the walk: open again, verify what is new
+//! ```
+//!
+//! The record that allows a removal is archived before any object changes, but perhaps after the entries were read. So a walk
+//! that has met a later edition goes on to the archive's new end. A restore cannot do that, because its end is fixed.
+
+use proof::error::{Code, Error, Result};
+use store::{
+    archive::{Entry, Manifest},
+    segment::Segment,
+};
+use tokio::runtime::Handle;
+
+use super::{Archived, Walked, walk};
+use crate::{
+    digests::DigestCheck,
+    directory::{Note, Progress, Report, whole},
+};
+
+impl Archived {
+    /// As [`Archived::verify`], from where `walked` has come to, and with later editions in the place of objects that are gone. None
+    /// if there were any: then call this on the archive that [`Archived::reopen`] gives.
+    #[doc(hidden)]
+    pub fn verify_live(
+        &self,
+        walked: &mut Walked,
+        runtime: &Handle,
+        notes: &[Note],
+        threads: usize,
+        progress: &Progress,
+        digests: &DigestCheck,
+    ) -> Result<Option<Report>> {
+        let replaced_before = walked.replaced.len();
+        walked.follows_editions = true;
+        let report = whole(self.verify_behind(walked, runtime, notes, threads, progress, digests)?)?;
+        Ok((walked.replaced.len() == replaced_before).then_some(report))
+    }
+
+    /// The same epoch as it is now. It has to begin with the same entries, which keep their objects here.
+    #[doc(hidden)]
+    pub async fn reopen(&self) -> Result<Self> {
+        let mut now = Self::open_epoch(self.store.clone(), Some(self.epoch)).await?;
+        for (number, old) in self.entries.iter().enumerate() {
+            let Some(new) = now.entries.get_mut(number).filter(|new| is_of_same_segment(old, new)) else {
+                let place = self.store.place();
+                let what = format!(
+                    "entry {number} in {place} was changed or taken away while the archive was verified"
+                );
+                return Err(Error::new(Code::Corrupt, what));
+            };
+            new.object = old.object;
+        }
+        Ok(now)
+    }
+
+    /// Fetches a segment that `walked` has passed. An object that the walk may not have seen is verified.
+    #[doc(hidden)]
+    pub fn verified_segment(&self, walked: &Walked, runtime: &Handle, number: u64) -> Result<Segment> {
+        let listed = self.entry(number)?;
+        let (entry, segment) = self.fetch_newest(runtime, listed)?;
+        if entry.object != listed.object || walked.replaced.contains(&number) {
+            walk::verify(self, &entry, &segment, &[], &Progress::default())?;
+        }
+        Ok(segment)
+    }
+
+    /// Fetches an entry's segment, or the edition that has replaced it; gives it with its entry.
+    pub(super) fn fetch_newest(&self, runtime: &Handle, entry: &Entry) -> Result<(Entry, Segment)> {
+        let mut entry = entry.clone();
+        loop {
+            match self.fetch(runtime, &entry) {
+                Ok(segment) => return Ok((entry, segment)),
+                Err(error) => entry = runtime.block_on(self.replacement(&entry)).ok_or(error)?,
+            }
+        }
+    }
+
+    /// The entry as it is now, if it names another object.
+    pub(super) async fn replacement(&self, entry: &Entry) -> Option<Entry> {
+        let manifest = Manifest::new(self.store.clone(), entry.ledger, entry.epoch);
+        let now = manifest.entry(entry.object.segment).await.ok()??;
+        (now.object != entry.object && is_of_same_segment(entry, &now)).then_some(now)
+    }
+}
+
+/// A rewrite changes nothing of an entry but its object.
+fn is_of_same_segment(old: &Entry, new: &Entry) -> bool {
+    *old == Entry { object: old.object, ..new.clone() }
+}
