@@ -48,11 +48,14 @@ def is_json(text: str) -> bool:
 def filter_decodes_escapes(parting: Parting) -> bool:
     if not parting.stage.startswith(('|= "', '!= "')):
         return False
-    decoded = re.sub(
-        r'\\(u[0-9a-f]{4}|["\\/nt])', lambda escape: str(json.loads(f'"{escape[0]}"')), parting.before.text
-    )
+    decoded = parting.before.text
+    forms = []
+    for _ in range(4 if parting.stage.startswith("|=") else 1):
+        decoded = re.sub(r'\\(u[0-9a-f]{4}|["\\/nt])', lambda escape: str(json.loads(f'"{escape[0]}"')), decoded)
+        forms.append(decoded)
     needles = list(map(json.loads, parting.stage[3:].split(" or ")))
-    is_stored, is_decoded = (any(each in text for each in needles) for text in (parting.before.text, decoded))
+    is_stored = any(each in parting.before.text for each in needles)
+    is_decoded = any(each in text for each in needles for text in forms)
     return is_decoded and not is_stored and bool(parting.ours) == parting.stage.startswith("|=")
 
 

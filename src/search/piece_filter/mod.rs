@@ -19,6 +19,7 @@ mod pieces;
 mod plan;
 #[cfg(test)]
 mod tests;
+mod word;
 
 use std::ops::Range;
 

@@ -6,7 +6,8 @@ use bytes::Bytes;
 
 use super::{
     Candidates, Head,
-    pieces::{PIECE_BYTES, fold, piece_of, place},
+    pieces::{fold, place},
+    word::{Word, pieces, test_of_text},
 };
 use crate::query::Needs;
 
@@ -15,10 +16,12 @@ use crate::query::Needs;
 pub struct Plan(Test);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Test {
+pub(super) enum Test {
     Piece(u64),
     All(Vec<Test>),
     Any(Vec<Test>),
+    /// A word with characters beyond ASCII.
+    Word(Box<Word>),
     /// A test of pushed lines, and the weaker one for version 1, which passes every span that may have such a line.
     OfLine {
         test: Box<Test>,
@@ -59,8 +62,13 @@ impl Test {
     fn of(needs: &Needs) -> Option<Self> {
         match needs {
             Needs::Nothing => None,
-            Needs::Text(text) => Self::of_text(text, false),
-            Needs::Value(value) => Self::of_text(value, true),
+            // Bytes that are not UTF-8 may be a part of a character that the event has as an escape.
+            Needs::Text(text) => {
+                Self::all(text.utf8_chunks().filter_map(|chunk| test_of_text(chunk.valid())))
+            }
+            Needs::Value(value) => {
+                Self::all(value.split(|byte| fold(*byte) == 0).filter_map(|word| pieces(word, true)))
+            }
             Needs::All(needs) => Self::all(needs.iter().filter_map(Self::of)),
             Needs::Any(needs) => Self::any(needs.iter().map(Self::of)),
             Needs::InPushedLine(needs) => {
@@ -76,27 +84,11 @@ impl Test {
             Self::Piece(piece) => pieces.push(*piece),
             Self::All(tests) => tests.iter().for_each(|test| test.required_pieces(head, pieces)),
             Self::OfLine { test, .. } if head.version() > 1 => test.required_pieces(head, pieces),
-            Self::OfLine { .. } | Self::Any(_) => {}
+            Self::OfLine { .. } | Self::Any(_) | Self::Word(_) => {}
         }
     }
 
-    /// Unless the text `is_whole`, its first word may start earlier in the event, and its last word may go on.
-    fn of_text(text: &[u8], is_whole: bool) -> Option<Self> {
-        let folded: Vec<u8> = text.iter().copied().map(fold).collect();
-        let words: Vec<&[u8]> = folded.split(|byte| *byte == 0).collect();
-        let of_word = |(at, word): (usize, &&[u8])| {
-            let ends_here = is_whole || at + 1 < words.len();
-            let from = |shift: usize| {
-                let pieces = word.get(shift..)?.chunks(PIECE_BYTES);
-                let known = pieces.filter(|piece| ends_here || piece.len() == PIECE_BYTES);
-                Self::all(known.map(|piece| Self::Piece(piece_of(piece))))
-            };
-            if is_whole || at > 0 { from(0) } else { Self::any((0..PIECE_BYTES).map(from)) }
-        };
-        Self::all(words.iter().enumerate().filter_map(of_word))
-    }
-
-    fn all(tests: impl Iterator<Item = Self>) -> Option<Self> {
+    pub(super) fn all(tests: impl Iterator<Item = Self>) -> Option<Self> {
         let mut all = Vec::new();
         for test in tests {
             match test {
@@ -107,10 +99,11 @@ impl Test {
         // Long pieces go first, because they rule out the most, and alternatives last, because they read the most.
         all.sort_by_key(|test| Reverse(if let Self::Piece(piece) = test { *piece } else { 0 }));
         all.dedup();
-        (!all.is_empty()).then_some(Self::All(all))
+        all.shrink_to_fit();
+        if all.len() > 1 { Some(Self::All(all)) } else { all.pop() }
     }
 
-    fn any(tests: impl Iterator<Item = Option<Self>>) -> Option<Self> {
+    pub(super) fn any(tests: impl Iterator<Item = Option<Self>>) -> Option<Self> {
         tests.collect::<Option<Vec<_>>>().filter(|any| !any.is_empty()).map(Self::Any)
     }
 
@@ -130,6 +123,7 @@ impl Test {
                 });
             }
             Self::All(tests) => tests.iter().for_each(|test| test.retain(spans, head, page)),
+            Self::Word(word) => word.retain(spans, &mut |test, spans| test.retain(spans, head, page)),
             Self::OfLine { test, of_version_1 } => {
                 if head.version() > 1 { test } else { of_version_1 }.retain(spans, head, page)
             }

@@ -52,6 +52,32 @@ fn push_without_backslashes(text: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// Whether the `\u` escape of a character counts as an inner escape: one that is left after a line has been decoded, as in JSON
+/// within a string. These are the characters that encoders escape. With letters, digits or `-` among them, a piece filter
+/// could rule out no text, and with a backslash an escape could have any length.
+pub(crate) const fn is_inner_escape(character: char) -> bool {
+    match character {
+        '"' | '&' | '\'' | '+' | '/' | '<' | '=' | '>' | '`' => true,
+        ' '..='~' | char::REPLACEMENT_CHARACTER => false,
+        _ => true,
+    }
+}
+
+/// Decodes the inner escapes of a decoded line, in place. False if there is none.
+pub(super) fn unescape_inner(text: &mut Vec<u8>) -> bool {
+    let (mut read, mut written) = (0, 0);
+    while let Some(plain) = memchr(b'\\', &text[read..]) {
+        text.copy_within(read..read + plain, written);
+        (read, written) = (read + plain, written + plain);
+        let inner = escape(&text[read..]).filter(|(character, len)| *len == 2 || is_inner_escape(*character));
+        let (character, len) = inner.unwrap_or(('\\', 1));
+        written += character.encode_utf8(&mut text[written..]).len();
+        read += len;
+    }
+    text.drain(written..read);
+    written < read
+}
+
 /// Where two neighbouring bytes first match. If `is_match` has no branch, the compiler vectorizes the search.
 #[inline]
 pub(crate) fn find_pair(text: &[u8], is_match: impl Fn(u8, u8) -> bool) -> Option<usize> {
@@ -117,13 +143,15 @@ impl Alphabet {
     }
 
     /// The first escape of one of the characters that begins before `end`. Every backslash is tried, also the second
-    /// of a pair, so `text` may begin anywhere and span events.
+    /// of a pair, so `text` may begin anywhere and span events, and inner escapes are found, too.
     pub fn find_escape(&self, text: &[u8], end: usize) -> Option<usize> {
         let mut at = 0;
         while at < end {
             at += memchr(b'\\', &text[at..end])?;
             match escape(&text[at..]) {
                 Some((character, _)) if self.has(character) => return Some(at),
+                // This may be a part of an inner escape.
+                Some(('\\' | '0'..='9' | 'A'..='Z' | 'a'..='z', 6)) => return Some(at),
                 // Escaped quotes seldom come alone.
                 Some(('"', _)) if text[at + 1] == b'"' => {
                     let near = &text[at..text.len().min(at + QUOTED_BYTES)];

@@ -112,8 +112,8 @@ impl Matcher {
         if line_bytes < RESERVED_LINE_BYTES {
             return 0;
         }
-        // A line may be decoded and made UTF-8. Fields are copied to labels, and those to an answer.
-        let decoded = if self.query.line_filters.is_empty() { 0 } else { 2 * line_bytes };
+        // A line may be decoded twice and made UTF-8. Fields are copied to labels, and those to an answer.
+        let decoded = if self.query.line_filters.is_empty() { 0 } else { 3 * line_bytes };
         let extracts = self.for_matches.extracts() || self.for_labels.extracts();
         let pushed =
             if self.query.view == View::Line || self.query.selector.has_labels() { line_bytes } else { 0 };

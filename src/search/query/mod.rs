@@ -43,7 +43,7 @@ mod work;
 
 use proof::error::{Code, Error, Result};
 
-pub(crate) use self::escapes::find_pair;
+pub(crate) use self::escapes::{find_pair, is_inner_escape};
 pub use self::{
     advice::Advisor,
     clock::{Clock, Unreadable},

@@ -22,7 +22,7 @@ const CLASS_CHARS_MAX: usize = 4;
 pub enum Needs {
     /// Any line may match.
     Nothing,
-    /// These bytes, anywhere.
+    /// These bytes, anywhere, perhaps only once inner escapes are decoded.
     Text(Vec<u8>),
     /// These bytes, with no word character before or after them.
     Value(Vec<u8>),

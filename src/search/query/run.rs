@@ -4,7 +4,7 @@ use memchr::memchr;
 
 use super::{
     Event, LabelSet, Pushed, View, address,
-    escapes::unescape_line,
+    escapes::{unescape_inner, unescape_line},
     fields::{self, Fields, Wanted},
     log::{ERROR, Expected, LabelFilter, LineFilter, LogQuery, Needle, SENDER, SEQ, STREAM, Stage, has},
     number::Comparison,
@@ -18,13 +18,16 @@ use super::{
 const FILTER_WORK: usize = 10;
 const PAIR_WORK: usize = 100;
 
+/// How often JSON may have been put into a string: by a program, a container's runtime, and a shipper.
+const WRAPPINGS_MAX: usize = 3;
+
 /// The state of an event on its way through a query.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Run {
     pub fields: Fields,
     line: Line,
     is_pushed: bool,
-    /// What a stage is writing.
+    /// What a stage is writing, or a line filter is decoding.
     next: Vec<u8>,
     /// The line with its escapes decoded; empty until a filter has needed that.
     decoded: Vec<u8>,
@@ -71,7 +74,7 @@ impl Run {
         let line = self.line.of(event);
         if !is_match
             && any_is(false, &query.line_filters, |filter| {
-                passes_line(filter, line, &mut self.decoded, work)
+                passes_line(filter, line, (&mut self.decoded, &mut self.next), work)
             })?
         {
             return Ok(false);
@@ -151,7 +154,7 @@ impl Run {
         let text_bytes = fields.text_bytes();
         match stage {
             Stage::Filter(filter) => return passes(filter, fields, work),
-            Stage::Line(filter) => return passes_line(filter, line, decoded, work),
+            Stage::Line(filter) => return passes_line(filter, line, (decoded, next), work),
             Stage::Extract(format) => {
                 let Some(wanted) = wanted else { return Ok(true) };
                 fields::extract(format, (line, self.is_pushed.then_some(event.line)), wanted, fields, work)?;
@@ -189,10 +192,26 @@ impl Run {
 fn passes_line(
     filter: &LineFilter,
     line: &[u8],
-    decoded: &mut Vec<u8>,
+    (decoded, inner): (&mut Vec<u8>, &mut Vec<u8>),
     work: &mut Work,
 ) -> Result<bool, Excess> {
-    Ok(any_is(true, &filter.any_of, |needle| is_in(needle, line, decoded, work))? != filter.is_negated)
+    let is_match = any_is(true, &filter.any_of, |needle| is_in(needle, line, decoded, work))?;
+    // A negation looks no deeper, or an event's author could hide it by quoting the text. If no needle had to decode the line,
+    // no inner escape hides one either.
+    if is_match || filter.is_negated || memchr(b'\\', decoded).is_none() {
+        return Ok(is_match != filter.is_negated);
+    }
+    inner.clone_from(decoded);
+    for _ in 0..WRAPPINGS_MAX {
+        work.spend(inner.len())?;
+        if !unescape_inner(inner) {
+            break;
+        }
+        if any_is(true, &filter.any_of, |needle| is_found(needle, inner, work))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether `test` gives `wanted` for any of the items.
@@ -233,9 +252,8 @@ fn passes(filter: &LabelFilter, fields: &Fields, work: &mut Work) -> Result<bool
     })
 }
 
-/// `decoded` is empty until a needle has had to decode the line.
-fn is_in(needle: &Needle, line: &[u8], decoded: &mut Vec<u8>, work: &mut Work) -> Result<bool, Excess> {
-    let is_found = |text: &[u8], work: &mut Work| match needle {
+fn is_found(needle: &Needle, text: &[u8], work: &mut Work) -> Result<bool, Excess> {
+    match needle {
         Needle::Text(finder, _) => {
             work.spend(FILTER_WORK + text.len() / 4).map(|()| finder.find(text).is_some())
         }
@@ -243,8 +261,12 @@ fn is_in(needle: &Needle, line: &[u8], decoded: &mut Vec<u8>, work: &mut Work) -
         Needle::Address(addresses) => {
             work.spend(address::BYTE_WORK * text.len()).map(|()| addresses.is_in(text))
         }
-    };
-    if is_found(line, work)? {
+    }
+}
+
+/// `decoded` is empty until a needle has had to decode the line.
+fn is_in(needle: &Needle, line: &[u8], decoded: &mut Vec<u8>, work: &mut Work) -> Result<bool, Excess> {
+    if is_found(needle, line, work)? {
         return Ok(true);
     }
     let Some(first_escape) = memchr(b'\\', line) else { return Ok(false) };
@@ -255,5 +277,5 @@ fn is_in(needle: &Needle, line: &[u8], decoded: &mut Vec<u8>, work: &mut Work) -
     if decoded.is_empty() {
         unescape_line(line, decoded);
     }
-    is_found(decoded, work)
+    is_found(needle, decoded, work)
 }

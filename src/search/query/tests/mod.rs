@@ -11,6 +11,7 @@ mod pushes;
 mod stages;
 mod syntax;
 mod times;
+mod wrapped;
 
 use super::{Event, LogQuery};
 

@@ -230,7 +230,10 @@ impl Model {
         for stage in self.stages.clone() {
             match stage {
                 Stage::Line(operator, texts) => {
-                    let is_found = [line, &self.decoded(line)].iter().any(|line| {
+                    let mut forms = vec![line.to_owned(), self.decoded(line)];
+                    // Of the texts, only `a\n` has an escape of its own.
+                    forms.extend(operator.starts_with('|').then(|| forms[1].replace(r"\n", "\n")));
+                    let is_found = forms.iter().any(|line| {
                         let is_pattern = operator.ends_with('~');
                         texts.iter().any(|text| {
                             if is_pattern { self.regex(text).is_match(line) } else { line.contains(text) }

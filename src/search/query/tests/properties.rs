@@ -13,6 +13,7 @@ use super::{
 };
 use crate::query::{
     LogQuery, Needs, Query, Steps, TimeField,
+    escapes::unescape_inner,
     pattern::{Allowance, Extent, Pattern},
     quote, unescape_line,
     work::Work,
@@ -23,7 +24,11 @@ fn is_satisfied(needs: &Needs, line: &[u8]) -> bool {
     let has = |bytes: &[u8], is_value: bool| {
         let mut decoded = Vec::new();
         unescape_line(line, &mut decoded);
-        [line, &decoded].iter().any(|text| {
+        let mut forms = vec![line.to_vec(), decoded.clone()];
+        while !is_value && unescape_inner(&mut decoded) {
+            forms.push(decoded.clone());
+        }
+        forms.iter().any(|text| {
             text.windows(bytes.len()).enumerate().any(|(at, window)| {
                 let touches_word =
                     text[..at].last().is_some_and(is_word) || text.get(at + bytes.len()).is_some_and(is_word);
