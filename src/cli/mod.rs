@@ -217,7 +217,7 @@ enum Call {
     /// Show or change how long streams are kept, and which are on legal hold.
     #[command(subcommand)]
     Retention(retention::Command),
-    /// Erase the values of single records, on the record.
+    /// Erase the values of single records, or of the events that a search finds, on the record.
     Erase(erase::EraseArgs),
     /// Show the node's positions, role and stages.
     Status,

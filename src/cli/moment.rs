@@ -124,15 +124,15 @@ impl Moment {
 }
 
 /// Warns of positions that the ledger has not reached, which are often meant as Unix times. `filter` has to be within the
-/// caller's grants.
+/// caller's grants. True if it has warned.
 pub(super) async fn warn_if_beyond_end<const N: usize>(
     client: &Client,
     filter: &RecordFilter,
     moments: [Option<Moment>; N],
-) {
-    let Some(seq) = moments.into_iter().filter_map(|moment| moment?.split().0).max() else { return };
+) -> bool {
+    let Some(seq) = moments.into_iter().filter_map(|moment| moment?.split().0).max() else { return false };
     // The command's own request reports a failure.
-    let Some(end) = client.ledger_end(filter).await.ok().filter(|end| seq > *end) else { return };
+    let Some(end) = client.ledger_end(filter).await.ok().filter(|end| seq > *end) else { return false };
     let time = match seq.0 {
         1_000_000_000..10_000_000_000 => Iso(seq.0 * 1_000).to_string(),
         1_000_000_000_000..10_000_000_000_000 => Iso(seq.0).to_string(),
@@ -141,6 +141,7 @@ pub(super) async fn warn_if_beyond_end<const N: usize>(
     bar::say(&format!(
         "warning: {seq} is a position, beyond the end of the ledger at {end}; for a time, write {time}"
     ));
+    true
 }
 
 pub(super) fn under(prefix: &[u8]) -> RecordFilter {

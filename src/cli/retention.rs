@@ -1,33 +1,36 @@
 //! `scribe retention`: reads the policy, changes one rule or hold, and writes it back unless somebody else was faster.
 
-use std::{io::Write, time::Duration};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use client::Client;
 use proof::{
-    duration::{format_duration, parse_span},
+    duration::parse_span,
     retention::{Hold, Rule, check_pattern},
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
 use super::{
-    Failure,
+    Failure, bar,
     print::{Format, Printer, printable},
 };
 
-const DAY_SECS: u64 = 86_400;
+pub(super) const PATH: &str = "/api/v1/retention";
+
+/// The units of an age, in seconds.
+const UNITS: [(&str, u64); 4] = [("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
-    /// Show the policy, what goes next, and what is pending.
+    /// Show the policy, what it covers, what goes next, and what is pending.
     Show,
     /// Let the events of streams expire at an age. A shorter age waits for the notice.
     Set {
         /// A name, or a prefix such as 'app-*'. A name wins, then the longest prefix.
         #[arg(value_parser = pattern)]
         streams: String,
-        /// Such as 12h, 30d or 7y; or forever.
+        /// Such as 12h, 30d or 7y, where m is minutes; or forever.
         #[arg(value_parser = age)]
         age: Age,
         #[command(flatten)]
@@ -64,7 +67,7 @@ pub(super) struct ChangeArgs {
     /// Why. It stays in the ledger for ever, and auditors see it.
     #[arg(long, value_name = "TEXT", required_unless_present = "dry_run")]
     reason: Option<String>,
-    /// Change nothing, and say how many events and bytes would expire.
+    /// Change nothing, and say what the policy would cover, and how many events and bytes would expire.
     #[arg(long)]
     dry_run: bool,
 }
@@ -131,6 +134,21 @@ impl Policy {
             None => Ok(Some(change)),
         }
     }
+
+    /// A line for each rule and hold, with its heading.
+    fn describe(&self, coverage: &Json) -> Vec<(&'static str, String)> {
+        let covered = |kind: &str, at: usize| covered(&coverage[kind][at], coverage["complete"] == true);
+        let safe = |text: &str| printable(text.as_bytes(), usize::MAX);
+        let rules = self.rules.iter().enumerate().map(|(at, Rule { streams, keep_secs })| {
+            let age = keep_secs.map_or_else(|| "ever".to_owned(), spelled);
+            ("keep", format!("{} for {age}{}", safe(streams), covered("rules", at)))
+        });
+        let holds = self.holds.iter().enumerate().map(|(at, Hold { name, streams })| {
+            let keyed = if streams == "*" { "; and all keyed records" } else { "" };
+            ("hold", format!("{} on {}{}{keyed}", safe(name), safe(streams), covered("holds", at)))
+        });
+        rules.chain(holds).collect()
+    }
 }
 
 pub(super) async fn run<W: Write>(
@@ -138,24 +156,75 @@ pub(super) async fn run<W: Write>(
     printer: &mut Printer<W>,
     command: Command,
 ) -> Result<(), Failure> {
-    let (answer, is_dry_run) = loop {
-        let status = client.get_json("/api/v1/retention").await?;
+    let (answer, policy, is_dry_run) = loop {
+        let status = client.get_json(PATH).await?;
         let mut policy = Policy::of(&status)?;
-        let Some(change) = policy.edit(&command)? else { break (status, false) };
+        let Some(change) = policy.edit(&command)? else { break (status, policy, false) };
         let body = json!({ "rules": policy.rules, "holds": policy.holds, "reason": change.reason.as_deref().unwrap_or("dry run") });
         match client.put_retention(&body, policy.seq, change.dry_run).await {
             Err(error) if error.status() == Some(412) => {}
-            answer => break (answer?, change.dry_run),
+            answer => break (answer?, policy, change.dry_run),
         }
     };
-    Ok(match printer.format() {
+    let printed = match printer.format() {
         Format::Json => printer.document(&answer),
         Format::Table if is_dry_run => {
             let [events, bytes, time] = ["events", "bytes", "time"].map(|field| text(&answer[field]));
-            printer.text(&format!("with this policy, {events} sealed events of about {bytes} bytes would expire by {time}; nothing was changed\n"))
+            // A server of 0.1.2 counts no others.
+            let sealed = if answer["coverage"].is_null() { " sealed" } else { "" };
+            let lines = policy
+                .describe(&answer["coverage"])
+                .into_iter()
+                .map(|(name, what)| format!("{name:<9}{what}\n"));
+            printer.text(&format!(
+                "{}with this policy, {events}{sealed} events of about {bytes} bytes would expire by {time}; nothing was changed\n",
+                lines.collect::<String>()
+            ))
         }
         Format::Table => printer.text(&describe(&answer)?),
-    }?)
+    };
+    let printed = printed.and_then(|()| printer.flush());
+    warn(&answer);
+    Ok(printed?)
+}
+
+/// Prints the warnings of an answer on standard error.
+pub(super) fn warn(answer: &Json) {
+    for warning in answer["warnings"].as_array().into_iter().flatten() {
+        bar::say(&format!("warning: {}", text(warning)));
+    }
+}
+
+/// A number with its noun.
+pub(super) fn counted(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
+/// An age in words, exactly: `12m` is easily taken for months.
+fn spelled(mut secs: u64) -> String {
+    let parts = UNITS.into_iter().filter_map(|(unit, unit_secs)| {
+        let count = secs / unit_secs;
+        secs %= unit_secs;
+        (count > 0).then(|| counted(count, unit))
+    });
+    parts.collect::<Vec<_>>().join(" ")
+}
+
+/// What the server says that a rule or a hold covers; nothing for a server of 0.1.2.
+fn covered(of: &Json, is_complete: bool) -> String {
+    let (Some(events), Some(count), Some(names)) =
+        (of["events"].as_u64(), of["stream_count"].as_u64(), of["names"].as_array())
+    else {
+        return String::new();
+    };
+    let (least, listed) =
+        (if is_complete { "" } else { "at least " }, Vec::from_iter(names.iter().map(text)).join(", "));
+    let events = counted(events, "event");
+    match count.saturating_sub(names.len() as u64) {
+        _ if count == 0 => ": no stream".to_owned(),
+        0 => format!(": {least}{events} in {listed}"),
+        more => format!(": {least}{events} in {listed} and {}", counted(more, "more stream")),
+    }
 }
 
 /// A value of the server's, safe for a terminal.
@@ -180,17 +249,7 @@ fn describe(status: &Json) -> Result<String, Failure> {
         Json::Null => line("policy", "none: everything is kept".into()),
         set => line("policy", format!("{} of {}", policy.seq, origin(set))),
     }
-    for Rule { streams, keep_secs } in policy.rules {
-        let age = match keep_secs {
-            None => "ever".to_owned(),
-            Some(secs) if secs.is_multiple_of(DAY_SECS) => format!("{}d", secs / DAY_SECS),
-            Some(secs) => format_duration(Duration::from_secs(secs)),
-        };
-        line("keep", format!("{} for {age}", text(&streams.into())));
-    }
-    for Hold { name, streams } in policy.holds {
-        line("hold", format!("{} on {}", text(&name.into()), text(&streams.into())));
-    }
+    policy.describe(&status["coverage"]).into_iter().for_each(|(name, what)| line(name, what));
     if !status["notice_until"].is_null() {
         line(
             "notice",
@@ -216,6 +275,9 @@ fn describe(status: &Json) -> Result<String, Failure> {
     items("open_erasures")
         .for_each(|id| line("erasure", format!("request {} is open: see scribe erase --list", text(id))));
     line("state", text(&status["state"]));
+    if let Some(secs @ 1..) = status["overdue_secs"].as_u64() {
+        line("overdue", format!("for {}", spelled(secs)));
+    }
     items("waiting_for").for_each(|why| line("waiting", text(why)));
     Ok(lines)
 }

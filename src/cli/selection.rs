@@ -1,15 +1,18 @@
-//! Which events `search` and `export` were asked for: the query that a user's text stands for, and the range.
+//! Which events `search`, `erase` and `export` were asked for: the query that a user's text stands for, and the range.
 
 use std::sync::LazyLock;
 
+use clap::Args;
 use client::{Client, RecordFilter, SearchQuery};
 use proof::stream_name::StreamName;
 use regex::Regex;
-use search::query::{Query, Selector, View, ignoring_case, quote};
+use search::query::{Query, Selector, SettingsTable, View, ignoring_case, quote};
 
 use super::{
     Failure, bar, ledger_time,
     moment::{Moment, warn_if_beyond_end},
+    patience::within_rate_limit,
+    positive,
 };
 
 /// How LogQL begins, and JSON or a log line does not: with a selector, or with functions around one.
@@ -105,6 +108,99 @@ fn selector(stream: Option<&StreamName>) -> String {
     stream.map_or_else(|| r#"{stream=~".+"}"#.to_owned(), |stream| format!(r#"{{stream="{stream}"}}"#))
 }
 
+// The flags that say how a query is read, and where it looks. Clap would show a doc comment as the command's description.
+#[derive(Debug, Args)]
+#[group(id = "criteria")]
+pub(super) struct Criteria {
+    /// Search only this stream, instead of all that you may read.
+    #[arg(long, value_name = "NAME")]
+    stream: Option<StreamName>,
+    /// Take QUERY as plain text, whatever it looks like.
+    #[arg(long, short = 'F')]
+    text: bool,
+    /// Ignore case in text, line filters and field filters.
+    #[arg(long, short = 'i')]
+    ignore_case: bool,
+    /// What the query sees of Loki's pushes: line, the default for LogQL, or stored, the default for plain text.
+    #[arg(long)]
+    view: Option<View>,
+    /// From this time (1h, 2026-03-01, 2026-03-01T12:00Z) or position on, inclusive.
+    #[arg(long, value_name = "TIME|SEQ")]
+    pub since: Option<Moment>,
+    /// Up to this time or position, exclusive.
+    #[arg(long, value_name = "TIME|SEQ")]
+    pub until: Option<Moment>,
+    /// Apply --since and --until to this JSON field of the events, such as eventTime.
+    #[arg(long, value_name = "PATH")]
+    pub time_field: Option<String>,
+    /// The zone of times in --time-field that name none, such as Europe/Berlin.
+    #[arg(long, value_name = "ZONE", requires = "time_field", allow_hyphen_values = true)]
+    pub time_zone: Option<String>,
+    /// Go by the time of arrival, also in streams that have a time field.
+    #[arg(long, conflicts_with = "time_field")]
+    arrival: bool,
+    /// Stop after this many events.
+    #[arg(long, short = 'n', value_parser = positive)]
+    pub limit: Option<usize>,
+    /// Begin with the newest event instead of the oldest.
+    #[arg(long, short = 'r', visible_alias = "reverse")]
+    pub newest_first: bool,
+}
+
+impl Criteria {
+    /// What was typed, before [`Criteria::with_case`].
+    pub(super) fn question(&self, typed: &str) -> Result<Question, Failure> {
+        let stream = self.stream.as_ref();
+        if self.text { Question::of_text(typed, stream) } else { Question::read(typed, stream, "--text") }
+    }
+
+    pub(super) fn with_case(&self, question: Question) -> Result<Question, Failure> {
+        if self.ignore_case { question.ignoring_case() } else { Ok(question) }
+    }
+
+    /// The selection, before [`Criteria::adapt`].
+    pub(super) fn selection(&self, question: &Question) -> Result<Selection, Failure> {
+        let selection = Selection {
+            selector: question.selector(),
+            since: self.since,
+            until: self.until,
+            time_field: self.time_field.clone(),
+            time_zone: self.time_zone.clone(),
+            view: self.view.unwrap_or(if question.is_text { View::Stored } else { View::Line }),
+            by_time: matches!(question.query, Query::Metric(_)) && self.time_field.is_some(),
+        };
+        selection.check().map(|()| selection)
+    }
+
+    /// Adapts a selection to the server's version, and to the time fields of its streams unless the command `goes_by_arrival`.
+    pub(super) async fn adapt(
+        &self,
+        client: &Client,
+        question: &Question,
+        selection: &mut Selection,
+        goes_by_arrival: bool,
+    ) -> Result<(), Failure> {
+        match within_rate_limit(|| client.stream_settings()).await.map(SettingsTable) {
+            // A server before 0.1.2 has neither settings nor views.
+            Err(error) if matches!(error.status(), Some(400 | 404)) && selection.by_time => {
+                return Err(Failure::Usage(
+                    "the server is too old to count by --time-field: upgrade it".to_owned(),
+                ));
+            }
+            Err(error) if matches!(error.status(), Some(400 | 404)) => {
+                selection.view = self.view.unwrap_or_default()
+            }
+            Err(error) => return Err(error.into()),
+            Ok(_) if self.arrival || goes_by_arrival || self.time_field.is_some() => {}
+            Ok(settings) => {
+                selection.by_time =
+                    question.query.logs().iter().any(|log| settings.has_times_for(log.selector()));
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The streams and the range of a command.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selection {
@@ -136,7 +232,7 @@ impl Selection {
         Ok(())
     }
 
-    fn has_time(&self) -> bool {
+    pub(super) fn has_time(&self) -> bool {
         [self.since, self.until].iter().any(|moment| matches!(moment, Some(Moment::Time(_))))
     }
 

@@ -1,5 +1,7 @@
 //! Retention on one real node: what is refused, and what reads and commands say of removed records.
 
+mod coverage;
+mod erase_by_query;
 mod readers;
 
 use std::{fs, path::Path, process::Output};

@@ -1,5 +1,5 @@
 /**
- * The retention policy, what expires next, erasure requests, and why removal waits. The page changes none of them.
+ * The retention policy, what it covers, what expires next, erasure requests, and why removal waits. The page changes none of them.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { element, fill, part, say, time } from './elements.js';
 import { pauseAfter, sleepVisibly } from './live.js';
 import { linkTo } from './place.js';
 import { readableText } from './readable.js';
-import { count, counted } from './units.js';
+import { count, counted, duration } from './units.js';
 
 /** @import { Part } from './elements.js' */
 /** @import { Server } from './server.js' */
@@ -23,6 +23,8 @@ import { count, counted } from './units.js';
  * @property {{ streams: string, keep_secs: number | null }[]} rules
  * @property {{ name: string, streams: string }[]} holds
  *
+ * @typedef {{ events: number, stream_count: number, names: string[] }} Covered
+ *
  * @typedef {object} Retention The answer of `GET /api/v1/retention`.
  * @property {boolean} enabled
  * @property {(Rules & Origin) | null} policy
@@ -31,6 +33,9 @@ import { count, counted } from './units.js';
  * @property {{ streams: string, time: string, events: number }[]} next
  * @property {'pending' | 'done'} state
  * @property {string[]} waiting_for
+ * @property {{ rules: Covered[], holds: Covered[], complete: boolean }} coverage
+ * @property {string[]} warnings
+ * @property {number} overdue_secs
  *
  * @typedef {Origin & { id: number, records: number, state: string, notice_until: string | null }} Erasure
  */
@@ -93,14 +98,15 @@ export async function showRetention(server, left) {
  * @param {Retention} retention
  * @param {Erasure[]} erasures
  */
-function stateOf({ enabled, state, waiting_for: reasons, notice_until: until }, erasures) {
+function stateOf({ enabled, state, waiting_for: reasons, notice_until: until, warnings, overdue_secs: overdue }, erasures) {
   const inNotice = erasures.filter((erasure) => erasure.state === 'notice').length;
-  const isWaiting = state === 'pending' || reasons.length > 0;
+  const isWaiting = state === 'pending' || reasons.length > 0 || overdue > 0;
   const calm = enabled ? 'No removal is pending.' : 'Retention is off (ledger.retention): nothing becomes due.';
   return [
     !isWaiting && element('p', {}, calm),
     isWaiting && warning(state === 'pending' ? 'Removal is pending: some files may still hold removed records' : 'Removal waits',
-      element('ul', {}, ...reasons.map((reason) => element('li', {}, readableText(reason))))),
+      overdue > 0 && element('p', {}, `The oldest due record is overdue by ${duration(overdue * 1_000)}.`), list(reasons)),
+    warnings.length > 0 && warning(counted(warnings.length, 'warning'), list(warnings)),
     until !== null && warning('A notice is running',
       element('p', {}, 'Until ', at(until), ', everything that the earlier policy kept stays. If the last change was not intended, undo it or set a hold.')),
     inNotice > 0 && warning(`${counted(inNotice, 'erasure request')} can still be cancelled`),
@@ -108,15 +114,24 @@ function stateOf({ enabled, state, waiting_for: reasons, notice_until: until }, 
 }
 
 /** @param {Retention} retention */
-function policyOf({ policy }) {
+function policyOf({ policy, coverage }) {
   const { rules = [], holds = [] } = policy ?? {};
+  const covered = (/** @type {Covered} */ { events, stream_count: streams, names }) => {
+    if (streams === 0) return 'no stream';
+    const more = streams > names.length ? ` and ${counted(streams - names.length, 'more stream')}` : '';
+    return `${coverage.complete ? '' : 'at least '}${counted(events, 'event')} in ${names.join(', ')}${more}`;
+  };
   return [
     element('h2', {}, 'Policy'),
     policy === null
       ? element('p', {}, 'There is no policy: no event expires.')
       : element('p', {}, 'Set ', ...origin(policy), ' in ', recordLink(policy.seq), `, with a notice of ${span(policy.notice_secs)}. Reason: `, readableText(policy.reason)),
-    table('rules', ['Streams', 'Kept for'], rules.map(({ streams, keep_secs: secs }) => [pattern(streams), secs === null ? 'ever' : span(secs)])),
-    table('holds', ['Streams on hold', 'Hold'], holds.map(({ name, streams }) => [pattern(streams), readableText(name)])),
+    table('rules', ['Streams', 'Kept for', 'Covers'], rules.map(({ streams, keep_secs: secs }, row) => [
+      pattern(streams), secs === null ? 'ever' : span(secs), covered(coverage.rules[row]),
+    ])),
+    table('holds', ['Streams on hold', 'Hold', 'Covers'], holds.map(({ name, streams }, row) => [
+      pattern(streams), readableText(name), covered(coverage.holds[row]) + (streams === '*' ? '; and all keyed records' : ''),
+    ])),
     element('p', { class: 'quiet' }, rules.length > 0 && 'A hold wins, then a name, then the longest prefix; other streams are kept for ever. ',
       'Change the policy with ', element('code', {}, 'scribe retention set | unset | hold | release'), '.'),
   ];
@@ -182,6 +197,9 @@ function span(secs) {
 
 /** @type {(title: string, ...parts: Part[]) => HTMLElement} */
 const warning = (title, ...parts) => element('div', { class: 'verdict' }, element('div', { 'data-state': 'warned' }, element('strong', {}, title), ...parts));
+
+/** @param {string[]} sentences */
+const list = (sentences) => element('ul', {}, ...sentences.map((sentence) => element('li', {}, readableText(sentence))));
 
 /** @param {Origin} of */
 const origin = ({ time: when, by }) => ['on ', at(when), ...(by === null ? [] : [' by ', readableText(by)])];

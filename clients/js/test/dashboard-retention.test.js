@@ -41,8 +41,9 @@ test('removed records show as removed, and only a reader of everything sees the 
   const visit = (place) => page.goto(`${url}/ui#/${place}`);
   await page.getByRole('link', { name: 'Retention' }).click();
   await says(page, '#retention-body', /by ann.*Reason: <img src=x onerror=alert\(1\)>U\+202E/);
-  await says(page, '#retention-rules', 'logs1 second');
-  await says(page, '#retention-holds', 'billing<b>case</b>');
+  await says(page, '#retention-rules', 'logs1 second0 events in logs');
+  await says(page, '#retention-holds', 'billing<b>case</b>no stream');
+  await says(page, '#retention-body', 'the hold <b>case</b> on billing covers no stream');
   await says(page, '#retention-erasures', `${id}erased2`);
 
   await visit('streams');

@@ -284,10 +284,18 @@ impl Grants {
         prefixes.any(|prefix| self.allow(Act::Write, prefix) && self.allow(Act::Delete, prefix))
     }
 
-    /// A warning for each prefix that reads like a stream's name, but also opens all streams with longer names.
+    /// A warning for each prefix that reads like a stream's name, but also opens all streams with longer names; or
+    /// like a pattern, but opens no stream.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
         self.0.iter().filter_map(|grant| {
             let name = str::from_utf8(grant.prefix.as_deref()?).ok()?;
+            if let Some((start, _)) = name.split_once('*') {
+                let prefix = Some(start.as_bytes().to_vec()).filter(|start| !start.is_empty());
+                let (meant, grant) = (Self(vec![Grant { prefix, ..*grant }]), Self(vec![grant.clone()]));
+                return Some(format!(
+                    "{grant} opens no stream, because a grant has a prefix, in which * stands for itself; did you mean {meant}?"
+                ));
+            }
             let is_name =
                 name.parse::<StreamName>().is_ok() && name.ends_with(|last: char| last.is_alphanumeric());
             let grant = Self(vec![grant.clone()]);
@@ -338,6 +346,14 @@ mod tests {
         let warnings: Vec<_> = grants("append@audit+monitor").warnings().collect();
         assert!(matches!(&warnings[..], [warning] if warning.ends_with("use append@audit/")), "{warnings:?}");
         assert_eq!(grants("append@audit/+read-only@team-+admin+delete@a/b").warnings().count(), 0);
+    }
+
+    #[test]
+    fn a_prefix_that_reads_like_a_pattern_gets_a_warning() {
+        for (text, meant) in [("read-only@pay-*", "read-only@pay-?"), ("append@*", "mean append?")] {
+            let warnings: Vec<_> = grants(text).warnings().collect();
+            assert!(matches!(&warnings[..], [warning] if warning.ends_with(meant)), "{warnings:?}");
+        }
     }
 
     #[test]

@@ -29,8 +29,8 @@ pub(super) async fn run<W: Write>(
 ) -> Result<(), Failure> {
     let mut query = CountQuery::new(logql);
     (query.view, query.by_time) = (selection.view, selection.by_time);
-    (query.time_field, query.time_zone) = (args.time_field.clone(), args.time_zone.clone());
-    let (since, until) = (time_of(args.since)?, time_of(args.until)?);
+    (query.time_field, query.time_zone) = (args.criteria.time_field.clone(), args.criteria.time_zone.clone());
+    let (since, until) = (time_of(args.criteria.since)?, time_of(args.criteria.until)?);
     check_range(client, selection).await?;
     let window = Duration::from_nanos(metric.range_ns());
     let (Counts { series, warnings, .. }, counted_since) = match since {
@@ -74,13 +74,13 @@ pub(super) async fn run<W: Write>(
 
 /// Refuses the options that only a log query takes.
 pub(super) fn check(args: &SearchArgs) -> Result<(), Failure> {
-    time_of(args.since).and(time_of(args.until))?;
+    time_of(args.criteria.since).and(time_of(args.criteria.until))?;
     let options = [
         (args.follow, "--follow"),
         (args.values, "--values"),
         (!args.columns.is_empty(), "--columns; use sum by (…)"),
-        (args.newest_first, "--newest-first"),
-        (args.limit.is_some(), "--limit; use topk(10, …)"),
+        (args.criteria.newest_first, "--newest-first"),
+        (args.criteria.limit.is_some(), "--limit; use topk(10, …)"),
     ];
     match options.iter().find(|(is_given, _)| *is_given) {
         Some((_, option)) => Err(Failure::Usage(format!("a metric query takes no {option}"))),

@@ -53,8 +53,8 @@ pub(super) async fn run<W: Write>(
     selection: &Selection,
 ) -> Result<(), Failure> {
     let mut query = selection.search(&question.logql);
-    query.newest_first = args.newest_first;
-    let limit = args.limit.unwrap_or(usize::MAX);
+    query.newest_first = args.criteria.newest_first;
+    let limit = args.criteria.limit.unwrap_or(usize::MAX);
     let matcher = question.query.log().map(|log| log.clone().with_view(selection.view).matcher());
     let table = Table::new(&args.columns, question)?;
     let mut run =
@@ -70,7 +70,7 @@ pub(super) async fn run<W: Write>(
         return Err(Failure::Failed(streams::explain_empty(client, selection, advice).await?));
     }
     if let Some(rest) = search.remaining().filter(|rest| !rest.is_empty()) {
-        bar::say(&match args.newest_first {
+        bar::say(&match args.criteria.newest_first {
             _ if selection.by_time => format!("stopped at --limit {limit}; there may be more matches"),
             true => format!(
                 "stopped at --limit {limit}; there may be older matches, before position {}",
@@ -105,7 +105,7 @@ impl<W: Write> Run<'_, W> {
             self.left -= events.len();
             page_events = page_events.saturating_mul(10);
         }
-        warn_without_time(search.without_time(), self.args.time_field.as_deref());
+        warn_without_time(search.without_time(), self.args.criteria.time_field.as_deref());
         Ok(search)
     }
 
@@ -158,7 +158,7 @@ impl<W: Write> Run<'_, W> {
     }
 
     async fn follow(&mut self, mut query: SearchQuery, stream: Option<&str>) -> Result<(), Failure> {
-        if self.args.since.is_none() {
+        if self.args.criteria.since.is_none() {
             let end = self.client.ledger_end(&any_readable()).await?;
             bar::say(&format!("following from position {end} on; --since shows earlier events, too"));
             (query.from, self.has_begun) = (Some(end), true);

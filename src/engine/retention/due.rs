@@ -1,4 +1,4 @@
-//! Which events are old enough to expire: now, next, or under another policy. Reads footers and keys only, never the archive.
+//! Which events are old enough to expire: now, or next. Reads footers and keys only, never the archive.
 
 use std::{
     collections::BTreeMap,
@@ -7,7 +7,7 @@ use std::{
 
 use proof::{
     error::Result,
-    retention::{Binding, Change, Horizon, Policy, Retention, Version, best_match, covers},
+    retention::{Binding, Horizon, Retention, best_match, covers},
     stream_name::StreamName,
     types::TimestampMs,
 };
@@ -18,15 +18,6 @@ use super::Retainer;
 /// For each pattern, how far its streams are known to have no kept events. A rule that matches nothing costs one pass, not one for
 /// each look.
 pub(super) type Searched = BTreeMap<String, u64>;
-
-/// Some events.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Amount {
-    /// How many.
-    pub events: u64,
-    /// Their values, uncompressed; an estimate.
-    pub bytes: u64,
-}
 
 /// The oldest sealed events of a pattern.
 #[derive(Clone, Debug)]
@@ -166,30 +157,5 @@ impl Retainer {
         )?;
         next.sort_by_key(|next| next.time_ms);
         Ok(next)
-    }
-
-    /// The sealed events that would expire once the notice of this policy is over, and when that is.
-    pub async fn dry_run(&self, policy: Policy) -> Result<(Amount, TimestampMs)> {
-        policy.check()?;
-        let (before, now_ms) = (Retention::clone(&*self.state().await?), self.node.ledger_now_ms());
-        let state = Version { before, change: Change::Policy(policy.clone()) }.apply(0, now_ms);
-        let time_ms = state.notice_until_ms().unwrap_or(now_ms);
-        self.read(|| {
-            let mut amount = Amount::default();
-            self.visit_pieces(
-                &state,
-                |pattern| policy.keep_secs(pattern),
-                |_, due_ms, segment, parts| {
-                    if time_ms < due_ms {
-                        return Ok(Break(()));
-                    }
-                    amount.events += events_of(parts);
-                    amount.bytes += segment.value_bytes_of(parts)?;
-                    Ok(Continue(()))
-                },
-            )?;
-            Ok((amount, time_ms))
-        })
-        .await
     }
 }

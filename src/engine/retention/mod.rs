@@ -10,6 +10,7 @@
 //! data stays, and `status` says why.
 
 mod changes;
+mod coverage;
 mod due;
 mod leader;
 mod log;
@@ -42,7 +43,8 @@ use replication::{
 use store::{archive::Progress, state::State, wal::Wal};
 
 pub use self::{
-    due::{Amount, Next},
+    coverage::{Amount, Coverage, Covered},
+    due::Next,
     status::{ErasureStatus, Status},
 };
 use crate::{
@@ -58,6 +60,7 @@ pub(crate) struct Shared {
     state: Mutex<Arc<Retention>>,
     erasures: Mutex<Arc<records::Erasures>>,
     searched: Mutex<due::Searched>,
+    tally: Mutex<coverage::Tally>,
     report: Mutex<RetentionReport>,
     /// Why the digests that due events need cannot be written to a full disk.
     round_error: Mutex<Option<String>>,
@@ -72,6 +75,7 @@ impl Shared {
             erasures,
             searched,
             report,
+            tally: Mutex::default(),
             round_error: Mutex::default(),
         })
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{body::Body, extract::State};
 use base::{options::Consistency, wire::text::as_utf8};
-use engine::retention::{ErasureStatus, Next, Status};
+use engine::retention::{Coverage, Covered, ErasureStatus, Next, Retainer, Status};
 use hyper::{StatusCode, header::IF_MATCH, http::request::Parts};
 use proof::{
     error::{Code, Error, Result},
@@ -51,7 +51,7 @@ fn consistency(parts: &Parts) -> Result<Consistency> {
 
 /// `GET /api/v1/retention`
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
-    ok(&describe(to_read(&app, &scope, consistency(&parts)?).await?.status().await?))
+    ok(&describe(to_read(&app, &scope, consistency(&parts)?).await?, Vec::new()).await?)
 }
 
 /// `PUT /api/v1/retention`
@@ -61,10 +61,15 @@ pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let policy = Policy { rules, holds, origin: retainer.origin(scope.name(), reason.clone()) };
     if Query::parse(parts.uri.query(), &["dry_run"])?.flag("dry_run")? {
         let (amount, time_ms) =
-            to_read(&app, &scope, Consistency::Linearizable).await?.dry_run(policy).await?;
-        return ok(
-            &json!({ "events": amount.events, "bytes": amount.bytes, "time": Iso(time_ms).to_string() }),
-        );
+            to_read(&app, &scope, Consistency::Linearizable).await?.dry_run(policy.clone()).await?;
+        let coverage = retainer.coverage(&policy, &retainer.state().await?.expired);
+        return ok(&json!({
+            "events": amount.events,
+            "bytes": amount.bytes,
+            "time": Iso(time_ms).to_string(),
+            "coverage": describe_coverage(&policy, &coverage),
+            "warnings": coverage.warnings,
+        }));
     }
     let expected = parts.headers.get(IF_MATCH).map(|tag| {
         let seq = tag.to_str().ok().and_then(|tag| tag.trim_matches('"').parse().ok());
@@ -73,7 +78,7 @@ pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let seq =
         change(&app, &scope, ("set policy", reason), retainer.set_policy(policy, expected.transpose()?))
             .await?;
-    let mut answer = describe(retainer.status().await?);
+    let mut answer = describe(retainer, Vec::new()).await?;
     answer["seq"] = seq.into();
     ok(&answer)
 }
@@ -127,7 +132,21 @@ fn id_in_path(parts: &Parts) -> Result<u64> {
     id.ok_or_else(|| Error::new(Code::Malformed, "the id of a request is its position, a number"))
 }
 
-fn describe(Status { is_on, state, next, waiting_for }: Status) -> Value {
+fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {
+    let entry = |(pattern, Covered { streams, names, events }): (&String, &Covered)| json!({ "streams": pattern, "stream_count": streams, "names": names, "events": events });
+    json!({
+        "rules": Vec::from_iter(policy.rules.iter().map(|rule| &rule.streams).zip(&coverage.rules).map(entry)),
+        "holds": Vec::from_iter(policy.holds.iter().map(|hold| &hold.streams).zip(&coverage.holds).map(entry)),
+        "complete": coverage.is_complete,
+    })
+}
+
+/// `warnings` are those of the change that has just been made.
+async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Value> {
+    let Status { is_on, state, next, waiting_for } = retainer.status().await?;
+    let newest = state.policy().map(|binding| binding.policy.clone()).unwrap_or_default();
+    let coverage = retainer.coverage(&newest, &state.expired);
+    warnings.extend_from_slice(&coverage.warnings);
     let policy =
         state.policy().map(|Binding { seq, time_ms, policy: Policy { rules, holds, origin }, .. }| {
             json!({
@@ -143,7 +162,7 @@ fn describe(Status { is_on, state, next, waiting_for }: Status) -> Value {
     let next = next.iter().map(|Next { streams, time_ms, events }| {
         json!({ "streams": streams, "time": Iso(*time_ms).to_string(), "events": events })
     });
-    json!({
+    Ok(json!({
         "enabled": is_on,
         "policy": policy,
         "notice_until": state.notice_until_ms().map(|time_ms| Iso(time_ms).to_string()),
@@ -152,7 +171,9 @@ fn describe(Status { is_on, state, next, waiting_for }: Status) -> Value {
         "open_erasures": Vec::from_iter(state.requests.keys()),
         "state": if state.pending_since_ms.is_some() { "pending" } else { "done" },
         "waiting_for": waiting_for,
-    })
+        "coverage": describe_coverage(&newest, &coverage),
+        "warnings": warnings,
+    }))
 }
 
 fn summarize(ErasureStatus { id, time_ms, request, state, due_ms }: &ErasureStatus) -> Value {

@@ -1,0 +1,89 @@
+//! What the commands say that a rule or a hold covers.
+
+use std::fs;
+
+use serde_json::json;
+use support::{process::Node, programs::exits_with};
+
+use super::{run, send, start, start_without_notice, wait_until_done};
+
+#[track_caller]
+fn says(node: &Node, arguments: &str, parts: &[&str]) {
+    let said = exits_with(&run(node, arguments), 0);
+    assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+}
+
+fn seal(node: &Node) {
+    node.post("/api/v1/seal", &json!({})).is(200);
+}
+
+#[test]
+fn a_mistyped_hold_or_age_shows_at_once() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start(home.path(), &[]);
+    send(&node, "billing", "one\ntwo");
+    seal(&node);
+    for stream in ["billing", "pay-eu", "pay-us", "trail"] {
+        send(&node, stream, "unsealed");
+    }
+    says(
+        &node,
+        "retention hold case-18 Billing --reason test",
+        &["on Billing: no stream", "did you mean billing?"],
+    );
+    says(&node, "retention hold case-18 pay- --dry-run", &["did you mean pay-*?"]);
+    says(&node, "retention hold case-18 pay-* --reason test", &["on pay-*: 2 events in pay-eu, pay-us"]);
+    says(
+        &node,
+        "retention set trail 12m --dry-run",
+        &["trail for 12 minutes: 1 event in trail", " 1 events of about 8 bytes"],
+    );
+    says(&node, "retention set * 36h --dry-run", &[" 4 events of"]);
+    says(&node, "retention set billing 36h --reason test", &["for 1 day 12 hours: 3 events in billing"]);
+    seal(&node);
+    says(&node, "retention show", &["3 events in billing", "warning: the hold case-18 on Billing"]);
+}
+
+#[test]
+fn expired_events_leave_the_count() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start_without_notice(home.path());
+    send(&node, "logs", "one\ntwo");
+    send(&node, "audit", "kept");
+    seal(&node);
+    says(&node, "retention set * forever --reason test", &["3 events in audit, logs"]);
+    says(&node, "retention set logs 1s --reason test", &["* for ever: 1 event in audit"]);
+    wait_until_done(&node);
+    says(&node, "retention unset logs --reason test", &["1 event in audit, logs"]);
+    send(&node, "logs", "new");
+    says(&node, "retention show", &["2 events in audit, logs"]);
+}
+
+#[test]
+fn a_hold_is_set_and_shown_beside_a_segment_that_cannot_be_read() {
+    let home = tempfile::tempdir().unwrap();
+    let settings = [("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")];
+    let node = start(home.path(), &settings);
+    for stream in ["damaged-stream", "audit", "audit"] {
+        send(&node, stream, "event");
+        seal(&node);
+    }
+    // The index takes over the names of the streams, so a start needs nothing of the first segment.
+    says(&node, "streams", &["damaged-stream"]);
+    node.stop();
+    let files = fs::read_dir(node.spec.dir.join("segments")).unwrap().map(|file| file.unwrap().path());
+    let first = files
+        .filter(|path| path.file_name().unwrap().to_str().unwrap().starts_with("segment-"))
+        .min()
+        .unwrap();
+    let mut bytes = fs::read(&first).unwrap();
+    let name = b"damaged-stream/";
+    let places = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(name)));
+    assert!(!places.is_empty());
+    places.into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(&first, bytes).unwrap();
+
+    let node = start(home.path(), &settings);
+    says(&node, "retention hold case audit --reason test", &["at least 2 events in audit"]);
+    says(&node, "retention show", &["at least 2 events in audit"]);
+}
