@@ -70,7 +70,7 @@ use store::{
         settings::{FEATURE_LEVEL, Settings},
     },
     tree::{HighWater, HighWaterMark, Tree},
-    wal::{Wal, WalOptions},
+    wal::{Reserve, Wal, WalOptions},
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -408,10 +408,14 @@ impl Start<'_> {
             .with_initial_count(storage.repaired)
             .with_remote_blocks(remote_blocks.clone())
             .watched_by(tasks);
+        // A member that has fallen behind on a full disk has to catch up before it learns of the removals that free it.
+        let may_use_reserve = self.options.extra.retention && !sealed.segments().is_empty();
+        let left_bytes =
+            if may_use_reserve { Reserve::new(&self.config.wal).kept_bytes() } else { free_bytes_min };
         let options = FetchOptions {
             skip_verification: self.options.sabotage.skip_verification,
             bytes_per_sec: self.config.cluster.catch_up_bytes_per_sec,
-            ..FetchOptions::new(free_bytes_min)
+            ..FetchOptions::new(left_bytes)
         };
         let fetcher = Fetcher::new(network.clone(), sealed.clone(), self.log_reset(), options)
             .with_archive(self.archive())

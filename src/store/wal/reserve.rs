@@ -22,6 +22,12 @@ impl Reserve {
         Self { kept_bytes: config.free_bytes_to_start().min(config.disk_free_bytes_min) }
     }
 
+    /// The free space that retention leaves.
+    #[must_use]
+    pub const fn kept_bytes(self) -> u64 {
+        self.kept_bytes
+    }
+
     /// Whether retention may write `bytes` to the disk of `dir`. It may if the disk does not say how much is free.
     ///
     /// # Errors

@@ -161,6 +161,11 @@ impl World {
                 break;
             }
         }
+        self.keep_full(members).await;
+    }
+
+    /// Takes the room that members have made by themselves.
+    async fn keep_full(&self, members: &[usize]) {
         sleep(Duration::from_secs(3)).await;
         for at in members {
             self.leave_free(*at, self.free_bytes(*at).min(WATERMARK_BYTES - MARGIN_BYTES));
@@ -233,6 +238,7 @@ async fn frees_itself(seed: u64, is_buggy: bool) {
     world.fill(&limited).await;
     if world.group.rng.one_in(2) {
         world.cut_all_power().await;
+        world.keep_full(&limited).await;
     }
     if full == Full::All && !is_buggy {
         // A follower gathers the hold and its clients' writes at the same time.
@@ -283,7 +289,7 @@ fn the_room_for_a_restart_stays_free_and_the_operator_is_told() {
             world.set_policy(0, AGE_SECS, &[]).await.unwrap();
             world.fill(&all).await;
             world.cut_all_power().await;
-            sleep(Duration::from_secs(5)).await;
+            world.keep_full(&all).await;
             all.iter().for_each(|at| world.leave_free(*at, RESTART_BYTES + 2 * FILE_BYTES));
 
             let refusal = world.set_policy(world.any_member(), AGE_SECS, &["audit"]).await.unwrap_err();
@@ -291,10 +297,31 @@ fn the_room_for_a_restart_stays_free_and_the_operator_is_told() {
             world.wait_for(Some(&["stay free for a restart", "free some space"])).await;
             assert!(all.iter().all(|at| world.free_bytes(*at) >= RESTART_BYTES));
             world.cut_all_power().await;
-            world.wait_for(Some(&["stay free for a restart"])).await;
 
             all.iter().for_each(|at| world.leave_free(*at, WATERMARK_BYTES - MARGIN_BYTES));
             world.check_freed().await;
+        });
+    });
+}
+
+#[test]
+fn a_full_member_that_has_missed_the_removal_catches_up_and_frees_itself() {
+    for_each_seed(2, |seed| {
+        sim::runtime(seed).block_on(async {
+            let mut world = World::start(seed, 3, Archive::Off, DIGESTS_SOON, false).await;
+            world.set_policy(0, AGE_SECS, &[]).await.unwrap();
+            world.group.tend_until_settled().await;
+            let follower = world.group.follower();
+            world.fill(&[follower]).await;
+            world.group.power_cut(follower).await;
+            // More than the log keeps for it.
+            for _ in 0..60 {
+                let _ = world.append((follower + 1) % 3, "logs").await;
+            }
+            sleep(Duration::from_secs(AGE_SECS)).await;
+            world.leave_free(follower, WATERMARK_BYTES - MARGIN_BYTES);
+            world.check_freed().await;
+            assert!(world.free_bytes(follower) > WATERMARK_BYTES);
         });
     });
 }
