@@ -81,16 +81,21 @@ impl ArchivedEditions {
         })
     }
 
-    /// Puts a verified edition in the place of the object that `old` names.
-    pub(crate) async fn replace(&self, old: Entry, edition: Arc<Segment>) -> Result<ObjectRef> {
+    /// Puts a verified edition in the place of the object that `old` names. Gives the new object, also opened.
+    pub(crate) async fn replace(
+        &self,
+        old: Entry,
+        edition: Arc<Segment>,
+    ) -> Result<(ObjectRef, Arc<Segment>)> {
         let (manifest, claim, packing, room) =
             (self.manifest()?, self.claim, self.packing, self.room.clone());
         let replace = async move {
             let staged = Staged::without_file(edition, packing, manifest.epoch())?;
             room.check_for_retention(staged.object().bytes)?;
-            manifest.replace_object(claim, &old, &staged).await.map(|()| *staged.object())
+            manifest.replace_object(claim, &old, &staged).await?;
+            Ok((*staged.object(), Arc::new(staged.open()?)))
         };
-        self.executor.run(replace).await.inspect(|object| {
+        self.executor.run(replace).await.inspect(|(object, _)| {
             self.cache.note_verified(*object);
             self.progress.replace_object(*object);
         })

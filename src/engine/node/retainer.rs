@@ -1,11 +1,11 @@
 //! Wires [retention](crate::retention) into a node.
 
-use std::time::Duration;
+use std::sync::Arc;
 
 use super::{Node, NodeInfo};
 use crate::{
     archiver::{editions::ArchivedEditions, room::Room},
-    retention::{NodeParts, Retainer},
+    retention::{NodeParts, Retainer, Times},
 };
 
 impl Node {
@@ -31,16 +31,18 @@ impl Node {
 
     pub(super) fn start_retention(&mut self, archive: Option<ArchivedEditions>, room: Room) {
         if !self.info.identity.embedded {
-            self.tasks.push(self.watch.spawn("retention-files", self.retainer().run_member(archive, room)));
-            self.tasks.push(self.watch.spawn("retention", self.retainer().run_leader()));
+            let archive = archive.map(Arc::new);
+            self.tasks
+                .push(self.watch.spawn("retention-files", self.retainer().run_member(archive.clone(), room)));
+            self.tasks.push(self.watch.spawn("retention", self.retainer().run_leader(archive)));
         }
     }
 }
 
 impl NodeInfo {
-    /// The time left of the last notice, and for how long removed bytes have been waiting to leave. None where retention is not in use.
+    /// Retention's gauges. None where retention is not in use.
     #[must_use]
-    pub fn retention_times(&self) -> Option<(Duration, Duration)> {
+    pub fn retention_times(&self) -> Option<Times> {
         self.retention.times(|| self.ledger_time().now_ms)
     }
 }

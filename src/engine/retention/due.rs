@@ -2,36 +2,35 @@
 
 use std::{
     collections::BTreeMap,
-    ops::ControlFlow::{self, Break, Continue},
+    ops::ControlFlow::{Break, Continue},
 };
 
 use proof::{
     error::Result,
-    retention::{Binding, Horizon, Retention, best_match, covers},
+    retention::{Binding, Horizon, Retention},
     stream_name::StreamName,
+    time::Iso,
     types::TimestampMs,
 };
-use store::segment::{Segment, StreamPart};
+use store::{sealed::ListedSegment, segment::StreamPart};
 
 use super::Retainer;
-
-/// For each pattern, how far its streams are known to have no kept events. A rule that matches nothing costs one pass, not one for
-/// each look.
-pub(super) type Searched = BTreeMap<String, u64>;
 
 /// The oldest sealed events of a pattern.
 #[derive(Clone, Debug)]
 pub struct Next {
     /// The pattern.
     pub streams: String,
-    /// When they are due.
+    /// When they go, unless something is in the way.
     pub time_ms: TimestampMs,
+    /// When they are due by the policies alone.
+    pub(super) due_ms: TimestampMs,
     /// How many are due then.
     pub events: u64,
 }
 
 /// What may expire now.
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub(super) struct Due {
     pub horizons: BTreeMap<String, Horizon>,
     /// Why some events stay although they are old enough.
@@ -40,7 +39,7 @@ pub(super) struct Due {
     pub lacks_digest: bool,
 }
 
-fn due_ms(segment: &Segment, keep_secs: u64) -> TimestampMs {
+pub(super) fn due_ms(segment: &ListedSegment, keep_secs: u64) -> TimestampMs {
     segment.summary().last_timestamp_ms.saturating_add(keep_secs.saturating_mul(1_000))
 }
 
@@ -48,62 +47,11 @@ fn events_of(parts: &[StreamPart]) -> u64 {
     parts.iter().map(|part| u64::from(part.events)).sum()
 }
 
-/// The streams of a segment whose best match is `pattern`.
-fn parts_of(segment: &Segment, pattern: &String, all: &Searched) -> Result<Vec<StreamPart>> {
-    let start = pattern.strip_suffix('*').map_or_else(|| format!("{pattern}/"), str::to_owned);
-    let (mut next, mut parts) = (segment.first_stream_from(start.as_bytes())?, Vec::new());
-    while let Some(part) = next.take()
-        && let Some(stream) =
-            StreamName::of_prefix(&part.prefix).filter(|stream| covers(pattern, stream.as_str()))
-    {
-        next = segment.stream_after(&part)?;
-        if best_match(all.keys().zip(all.keys()), stream.as_str()) == Some(pattern) {
-            parts.push(part);
-        }
-    }
-    Ok(parts)
-}
-
 impl Retainer {
-    /// Shows `visit` the kept pieces of each pattern that has an age, oldest first, until it breaks for that pattern.
-    fn visit_pieces(
-        &self,
-        state: &Retention,
-        age: impl Fn(&str) -> Option<u64>,
-        mut visit: impl FnMut(&String, TimestampMs, &Segment, &[StreamPart]) -> Result<ControlFlow<()>>,
-    ) -> Result<()> {
-        let (segments, mut searched) =
-            (self.node.state.sealed().segments(), self.shared().searched.lock().clone());
-        if !searched.keys().eq(state.patterns()) {
-            searched = state.patterns().into_iter().map(|pattern| (pattern.clone(), 0)).collect();
-        }
-        for pattern in state.patterns() {
-            let Some(keep_secs) = age(pattern) else { continue };
-            let (from, mut has_found) = (state.expired.of(pattern).before.max(searched[pattern]), false);
-            let later = &segments[segments.partition_point(|segment| segment.summary().end_seq.0 <= from)..];
-            for listed in
-                later.iter().filter(|listed| listed.flags().has_streams && !listed.flags().is_salvaged)
-            {
-                let segment = listed.open()?;
-                let parts = parts_of(&segment, pattern, &searched)?;
-                has_found |= !parts.is_empty();
-                if !has_found {
-                    searched.insert(pattern.clone(), listed.summary().end_seq.0);
-                } else if !parts.is_empty()
-                    && visit(pattern, due_ms(&segment, keep_secs), &segment, &parts)?.is_break()
-                {
-                    break;
-                }
-            }
-        }
-        *self.shared().searched.lock() = searched;
-        Ok(())
-    }
-
-    /// What may expire in the version after `state`. Blocks.
-    pub(super) fn due(&self, state: &Retention) -> Result<Due> {
+    /// What may expire in the version after `state`. What cannot be read holds back only its own pattern. Blocks.
+    pub(super) fn due(&self, state: &Retention) -> Due {
         let (mut due, clock_ms) = (Due::default(), self.node.clock.now_ms());
-        self.visit_pieces(
+        let visited = self.visit_pieces(
             state,
             |pattern| state.keep_secs(pattern),
             |pattern, due_ms, segment, parts| {
@@ -112,7 +60,9 @@ impl Retainer {
                 }
                 if clock_ms < due_ms {
                     due.blocked = Some(format!(
-                        "events of {pattern} are due by ledger time, but not by the leader's clock"
+                        "events of {pattern} are due by ledger time, but not by the leader's clock before {}: set that clock if it is wrong; \
+                         if ledger time is ahead, wait, or remove them with scribe erase",
+                        Iso(due_ms)
                     ));
                     return Ok(Break(()));
                 }
@@ -134,14 +84,20 @@ impl Retainer {
                 );
                 Ok(Continue(()))
             },
-        )?;
-        Ok(due)
+        );
+        if let Err(error) = visited {
+            let _ = self.node.state.sealed().start_repair(&error);
+            due.blocked = Some(format!("some events cannot expire: {error}"));
+        }
+        due
     }
 
-    /// What goes next under the newest policy, the earliest first. Blocks.
-    pub(super) fn next(&self, state: &Retention) -> Result<Vec<Next>> {
+    /// What goes next under the newest policy, the earliest first, and why that may not be all. Blocks.
+    pub(super) fn next(&self, state: &Retention) -> (Vec<Next>, Result<()>) {
         let mut next = Vec::new();
-        self.visit_pieces(
+        let restored_until_ms = self.shared().restore_notice_until_ms(state, state.time_ms);
+        let paused_until_ms = state.paused_until_ms.max(restored_until_ms.unwrap_or(0));
+        let visited = self.visit_pieces(
             state,
             |pattern| state.policy()?.policy.keep_secs(pattern),
             |pattern, _, segment, parts| {
@@ -149,13 +105,21 @@ impl Retainer {
                     let by_age = binding.policy.keep_secs(pattern).map(|secs| due_ms(segment, secs));
                     by_age.into_iter().chain(binding.until_ms).min()
                 };
-                let time_ms =
-                    state.policies.iter().filter_map(allowed_ms).fold(state.paused_until_ms, u64::max);
-                next.push(Next { streams: pattern.clone(), time_ms, events: events_of(parts) });
+                // Events that are older than a new policy's age are due only from its notice on.
+                let noticed_ms = state.policies.first().map_or(0, |oldest| {
+                    oldest.time_ms.saturating_add(oldest.policy.origin.notice_secs.saturating_mul(1_000))
+                });
+                let time_ms = state.policies.iter().filter_map(allowed_ms).max().unwrap_or(0);
+                next.push(Next {
+                    streams: pattern.clone(),
+                    time_ms: time_ms.max(paused_until_ms),
+                    due_ms: time_ms.max(noticed_ms.min(state.time_ms)),
+                    events: events_of(parts),
+                });
                 Ok(Break(()))
             },
-        )?;
+        );
         next.sort_by_key(|next| next.time_ms);
-        Ok(next)
+        (next, visited)
     }
 }

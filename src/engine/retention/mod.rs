@@ -12,15 +12,22 @@
 mod changes;
 mod coverage;
 mod due;
+mod erasures;
 mod leader;
 mod log;
 mod member;
+mod pieces;
 mod records;
 mod reserve;
 mod segment;
 mod status;
+mod warnings;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use base::{
     config::ExtraConfig,
@@ -45,7 +52,7 @@ use store::{archive::Progress, state::State, wal::Wal};
 pub use self::{
     coverage::{Amount, Coverage, Covered},
     due::Next,
-    status::{ErasureStatus, Status},
+    status::{ErasureStatus, Status, Times},
 };
 use crate::{
     archiver::{editions::ArchivedEditions, room::Room},
@@ -58,8 +65,12 @@ pub(crate) struct Shared {
     settings: ExtraConfig,
     /// The newest that has been read.
     state: Mutex<Arc<Retention>>,
-    erasures: Mutex<Arc<records::Erasures>>,
-    searched: Mutex<due::Searched>,
+    erasures: Mutex<Arc<erasures::Erasures>>,
+    searched: Mutex<pieces::Searched>,
+    /// The time of the first record of an epoch after a restore.
+    epoch_began_ms: OnceLock<TimestampMs>,
+    /// When the oldest record that is still there was due, or will be.
+    due_ms: Mutex<Option<TimestampMs>>,
     tally: Mutex<coverage::Tally>,
     report: Mutex<RetentionReport>,
     /// Why the digests that due events need cannot be written to a full disk.
@@ -68,12 +79,14 @@ pub(crate) struct Shared {
 
 impl Shared {
     pub(crate) fn new(settings: &ExtraConfig) -> Arc<Self> {
-        let (state, erasures, searched, report) = Default::default();
+        let (state, erasures, searched, epoch_began_ms, due_ms, report) = Default::default();
         Arc::new(Self {
             settings: settings.clone(),
             state,
             erasures,
             searched,
+            epoch_began_ms,
+            due_ms,
             report,
             tally: Mutex::default(),
             round_error: Mutex::default(),
@@ -133,13 +146,13 @@ impl Retainer {
     }
 
     /// The task of every member, which rewrites its files.
-    pub(crate) async fn run_member(self, archive: Option<ArchivedEditions>, room: Room) {
+    pub(crate) async fn run_member(self, archive: Option<Arc<ArchivedEditions>>, room: Room) {
         member::Member::new(segment::Rewriter { retainer: self, archive, room }).run().await;
     }
 
     /// The task that records what is due while this member leads.
-    pub(crate) async fn run_leader(self) {
-        leader::run(self).await;
+    pub(crate) async fn run_leader(self, archive: Option<Arc<ArchivedEditions>>) {
+        leader::run(self, archive).await;
     }
 
     fn shared(&self) -> &Shared {

@@ -1,10 +1,6 @@
 //! Reads and writes the versions, and says what they demand of a segment.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-    sync::Arc,
-};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
 use base::{
     memory::Meter,
@@ -13,54 +9,25 @@ use base::{
 };
 use proof::{
     error::{Code, Error, Result},
-    retention::{Change, RETENTION_KEY, Request, Retention, Version, best_match},
+    retention::{Change, RETENTION_KEY, Retention, Version, best_match},
     stream_name::StreamName,
     types::{SegmentId, Seq, TimestampMs},
 };
 use store::{
     sealed::Sealed,
     segment::{Segment, ToRemove},
-    state::Values,
+    state::{Values, link::Link},
 };
+use tokio::time::Instant;
 
-use super::Retainer;
+use super::{Retainer, Shared, erasures::Erasures, leader::restore_notice_until_ms};
 
-#[derive(Clone, Debug)]
-pub(super) struct Erasure {
-    pub request: Arc<Request>,
-    pub time_ms: TimestampMs,
-    /// The position of the version that carried it out.
-    pub erased_at: Option<u64>,
-}
+/// The pause before a version that could not be read is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+/// One pass gives up after so many failures, which an absent archive causes slowly and without end.
+const FAILURES_MAX: usize = 4;
 
-/// All requests up to one version.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Erasures {
-    last: Option<u64>,
-    pub requests: BTreeMap<u64, Erasure>,
-    /// For each erased position, the first request that was carried out.
-    erased: BTreeMap<Seq, u64>,
-}
-
-impl Erasures {
-    fn apply(&mut self, seq: u64, time_ms: TimestampMs, change: Change) {
-        self.last = Some(seq);
-        match change {
-            Change::Request(request) => {
-                self.requests.insert(seq, Erasure { request: Arc::new(request), time_ms, erased_at: None });
-            }
-            Change::Erase(id) if let Some(erasure) = self.requests.get_mut(&id) => {
-                erasure.erased_at = Some(seq);
-                for position in &erasure.request.seqs {
-                    self.erased.entry(Seq(*position)).or_insert(id);
-                }
-            }
-            _ => {}
-        }
-    }
-}
-
-/// All that the records say, as of one version.
+/// What the records say, as of one version. The erasures may be newer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
     pub state: Arc<Retention>,
@@ -80,30 +47,48 @@ impl Records {
                 .expired
                 .extend(stream.filter(|stream| end <= self.state.expired.of(stream.as_str()).before));
         }
-        demand.erased.extend(self.erasures.erased.range(positions));
+        demand.erased.extend(self.erasures.erased_in(positions, &self.state));
         Ok(demand)
     }
 
-    /// Whether the records cover all that a segment lacks.
-    pub fn cover(&self, segment: &Segment) -> Result<bool> {
-        let (lacks, demand) = (segment.all_removed()?, self.demand(segment)?);
-        Ok(lacks.expired.is_subset(&demand.expired)
-            && lacks.erased.iter().all(|(seq, id)| demand.erased.get(seq) == Some(id)))
+    /// The same erasures, as of another version.
+    pub fn at(&self, state: &Arc<Retention>) -> Self {
+        Self { state: state.clone(), ..self.clone() }
     }
 
-    /// The segments of which more may be demanded than in an `earlier` state.
-    pub fn changed_since(&self, earlier: &Retention, sealed: &Sealed) -> BTreeSet<SegmentId> {
-        let (segments, mut changed) = (sealed.segments(), BTreeSet::new());
+    /// Whether the records cover all that a segment lacks, as far as they can be read.
+    pub fn cover(&self, segment: &Segment) -> Result<bool> {
+        let lacks = segment.all_removed()?;
+        Ok(lacks.expired.is_subset(&self.demand(segment)?.expired)
+            && lacks.erased.iter().all(|(seq, id)| self.erasures.may_have_erased(*id, *seq, &self.state)))
+    }
+
+    /// The segments of the erasures that `earlier` lacks, of those whose version `is_wanted`.
+    pub fn erased_since(
+        &self,
+        earlier: &Self,
+        is_wanted: impl Fn(u64) -> bool,
+        sealed: &Sealed,
+    ) -> BTreeSet<SegmentId> {
+        if Arc::ptr_eq(&self.erasures, &earlier.erasures) && self.state.seq == earlier.state.seq {
+            return BTreeSet::new();
+        }
+        let is_new = |id: &u64| earlier.erasures.carried_out(*id, &earlier.state).is_none();
+        let wanted =
+            self.erasures.requests.iter().filter(|(_, erasure)| erasure.erased_at.is_some_and(&is_wanted));
+        let requests = wanted
+            .map(|(id, _)| *id)
+            .filter(is_new)
+            .filter_map(|id| self.erasures.carried_out(id, &self.state));
+        let segments = sealed.segments();
         let number_at =
-            |seq: u64| segments.partition_point(|segment| segment.summary().end_seq.0 <= seq) as u64;
-        for pattern in self.state.expired.0.keys().chain(earlier.expired.0.keys()) {
-            let [from, end] = [earlier, &self.state].map(|state| number_at(state.expired.of(pattern).before));
-            changed.extend((from..end + u64::from(is_planted(self.expire_too_far))).map(SegmentId));
-        }
-        for erasure in self.erasures.requests.values().filter(|erasure| erasure.erased_at > earlier.seq) {
-            changed.extend(erasure.request.seqs.iter().map(|seq| SegmentId(number_at(*seq))));
-        }
-        changed
+            |seq: &u64| segments.partition_point(|segment| segment.summary().end_seq.0 <= *seq) as u64;
+        requests.flat_map(|request| request.seqs.iter().map(number_at).map(SegmentId)).collect()
+    }
+
+    /// The position of the newest policy or cancellation.
+    pub fn last_protection(&self) -> Option<u64> {
+        self.state.policy().and_then(|policy| policy.seq).max(self.erasures.last_cancel)
     }
 }
 
@@ -139,24 +124,71 @@ impl Retainer {
         Ok(known.clone())
     }
 
+    /// The state, with the requests that are open or not done. One that cannot be read is left out.
     pub(super) async fn records(&self) -> Result<Records> {
-        // In this order, the erasures are never newer than the state.
-        let mut erasures = self.shared().erasures.lock().clone();
-        let state = self.state().await?;
-        let (mut next, mut newer) = (state.last_erasure, Vec::new());
-        while let Some(seq) = next.filter(|seq| Some(*seq) > erasures.last) {
-            let (Version { before, change }, time_ms) = self.version(seq).await?;
-            newer.push((seq, time_ms, change));
-            next = before.last_erasure;
+        self.read_erasures(false, Instant::now().checked_sub(RETRY)).await
+    }
+
+    /// As [`Retainer::records`], without another try at what has failed: for answers that must not wait for the archive.
+    pub(super) async fn known_records(&self) -> Result<Records> {
+        self.read_erasures(false, None).await
+    }
+
+    /// As [`Retainer::records`], with the finished requests.
+    pub(super) async fn history(&self) -> Result<Records> {
+        self.read_erasures(true, Some(Instant::now())).await
+    }
+
+    async fn read_erasures(&self, with_history: bool, tried_before: Option<Instant>) -> Result<Records> {
+        let (state, known) = (self.state().await?, &self.shared().erasures);
+        let mut failures = 0;
+        let next = || {
+            let mut known = known.lock();
+            if !known.knows_links_of(&state) {
+                Arc::make_mut(&mut known).note_links_of(&state);
+            }
+            known.next_unread(&state, with_history, tried_before)
+        };
+        while failures < FAILURES_MAX
+            && let Some(seq) = next()
+        {
+            match Box::pin(self.version(seq)).await {
+                Ok((version, time_ms)) => {
+                    Arc::make_mut(&mut known.lock()).note_version(seq, time_ms, version)
+                }
+                Err(error) => {
+                    failures += 1;
+                    // Any earlier version leads on.
+                    let earlier = self.version_before_segment_of(seq);
+                    let mut known = known.lock();
+                    let known = Arc::make_mut(&mut known);
+                    known.note_failure(seq, error, Instant::now());
+                    earlier.into_iter().for_each(|seq| known.note_link(seq));
+                }
+            }
         }
-        for (seq, time_ms, change) in newer.into_iter().rev() {
-            Arc::make_mut(&mut erasures).apply(seq, time_ms, change);
-        }
-        let mut known = self.shared().erasures.lock();
-        if known.last < erasures.last {
-            *known = erasures.clone();
-        }
+        let erasures = known.lock().clone();
         Ok(Records { state, erasures, expire_too_far: self.node.consensus.sabotage().expire_too_far })
+    }
+
+    fn version_before_segment_of(&self, seq: u64) -> Option<u64> {
+        let before =
+            self.node.state.sealed().segment_of(Seq(seq))?.summary().head.first_seq.0.checked_sub(1)?;
+        Some(self.node.state.as_of_with(RETENTION_KEY, Seq(before), Values::Skip, Meter::NONE).ok()??.seq.0)
+    }
+
+    /// The end of the notice after a restore or a recovery, while it runs.
+    pub(super) fn restore_notice_until_ms(&self, state: &Retention) -> Result<Option<TimestampMs>> {
+        let (ledger, epoch, began) =
+            (&self.node.state, self.node.identity.epoch(), &self.shared().epoch_began_ms);
+        if epoch > 1 && began.get().is_none() {
+            let link = ledger.as_of_with(&Link::key(epoch), ledger.applied(), Values::Skip, Meter::NONE)?;
+            let missing = || {
+                Error::new(Code::Unavailable, format!("the first record of epoch {epoch} is not here yet"))
+            };
+            let _ = began.set(link.ok_or_else(missing)?.timestamp_ms);
+        }
+        Ok(self.shared().restore_notice_until_ms(state, self.node.ledger_now_ms()))
     }
 
     /// The positions of the version that let a stream expire up to `start` or further, and of the policies that it names.
@@ -184,29 +216,48 @@ impl Retainer {
         stream: &StreamName,
         positions: Range<Seq>,
     ) -> Result<BTreeSet<u64>> {
-        let erasures = self.records().await?.erasures;
+        let records = self.history().await?;
+        let Records { state, erasures, .. } = &records;
         self.read(|| {
+            self.check_no_gap(&records, &positions)?;
             let mut versions = BTreeSet::new();
-            for (seq, id) in erasures.erased.range(positions.clone()) {
+            for (seq, id) in erasures.erased_in(positions.clone(), state) {
                 if self
                     .node
                     .state
-                    .as_of_with(&stream.key(*seq), *seq, Values::Skip, Meter::NONE)?
-                    .is_some_and(|event| event.seq == *seq)
+                    .as_of_with(&stream.key(seq), seq, Values::Skip, Meter::NONE)?
+                    .is_some_and(|event| event.seq == seq)
                 {
                     versions.extend(
                         erasures
                             .requests
-                            .get(id)
+                            .get(&id)
                             .and_then(|erasure| erasure.erased_at)
                             .into_iter()
-                            .chain([*id]),
+                            .chain([id]),
                     );
                 }
             }
             Ok(versions)
         })
         .await
+    }
+
+    /// Fails if a value at these positions was erased by a request that cannot be read: evidence without it would accuse.
+    fn check_no_gap(&self, records: &Records, positions: &Range<Seq>) -> Result<()> {
+        let Some(gap) = records.erasures.gap() else { return Ok(()) };
+        for listed in self.node.state.sealed().segments().iter().filter(|listed| listed.edition() > 0) {
+            if listed.summary().head.first_seq < positions.end && positions.start < listed.summary().end_seq {
+                let erased = listed.open()?.all_removed()?.erased;
+                if erased
+                    .range(positions.clone())
+                    .any(|(_, id)| records.erasures.carried_out(*id, &records.state).is_none())
+                {
+                    return Err(gap);
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Writes the version after `before`, and gives its position once this member has applied it.
@@ -222,5 +273,17 @@ impl Retainer {
         let seq = ingest.put_reserved(RETENTION_KEY, &version.encode(), Some(condition)).await?;
         self.reader.written_beyond(seq).await;
         Ok(seq.0)
+    }
+}
+
+impl Shared {
+    /// None also until the epoch's first record has been looked up.
+    pub(super) fn restore_notice_until_ms(
+        &self,
+        state: &Retention,
+        now_ms: TimestampMs,
+    ) -> Option<TimestampMs> {
+        let began_ms = *self.epoch_began_ms.get()?;
+        restore_notice_until_ms(&state.at(now_ms), began_ms, self.settings.retention_notice_secs)
     }
 }

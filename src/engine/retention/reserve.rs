@@ -31,7 +31,7 @@ impl Retainer {
             return Ok(false);
         }
         let state = self.state().await?.at(self.node.ledger_now_ms());
-        Ok(!state.is_paused() && self.read(|| self.due(&state)).await?.lacks_digest)
+        Ok(!state.is_paused() && self.read(|| Ok(self.due(&state))).await?.lacks_digest)
     }
 
     /// Notes why a round of digests that retention waits for is not written, or that there is no such round.

@@ -27,7 +27,7 @@ use crate::archiver::{
 
 pub(super) struct Rewriter {
     pub retainer: Retainer,
-    pub archive: Option<ArchivedEditions>,
+    pub archive: Option<Arc<ArchivedEditions>>,
     pub room: Room,
 }
 
@@ -36,7 +36,7 @@ impl Rewriter {
         self.retainer.node.state.sealed()
     }
 
-    fn listed(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
+    pub fn listed(&self, id: SegmentId) -> Result<Arc<ListedSegment>> {
         self.sealed()
             .segment(id)
             .ok_or_else(|| Error::new(Code::Unavailable, format!("segment {id} is not sealed here yet")))
@@ -44,7 +44,7 @@ impl Rewriter {
 
     pub fn archive(&self) -> Result<&ArchivedEditions> {
         let why = "the records are in an archive that this member does not write to: check its credentials and storage.tiering.enable_auto_archival";
-        self.archive.as_ref().ok_or_else(|| Error::new(Code::Conflict, why))
+        self.archive.as_deref().ok_or_else(|| Error::new(Code::Conflict, why))
     }
 
     /// Removes what `goal` demands from this member's copy, and from the object if it `uploads`. Gives the copy's edition.
@@ -150,8 +150,7 @@ impl Rewriter {
                 let edition = Segment::from_file(file, copy.path(), BlockCache::scratch())?;
                 check_copy(&edition, &old).map(|()| Arc::new(edition))
             });
-            object = archive.replace(entry, written.await??).await?;
-            copy = archive.fetch(&listed, object).await?;
+            (object, copy) = archive.replace(entry, written.await??).await?;
         }
         let (incoming, _) =
             self.retainer.read(|| Incoming::stub(sealed.io(), sealed.dir(), &copy, &object)).await?;

@@ -4,12 +4,12 @@ use std::{sync::Arc, time::Duration};
 
 use proof::{
     error::{Code, Error, Result},
-    retention::{Request, Retention},
+    retention::{Origin, Request, Retention},
     time::Iso,
     types::TimestampMs,
 };
 
-use super::{Next, Retainer, Shared, records::Records};
+use super::{Next, Retainer, Shared, erasures::Erasure, records::Records};
 
 /// Retention as of now.
 #[derive(Clone, Debug)]
@@ -22,6 +22,21 @@ pub struct Status {
     pub next: Vec<Next>,
     /// Sentences.
     pub waiting_for: Vec<String>,
+    /// Sentences about what holds up nothing.
+    pub warnings: Vec<String>,
+    /// See [`Times::overdue`].
+    pub overdue: Duration,
+}
+
+/// Retention's gauges.
+#[derive(Clone, Copy, Debug)]
+pub struct Times {
+    /// The time left of the last notice.
+    pub notice: Duration,
+    /// For how long the oldest record that is due has had no recorded removal, beyond `ledger.retention_check_secs`.
+    pub overdue: Duration,
+    /// For how long removed bytes have been waiting to leave.
+    pub pending: Duration,
 }
 
 /// A request to erase, as of now.
@@ -33,7 +48,7 @@ pub struct ErasureStatus {
     pub time_ms: TimestampMs,
     /// What it asks.
     pub request: Arc<Request>,
-    /// `notice`, `held`, `pending`, `done` or `cancelled`.
+    /// `notice`, `held`, `pending`, `done` or `cancelled`; `unknown` if the record of its end cannot be read.
     pub state: &'static str,
     /// When its notice is over, while it is open.
     pub due_ms: Option<TimestampMs>,
@@ -42,9 +57,8 @@ pub struct ErasureStatus {
 impl Retainer {
     /// The policy, what goes next, and what is pending.
     pub async fn status(&self) -> Result<Status> {
-        let (state, is_on) =
-            (self.state().await?.at(self.node.ledger_now_ms()), self.shared().settings.retention);
-        let mut waiting_for = Vec::new();
+        let (records, is_on) = (self.known_records().await?, self.shared().settings.retention);
+        let (state, mut waiting_for) = (records.state.at(self.node.ledger_now_ms()), Vec::new());
         if !is_on && state.seq.is_some() {
             waiting_for.push("ledger.retention is off, so nothing more becomes due".to_owned());
         } else if state.is_paused() {
@@ -53,8 +67,16 @@ impl Retainer {
                 "ledger time has jumped by more than two days, so nothing is removed until {until}"
             ));
         }
+        if let Some(until_ms) =
+            self.restore_notice_until_ms(&state).ok().flatten().filter(|_| state.seq.is_some())
+        {
+            waiting_for.push(format!(
+                "this ledger was restored, so nothing is removed until {}: set any hold again that the restore lacks",
+                Iso(until_ms)
+            ));
+        }
+        let is_pending = state.pending_since_ms.is_some();
         for (id, report) in self.reports() {
-            let is_pending = state.pending_since_ms.is_some();
             let Some(report) = report else {
                 waiting_for.extend(is_pending.then(|| {
                     format!("member {id} does not answer: start it, or remove it and destroy its disk")
@@ -62,62 +84,123 @@ impl Retainer {
                 continue;
             };
             waiting_for.extend(report.blocked);
-            waiting_for
-                .extend(report.waits_for.filter(|_| is_pending).map(|why| format!("member {id}: {why}")));
+            let why = report.waits_for.filter(|_| is_pending || report.is_failing);
+            waiting_for.extend(why.map(|why| format!("member {id}: {why}")));
         }
-        if waiting_for.is_empty() && state.pending_since_ms.is_some() {
+        if waiting_for.is_empty() && is_pending {
             waiting_for.push("not all members have reported that their files are rewritten".to_owned());
         }
         // The policy has to be readable, and so a hold possible, beside a damaged segment.
-        let next =
-            self.read(|| self.next(&state)).await.inspect_err(|error| waiting_for.push(error.to_string()));
-        Ok(Status { is_on, state, next: next.unwrap_or_default(), waiting_for })
+        let (next, visited) = self.read(|| Ok(self.next(&state))).await?;
+        waiting_for.extend(visited.as_ref().err().map(ToString::to_string));
+        self.note_due_time(&records, &next, visited.is_ok());
+        let overdue = self.shared().overdue(state.time_ms);
+        if waiting_for.is_empty() && !overdue.is_zero() {
+            waiting_for
+                .push("the leader has not recorded the removal of what is due: see scribe health".to_owned());
+        }
+        let gap =
+            records.erasures.gap().map(|gap| format!("the list of erasure requests may have a gap: {gap}"));
+        let warnings = self.unarchived(&records).into_iter().chain(gap).collect();
+        Ok(Status { is_on, state, next, waiting_for, warnings, overdue })
     }
 
-    /// All requests, the oldest first.
+    /// Finds out when the oldest record is due.
+    pub(super) async fn refresh_due_time(&self) {
+        let now_ms = self.node.ledger_now_ms();
+        let Ok(records) = self.known_records().await else {
+            // Nothing can be removed meanwhile, and anything may be due.
+            self.shared().due_ms.lock().get_or_insert(now_ms);
+            return;
+        };
+        // The gauge of the notice needs the epoch's first record.
+        drop(self.restore_notice_until_ms(&records.state));
+        if let Ok((next, visited)) = self.read(|| Ok(self.next(&records.state.at(now_ms)))).await {
+            self.note_due_time(&records, &next, visited.is_ok());
+        }
+    }
+
+    fn note_due_time(&self, records: &Records, next: &[Next], is_whole: bool) {
+        let state = records.state.at(self.node.ledger_now_ms());
+        let is_free =
+            |id: &&u64| !records.erasures.requests.get(id).is_some_and(|erasure| is_held(erasure, &state));
+        let of_requests = state.requests.keys().filter(is_free).filter_map(|id| state.request_due_ms(*id));
+        let mut due_ms = self.shared().due_ms.lock();
+        let in_doubt = (!is_whole).then(|| due_ms.map_or(state.time_ms, |due_ms| due_ms.min(state.time_ms)));
+        *due_ms = next.iter().map(|next| next.due_ms).chain(of_requests).chain(in_doubt).min();
+    }
+
+    /// All requests, the oldest first. [`Status::warnings`] says if some cannot be read.
     pub async fn erasures(&self) -> Result<Vec<ErasureStatus>> {
-        let Records { state, erasures, .. } = self.records().await?;
+        let Records { state, erasures, .. } = self.history().await?;
         let now = state.at(self.node.ledger_now_ms());
-        let statuses = erasures.requests.iter().map(|(&id, erasure)| {
-            let state = match erasure.erased_at {
-                Some(seq) if now.done.is_some_and(|done| seq <= done.removal) => "done",
-                Some(_) => "pending",
-                None if !now.requests.contains_key(&id) => "cancelled",
-                None if erasure.request.streams.iter().any(|stream| now.hold_on(stream).is_some()) => "held",
-                None => "notice",
-            };
-            ErasureStatus {
-                id,
-                time_ms: erasure.time_ms,
-                request: erasure.request.clone(),
-                state,
-                due_ms: now.request_due_ms(id),
-            }
-        });
-        Ok(statuses.collect())
+        let known = erasures.requests.iter().filter(|(id, _)| Some(**id) <= now.seq);
+        Ok(known.map(|(id, erasure)| describe(*id, erasure, &now)).collect())
     }
 
     /// One request; [`Code::NotFound`] if there is none at this position.
     pub async fn erasure(&self, id: u64) -> Result<ErasureStatus> {
-        let found = self.erasures().await?.into_iter().find(|erasure| erasure.id == id);
-        found.ok_or_else(|| {
-            Error::new(
-                Code::NotFound,
-                format!("there is no erasure request {id}; scribe erase --list shows them"),
-            )
+        let find = |records: &Records| {
+            let now = records.state.at(self.node.ledger_now_ms());
+            Some(describe(id, records.erasures.requests.get(&id).filter(|_| Some(id) <= now.seq)?, &now))
+        };
+        let is_read = |found: &ErasureStatus| found.state != "unknown" && !found.request.seqs.is_empty();
+        if let Some(found) = find(&self.known_records().await?).filter(is_read) {
+            return Ok(found);
+        }
+        let history = self.history().await?;
+        find(&history).ok_or_else(|| {
+            history.erasures.gap().unwrap_or_else(|| {
+                Error::new(
+                    Code::NotFound,
+                    format!("there is no erasure request {id}; scribe erase --list shows them"),
+                )
+            })
         })
     }
 }
 
+fn is_held(erasure: &Erasure, state: &Retention) -> bool {
+    erasure.request.iter().flat_map(|request| &request.streams).any(|stream| state.hold_on(stream).is_some())
+}
+
+fn describe(id: u64, erasure: &Erasure, now: &Retention) -> ErasureStatus {
+    let state = match erasure.erased_at {
+        Some(seq) if now.done.is_some_and(|done| seq <= done.removal) => "done",
+        Some(_) => "pending",
+        None if erasure.is_cancelled => "cancelled",
+        None if !now.requests.contains_key(&id) => "unknown",
+        None if is_held(erasure, now) => "held",
+        None => "notice",
+    };
+    let request = erasure.request.clone().unwrap_or_else(|| {
+        let origin =
+            Origin { reason: "the record of this request cannot be read".into(), ..Origin::default() };
+        Arc::new(Request { seqs: [].into(), streams: [].into(), origin })
+    });
+    let time_ms = now.requests.get(&id).map_or(erasure.time_ms, |open| open.time_ms);
+    ErasureStatus { id, time_ms, request, state, due_ms: now.request_due_ms(id) }
+}
+
 impl Shared {
-    /// The time left of the last notice, and for how long removed bytes have been waiting to leave.
-    pub(crate) fn times(&self, ledger_now_ms: impl FnOnce() -> TimestampMs) -> Option<(Duration, Duration)> {
+    fn overdue(&self, now_ms: TimestampMs) -> Duration {
+        let due_ms = self.due_ms.lock().filter(|_| self.settings.retention).unwrap_or(now_ms);
+        let late = Duration::from_millis(now_ms.saturating_sub(due_ms));
+        late.saturating_sub(Duration::from_secs(self.settings.retention_check_secs))
+    }
+
+    /// None where retention is not in use.
+    pub(crate) fn times(&self, ledger_now_ms: impl FnOnce() -> TimestampMs) -> Option<Times> {
         let now_ms = self.is_in_use().then(ledger_now_ms)?;
         let state = self.state.lock().clone();
-        let ends =
-            state.requests.keys().filter_map(|id| state.request_due_ms(*id)).chain(state.notice_until_ms());
-        let left_ms = ends.max().unwrap_or(0).saturating_sub(now_ms);
+        let restored = self.restore_notice_until_ms(&state, now_ms).filter(|_| state.seq.is_some());
+        let of_requests = state.requests.keys().filter_map(|id| state.request_due_ms(*id));
+        let end_ms = of_requests.chain(state.notice_until_ms()).chain(restored).max().unwrap_or(0);
         let pending_ms = state.pending_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
-        Some((Duration::from_millis(left_ms), Duration::from_millis(pending_ms)))
+        Some(Times {
+            notice: Duration::from_millis(end_ms.saturating_sub(now_ms)),
+            overdue: self.overdue(now_ms),
+            pending: Duration::from_millis(pending_ms),
+        })
     }
 }

@@ -115,8 +115,14 @@ pub struct RetentionReport {
     pub needs_sealed: Option<u64>,
     /// None of its files holds what was removed up to this version.
     pub cleared: Option<u64>,
+    /// None of its segments but the `unfinished` ones holds what was removed up to this version.
+    pub reached: Option<u64>,
+    /// Ascending ranges of segments, each with its first number and the one behind its last.
+    pub unfinished: Vec<[u64; 2]>,
     /// Why it is not further.
     pub waits_for: Option<String>,
+    /// Whether that is an error, and not only work that is left.
+    pub is_failing: bool,
     /// While it leads: why records that are due stay.
     pub blocked: Option<String>,
 }

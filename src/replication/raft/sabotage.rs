@@ -45,4 +45,10 @@ pub struct Sabotage {
     pub no_reserve_for_retention: Planted,
     /// Events expire one segment too far.
     pub expire_too_far: Planted,
+    /// A restored ledger removes what is due at once.
+    pub remove_after_restore: Planted,
+    /// A removal is recorded as done while old objects are in the archive.
+    pub done_before_deletion: Planted,
+    /// A step of retention that has failed is not tried again.
+    pub never_retry: Planted,
 }

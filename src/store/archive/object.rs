@@ -169,6 +169,18 @@ impl Staged {
         &self.object
     }
 
+    /// Opens the object's bytes, which spares their download.
+    ///
+    /// # Errors
+    /// As [`Segment::from_file`].
+    pub fn open(&self) -> Result<Segment> {
+        Segment::from_file(
+            self.file.clone(),
+            Path::new(self.object.name().as_str()),
+            crate::segment::BlockCache::scratch(),
+        )
+    }
+
     /// The segment's digest.
     #[must_use]
     pub const fn digest(&self) -> &[u8; 32] {

@@ -1,7 +1,7 @@
 //! The streams of version 2 segments, at a cost by stream or by segment, and never by event: which there are, where their next
 //! events lie, and how many keys they have.
 
-use std::{collections::BTreeMap, iter, sync::Arc};
+use std::{collections::BTreeMap, iter, ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use proof::{
@@ -197,6 +197,26 @@ impl Pinned {
         Ok(streams)
     }
 
+    /// See [`Sealed::first_parts`].
+    fn first_parts(&self, start: &[u8], positions: &Range<Seq>) -> index::Result<(Vec<StreamPart>, Seq)> {
+        let (mut parts, end) = (Vec::new(), self.indexed_end());
+        if end <= positions.start || self.first_with_streams >= self.indexed {
+            return Ok((parts, end));
+        }
+        let mut rows = StreamRows::from(&self.index, start);
+        while let Some(row) = rows.next().transpose()? {
+            match row {
+                StreamRow::Stream(prefix, _) if !prefix.starts_with(start) => break,
+                StreamRow::Stream(prefix, _) => rows.seek(&key_of(&prefix, positions.start)),
+                StreamRow::Part(part) => {
+                    rows.seek(&end_of_stream(&part.prefix));
+                    parts.extend(Some(part).filter(|part| part.first < positions.end.min(end)));
+                }
+            }
+        }
+        Ok((parts, end))
+    }
+
     /// See [`Sealed::skip_to_stream`].
     fn skip_to_stream(&self, stream: &StreamName, from: Seq) -> index::Result<Seq> {
         let mut at = self.segments.partition_point(|segment| segment.summary().end_seq <= from);
@@ -235,6 +255,15 @@ impl Sealed {
             .into_iter()
             .filter_map(|(prefix, ends)| Some((StreamName::of_prefix(&prefix)?, ends)))
             .collect())
+    }
+
+    /// For each stream whose prefix begins with `start`, its events in the first segment within `positions` that has any. Opens no
+    /// segment, and so covers only the positions before the one that it gives. Large events are not counted.
+    ///
+    /// # Errors
+    /// As [`Sealed::newest`].
+    pub fn first_parts(&self, start: &[u8], positions: &Range<Seq>) -> Result<(Vec<StreamPart>, Seq)> {
+        self.with_or_without_index(|pinned| pinned.first_parts(start, positions))
     }
 
     /// A position from `from` on before which the stream has no sealed event. Opens no segment.

@@ -143,7 +143,7 @@ fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {
 
 /// `warnings` are those of the change that has just been made.
 async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Value> {
-    let Status { is_on, state, next, waiting_for } = retainer.status().await?;
+    let Status { is_on, state, next, waiting_for, .. } = retainer.status().await?;
     let newest = state.policy().map(|binding| binding.policy.clone()).unwrap_or_default();
     let coverage = retainer.coverage(&newest, &state.expired);
     warnings.extend_from_slice(&coverage.warnings);
@@ -159,7 +159,7 @@ async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Valu
                 "notice_secs": origin.notice_secs,
             })
         });
-    let next = next.iter().map(|Next { streams, time_ms, events }| {
+    let next = next.iter().map(|Next { streams, time_ms, events, .. }| {
         json!({ "streams": streams, "time": Iso(*time_ms).to_string(), "events": events })
     });
     Ok(json!({

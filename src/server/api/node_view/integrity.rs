@@ -206,17 +206,22 @@ pub(super) fn stats(node: &NodeInfo) -> Vec<Stat> {
             value: time.as_secs_f64(),
         }));
     }
-    if let Some((notice, pending)) = node.retention_times() {
+    if let Some(times) = node.retention_times() {
         let rows = [
             (
                 "notice_seconds",
                 "Time until the notice of the last policy or erasure is over, in seconds.",
-                notice,
+                times.notice,
+            ),
+            (
+                "overdue_seconds",
+                "Time for which the oldest record that is due has missed its removal, in seconds.",
+                times.overdue,
             ),
             (
                 "pending_seconds",
                 "Time for which removed records have been waiting to leave all files, in seconds.",
-                pending,
+                times.pending,
             ),
         ];
         stats.extend(rows.map(|(name, help, time)| Stat {

@@ -1,0 +1,308 @@
+//! What a member's task does next, by what it knows. Pure: no I/O.
+//!
+//! ```text
+//! each segment:  rewrite ─► on the leader, once all members have: delete the old objects
+//! all segments:  drop the copies ─► report ─► on the leader, once all members have: done
+//! ```
+//!
+//! Each segment has its own progress and its own pause after a failure, so none holds up another.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use base::planted::is_planted;
+use proof::{error::Error, types::SegmentId};
+use replication::{cluster::vitals::RetentionReport, raft::Sabotage};
+use tokio::time::Instant;
+
+/// The first pause before a failed step is tried again. It doubles.
+const RETRY_MIN: Duration = Duration::from_millis(200);
+/// The longest pause of a step that is cheap, or that waits for another member.
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// How long a look at the earlier epochs allows deletions.
+const EPOCHS_CHECK_LASTS: Duration = Duration::from_secs(5);
+/// A report names unfinished segments in at most so many ranges.
+const RANGES_MAX: usize = 256;
+
+/// What is to be done next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Step {
+    /// Find out which archive this member has.
+    NameArchive,
+    /// Bring a segment in line with the goal, and its object if this member `uploads`.
+    Rewrite { id: SegmentId, uploads: bool },
+    /// Make sure that no earlier epoch needs the old objects.
+    CheckEpochs,
+    /// Delete a segment's objects before this edition.
+    Delete { id: SegmentId, edition: u32 },
+    /// Drop the last copies of all that is removed up to the goal.
+    DropCopies,
+    /// Drop the cached copies of the segments that are rewritten, while others are not.
+    EmptyCache,
+    /// Record that this removal is done.
+    RecordDone(u64),
+    /// Read the finished requests, to check the files against them.
+    ReadHistory,
+    /// Nothing, for a while.
+    Rest,
+}
+
+/// What the task sees before each step. Positions are those of versions that removed records.
+#[derive(Clone, Debug)]
+pub(super) struct Seen {
+    pub now: Instant,
+    pub is_archive_named: bool,
+    pub log_cleared: Option<u64>,
+    /// Whether all that the goal demands is known.
+    pub knows_demand: bool,
+    /// Whether finished requests are unread.
+    pub lacks_history: bool,
+    /// Whether the notice after a restore runs.
+    pub is_newly_restored: bool,
+    /// What is recorded as done in this epoch.
+    pub done: Option<u64>,
+    /// The reports of the other members; none of one that does not answer.
+    pub others: Vec<Option<RetentionReport>>,
+    pub sabotage: Sabotage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Rewrite {
+        uploads: bool,
+    },
+    /// All members must have brought the segment in line with `removal` first.
+    Delete {
+        removal: Option<u64>,
+        edition: u32,
+    },
+}
+
+#[derive(Debug)]
+struct Failure {
+    error: Error,
+    pause: Duration,
+    retry_at: Instant,
+}
+
+/// How far a member is.
+#[derive(Debug, Default)]
+pub(super) struct Knowledge {
+    /// The removal that the files are brought in line with.
+    goal: Option<u64>,
+    /// Whether this member looks after the archive.
+    leads: bool,
+    segments: BTreeMap<SegmentId, Stage>,
+    /// Segments take turns, from this one on.
+    turn: u64,
+    failed: BTreeMap<Step, Failure>,
+    /// Whether a segment was rewritten since the cache was emptied.
+    has_copies: bool,
+    cleared: Option<u64>,
+    epochs_checked_until: Option<Instant>,
+}
+
+/// What comes next.
+pub(super) fn decide(known: &Knowledge, seen: &Seen) -> Step {
+    let is_over = |failure: &Failure| failure.retry_at <= seen.now && !is_planted(seen.sabotage.never_retry);
+    let may_try = |step: &Step| known.failed.get(step).is_none_or(is_over);
+    let skips_deletion = is_planted(seen.sabotage.done_before_deletion);
+    if !seen.is_archive_named && may_try(&Step::NameArchive) {
+        return Step::NameArchive;
+    }
+    let turn = SegmentId(known.turn);
+    let segments = known.segments.range(turn..).chain(known.segments.range(..turn));
+    let mut of_segments = segments.filter_map(|(&id, &stage)| {
+        let step = Some(step_of(id, stage)).filter(may_try)?;
+        let Stage::Delete { removal, .. } = stage else { return Some(step) };
+        let is_left =
+            |report: &Option<_>| report.as_ref().is_some_and(|report| has_left(report, id, removal));
+        if seen.is_newly_restored
+            || skips_deletion
+            || known.goal < removal
+            || !seen.others.iter().all(is_left)
+        {
+            return None;
+        }
+        Some(if Some(seen.now) < known.epochs_checked_until { step } else { Step::CheckEpochs })
+            .filter(may_try)
+    });
+    if let Some(step) = of_segments.next() {
+        return step;
+    }
+    let may_clear = seen.is_archive_named && seen.knows_demand && !known.has_rewrites();
+    let is_cleared =
+        |report: &Option<RetentionReport>| known.goal <= report.as_ref().and_then(|it| it.cleared);
+    let is_done = known.leads
+        && may_clear
+        && (known.segments.is_empty() || skips_deletion)
+        && known.goal <= known.cleared
+        && seen.others.iter().all(is_cleared);
+    [
+        (may_clear && known.cleared < known.goal.min(seen.log_cleared)).then_some(Step::DropCopies),
+        known.goal.filter(|_| is_done && seen.done < known.goal).map(Step::RecordDone),
+        (known.has_copies && known.cleared < known.goal).then_some(Step::EmptyCache),
+        seen.lacks_history.then_some(Step::ReadHistory),
+    ]
+    .into_iter()
+    .flatten()
+    .find(may_try)
+    .unwrap_or(Step::Rest)
+}
+
+const fn step_of(id: SegmentId, stage: Stage) -> Step {
+    match stage {
+        Stage::Rewrite { uploads } => Step::Rewrite { id, uploads },
+        Stage::Delete { edition, .. } => Step::Delete { id, edition },
+    }
+}
+
+/// Whether a member needs no object of this segment from before `removal`. One of 0.1.2 reports only `cleared`.
+fn has_left(report: &RetentionReport, id: SegmentId, removal: Option<u64>) -> bool {
+    let range = report.unfinished.get(report.unfinished.partition_point(|[_, end]| *end <= id.0));
+    removal <= report.cleared || removal <= report.reached && range.is_none_or(|[start, _]| id.0 < *start)
+}
+
+impl Knowledge {
+    pub const fn leads(&self) -> bool {
+        self.leads
+    }
+
+    pub fn is_idle(&self) -> bool {
+        self.segments.is_empty()
+    }
+
+    fn has_rewrites(&self) -> bool {
+        self.segments.values().any(|stage| matches!(stage, Stage::Rewrite { .. }))
+    }
+
+    /// Sets the removal to reach. The segments that it changes are enqueued before the next decision or report.
+    pub const fn aim_at(&mut self, removal: Option<u64>) {
+        self.goal = removal;
+    }
+
+    /// Has these segments looked at, and their objects too while this member leads.
+    pub fn enqueue(&mut self, segments: impl IntoIterator<Item = SegmentId>) {
+        for id in segments {
+            self.set(id, Some(Stage::Rewrite { uploads: self.leads }));
+        }
+    }
+
+    /// Has only this member's copies of these segments looked at.
+    pub fn enqueue_locally(&mut self, segments: impl IntoIterator<Item = SegmentId>) {
+        for id in segments {
+            let uploads =
+                self.segments.get(&id).is_some_and(|stage| *stage != Stage::Rewrite { uploads: false });
+            self.set(id, Some(Stage::Rewrite { uploads }));
+        }
+    }
+
+    fn set(&mut self, id: SegmentId, stage: Option<Stage>) {
+        let before = match stage {
+            Some(stage) => self.segments.insert(id, stage),
+            None => self.segments.remove(&id),
+        };
+        if let Some(before) = before.filter(|before| Some(*before) != stage) {
+            self.failed.remove(&step_of(id, before));
+        }
+    }
+
+    pub const fn begin_to_lead(&mut self) {
+        self.leads = true;
+    }
+
+    /// Leaves the archive to the next leader.
+    pub fn cease_to_lead(&mut self) {
+        (self.leads, self.epochs_checked_until) = (false, None);
+        for (id, stage) in self.segments.clone() {
+            self.set(id, matches!(stage, Stage::Rewrite { .. }).then_some(Stage::Rewrite { uploads: false }));
+        }
+        self.failed.retain(|step, _| !matches!(step, Step::CheckEpochs | Step::RecordDone(_)));
+    }
+
+    /// Notes that a segment is in line. With `uploaded`, the archive has this edition, which is not ahead of this removal.
+    pub fn note_rewritten(&mut self, id: SegmentId, uploaded: Option<(u32, Option<u64>)>) {
+        let uploaded = uploaded.filter(|(edition, _)| *edition > 0 && self.leads);
+        self.set(id, uploaded.map(|(edition, removal)| Stage::Delete { removal, edition }));
+        self.has_copies = true;
+    }
+
+    pub fn note_success(&mut self, step: Step, seen: &Seen) {
+        self.failed.remove(&step);
+        match step {
+            Step::Rewrite { id, .. } => self.turn = id.0 + 1,
+            Step::Delete { id, .. } => {
+                self.turn = id.0 + 1;
+                self.set(id, None);
+            }
+            Step::CheckEpochs => self.epochs_checked_until = Some(seen.now + EPOCHS_CHECK_LASTS),
+            Step::DropCopies => (self.cleared, self.has_copies) = (self.goal.min(seen.log_cleared), false),
+            Step::EmptyCache => self.has_copies = false,
+            Step::RecordDone(_) => self.failed.retain(|step, _| !matches!(step, Step::RecordDone(_))),
+            Step::NameArchive | Step::ReadHistory | Step::Rest => {}
+        }
+    }
+
+    /// `check_interval` is `ledger.retention_check_secs`.
+    pub fn note_failure(&mut self, step: Step, error: Error, now: Instant, check_interval: Duration) {
+        if let Step::Rewrite { id, .. } | Step::Delete { id, .. } = step {
+            self.turn = id.0 + 1;
+        }
+        let pause_max = match step {
+            Step::NameArchive => Duration::from_secs(1),
+            Step::Delete { .. } | Step::ReadHistory => check_interval,
+            _ => check_interval.min(RETRY_MAX),
+        };
+        let pause = self.failed.get(&step).map_or(RETRY_MIN, |failure| (2 * failure.pause).min(pause_max));
+        self.failed.insert(step, Failure { error, pause, retry_at: now + pause });
+    }
+
+    /// Writes how far this member is into its report.
+    pub fn fill(&self, report: &mut RetentionReport, knows_demand: bool) {
+        let mut unfinished: Vec<[u64; 2]> = Vec::new();
+        for (id, _) in self.segments.iter().filter(|(_, stage)| matches!(stage, Stage::Rewrite { .. })) {
+            let is_full = unfinished.len() == RANGES_MAX;
+            match unfinished.last_mut() {
+                Some([_, end]) if *end == id.0 || is_full => *end = id.0 + 1,
+                _ => unfinished.push([id.0, id.0 + 1]),
+            }
+        }
+        report.cleared = self.cleared.filter(|_| unfinished.is_empty());
+        (report.reached, report.unfinished) = (self.goal.filter(|_| knows_demand), unfinished);
+    }
+
+    /// What has failed and holds up `done`, with the first error.
+    pub fn trouble(&self) -> Option<String> {
+        let count = |is_kind: fn(&Step) -> bool| self.failed.keys().filter(|step| is_kind(step)).count();
+        self.failed.iter().find_map(|(step, Failure { error, .. })| match step {
+            Step::Rewrite { .. } => Some(format!(
+                "rewriting segments ({} left): {error}",
+                count(|step| matches!(step, Step::Rewrite { .. }))
+            )),
+            Step::Delete { .. } => Some(format!(
+                "deleting old objects ({} left): {error}",
+                count(|step| matches!(step, Step::Delete { .. }))
+            )),
+            Step::CheckEpochs => {
+                Some(format!("deleting old objects ({} left): {error}", self.segments.len()))
+            }
+            Step::DropCopies | Step::EmptyCache | Step::RecordDone(_) => Some(error.to_string()),
+            Step::NameArchive | Step::ReadHistory | Step::Rest => None,
+        })
+    }
+
+    /// What is left to do.
+    pub fn work_left(&self) -> Option<String> {
+        if let Some(failure) = self.failed.get(&Step::NameArchive) {
+            return Some(failure.error.to_string());
+        }
+        let rewrites = self.segments.values().filter(|stage| matches!(stage, Stage::Rewrite { .. })).count();
+        match (rewrites, self.segments.len()) {
+            (_, 0) => None,
+            (0, left) => Some(format!("deleting old objects ({left} left)")),
+            (left, _) => Some(format!("rewriting segments ({left} left)")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

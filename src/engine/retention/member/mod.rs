@@ -1,0 +1,284 @@
+//! Each member's task: brings its files in line with the records, and reports how far it is. On the leader it also brings the archive
+//! in line, deletes the old objects, and records that all is done. [`decide`] says in which order.
+
+mod decide;
+
+use std::time::Duration;
+
+use proof::{
+    error::{Code, Error, Result},
+    retention::{Change, Done, Retention},
+    types::{SegmentId, Seq},
+};
+use tokio::time::{Instant, sleep};
+
+use self::decide::{Knowledge, Seen, Step, decide};
+use super::{
+    Retainer,
+    log::{LogClearing, out_of_room, purge_retired_log},
+    records::Records,
+    segment::Rewriter,
+};
+
+/// Between two reports of a busy member.
+const REPORT_EVERY: Duration = Duration::from_millis(100);
+
+pub(super) struct Member {
+    retainer: Retainer,
+    rewriter: Rewriter,
+    known: Knowledge,
+    /// What the files are brought in line with, and newer records that are not safely stored yet.
+    goal: Records,
+    next: Option<Records>,
+    /// Whether the editions have been checked against all requests.
+    has_history: bool,
+    log: LogClearing,
+    /// Why the log or the records are not as they should be.
+    trouble: Option<Error>,
+    reported_at: Instant,
+}
+
+impl Member {
+    pub fn new(rewriter: Rewriter) -> Self {
+        let (known, goal, next, has_history, log, trouble) = Default::default();
+        let (retainer, reported_at) = (rewriter.retainer.clone(), Instant::now());
+        Self { retainer, rewriter, known, goal, next, has_history, log, trouble, reported_at }
+    }
+
+    /// Goes on until its task is ended.
+    pub async fn run(mut self) {
+        self.recheck_editions();
+        loop {
+            let pauses = match self.look().await {
+                Ok(Some(seen)) => match decide(&self.known, &seen) {
+                    Step::Rest => 1,
+                    step => {
+                        self.take(step, seen).await;
+                        0
+                    }
+                },
+                Ok(None) => 1,
+                Err(error) => {
+                    self.trouble = Some(error);
+                    5
+                }
+            };
+            if pauses > 0 || self.reported_at.elapsed() >= REPORT_EVERY {
+                self.report();
+            }
+            match pauses {
+                0 => tokio::task::yield_now().await,
+                _ => sleep(self.retainer.pause() * pauses).await,
+            }
+        }
+    }
+
+    /// Takes in what has happened. None where retention is not in use.
+    async fn look(&mut self) -> Result<Option<Seen>> {
+        let (retainer, node) = (self.retainer.clone(), self.retainer.node.clone());
+        let newest = retainer.records().await?;
+        if self.known.leads() && !node.consensus.is_leader() {
+            self.known.cease_to_lead();
+        }
+        self.known.enqueue(node.state.sealed().take_new_editions());
+        if !retainer.is_in_use() && self.known.is_idle() {
+            self.trouble = None;
+            return Ok(None);
+        }
+        // A log that cannot be rotated on a full disk must not hold up the rewrites that make room.
+        let logged = self.log.step(&node.wal, &newest.state).await;
+        purge_retired_log(&node);
+        self.follow_records(&newest)?;
+        if !self.known.leads() && node.consensus.is_leader() && self.goal.state.seq.is_some() {
+            self.begin_to_lead(&newest.state).await?;
+        }
+        let gap = self.goal.erasures.gap_in_pending(&newest.state);
+        let knows_demand = gap.is_none();
+        self.trouble = logged.err().or(gap);
+        let others = retainer.reports().into_iter().filter(|(id, _)| *id != node.consensus.id());
+        Ok(Some(Seen {
+            now: Instant::now(),
+            others: others.map(|(_, report)| report).collect(),
+            is_archive_named: retainer.shared().report.lock().archive.is_some(),
+            log_cleared: self.log.cleared,
+            knows_demand,
+            lacks_history: !newest.erasures.is_whole(),
+            is_newly_restored: self.known.leads()
+                && retainer.restore_notice_until_ms(&newest.state)?.is_some(),
+            done: self.done(&newest.state),
+            sabotage: node.consensus.sabotage(),
+        }))
+    }
+
+    /// The removal that is done in this epoch. A restored ledger checks its archive again.
+    fn done(&self, state: &Retention) -> Option<u64> {
+        state.done.filter(|done| done.epoch == self.retainer.node.identity.epoch()).map(|done| done.removal)
+    }
+
+    /// Moves the goal to the newest removal that is safely stored, and to what has been read of the requests since.
+    fn follow_records(&mut self, newest: &Records) -> Result<()> {
+        if self.next.is_none() && newest.state.last_removal > self.goal.state.last_removal {
+            self.next = Some(newest.clone());
+        }
+        let next = self.next.as_ref().filter(|next| too_early(&self.retainer, &next.state).is_none());
+        let goal = newest.at(&next.unwrap_or(&self.goal).state);
+        let has_moved = next.is_some();
+        let (done, sealed) = (self.done(&newest.state), self.retainer.node.state.sealed());
+        self.known.enqueue(goal.erased_since(&self.goal, |erased_at| Some(erased_at) > done, sealed));
+        // Finished requests show an old file that has come back, and an edition that lacks too much.
+        self.known.enqueue_locally(goal.erased_since(
+            &self.goal,
+            |erased_at| Some(erased_at) <= done,
+            sealed,
+        ));
+        if goal.erasures.is_whole()
+            && !self.goal.erasures.is_whole()
+            && !std::mem::replace(&mut self.has_history, true)
+        {
+            self.recheck_editions();
+        }
+        if has_moved {
+            self.known.enqueue(self.retainer.expired_between(&self.goal.state, &goal.state)?);
+            self.next = None;
+        }
+        self.known.aim_at(goal.state.last_removal);
+        self.goal = goal;
+        Ok(())
+    }
+
+    /// Goes on in the archive from what is done. In doubt, and in a new epoch, that is nothing.
+    async fn begin_to_lead(&mut self, newest: &Retention) -> Result<()> {
+        let retainer = &self.retainer;
+        let done = match self.done(newest) {
+            Some(removal) if Some(removal) == newest.last_removal => newest.clone(),
+            Some(removal) => retainer.state_at(removal).await.unwrap_or_default(),
+            None => Retention::default(),
+        };
+        let mut segments = retainer.expired_between(&done, &self.goal.state)?;
+        let is_later = |erased_at| Some(erased_at) > done.last_removal;
+        segments.extend(self.goal.erased_since(&Records::default(), is_later, retainer.node.state.sealed()));
+        self.known.begin_to_lead();
+        self.known.enqueue(segments);
+        Ok(())
+    }
+
+    async fn take(&mut self, step: Step, seen: Seen) {
+        let result = self.act(step).await;
+        let seen = Seen { now: Instant::now(), ..seen };
+        match result {
+            Ok(()) => self.known.note_success(step, &seen),
+            Err(error) => {
+                let _ = self.retainer.node.state.sealed().start_repair(&error);
+                base::debug!(?step, %error, "a step of retention has failed");
+                self.known.note_failure(step, error, seen.now, self.retainer.check_interval());
+            }
+        }
+    }
+
+    async fn act(&mut self, step: Step) -> Result<()> {
+        match step {
+            Step::NameArchive => self.name_archive().await,
+            Step::Rewrite { id, uploads } => self.rewrite(id, uploads).await,
+            Step::CheckEpochs => self.rewriter.archive()?.check_no_fork().await,
+            Step::Delete { id, edition } => {
+                self.rewriter.archive()?.delete_earlier(self.rewriter.listed(id)?, edition).await
+            }
+            Step::DropCopies => self.drop_copies().await,
+            Step::EmptyCache => self.empty_cache().await,
+            Step::RecordDone(removal) => self.record_done(removal).await,
+            Step::ReadHistory => self.retainer.history().await?.erasures.gap().map_or(Ok(()), Err),
+            // The loop's own.
+            Step::Rest => Ok(()),
+        }
+    }
+
+    async fn name_archive(&self) -> Result<()> {
+        let id = match &self.rewriter.archive {
+            Some(archive) => archive.id().await?,
+            None => (!self.retainer.node.archive.is_on()).then(String::new),
+        };
+        let id =
+            id.ok_or_else(|| Error::new(Code::Unavailable, "the archive holds no ledger: is it mounted?"))?;
+        self.retainer.shared().report.lock().archive = Some(id);
+        Ok(())
+    }
+
+    async fn rewrite(&mut self, id: SegmentId, uploads: bool) -> Result<()> {
+        let uploads = uploads && self.rewriter.archive.is_some();
+        let edition = self.rewriter.bring_in_line(id, &self.goal, uploads).await?;
+        // This edition may be ahead of the goal, but never of the newest records.
+        let removal = self.retainer.state().await?.last_removal;
+        self.known.note_rewritten(id, uploads.then_some((edition, removal)));
+        Ok(())
+    }
+
+    async fn empty_cache(&self) -> Result<()> {
+        self.retainer.read(|| self.retainer.node.state.sealed().drop_copies()).await
+    }
+
+    async fn drop_copies(&self) -> Result<()> {
+        if let Some(archive) = &self.rewriter.archive {
+            archive.remove_unfinished().await?;
+        }
+        self.empty_cache().await
+    }
+
+    async fn record_done(&self, removal: u64) -> Result<()> {
+        let (retainer, node) = (&self.retainer, &self.retainer.node);
+        retainer.check_archives()?;
+        if node.archive.is_on() || node.state.archived().end > 0 {
+            self.rewriter.archive()?;
+        }
+        let (state, done) = (retainer.state().await?, Done { removal, epoch: node.identity.epoch() });
+        let is_new = self.done(&state) < Some(removal);
+        if is_new && retainer.write_unless_overtaken(&state, Change::Done(done)).await?.is_some() {
+            base::info!(seq = removal, "removed records have left all members and the archive");
+        }
+        Ok(())
+    }
+
+    fn recheck_editions(&mut self) {
+        let all = self.retainer.node.state.sealed().segments();
+        let editions = all.iter().filter(|listed| listed.edition() > 0);
+        self.known.enqueue_locally(editions.map(|listed| listed.summary().id()));
+    }
+
+    fn report(&mut self) {
+        let needs_sealed = self.retainer.node.wal.retired().borrow().map(|index| index.0);
+        let trouble = self.trouble.as_ref().map(ToString::to_string).or_else(|| self.known.trouble());
+        let is_failing = trouble.is_some();
+        let waits_for = trouble
+            .or_else(|| out_of_room(&self.retainer.node))
+            .or_else(|| too_early(&self.retainer, &self.next.as_ref()?.state))
+            .or_else(|| self.known.work_left())
+            .or_else(|| {
+                needs_sealed.map(|_| {
+                    "the log's old files go once they are sealed and every member has their entries".into()
+                })
+            });
+        let knows_demand = self.goal.erasures.gap_in_pending(&self.goal.state).is_none();
+        let mut report = self.retainer.shared().report.lock();
+        self.known.fill(&mut report, knows_demand);
+        (report.rotated, report.needs_sealed) = (self.log.rotated, needs_sealed);
+        (report.waits_for, report.is_failing, self.reported_at) = (waits_for, is_failing, Instant::now());
+    }
+}
+
+/// Why no file may change yet: whoever restores or verifies an edition has to find the version that covers it.
+fn too_early(retainer: &Retainer, state: &Retention) -> Option<String> {
+    let node = &retainer.node;
+    let step = match node
+        .state
+        .sealed()
+        .segment_of(Seq(state.last_removal?))
+        .map(|segment| segment.summary().id())
+    {
+        None => "sealed",
+        Some(id) if node.consensus.positions().voters.len() > 1 && node.state.unattested().start <= id => {
+            "attested by a quorum"
+        }
+        Some(id) if node.archive.is_on() && node.state.archived().end <= id.0 => "archived",
+        Some(_) => return None,
+    };
+    Some(format!("the record of the removal is not {step} yet"))
+}

@@ -1,0 +1,97 @@
+//! Tells an operator where a hold, a longer age or a cancellation protects less than it seems to.
+
+use std::collections::BTreeSet;
+
+use proof::{
+    retention::{Change, Hold, Policy, Retention, Version, covers},
+    time::Iso,
+};
+
+use super::{Retainer, erasures::Erasures, records::Records};
+
+impl Retainer {
+    /// What to tell whoever has made the change at this position. It never fails, because the change is made.
+    pub async fn warnings_after_change(&self, seq: u64) -> Vec<String> {
+        let Ok(records) = self.known_records().await else { return Vec::new() };
+        let mut warnings = Vec::from_iter(self.unarchived(&records));
+        if let Ok((Version { before, change: Change::Policy(policy) }, _)) = self.version(seq).await {
+            warnings.extend(too_late(&before, &policy, &records.erasures));
+        }
+        warnings
+    }
+
+    /// Warns while a restore from the archive would lack the newest policy or cancellation.
+    pub(super) fn unarchived(&self, records: &Records) -> Option<String> {
+        let seq = records.last_protection()?;
+        let what = if Some(seq) == records.erasures.last_cancel { "cancellation" } else { "policy" };
+        (self.node.archive.is_on() && self.node.state.archived().end_seq <= seq).then(|| {
+            format!(
+                "the {what} at position {seq} is in force, but not archived yet, so a restore would lack it; scribe retention show warns until it is archived"
+            )
+        })
+    }
+}
+
+/// What the new holds of a policy do not bring back.
+fn too_late(before: &Retention, policy: &Policy, erasures: &Erasures) -> Vec<String> {
+    let is_new = |hold: &&Hold| before.policy().is_none_or(|earlier| !earlier.policy.holds.contains(hold));
+    let mut warnings = Vec::new();
+    for Hold { name, streams } in policy.holds.iter().filter(is_new) {
+        let narrower = before.expired.0.keys().filter(|pattern| covers(streams, pattern));
+        for pattern in BTreeSet::from_iter(narrower.chain([streams])) {
+            let horizon = before.expired.of(pattern);
+            if horizon.before > 0 {
+                warnings.push(format!(
+                    "the hold {name} comes too late for the events of {pattern} up to {} (before position {}): they have expired",
+                    Iso(horizon.time_ms),
+                    horizon.before
+                ));
+            }
+        }
+        for (id, erasure) in &erasures.requests {
+            let is_pending = erasure.erased_at > before.done.map(|done| done.removal);
+            let is_covered = erasures
+                .carried_out(*id, before)
+                .is_some_and(|request| request.streams.iter().any(|stream| covers(streams, stream)));
+            if is_pending && is_covered {
+                warnings.push(format!(
+                    "the hold {name} comes too late for erasure request {id}, which is being carried out"
+                ));
+            }
+        }
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use proof::retention::{Horizon, Horizons};
+
+    use super::*;
+    use crate::retention::erasures::tests::{play, request};
+
+    #[test]
+    fn a_new_hold_names_what_is_gone_or_going() {
+        let expire = Change::Expire(Horizons([("app-*".into(), Horizon { before: 7, time_ms: 0 })].into()));
+        let holding = |streams: &str| Policy {
+            holds: vec![Hold { name: "case".into(), streams: streams.into() }],
+            ..Policy::default()
+        };
+        let changes = [expire, request(9, "pay"), Change::Erase(101), Change::Policy(holding("app-old"))];
+        let (state, erasures) = play(&changes, &[], false);
+        for (streams, expected) in [
+            ("audit", &[][..]),
+            ("app-old", &[]),
+            ("app-1", &["events of app-1 up to 1970"]),
+            ("pay", &["request 101"]),
+            ("*", &["events of app-* ", "request 101"]),
+        ] {
+            let warnings = too_late(&state, &holding(streams), &erasures);
+            assert_eq!(warnings.len(), expected.len(), "{warnings:?}");
+            assert!(
+                warnings.iter().zip(expected).all(|(warning, part)| warning.contains(part)),
+                "{warnings:?}"
+            );
+        }
+    }
+}
