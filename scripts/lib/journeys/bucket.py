@@ -87,16 +87,20 @@ class Bucket(ThreadingTCPServer):
         rows = "".join(f"<Version><Key>{name}</Key><VersionId>{etag}</VersionId></Version>" for name, etag in found)
         return 200, {}, f"<ListVersionsResult><IsTruncated>false</IsTruncated>{rows}</ListVersionsResult>".encode()
 
-    def get(self, name: str, byte_range: str | None) -> Reply:
-        if name not in self.objects:
-            return error(404, "NoSuchKey")
-        content, etag = self.objects[name]
+    def get(self, name: str, byte_range: str | None, version: str | None) -> Reply:
+        if version and (name, version) in self.versions:
+            content, etag = self.versions[name, version], version
+        elif name in self.objects and version in (None, self.objects[name].etag):
+            content, etag = self.objects[name]
+        else:
+            return error(404, "NoSuchVersion" if version else "NoSuchKey")
+        headers = {"ETag": etag, "x-amz-version-id": etag}
         if not byte_range:
-            return 200, {"ETag": etag}, content
+            return 200, headers, content
         first, last = map(int, byte_range.removeprefix("bytes=").split("-"))
         if not (part := content[first : last + 1]):
             return error(416, "InvalidRange")
-        return 206, {"ETag": etag, "Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(content)}"}, part
+        return 206, headers | {"Content-Range": f"bytes {first}-{first + len(part) - 1}/{len(content)}"}, part
 
     def listing(self, query: dict[str, str]) -> Reply:
         prefix, most = query.get("prefix", ""), int(query.get("max-keys", 1000))
@@ -159,6 +163,8 @@ class Handler(BaseHTTPRequestHandler):
             return self.server.delete(name, query.get("versionId"))
         if "versions" in query:
             return self.server.version_listing(query["prefix"])
-        return self.server.get(name, self.headers["Range"]) if name else self.server.listing(query)
+        if not name:
+            return self.server.listing(query)
+        return self.server.get(name, self.headers["Range"], query.get("versionId"))
 
     do_GET = do_HEAD = do_PUT = do_DELETE = serve
