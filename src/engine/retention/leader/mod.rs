@@ -168,9 +168,9 @@ impl Leader {
             (Err(_), _) => format!("no answer within {} s", ARCHIVE_TIMEOUT.as_secs()),
             (Ok(Err(error)), _) => error.message().to_owned(),
             (Ok(Ok(None)), _) => "it holds no ledger; is it mounted?".to_owned(),
-            (_, (Condition::Failing(failure), Some(why)))
-                if failure != Failure::Broken
-                    && node.state.archived().end < node.state.sealed().next_id().0 =>
+            // An archive on the node's own disk is full until events expire, and may use the reserve for that.
+            (_, (Condition::Failing(Failure::Away | Failure::Refused), Some(why)))
+                if node.state.archived().end < node.state.sealed().next_id().0 =>
             {
                 why
             }

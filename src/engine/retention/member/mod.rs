@@ -277,7 +277,10 @@ fn too_early(retainer: &Retainer, state: &Retention) -> Option<String> {
         Some(id) if node.consensus.positions().voters.len() > 1 && node.state.unattested().start <= id => {
             "attested by a quorum"
         }
-        Some(id) if node.archive.is_on() && node.state.archived().end <= id.0 => "archived",
+        Some(id) if node.archive.is_on() && node.state.archived().end <= id.0 => {
+            let why = node.archive.now().1.map(|why| format!(": {why}")).unwrap_or_default();
+            return Some(format!("the record of the removal is not archived yet{why}"));
+        }
         Some(_) => return None,
     };
     Some(format!("the record of the removal is not {step} yet"))
