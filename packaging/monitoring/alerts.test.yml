@@ -27,6 +27,7 @@ tests:
       - {series: 'scribe_wal_sync_duration_seconds_bucket{job="scribe-ledger", instance="a", le="+Inf"}', values: '0+1000x180'}
       - {series: 'scribe_storage_index_works{job="scribe-ledger", instance="a"}', values: '1x180'}
       - {series: 'scribe_retention_notice_seconds{job="scribe-ledger", instance="a"}', values: '0x180'}
+      - {series: 'scribe_retention_overdue_seconds{job="scribe-ledger", instance="a"}', values: '0x50 0+60x60 0x70'}
       - {series: 'scribe_retention_pending_seconds{job="scribe-ledger", instance="a"}', values: '0x50 0+60x20 0x110'}
     promql_expr_test:
       - expr: count(ALERTS{alertstate="firing"}) or vector(0)
@@ -662,6 +663,18 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeRetentionNotice", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
       - {expr: 'ALERTS{alertname="ScribeRetentionNotice"}', eval_time: 15m}
+
+  - name: events that do not expire
+    interval: 1m
+    input_series:
+      - {series: 'scribe_retention_overdue_seconds{job="scribe-ledger", instance="a"}', values: '0+60x200 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeRetentionOverdue", alertstate="firing"}', eval_time: 189m}
+      - expr: 'ALERTS{alertname="ScribeRetentionOverdue", alertstate="firing"}'
+        eval_time: 192m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeRetentionOverdue", alertstate="firing", job="scribe-ledger", severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="ScribeRetentionOverdue"}', eval_time: 202m}
 
   - name: a removal that hangs
     interval: 1m

@@ -333,6 +333,15 @@ groups:
           summary: "A new retention policy or an erasure request may remove data; the last notice ends in {{ $value | humanizeDuration }}"
           runbook: "`scribe retention show` and `scribe erase --list` say who asked for what, and when each acts. If a change is not intended, undo it or set a hold, and revoke the key: docs/retention.md."
 
+      - alert: ScribeRetentionOverdue
+        expr: max by (job) (scribe_retention_overdue_seconds{job="scribe-ledger"}) > 3 * 3600
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Records that are due have not been removed for {{ $value | humanizeDuration }}"
+          runbook: "`scribe retention show` says what is in the way, such as a full disk, the archive, a clock or a recent restore: docs/retention.md."
+
       - alert: ScribeRetentionPending
         expr: max by (job) (scribe_retention_pending_seconds{job="scribe-ledger"}) > 3 * 3600
         for: 10m

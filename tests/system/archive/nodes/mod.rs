@@ -25,6 +25,7 @@ mod leaving;
 mod outgrown;
 mod real;
 mod retention;
+mod retention_faults;
 mod retention_full;
 mod rot;
 mod s3;

@@ -15,6 +15,7 @@ use scribe_ledger::{
     error::Code,
     memory::Meter,
     node::Node,
+    raft::Sabotage,
     read::retry_after_repair,
     retention::{Hold, Policy, Rule},
     segment::{BlockCache, Segment, ToRemove, file_name},
@@ -28,51 +29,58 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::group::Group;
 
-const STREAMS: [&str; 4] = ["audit", "log-a", "log-b", "log-kept"];
-const AGE: Duration = Duration::from_secs(8);
-const NOTICE: Duration = Duration::from_secs(3);
+pub(super) const STREAMS: [&str; 4] = ["audit", "log-a", "log-b", "log-kept"];
+pub(super) const AGE: Duration = Duration::from_secs(8);
+pub(super) const NOTICE: Duration = Duration::from_secs(3);
 
-struct Event {
-    stream: &'static str,
-    value: String,
-    sent: Instant,
+pub(super) struct Event {
+    pub stream: &'static str,
+    pub value: String,
+    pub sent: Instant,
     /// From when on it may be gone. Only what the test has asked for decides that.
     free_from: Option<Instant>,
 }
 
-struct World {
-    group: Group,
-    events: BTreeMap<Seq, Event>,
+pub(super) struct World {
+    pub group: Group,
+    pub events: BTreeMap<Seq, Event>,
     /// Whether `log-b` is on hold.
-    is_held: bool,
-    erased: BTreeSet<Seq>,
+    pub is_held: bool,
+    pub erased: BTreeSet<Seq>,
     sent: u64,
+    /// Whether a read may fail for damage, or for an archive that is away.
+    pub has_faults: bool,
 }
 
 impl World {
     async fn start(seed: u64, members: u64, local_bytes_max: u64, is_buggy: bool) -> Self {
-        let mut group = Group::tiered(seed, members, true, local_bytes_max).await;
+        let group = Group::tiered(seed, members, true, local_bytes_max).await;
+        Self::of(group, Sabotage { expire_too_far: is_buggy, ..Sabotage::default() }).await
+    }
+
+    /// Turns retention on.
+    pub async fn of(mut group: Group, sabotage: Sabotage) -> Self {
         for at in 0..group.machines.len() {
             group.stop(at).await.unwrap();
             let machine = &mut group.machines[at];
             (machine.extra.retention, machine.extra.digest_secs, machine.extra.scrub_secs) =
                 (true, Some(1), 20);
             (machine.extra.retention_notice_secs, machine.extra.retention_check_secs) = (NOTICE.as_secs(), 2);
-            machine.sabotage.expire_too_far = is_buggy;
+            machine.sabotage = sabotage;
         }
         group.tend_until_settled().await;
-        Self { group, events: BTreeMap::new(), is_held: false, erased: BTreeSet::new(), sent: 0 }
+        Self { group, events: BTreeMap::new(), is_held: false, erased: BTreeSet::new(), sent: 0, has_faults: false }
     }
 
-    fn any(&self, count: usize) -> usize {
+    pub fn any(&self, count: usize) -> usize {
         self.group.rng.below(count as u64) as usize
     }
 
-    fn any_node(&self) -> Option<&Node> {
+    pub fn any_node(&self) -> Option<&Node> {
         self.group.nodes[self.any(self.group.nodes.len())].as_ref()
     }
 
-    async fn append(&mut self, stream: &'static str) {
+    pub async fn append(&mut self, stream: &'static str) {
         let count = 1 + self.any(if stream == "log-a" && self.group.rng.one_in(10) { 300 } else { 6 }) as u64;
         let values = Vec::from_iter((self.sent..self.sent + count).map(|number| format!("<v{number:06}>")));
         self.sent += count;
@@ -91,7 +99,7 @@ impl World {
         })));
     }
 
-    async fn set_policy(&mut self, is_held: bool) {
+    pub async fn set_policy(&mut self, is_held: bool) {
         let rule = |streams: &str, keep_secs| Rule { streams: streams.into(), keep_secs };
         let (rules, asked) =
             (vec![rule("log-*", Some(AGE.as_secs())), rule("log-kept", None)], Instant::now());
@@ -119,7 +127,7 @@ impl World {
         }
     }
 
-    async fn erase(&mut self) {
+    pub async fn erase(&mut self) {
         let kept = Vec::from_iter(
             self.events.iter().filter(|(_, event)| event.stream == "audit").map(|(seq, _)| *seq),
         );
@@ -136,7 +144,7 @@ impl World {
     }
 
     /// Reads one in so many events, and gives the values that are gone.
-    async fn check(&self, node: &Node, one_in: u64) -> BTreeSet<Vec<u8>> {
+    pub async fn check(&self, node: &Node, one_in: u64) -> BTreeSet<Vec<u8>> {
         let (reader, proofs, repairs, mut gone) =
             (node.reader(), node.proofs(), node.repairs(), BTreeSet::new());
         for (&seq, event) in self.events.range(..proofs.size()).filter(|_| self.group.rng.one_in(one_in)) {
@@ -145,6 +153,7 @@ impl World {
             };
             match retry_after_repair(Some(&repairs), read).await {
                 Ok(record) => assert_eq!(record.unwrap().value, event.value),
+                Err(error) if self.has_faults && error.removal().is_none() => {}
                 Err(error) => {
                     let is_free = event.free_from.is_some_and(|from| from <= Instant::now());
                     assert!(
@@ -159,7 +168,7 @@ impl World {
         gone
     }
 
-    async fn finish(&mut self) {
+    pub async fn finish(&mut self) {
         self.group.tend_until_settled().await;
         sleep(3 * AGE).await;
         let began = Instant::now();
@@ -189,7 +198,7 @@ impl World {
                 let (value, must_go) =
                     (event.value.as_bytes(), event.stream == "log-a" || self.erased.contains(seq));
                 assert!(gone.contains(value) || !must_go, "{seq} of {} is still there", event.stream);
-                assert_eq!(gone.contains(value), !left.contains_key(value), "{seq} in {:?}", left.get(value));
+                assert_eq!(gone.contains(value), !left.contains_key(value), "`done` is not true: {seq} in {:?}", left.get(value));
             }
             assert_eq!((node.repairs().unrepaired(), node.info().damaged_in_archive()), (0, vec![]));
         }
@@ -204,7 +213,7 @@ impl World {
 }
 
 /// Finds the events' values in all files of a disk, also in compressed segments.
-fn values_in(disk: &SimIo, found: &mut BTreeMap<Vec<u8>, PathBuf>) {
+pub(super) fn values_in(disk: &SimIo, found: &mut BTreeMap<Vec<u8>, PathBuf>) {
     for path in disk.paths() {
         let bytes = match Segment::open(disk, &path, BlockCache::scratch()) {
             Ok(segment) if segment.stub().is_none() => {
