@@ -503,6 +503,20 @@ def erasure_in_notice(site: Site, watch: Watch) -> None:
     node.scribe("erase", "--cancel", request["id"])
 
 
+@causes("ScribeRetentionOverdue")
+def expiry_without_digests(site: Site, watch: Watch) -> None:
+    node = site.single({"ledger.retention": True, "ledger.retention_notice_secs": 0, "ledger.retention_check_secs": 1})
+    node.scribe("retention", "set", "logs", "1h", "--reason", "a short age")
+    node.call("POST", "/api/v1/events/logs", b"an event")
+    node.scribe("seal")
+    watch.quiet()
+    good, node.settings = node.settings, node.settings | {"ledger.digest_secs": 0}
+    node.restart("+5h")
+    watch.fires()
+    node.settings = good
+    node.restart("+5h")
+
+
 @causes("ScribeRetentionPending")
 def erasure_without_member(site: Site, watch: Watch) -> None:
     leader, follower, away = site.cluster(
