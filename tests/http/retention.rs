@@ -193,14 +193,14 @@ fn wait_until_pending_for(node: &Node, reason: &str) {
 }
 
 #[test]
-fn a_leader_that_does_not_write_to_the_archive_never_says_done() {
+fn a_leader_that_does_not_write_to_the_archive_names_what_it_holds() {
     let home = tempfile::tempdir().unwrap();
     let archive = home.path().join("archive");
     with_archived_secret(home.path(), archive.to_str().unwrap()).stop();
     let settings = [("LEDGER_RETENTION_NOTICE_SECS", "0"), ("STORAGE_TIERING_ENABLE_AUTO_ARCHIVAL", "false")];
     let node = start(home.path(), &settings);
     erase(&node, 0).is(202);
-    wait_until_pending_for(&node, "does not write to");
+    wait_until_pending_for(&node, "archive/epoch-0000000001/segments/");
 }
 
 #[test]

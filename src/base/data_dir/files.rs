@@ -30,6 +30,8 @@ pub const KEY_MAP_DIR: &str = "keymap";
 pub const ARCHIVE_DIR: &str = "archive";
 /// Which store the node last archived into.
 pub const LAST_STORE_FILE: &str = "archive.known";
+/// Every place to which the node has archived.
+pub const PLACES_FILE: &str = "archive.places";
 /// The segments whose objects in the archive are damaged.
 pub const DAMAGED_OBJECTS_FILE: &str = "archive.damaged";
 /// How far the scrub of the segments has come, and what it has found.

@@ -50,13 +50,14 @@ use store::{
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    audit::{Audit, find_lost},
+    audit::{Audit, find_lost, recheck_leftovers},
     backoff::Backoff,
     decide::{Seen, Step, decide},
     executor::ArchiveExecutor,
     last_store::LastStore,
+    leftovers::is_rewritten,
     room::Room,
-    work::{Added, Followed, Staging, Target, add, keep_checkpoint, look, probed, read},
+    work::{Added, Followed, Staging, Target, add, keep_checkpoint, look, probed, read, remember},
 };
 
 /// Between two looks.
@@ -126,6 +127,8 @@ pub struct Archive {
     is_seen: bool,
     /// Which store was probed.
     store: Option<StoreId>,
+    /// Whether the data directory names that store.
+    is_remembered: bool,
     /// How far its manifest is known.
     tip: Tip,
     /// When that was all of it; none before this member leads.
@@ -151,6 +154,7 @@ impl Archive {
             manifest,
             is_seen: false,
             store: None,
+            is_remembered: false,
             tip: Tip::default(),
             read_at: None,
             has_gap: false,
@@ -244,6 +248,9 @@ impl Archive {
     }
 
     async fn act(&mut self, step: Step) -> Result<()> {
+        if let Some(store) = self.store.filter(|_| !self.is_remembered) {
+            self.remember(store).await?;
+        }
         match step {
             // The loop's own.
             Step::Rest => Ok(()),
@@ -302,12 +309,23 @@ impl Archive {
 
     async fn probe(&mut self) -> Result<()> {
         let ledger = self.manifest()?.ledger();
-        let ArchiveDeps { store, rng, executor, io, .. } = &self.deps;
-        let known = LastStore { io: io.clone(), data_dir: self.options.data_dir.clone() };
+        let (ArchiveDeps { store, rng, executor, .. }, known) = (&self.deps, self.last_store());
         let has_left = self.deps.state.sealed().segments().iter().any(|segment| segment.stub().is_some());
         let report = executor.run(probed(store.clone(), ledger, rng.clone(), known, has_left)).await?;
         warn(store.place(), &report.warnings);
+        self.remember(report.store).await?;
         self.goes_on_in(report.store);
+        Ok(())
+    }
+
+    fn last_store(&self) -> LastStore {
+        LastStore { io: self.deps.io.clone(), data_dir: self.options.data_dir.clone() }
+    }
+
+    async fn remember(&mut self, id: StoreId) -> Result<()> {
+        let (known, store) = (self.last_store(), self.deps.store.clone());
+        self.is_remembered =
+            self.deps.executor.run(async move { remember(&known, store.place(), id) }).await?;
         Ok(())
     }
 
@@ -373,7 +391,7 @@ impl Archive {
             );
         }
         self.deps.progress.note_objects(self.tip.next, objects);
-        self.audit.begin(self.deps.progress.objects());
+        self.audit.begin(self.deps.progress.objects(), segments.iter().any(|segment| is_rewritten(segment)));
         self.deps.progress.note_wrong(self.audit.wrong());
         self.tip = tip;
         self.has_gap = has_gap;
@@ -383,10 +401,22 @@ impl Archive {
 
     /// Looks for some of the objects. What is wrong with them is told, and holds up nothing.
     async fn look_for(&mut self) -> Result<()> {
-        let ArchiveDeps { store, executor, progress, .. } = &self.deps;
-        let objects = self.audit.next();
-        let lost = executor.run(find_lost(store.clone(), self.store, objects.clone())).await;
-        lost.iter().flatten().for_each(|object| progress.suspect(object.segment));
+        let ArchiveDeps { store, executor, progress, state, .. } = &self.deps;
+        let (objects, sealed) = (self.audit.next(), state.sealed());
+        let lost = if objects.is_empty() {
+            let rechecked =
+                executor.run(recheck_leftovers(self.manifest()?, self.store, sealed.clone())).await;
+            rechecked.inspect(|()| self.audit.note_leftovers_rechecked()).map(|()| Vec::new())
+        } else {
+            executor.run(find_lost(store.clone(), self.store, objects.clone())).await
+        };
+        for id in lost.iter().flatten().map(|object| object.segment) {
+            progress.suspect(id);
+            // An archive that is used again may name an earlier edition, which only retention can replace.
+            if sealed.segment(id).is_some_and(|segment| is_rewritten(&segment) && segment.stub().is_none()) {
+                sealed.recheck_edition(id);
+            }
+        }
         if lost.is_err() {
             self.audit.postpone(objects, self.options.retry_max);
             // The store may be away, or another one in its place.

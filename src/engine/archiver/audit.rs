@@ -1,16 +1,20 @@
 //! The audit: asks for the size of every object that the manifest names, and for none of their bytes.
 //!
 //! An object that is gone or has another size is handed to [`mend`](super::mend). One that has other bytes is found by a read,
-//! an eviction or `scribe verify --archive`.
+//! an eviction or `scribe verify --archive`. At its end the audit lists the archive, and hands retention the segments of which an
+//! earlier edition is there.
 
 use std::{collections::VecDeque, mem, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, stream};
 use proof::error::{Error, Result};
-use store::archive::{ObjectRef, Store, Trouble, marker::StoreId};
+use store::{
+    archive::{Manifest, ObjectRef, Store, Trouble, marker::StoreId},
+    sealed::Sealed,
+};
 use tokio::time::Instant;
 
-use super::work::is_same;
+use super::{leftovers::Search, work::is_same};
 
 /// Objects that are looked for at once.
 const REQUESTS: usize = 16;
@@ -19,6 +23,8 @@ const REQUESTS: usize = 16;
 #[derive(Debug, Default)]
 pub(super) struct Audit {
     waiting: VecDeque<ObjectRef>,
+    /// Whether earlier editions are still to be looked for, after the objects.
+    wants_leftovers: bool,
     /// When the next ones may be looked for; none for at once.
     not_before: Option<Instant>,
     wrong_checkpoint: Option<Error>,
@@ -28,14 +34,20 @@ pub(super) struct Audit {
 
 impl Audit {
     /// Begins anew with these.
-    pub(super) fn begin(&mut self, objects: Vec<ObjectRef>) {
+    pub(super) fn begin(&mut self, objects: Vec<ObjectRef>, has_editions: bool) {
         self.waiting = objects.into();
+        self.wants_leftovers = has_editions;
         self.not_before = None;
     }
 
     /// Whether some are to be looked for now.
     pub(super) fn is_due(&self) -> bool {
-        !self.waiting.is_empty() && self.not_before.is_none_or(|at| at <= Instant::now())
+        (!self.waiting.is_empty() || self.wants_leftovers)
+            && self.not_before.is_none_or(|at| at <= Instant::now())
+    }
+
+    pub(super) const fn note_leftovers_rechecked(&mut self) {
+        self.wants_leftovers = false;
     }
 
     /// The next few objects to check.
@@ -116,6 +128,17 @@ pub(super) async fn find_lost(
     Ok(lost)
 }
 
+/// Has retention look again at the segments of which an earlier edition is in the archive, as after a copy of it was played back.
+pub(super) async fn recheck_leftovers(
+    manifest: Manifest,
+    known: Option<StoreId>,
+    sealed: Arc<Sealed>,
+) -> Result<()> {
+    is_same(&**manifest.store(), known).await?;
+    Search::default().find(&manifest, &sealed).await?.into_keys().for_each(|id| sealed.recheck_edition(id));
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::path::Path;
@@ -135,7 +158,7 @@ mod tests {
     async fn objects_that_could_not_be_looked_for_are_asked_for_again_later() {
         let mut audit = Audit::default();
         assert!(!audit.is_due());
-        audit.begin((0..20).map(object).collect());
+        audit.begin((0..20).map(object).collect(), false);
         let first = audit.next();
         assert_eq!((first.len(), first[0]), (REQUESTS, object(0)));
         audit.postpone(vec![object(1)], Duration::from_secs(5));

@@ -1,17 +1,17 @@
 //! The archive, as retention uses it: fetches an object, replaces it by a later edition, and deletes the earlier ones.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use proof::{
     error::{Code, Error, Result},
-    types::SegmentId,
+    types::{SegmentId, TimestampMs},
 };
 use store::{
     archive::{
         Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout,
-        manifest::DeletionCache, marks,
+        manifest::DeletionCache, marker::StoreId, marks, running,
     },
-    sealed::ListedSegment,
+    sealed::{ListedSegment, Segments},
     segment::{BlockCache, Packing, Segment, SegmentSummary},
 };
 
@@ -39,6 +39,29 @@ pub(crate) fn check_copy(copy: &Segment, listed: &Arc<ListedSegment>) -> Result<
     copy.verify(|_| ())
 }
 
+/// See [`ArchivedEditions::check_no_fork`].
+pub(super) async fn check_no_fork(manifest: &Manifest, segments: Segments) -> Result<()> {
+    let own = move |id: SegmentId| {
+        let segment = segments.get(usize::try_from(id.0).ok()?)?;
+        Some((segment.original_digest().ok()?, segment.summary().end_seq))
+    };
+    let forks = manifest.forks(own).await?;
+    let Some(fork) = forks.into_iter().filter_map(|(_, fork)| fork.ok()).find(|fork| fork.leaves_records())
+    else {
+        return Ok(());
+    };
+    let (epoch, first) = (fork.epoch.0, fork.segments);
+    let why = format!(
+        "epoch {epoch} of the archive {} has records that this ledger lacks, so old objects are kept. Save what you need with scribe \
+             restore --epoch {epoch}, then delete the names from segment {first} on, first in {} and then in {}. In a versioned \
+             bucket delete each version by its id, because a plain delete only hides an object",
+        manifest.store().place(),
+        layout::segments(fork.epoch),
+        layout::entries(fork.epoch)
+    );
+    Err(Error::new(Code::Conflict, why))
+}
+
 impl ArchivedEditions {
     fn manifest(&self) -> Result<Manifest> {
         let unknown = || Error::new(Code::Unavailable, "the ledger's id is not known yet");
@@ -47,12 +70,12 @@ impl ArchivedEditions {
 
     /// What tells this store from that of another member; none until the archive has begun.
     pub(crate) async fn id(&self) -> Result<Option<String>> {
+        Ok(self.store_id().await?.map(|id| format!("{:032x}", u128::from_be_bytes(id.0))))
+    }
+
+    pub(super) async fn store_id(&self) -> Result<Option<StoreId>> {
         let manifest = self.manifest()?;
-        let id = self
-            .executor
-            .run(async move { marks::store_id(&**manifest.store(), manifest.ledger()).await })
-            .await?;
-        Ok(id.map(|id| format!("{:032x}", u128::from_be_bytes(id.0))))
+        self.executor.run(async move { marks::store_id(&**manifest.store(), manifest.ledger()).await }).await
     }
 
     /// A segment's entry, and the edition of its object unless that is lost.
@@ -106,25 +129,17 @@ impl ArchivedEditions {
     pub(crate) async fn check_no_fork(&self) -> Result<()> {
         self.cache.forget_listing();
         let (manifest, segments) = (self.manifest()?, self.ledger.state.sealed().segments());
-        let own = move |id: SegmentId| {
-            let segment = segments.get(usize::try_from(id.0).ok()?)?;
-            Some((segment.original_digest().ok()?, segment.summary().end_seq))
-        };
-        let forks = self.executor.run(async move { manifest.forks(own).await }).await?;
-        let Some(fork) =
-            forks.into_iter().filter_map(|(_, fork)| fork.ok()).find(|fork| fork.leaves_records())
-        else {
-            return Ok(());
-        };
-        let (epoch, first) = (fork.epoch.0, fork.segments);
-        let why = format!(
-            "epoch {epoch} of the archive has records that this ledger lacks, so old objects are kept. Save what you need with scribe \
-             restore --epoch {epoch}, then delete the names from segment {first} on, first in {} and then in {}. In a versioned \
-             bucket delete each version by its id, because a plain delete only hides an object",
-            layout::segments(fork.epoch),
-            layout::entries(fork.epoch)
-        );
-        Err(Error::new(Code::Conflict, why))
+        self.executor.run(async move { check_no_fork(&manifest, segments).await }).await
+    }
+
+    /// Fails while a fenced cluster has said within `notice` that it still runs: its stubs name the old objects.
+    pub(crate) async fn check_no_earlier_cluster_runs(
+        &self,
+        notice: Duration,
+        now_ms: TimestampMs,
+    ) -> Result<()> {
+        let (store, claim) = (self.store.clone(), self.claim);
+        self.executor.run(async move { running::check_none_runs(&*store, claim, notice, now_ms).await }).await
     }
 
     /// Deletes what the archive has of a segment's editions before `edition`. No member may still need them.

@@ -34,8 +34,12 @@ impl LastStore {
     /// # Errors
     /// [`Code::Io`](proof::error::Code::Io).
     pub(super) fn read(&self, place: &str) -> Result<Option<StoreId>> {
-        let Some(bytes) = self.file().read()? else { return Ok(None) };
-        Ok(decode(&bytes).filter(|(there, _)| there == place).map(|(_, store)| store))
+        Ok(self.last()?.filter(|(there, _)| there == place).map(|(_, store)| store))
+    }
+
+    /// The place and the store that the file names.
+    pub(super) fn last(&self) -> Result<Option<(String, StoreId)>> {
+        Ok(self.file().read()?.and_then(|bytes| decode(&bytes)))
     }
 
     /// Records which store is in this place.

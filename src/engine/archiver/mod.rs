@@ -7,10 +7,12 @@
 //!    ├──► mend (every member): uploads an object again ◄─────────────────────────┘
 //!    ├──► search_filters: the leader uploads them, every member fetches those of its cold segments
 //!    ├──► editions: replaces and deletes objects, when retention asks
+//!    ├──► former: what earlier archives still hold, when retention asks
+//!    ├──► running (every member): tells a cluster that has taken the archive over that this one still runs
 //!    └──► owner (a ledger's founders): whether the archive holds another ledger
 //! ```
 //!
-//! All do their heavy work on the [`executor`], and none needs free disk: see [`room`].
+//! All but `former` do their heavy work on the [`executor`], and none needs free disk: see [`room`].
 //! Objects, manifest and stores are [`store::archive`]'s.
 
 pub mod archive;
@@ -19,13 +21,17 @@ mod backoff;
 mod decide;
 pub mod editions;
 pub mod executor;
+pub mod former;
 mod last_store;
 mod ledger;
+mod leftovers;
 mod mend;
 mod open;
 mod owner;
+mod places;
 pub mod reread;
 pub mod room;
+mod running;
 mod search_filters;
 pub mod tier;
 mod work;

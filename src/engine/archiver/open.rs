@@ -42,6 +42,7 @@ use super::{
     owner::OwnerCheck,
     reread::Reread,
     room::Room,
+    running::{Running, renew_every},
     search_filters::FilterCopies,
     tier::{Tier, TierDeps, TierOptions},
 };
@@ -67,6 +68,8 @@ pub struct ArchiverDeps<'a> {
     pub damaged: DamagedObjects,
     /// Fetches the files to mend them from.
     pub repairs: Repairs,
+    /// `ledger.retention_notice_secs`.
+    pub notice_secs: u64,
 }
 
 /// The archiver of a node, before its loops run.
@@ -85,6 +88,7 @@ pub struct Archiver {
     tier: Option<Tier>,
     mend: Option<Mend>,
     owner: Option<OwnerCheck>,
+    running: Option<Running>,
     filters: Option<FilterCopies>,
 }
 
@@ -100,6 +104,7 @@ impl Archiver {
             tier: None,
             mend: None,
             owner: None,
+            running: None,
             filters: None,
         }
     }
@@ -110,11 +115,12 @@ impl Archiver {
         let tier = self.tier.take().map(|tier| tasks.spawn("tier", tier.run()));
         let mend = self.mend.take().map(|mend| tasks.spawn("mend", mend.run()));
         let owner = self.owner.take().map(|owner| tasks.spawn("archive-owner", owner.run()));
+        let running = self.running.take().map(|running| tasks.spawn("archive-marker", running.run()));
         let cache = self.filters.as_ref().map(|FilterCopies { room, ledger, .. }| {
             tasks.spawn("cold-cache", room.clone().guard_against_cache(ledger.state.sealed().clone()))
         });
         let filters = self.filters.take().map(|filters| tasks.spawn("archive-filters", filters.run()));
-        [tier, mend, owner, cache, filters].into_iter().flatten().collect()
+        [tier, mend, owner, running, cache, filters].into_iter().flatten().collect()
     }
 
     /// The archive that the configuration asks for, in its store, if there is to be one. A store that cannot be used is
@@ -123,7 +129,8 @@ impl Archiver {
     /// # Errors
     /// [`Code::Io`](proof::error::Code::Io) when the system has no thread left.
     pub fn open(env: &Env, config: &Config, identity: &Identity, deps: ArchiverDeps<'_>) -> Result<Self> {
-        let ArchiverDeps { store, driver, consensus, state, signer, gauge, damaged, repairs } = deps;
+        let ArchiverDeps { store, driver, consensus, state, signer, gauge, damaged, repairs, notice_secs } =
+            deps;
         let tiering = &config.storage.tiering;
         let (archives, room) = (tiering.enable_auto_archival, Room::new(env.io.clone(), config));
         let evicts = archives && tiering.local_bytes_max > 0;
@@ -199,6 +206,14 @@ impl Archiver {
             let (store, progress, executor) = (store.clone(), progress.clone(), executor.clone());
             OwnerCheck { store, ledger: cluster, progress, executor, retry_max }
         });
+        let running = Some(Running {
+            ledger: ledger.clone(),
+            store: store.clone(),
+            claim: Claim { epoch, cluster },
+            executor: executor.clone(),
+            clock: env.clock.clone(),
+            renew_every: renew_every(retry_max, notice_secs),
+        });
         let editions = Some(ArchivedEditions {
             ledger: ledger.clone(),
             store: store.clone(),
@@ -254,6 +269,7 @@ impl Archiver {
             mend,
             editions,
             owner,
+            running,
             filters,
         })
     }
@@ -301,7 +317,7 @@ pub(super) fn directory(config: &Config) -> PathBuf {
     }
 }
 
-fn place(config: &Config) -> String {
+pub(super) fn place(config: &Config) -> String {
     match config.storage.s3.bucket.as_str() {
         "" => directory(config).display().to_string(),
         bucket => [&format!("s3://{bucket}"), config.storage.s3.prefix.as_str()]
@@ -312,7 +328,7 @@ fn place(config: &Config) -> String {
 }
 
 #[cfg(feature = "s3")]
-fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
     use store::archive::s3::{S3Options, S3Store};
     let variable = |name: &str| std::env::var(name).ok();
     let options = S3Options::of(config.storage.s3.clone(), extra, variable)?;
@@ -327,7 +343,7 @@ fn bucket(config: &Config, extra: &ExtraConfig) -> Result<Arc<dyn Store>, StoreE
 }
 
 #[cfg(not(feature = "s3"))]
-fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
+pub(super) fn bucket(_: &Config, _: &ExtraConfig) -> Result<Arc<dyn Store>, StoreError> {
     let what = "this scribe-node was built without the feature s3: take a directory, or another build";
     Err(StoreError::new(Trouble::Denied, what))
 }

@@ -25,7 +25,7 @@ use store::{
     segment::{Packing, Segment},
 };
 
-use super::{last_store::LastStore, room::Room};
+use super::{last_store::LastStore, places::Places, room::Room};
 
 /// Where a segment is packed before it is uploaded.
 #[derive(Debug)]
@@ -94,12 +94,16 @@ pub(super) async fn probed(
             store.place()
         ));
     }
-    match known.write(store.place(), report.store) {
-        // The file is advice, and archiving is what frees the disk.
-        Err(error) if error.code() == Code::DiskFull => {}
-        written => written?,
-    }
     Ok(report)
+}
+
+/// Notes the store in the data directory. False where the disk is full: archiving is what frees it, and must not wait.
+pub(super) fn remember(known: &LastStore, place: &str, store: StoreId) -> Result<bool> {
+    // In this order, because the list of places begins with the last store.
+    match Places(known.clone()).remember(place, store).and_then(|()| known.write(place, store)) {
+        Err(error) if error.code() == Code::DiskFull => Ok(false),
+        written => written.map(|()| true),
+    }
 }
 
 /// Looks whether a store answers; whether it is still the one that was probed.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{Node, NodeInfo};
 use crate::{
-    archiver::{editions::ArchivedEditions, room::Room},
+    archiver::{editions::ArchivedEditions, former::FormerPlaces, room::Room},
     retention::{NodeParts, Retainer, Times},
 };
 
@@ -29,11 +29,18 @@ impl Node {
         Retainer::new(parts, self.reader.clone())
     }
 
-    pub(super) fn start_retention(&mut self, archive: Option<ArchivedEditions>, room: Room) {
+    pub(super) fn start_retention(
+        &mut self,
+        archive: Option<ArchivedEditions>,
+        former: FormerPlaces,
+        room: Room,
+    ) {
         if !self.info.identity.embedded {
             let archive = archive.map(Arc::new);
-            self.tasks
-                .push(self.watch.spawn("retention-files", self.retainer().run_member(archive.clone(), room)));
+            self.tasks.push(
+                self.watch
+                    .spawn("retention-files", self.retainer().run_member(archive.clone(), former, room)),
+            );
             self.tasks.push(self.watch.spawn("retention", self.retainer().run_leader(archive)));
         }
     }

@@ -91,7 +91,9 @@ use super::{
     writes,
 };
 use crate::{
-    archiver::{Archiver, ArchiverDeps, OpenedStore, cold_store, open_store, room::Room},
+    archiver::{
+        Archiver, ArchiverDeps, OpenedStore, cold_store, former::FormerPlaces, open_store, room::Room,
+    },
     read::{KeyProofs, LiveKeys, Proofs, Reader},
     witness::{Witnesses, have_cosigned},
 };
@@ -634,6 +636,7 @@ impl Start<'_> {
             state: &storage.state,
             signer: storage.signer.clone(),
             gauge: storage.gauges.archive.clone(),
+            notice_secs: self.options.extra.retention_notice_secs,
         };
         Archiver::open(self.env, self.config, &self.identity, deps)
     }
@@ -712,8 +715,9 @@ impl Start<'_> {
         let stalls = watch_storage(info.clone(), self.disk.clone(), self.config.storage.unsealed_bytes_max);
         tasks.push(watch.spawn("stalls", stalls));
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
+        let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
         node.start_scrubs(archiver.reread);
-        node.start_retention(archiver.editions, Room::new(self.env.io.clone(), self.config));
+        node.start_retention(archiver.editions, former, Room::new(self.env.io.clone(), self.config));
     }
 }
 

@@ -17,6 +17,7 @@ mod leader;
 mod log;
 mod member;
 mod pieces;
+mod places;
 mod records;
 mod reserve;
 mod segment;
@@ -55,7 +56,7 @@ pub use self::{
     status::{ErasureStatus, Status, Times},
 };
 use crate::{
-    archiver::{editions::ArchivedEditions, room::Room},
+    archiver::{editions::ArchivedEditions, former::FormerPlaces, room::Room},
     read::{Reader, retry_after_repair},
 };
 
@@ -146,8 +147,13 @@ impl Retainer {
     }
 
     /// The task of every member, which rewrites its files.
-    pub(crate) async fn run_member(self, archive: Option<Arc<ArchivedEditions>>, room: Room) {
-        member::Member::new(segment::Rewriter { retainer: self, archive, room }).run().await;
+    pub(crate) async fn run_member(
+        self,
+        archive: Option<Arc<ArchivedEditions>>,
+        former: FormerPlaces,
+        room: Room,
+    ) {
+        member::Member::new(segment::Rewriter { retainer: self, archive, former, room }).run().await;
     }
 
     /// The task that records what is due while this member leads.

@@ -22,12 +22,14 @@ use store::{
 use super::{Retainer, records::Records};
 use crate::archiver::{
     editions::{ArchivedEditions, check_copy},
+    former::FormerPlaces,
     room::Room,
 };
 
 pub(super) struct Rewriter {
     pub retainer: Retainer,
     pub archive: Option<Arc<ArchivedEditions>>,
+    pub former: FormerPlaces,
     pub room: Room,
 }
 
@@ -78,7 +80,7 @@ impl Rewriter {
     }
 
     /// The damage of a segment that lacks more than the newest records allow.
-    async fn unlawful(&self, segment: &Segment) -> Result<Option<Error>> {
+    pub async fn unlawful(&self, segment: &Segment) -> Result<Option<Error>> {
         if segment.edition() == 0 || self.retainer.records().await?.cover(segment)? {
             return Ok(None);
         }

@@ -18,6 +18,8 @@ pub struct Status {
     pub is_on: bool,
     /// Without the policies whose notice is over.
     pub state: Retention,
+    /// Whether removed records may still be in a file: before `done`, or because a member has found them since.
+    pub is_pending: bool,
     /// What expires next.
     pub next: Vec<Next>,
     /// Sentences.
@@ -75,8 +77,13 @@ impl Retainer {
                 Iso(until_ms)
             ));
         }
-        let is_pending = state.pending_since_ms.is_some();
-        for (id, report) in self.reports() {
+        let reports = self.reports();
+        let is_pending = state.pending_since_ms.is_some()
+            || reports
+                .iter()
+                .flat_map(|(_, report)| report)
+                .any(|report| report.leftovers_since_ms.is_some());
+        for (id, report) in reports {
             let Some(report) = report else {
                 waiting_for.extend(is_pending.then(|| {
                     format!("member {id} does not answer: start it, or remove it and destroy its disk")
@@ -102,7 +109,7 @@ impl Retainer {
         let gap =
             records.erasures.gap().map(|gap| format!("the list of erasure requests may have a gap: {gap}"));
         let warnings = self.unarchived(&records).into_iter().chain(gap).collect();
-        Ok(Status { is_on, state, next, waiting_for, warnings, overdue })
+        Ok(Status { is_on, state, is_pending, next, waiting_for, warnings, overdue })
     }
 
     /// Finds out when the oldest record is due.
@@ -196,7 +203,8 @@ impl Shared {
         let restored = self.restore_notice_until_ms(&state, now_ms).filter(|_| state.seq.is_some());
         let of_requests = state.requests.keys().filter_map(|id| state.request_due_ms(*id));
         let end_ms = of_requests.chain(state.notice_until_ms()).chain(restored).max().unwrap_or(0);
-        let pending_ms = state.pending_since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
+        let since_ms = state.pending_since_ms.into_iter().chain(self.report.lock().leftovers_since_ms).min();
+        let pending_ms = since_ms.map_or(0, |since_ms| now_ms.saturating_sub(since_ms));
         Some(Times {
             notice: Duration::from_millis(end_ms.saturating_sub(now_ms)),
             overdue: self.overdue(now_ms),

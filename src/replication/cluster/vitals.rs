@@ -123,6 +123,8 @@ pub struct RetentionReport {
     pub waits_for: Option<String>,
     /// Whether that is an error, and not only work that is left.
     pub is_failing: bool,
+    /// Since when it fails to rid an archive of removed records, in ledger time. That can begin after `done`.
+    pub leftovers_since_ms: Option<u64>,
     /// While it leads: why records that are due stay.
     pub blocked: Option<String>,
 }

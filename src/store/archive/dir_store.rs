@@ -338,7 +338,8 @@ impl DirectoryStore {
 }
 
 /// Whether a store has named this file `.tmp-<owner>-<n>`.
-fn is_unfinished(last: &str) -> bool {
+#[must_use]
+pub fn is_unfinished(last: &str) -> bool {
     let numbers = last.strip_prefix(UNFINISHED).and_then(|rest| rest.split_once('-'));
     numbers.is_some_and(|(owner, count)| owner.parse::<u64>().is_ok() && count.parse::<u64>().is_ok())
 }

@@ -40,6 +40,12 @@ const CHECK: &str = "check ";
 const TRIES: usize = 10;
 
 impl Claim {
+    /// Whether `other` must not write while this claim holds.
+    #[must_use]
+    pub fn excludes(&self, other: Self) -> bool {
+        *self != other && self.epoch >= other.epoch
+    }
+
     /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> String {
@@ -109,7 +115,7 @@ pub async fn claim(store: &dyn Store, own: Claim) -> Result<()> {
             if *holder == own && object.bytes == own.encode() {
                 return Ok(());
             }
-            if *holder != own && holder.epoch >= own.epoch {
+            if holder.excludes(own) {
                 return Err(taken(store, own, *holder));
             }
         }

@@ -17,6 +17,11 @@ impl Epoch {
     /// The first life.
     pub const FIRST: Self = Self(1);
 
+    /// This epoch and those before it, the newest first. At most 1,000: a number in an archive must not keep anybody busy for ever.
+    pub fn and_earlier(self) -> impl Iterator<Item = Self> {
+        (Self::FIRST.0..=self.0).rev().take(1_000).map(Self)
+    }
+
     fn dir(self, kind: &str) -> String {
         format!("epoch-{:010}/{kind}", self.0)
     }
@@ -32,6 +37,12 @@ pub fn marker() -> Name {
 #[must_use]
 pub fn fence() -> Name {
     Name::within("", "writer.fence")
+}
+
+/// The object by which a fenced cluster of this epoch says that it still runs.
+#[must_use]
+pub fn running(epoch: Epoch) -> Name {
+    Name::within("", &epoch.dir("cluster.running"))
 }
 
 /// The object by which a member says that this is its archive, too.

@@ -16,6 +16,7 @@ mod deletion_cache;
 mod derive;
 mod editions;
 mod fork;
+mod identify;
 
 use std::{pin::pin, sync::Arc};
 

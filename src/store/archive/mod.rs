@@ -16,6 +16,7 @@
 //! members/<node>.member                            which members have this archive and let files go        pipeline::tier
 //! probe/…                                          what a start tries out                  probe
 //! search/<id>-<digest>.v1                          a segment's search filter, optional     archiver::search_filters
+//! epoch-0000000001/cluster.running                 a fenced cluster still runs             running
 //! epoch-0000000001/segments/<id>-<BLAKE3>.seg      a packed segment                        object
 //! epoch-0000000001/checkpoints/<size>-<BLAKE3>.note  a signed checkpoint                   manifest
 //! epoch-0000000001/manifest/<id>.entry             what object that segment is             entry, manifest
@@ -41,6 +42,7 @@ pub mod name;
 pub mod object;
 pub mod probe;
 pub mod progress;
+pub mod running;
 #[cfg(feature = "s3")]
 pub mod s3;
 pub mod store;

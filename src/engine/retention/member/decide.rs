@@ -290,6 +290,13 @@ impl Knowledge {
         })
     }
 
+    /// Whether removed records may lie in an archive and cannot be deleted, whatever the records say of `done`.
+    pub fn has_leftovers(&self) -> bool {
+        self.failed
+            .keys()
+            .any(|step| matches!(step, Step::CheckEpochs | Step::Delete { .. } | Step::DropCopies))
+    }
+
     /// What is left to do.
     pub fn work_left(&self) -> Option<String> {
         if let Some(failure) = self.failed.get(&Step::NameArchive) {

@@ -179,7 +179,7 @@ impl Member {
         match step {
             Step::NameArchive => self.name_archive().await,
             Step::Rewrite { id, uploads } => self.rewrite(id, uploads).await,
-            Step::CheckEpochs => self.rewriter.archive()?.check_no_fork().await,
+            Step::CheckEpochs => self.check_epochs().await,
             Step::Delete { id, edition } => {
                 self.rewriter.archive()?.delete_earlier(self.rewriter.listed(id)?, edition).await
             }
@@ -212,6 +212,16 @@ impl Member {
         Ok(())
     }
 
+    async fn check_epochs(&self) -> Result<()> {
+        let (retainer, archive) = (&self.retainer, self.rewriter.archive()?);
+        let state = retainer.state().await?.at(retainer.node.ledger_now_ms());
+        let of_policies = state.policies.iter().map(|binding| binding.policy.origin.notice_secs);
+        let notice =
+            Duration::from_secs(of_policies.fold(retainer.shared().settings.retention_notice_secs, u64::max));
+        archive.check_no_earlier_cluster_runs(notice, retainer.node.clock.now_ms()).await?;
+        archive.check_no_fork().await
+    }
+
     async fn empty_cache(&self) -> Result<()> {
         self.retainer.read(|| self.retainer.node.state.sealed().drop_copies()).await
     }
@@ -220,13 +230,15 @@ impl Member {
         if let Some(archive) = &self.rewriter.archive {
             archive.remove_unfinished().await?;
         }
-        self.empty_cache().await
+        self.empty_cache().await?;
+        self.rewriter.clear_former_places().await
     }
 
     async fn record_done(&self, removal: u64) -> Result<()> {
         let (retainer, node) = (&self.retainer, &self.retainer.node);
         retainer.check_archives()?;
-        if node.archive.is_on() || node.state.archived().end > 0 {
+        // An archive that is switched off is a former place, which each member has looked at.
+        if node.archive.is_on() {
             self.rewriter.archive()?;
         }
         let (state, done) = (retainer.state().await?, Done { removal, epoch: node.identity.epoch() });
@@ -257,8 +269,10 @@ impl Member {
                 })
             });
         let knows_demand = self.goal.erasures.gap_in_pending(&self.goal.state).is_none();
+        let now_ms = self.known.has_leftovers().then(|| self.retainer.node.ledger_now_ms());
         let mut report = self.retainer.shared().report.lock();
         self.known.fill(&mut report, knows_demand);
+        report.leftovers_since_ms = now_ms.map(|now_ms| report.leftovers_since_ms.unwrap_or(now_ms));
         (report.rotated, report.needs_sealed) = (self.log.rotated, needs_sealed);
         (report.waits_for, report.is_failing, self.reported_at) = (waits_for, is_failing, Instant::now());
     }

@@ -143,7 +143,7 @@ fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {
 
 /// `warnings` are those of the change that has just been made.
 async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Value> {
-    let Status { is_on, state, next, waiting_for, .. } = retainer.status().await?;
+    let Status { is_on, state, is_pending, next, waiting_for, .. } = retainer.status().await?;
     let newest = state.policy().map(|binding| binding.policy.clone()).unwrap_or_default();
     let coverage = retainer.coverage(&newest, &state.expired);
     warnings.extend_from_slice(&coverage.warnings);
@@ -169,7 +169,7 @@ async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Valu
         "expired": Value::from_iter(state.expired.0.iter().map(|(pattern, horizon)| (pattern, horizon.before))),
         "next": Vec::from_iter(next),
         "open_erasures": Vec::from_iter(state.requests.keys()),
-        "state": if state.pending_since_ms.is_some() { "pending" } else { "done" },
+        "state": if is_pending { "pending" } else { "done" },
         "waiting_for": waiting_for,
         "coverage": describe_coverage(&newest, &coverage),
         "warnings": warnings,

@@ -1,0 +1,52 @@
+//! Renews this cluster's [marker](store::archive::running) while another cluster has the archive, so that retention there deletes nothing.
+//!
+//! Every member does so, because a member serves reads also without a leader.
+
+use std::{sync::Arc, time::Duration};
+
+use base::env::Clock;
+use proof::error::Result;
+use store::archive::{Store, fence::Claim, running::renew_if_fenced};
+use tokio::time::sleep;
+
+use super::{executor::ArchiveExecutor, ledger::Ledger};
+
+/// The task.
+#[derive(Debug)]
+pub struct Running {
+    pub(super) ledger: Ledger,
+    pub(super) store: Arc<dyn Store>,
+    pub(super) claim: Claim,
+    pub(super) executor: Arc<ArchiveExecutor>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) renew_every: Duration,
+}
+
+/// As often as the archive is checked, and several times within a short notice.
+pub(super) fn renew_every(check_every: Duration, notice_secs: u64) -> Duration {
+    match notice_secs {
+        0 => check_every,
+        secs => check_every.min(Duration::from_secs(secs) / 4),
+    }
+}
+
+impl Running {
+    /// Goes on until its task is ended.
+    pub async fn run(mut self) {
+        loop {
+            // The archive stage reports the fence, and a store that is away.
+            if let Err(error) = self.renew().await {
+                base::debug!(%error, "cannot tell the archive that this cluster still runs");
+            }
+            sleep(self.renew_every).await;
+        }
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        let Some(manifest) = self.ledger.manifest(&self.store)? else { return Ok(()) };
+        let (claim, now_ms) = (self.claim, self.clock.now_ms());
+        let renew =
+            async move { renew_if_fenced(&**manifest.store(), manifest.ledger(), claim, now_ms).await };
+        self.executor.run(renew).await
+    }
+}
