@@ -89,6 +89,8 @@ impl Client {
             path.add(selection.0, selection.1);
         }
         path.add("from", from.to_string().as_bytes());
+        // Only the page of a range says where the ledger ends.
+        path.add("to", u64::MAX.to_string().as_bytes());
         path.add("limit", limit.to_string().as_bytes());
         if asks_for_marks {
             path.add("erased", b"mark");
