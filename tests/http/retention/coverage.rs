@@ -57,6 +57,12 @@ fn expired_events_leave_the_count() {
     says(&node, "retention unset logs --reason test", &["1 event in audit, logs"]);
     send(&node, "logs", "new");
     says(&node, "retention show", &["2 events in audit, logs"]);
+    says(
+        &node,
+        "retention hold case logs --reason test",
+        &["1 event in logs", "warning: the hold case comes too late"],
+    );
+    assert_eq!(node.get("/api/v1/retention").is(200).json()["overdue_secs"], 0);
 }
 
 #[test]

@@ -78,7 +78,7 @@ pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     let seq =
         change(&app, &scope, ("set policy", reason), retainer.set_policy(policy, expected.transpose()?))
             .await?;
-    let mut answer = describe(retainer, Vec::new()).await?;
+    let mut answer = describe(retainer, retainer.warnings_after_change(seq).await).await?;
     answer["seq"] = seq.into();
     ok(&answer)
 }
@@ -91,7 +91,9 @@ pub async fn list_erasures(State(app): State<Arc<App>>, Scoped(scope): Scoped, p
 
 /// `GET /api/v1/erasures/{id}`
 pub async fn get_erasure(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
-    describe_erasure(&to_read(&app, &scope, consistency(&parts)?).await?.erasure(id_in_path(&parts)?).await?)
+    ok(&describe_erasure(
+        &to_read(&app, &scope, consistency(&parts)?).await?.erasure(id_in_path(&parts)?).await?,
+    ))
 }
 
 /// `POST /api/v1/erasures`
@@ -114,7 +116,7 @@ pub async fn request_erasure(
     let request =
         retainer.request_erasure(seqs.into_iter().collect(), retainer.origin(scope.name(), reason.clone()));
     let id = change(&app, &scope, ("request erasure", reason), request).await?;
-    let mut response = describe_erasure(&retainer.erasure(id).await?)?;
+    let mut response = ok(&describe_erasure(&retainer.erasure(id).await?))?;
     *response.status_mut() = StatusCode::ACCEPTED;
     Ok(response)
 }
@@ -124,7 +126,9 @@ pub async fn cancel_erasure(State(app): State<Arc<App>>, Scoped(scope): Scoped, 
     no_query(&parts)?;
     let (retainer, id) = (&app.backend.live()?.retainer, id_in_path(&parts)?);
     change(&app, &scope, ("cancel erasure", format!("request {id}")), retainer.cancel_erasure(id)).await?;
-    describe_erasure(&retainer.erasure(id).await?)
+    let mut answer = describe_erasure(&retainer.erasure(id).await?);
+    answer["warnings"] = retainer.warnings_after_change(id).await.into();
+    ok(&answer)
 }
 
 fn id_in_path(parts: &Parts) -> Result<u64> {
@@ -143,7 +147,10 @@ fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {
 
 /// `warnings` are those of the change that has just been made.
 async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Value> {
-    let Status { is_on, state, is_pending, next, waiting_for, .. } = retainer.status().await?;
+    let Status { is_on, state, is_pending, next, waiting_for, warnings: lasting, overdue } =
+        retainer.status().await?;
+    warnings.retain(|warning| !lasting.contains(warning));
+    warnings.extend(lasting);
     let newest = state.policy().map(|binding| binding.policy.clone()).unwrap_or_default();
     let coverage = retainer.coverage(&newest, &state.expired);
     warnings.extend_from_slice(&coverage.warnings);
@@ -171,6 +178,7 @@ async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Valu
         "open_erasures": Vec::from_iter(state.requests.keys()),
         "state": if is_pending { "pending" } else { "done" },
         "waiting_for": waiting_for,
+        "overdue_secs": overdue.as_secs(),
         "coverage": describe_coverage(&newest, &coverage),
         "warnings": warnings,
     }))
@@ -188,8 +196,8 @@ fn summarize(ErasureStatus { id, time_ms, request, state, due_ms }: &ErasureStat
     })
 }
 
-fn describe_erasure(erasure: &ErasureStatus) -> Reply {
+fn describe_erasure(erasure: &ErasureStatus) -> Value {
     let mut document = summarize(erasure);
     document["seqs"] = json!(erasure.request.seqs);
-    ok(&document)
+    document
 }

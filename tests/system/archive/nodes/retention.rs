@@ -69,7 +69,14 @@ impl World {
             machine.sabotage = sabotage;
         }
         group.tend_until_settled().await;
-        Self { group, events: BTreeMap::new(), is_held: false, erased: BTreeSet::new(), sent: 0, has_faults: false }
+        Self {
+            group,
+            events: BTreeMap::new(),
+            is_held: false,
+            erased: BTreeSet::new(),
+            sent: 0,
+            has_faults: false,
+        }
     }
 
     pub fn any(&self, count: usize) -> usize {
@@ -198,7 +205,12 @@ impl World {
                 let (value, must_go) =
                     (event.value.as_bytes(), event.stream == "log-a" || self.erased.contains(seq));
                 assert!(gone.contains(value) || !must_go, "{seq} of {} is still there", event.stream);
-                assert_eq!(gone.contains(value), !left.contains_key(value), "`done` is not true: {seq} in {:?}", left.get(value));
+                assert_eq!(
+                    gone.contains(value),
+                    !left.contains_key(value),
+                    "`done` is not true: {seq} in {:?}",
+                    left.get(value)
+                );
             }
             assert_eq!((node.repairs().unrepaired(), node.info().damaged_in_archive()), (0, vec![]));
         }

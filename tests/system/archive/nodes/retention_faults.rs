@@ -66,7 +66,9 @@ const FAULTS: [Fault; 8] = [
 ];
 
 fn pairs() -> Vec<[Fault; 2]> {
-    (0..FAULTS.len()).flat_map(|at| FAULTS[at + 1..].iter().map(move |second| [FAULTS[at], *second])).collect()
+    (0..FAULTS.len())
+        .flat_map(|at| FAULTS[at + 1..].iter().map(move |second| [FAULTS[at], *second]))
+        .collect()
 }
 
 /// Copies all files below a directory.
@@ -86,14 +88,16 @@ fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOption
     let (runtime, progress, dir) = (sim::runtime(0), Progress::default(), Path::new(FIRST_ARCHIVE));
     let (restore, report) = if backup_of.is_some() {
         let backup = Plan::open(Arc::new(saved.clone()), dir).unwrap();
-        let restore = Restore::begin(env, Path::new(DATA), 1, Origin::of_copy(&backup, backup_of).unwrap()).unwrap();
+        let restore =
+            Restore::begin(env, Path::new(DATA), 1, Origin::of_copy(&backup, backup_of).unwrap()).unwrap();
         restore.copy(&backup).unwrap();
         let report = Plan::open(env.io.clone(), &restore.segments()).unwrap().verify(&[], 1, &progress);
         (restore, report)
     } else {
         let store: Arc<dyn Store> = Arc::new(DirectoryStore::new(Arc::new(saved.clone()), dir, 99));
         let archived = runtime.block_on(Archived::open(store)).unwrap();
-        let restore = Restore::begin(env, Path::new(DATA), 1, Origin::of_archive(&archived).unwrap()).unwrap();
+        let restore =
+            Restore::begin(env, Path::new(DATA), 1, Origin::of_archive(&archived).unwrap()).unwrap();
         let report = archived.verify(runtime.handle(), &[], 1, &progress, &restore);
         (restore, report)
     };
@@ -137,7 +141,10 @@ impl Scene {
     async fn save(&mut self, fault: Fault) -> SimIo {
         self.world.group.tend_until_settled().await;
         let applied = self.world.group[0].info().applied();
-        self.world.group.tend_until("all is archived", |cluster| cluster[0].info().archived() >= applied).await;
+        self.world
+            .group
+            .tend_until("all is archived", |cluster| cluster[0].info().archived() >= applied)
+            .await;
         let (saved, to) = (SimIo::new(self.world.group.rng.next_u64()), Path::new(FIRST_ARCHIVE));
         match fault {
             Fault::OldBackup => {
@@ -170,7 +177,8 @@ impl Scene {
         let archive = if backup_of.is_some() { SimIo::new(rng.next_u64()) } else { saved };
         let (disks, mut machine) = (Disks::new(disk.clone(), archive), Machine::new(1, 1, disk));
         (machine.io, machine.clock) = (Arc::new(Behind::new(disks.clone())), old.clock.clone());
-        (machine.config, machine.extra, machine.sabotage) = (old.config.clone(), old.extra.clone(), old.sabotage);
+        (machine.config, machine.extra, machine.sabotage) =
+            (old.config.clone(), old.extra.clone(), old.sabotage);
         let (network, patience) = (SimNetwork::new(rng.next_u64(), 0), group.patience);
         **group = Cluster { patience, ..Cluster::of(vec![machine], network, rng) };
         group.disks = vec![disks];
@@ -199,7 +207,9 @@ impl Scene {
                 }
             }
             // The other members outvote it.
-            Fault::WrongClock if victim > 0 => self.world.group.machines[victim].clock.set_ahead_ms(400 * DAY_MS),
+            Fault::WrongClock if victim > 0 => {
+                self.world.group.machines[victim].clock.set_ahead_ms(400 * DAY_MS)
+            }
             Fault::WrongClock => {
                 for ahead_ms in [400 * DAY_MS, 0] {
                     self.stop_all().await;
@@ -261,11 +271,14 @@ impl Scene {
         let mut late = sealed.filter(|(_, event)| event.stream == "log-a" && event.sent.elapsed() > LATE);
         let Some((seq, _)) = late.next_back() else { return };
         let status = leader.retainer().status().await;
-        if status.as_ref().is_ok_and(|status| seq.0 < status.state.expired.of("log-a").before && status.state.pending_since_ms.is_none()) {
+        if status.as_ref().is_ok_and(|status| {
+            seq.0 < status.state.expired.of("log-a").before && status.state.pending_since_ms.is_none()
+        }) {
             return;
         }
         let times = leader.info().retention_times().unwrap();
-        let is_counted = !times.overdue.is_zero() || status.as_ref().is_ok_and(|status| status.state.pending_since_ms.is_some());
+        let is_counted = !times.overdue.is_zero()
+            || status.as_ref().is_ok_and(|status| status.state.pending_since_ms.is_some());
         let is_explained = status.as_ref().map_or(true, |status| !status.waiting_for.is_empty());
         assert!(is_counted && is_explained, "it neither ends nor alerts: {times:?} {status:?}");
     }
@@ -283,7 +296,8 @@ impl Scene {
             self.world.group.tend_until_settled().await;
             let leader = &self.world.group[self.world.group.leader().unwrap_or(0)];
             let status = leader.retainer().status().await;
-            let said = status.as_ref().map_or_else(ToString::to_string, |status| status.waiting_for.join("\n"));
+            let said =
+                status.as_ref().map_or_else(ToString::to_string, |status| status.waiting_for.join("\n"));
             if let Ok(status) = &status
                 && status.state.pending_since_ms.is_none()
                 && status.state.requests.is_empty()
@@ -296,10 +310,15 @@ impl Scene {
                 }
             }
             if said.contains(FIRST_ARCHIVE) && self.faults.contains(&Fault::ChangeOfArchive) {
-                let former = self.archive().paths().into_iter().filter(|path| path.starts_with(FIRST_ARCHIVE));
+                let former =
+                    self.archive().paths().into_iter().filter(|path| path.starts_with(FIRST_ARCHIVE));
                 former.for_each(|path| self.archive().remove(&path).unwrap());
             }
-            if self.flipped.as_ref().is_some_and(|(path, _)| said.contains(path.file_name().unwrap().to_str().unwrap())) {
+            if self
+                .flipped
+                .as_ref()
+                .is_some_and(|(path, _)| said.contains(path.file_name().unwrap().to_str().unwrap()))
+            {
                 self.repair();
             }
             assert!(began.elapsed() < self.world.group.patience, "it neither ends nor alerts: {status:?}");
@@ -329,12 +348,14 @@ fn play(seed: u64, faults: [Fault; 2], sabotage: Sabotage) {
             config.wal.disk_free_bytes_min = WATERMARK_BYTES;
         });
         let world = World::of(group.await, sabotage).await;
-        let mut scene = Scene { world, faults, flipped: None, expired_end: None, is_ledger_time_ahead: false };
+        let mut scene =
+            Scene { world, faults, flipped: None, expired_end: None, is_ledger_time_ahead: false };
         scene.world.set_policy(false).await;
         scene.work(40, false).await;
 
         let mut saved = Vec::new();
-        for fault in faults.into_iter().filter(|fault| matches!(fault, Fault::OldArchive | Fault::OldBackup)) {
+        for fault in faults.into_iter().filter(|fault| matches!(fault, Fault::OldArchive | Fault::OldBackup))
+        {
             // The older copy is restored last.
             saved.insert(0, (fault, scene.save(fault).await));
             scene.work(10, false).await;
@@ -362,7 +383,13 @@ fn play(seed: u64, faults: [Fault; 2], sabotage: Sabotage) {
         if has_ended {
             scene.repair();
             // The nodes find out by themselves.
-            scene.world.group.tend_until("no object is damaged", |cluster| cluster.running().all(|node| node.info().damaged_in_archive().is_empty())).await;
+            scene
+                .world
+                .group
+                .tend_until("no object is damaged", |cluster| {
+                    cluster.running().all(|node| node.info().damaged_in_archive().is_empty())
+                })
+                .await;
             scene.world.has_faults = false;
             scene.world.finish().await;
         }
@@ -390,7 +417,8 @@ fn each_property_finds_its_planted_bug() {
     ] {
         let is_found = |seed| {
             catch_unwind(|| play(seed, [fault, Fault::ChangesOfLeader], sabotage)).is_err_and(|why| {
-                let why = why.downcast_ref::<String>().map(String::as_str).or(why.downcast_ref::<&str>().copied());
+                let why =
+                    why.downcast_ref::<String>().map(String::as_str).or(why.downcast_ref::<&str>().copied());
                 why.is_some_and(|why| why.contains(says))
             })
         };
