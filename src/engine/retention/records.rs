@@ -182,7 +182,9 @@ impl Retainer {
         let (ledger, epoch, began) =
             (&self.node.state, self.node.identity.epoch(), &self.shared().epoch_began_ms);
         if epoch > 1 && began.get().is_none() {
-            let link = ledger.as_of_with(&Link::key(epoch), ledger.applied(), Values::Skip, Meter::NONE)?;
+            let link = ledger.newest(&Link::key(epoch)).inspect_err(|error| {
+                let _ = ledger.sealed().start_repair(error);
+            })?;
             let missing = || {
                 Error::new(Code::Unavailable, format!("the first record of epoch {epoch} is not here yet"))
             };

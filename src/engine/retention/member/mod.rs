@@ -230,8 +230,8 @@ impl Member {
         if let Some(archive) = &self.rewriter.archive {
             archive.remove_unfinished().await?;
         }
-        self.empty_cache().await?;
-        self.rewriter.clear_former_places().await
+        self.rewriter.clear_former_places().await?;
+        self.empty_cache().await
     }
 
     async fn record_done(&self, removal: u64) -> Result<()> {

@@ -6,7 +6,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     panic::catch_unwind,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use scribe_ledger::{
     raft::Sabotage,
     read::retry_after_repair,
     retention::{Hold, Policy, Rule},
+    sealed::ListedSegment,
     segment::{BlockCache, Segment, ToRemove, file_name},
     sim::{self, SimIo},
     state::batch::EventDraft,
@@ -226,10 +227,18 @@ impl World {
 
 /// Finds the events' values in all files of a disk, also in compressed segments.
 pub(super) fn values_in(disk: &SimIo, found: &mut BTreeMap<Vec<u8>, PathBuf>) {
-    for path in disk.paths() {
+    values_in_all_but(disk, Path::new(""), found);
+}
+
+fn values_in_all_but(disk: &SimIo, damaged: &Path, found: &mut BTreeMap<Vec<u8>, PathBuf>) {
+    for path in disk.paths().into_iter().filter(|path| path != damaged) {
         let bytes = match Segment::open(disk, &path, BlockCache::scratch()) {
             Ok(segment) if segment.stub().is_none() => {
-                segment.file_part(0..segment.summary().file_bytes).unwrap().to_vec()
+                // Nothing can be read of a damaged object.
+                segment
+                    .file_part(0..segment.summary().file_bytes)
+                    .map(|bytes| bytes.to_vec())
+                    .unwrap_or_default()
             }
             _ => read_small(disk, &path, u64::MAX).unwrap(),
         };
@@ -311,4 +320,114 @@ fn an_edition_that_no_record_covers_fails_verification_and_is_repaired() {
             world.finish().await;
         });
     }
+}
+
+/// The newest object of the segment that has a position, once that segment is cold.
+async fn cold_object(world: &mut World, seq: Seq) -> PathBuf {
+    let is_it = |listed: &&Arc<ListedSegment>| seq < listed.summary().end_seq;
+    let cold =
+        |node: &Node| node.proofs().segments().iter().find(is_it).filter(|it| it.stub().is_some()).cloned();
+    while !world.group.running().all(|node| cold(node).is_some()) {
+        world.append("audit").await;
+        sleep(Duration::from_millis(500)).await;
+    }
+    let start = format!("/segments/{:020}-", cold(&world.group[0]).unwrap().summary().id().0);
+    world.group.disks[0]
+        .archive
+        .paths()
+        .into_iter()
+        .find(|path| path.to_str().unwrap().contains(&start))
+        .unwrap()
+}
+
+#[test]
+fn a_damaged_object_holds_up_no_other_segment() {
+    sim::runtime(0).block_on(async {
+        let mut world = World::start(0, 3, 1, false).await;
+        for _ in 0..5 {
+            world.append("log-a").await;
+            sleep(Duration::from_secs(3)).await;
+        }
+        let first = *world.events.keys().next().unwrap();
+        let (damaged, archive) = (cold_object(&mut world, first).await, world.group.disks[0].archive.clone());
+        archive.flip_bit(&damaged, 100, 0).unwrap();
+        world.set_policy(false).await;
+        sleep(4 * AGE).await;
+
+        let (mut left, status) = (BTreeMap::new(), world.group[0].retainer().status().await.unwrap());
+        values_in_all_but(&archive, &damaged, &mut left);
+        let mut expired = world.events.values().filter(|event| event.stream == "log-a");
+        assert!(expired.all(|event| !left.contains_key(event.value.as_bytes())), "{:?}", left.values());
+        assert!(status.state.pending_since_ms.is_some());
+        assert!(
+            status.waiting_for.concat().contains(damaged.file_name().unwrap().to_str().unwrap()),
+            "{status:?}"
+        );
+        archive.flip_bit(&damaged, 100, 0).unwrap();
+        world
+            .group
+            .tend_until("no object is damaged", |cluster| {
+                cluster.running().all(|node| node.info().damaged_in_archive().is_empty())
+            })
+            .await;
+        world.finish().await;
+    });
+}
+
+#[test]
+fn a_lost_request_that_is_done_holds_up_nothing_after_a_restart() {
+    sim::runtime(0).block_on(async {
+        let mut world = World::start(0, 1, 1, false).await;
+        world.append("audit").await;
+        let (retainer, seq) = (world.group[0].retainer(), *world.events.keys().next().unwrap());
+        let id =
+            retainer.request_erasure([seq.0].into(), retainer.origin(None, "test".into())).await.unwrap();
+        sleep(3 * NOTICE).await;
+        world.set_policy(false).await;
+        let lost = cold_object(&mut world, Seq(id)).await;
+        world.group.power_cut(0).await;
+        world.group.disks[0].archive.remove(&lost).unwrap();
+        let cached = world.group.machines[0]
+            .disk
+            .paths()
+            .into_iter()
+            .filter(|path| path.to_str().unwrap().contains("cache"));
+        cached.for_each(|path| world.group.machines[0].disk.remove(&path).unwrap());
+        world.group.tend_until_settled().await;
+        world.append("log-a").await;
+        sleep(4 * AGE).await;
+
+        let retainer = world.group[0].retainer();
+        let (status, requests) = (retainer.status().await.unwrap(), retainer.erasures().await.unwrap());
+        assert!(status.state.expired.end() > id && status.state.pending_since_ms.is_none(), "{status:?}");
+        assert!(status.warnings.concat().contains(&format!("position {id} cannot be read")), "{status:?}");
+        assert_eq!(
+            Vec::from_iter(requests.iter().map(|request| (request.id, request.state))),
+            [(id, "done")]
+        );
+    });
+}
+
+#[test]
+fn a_hold_is_archived_at_once_and_warns_until_it_is() {
+    sim::runtime(0).block_on(async {
+        let group = Group::configured(0, 3, true, |config| {
+            config.storage.segment_age_max = Duration::from_secs(3_600)
+        });
+        let mut world = World::of(group.await, Sabotage::default()).await;
+        for is_away in [true, false] {
+            world.group.disks.iter().for_each(|disks| disks.route.is_cut.store(is_away, Relaxed));
+            if is_away {
+                let retainer = world.group[0].retainer();
+                let holds = vec![Hold { name: "case".into(), streams: "audit".into() }];
+                let policy =
+                    Policy { rules: Vec::new(), holds, origin: retainer.origin(None, "test".into()) };
+                timeout(Duration::from_secs(1), retainer.set_policy(policy, None)).await.unwrap().unwrap();
+            }
+            sleep(Duration::from_secs(10)).await;
+            let warnings = world.group[0].retainer().status().await.unwrap().warnings;
+            assert_eq!(warnings.concat().contains("not archived yet"), is_away, "{warnings:?}");
+        }
+        world.group.settle().await;
+    });
 }

@@ -309,10 +309,14 @@ impl Scene {
                     return false;
                 }
             }
-            if said.contains(FIRST_ARCHIVE) && self.faults.contains(&Fault::ChangeOfArchive) {
-                let former =
-                    self.archive().paths().into_iter().filter(|path| path.starts_with(FIRST_ARCHIVE));
-                former.for_each(|path| self.archive().remove(&path).unwrap());
+            let is_named =
+                |path: &PathBuf| path.starts_with(FIRST_ARCHIVE) && said.contains(path.to_str().unwrap());
+            if self.faults.contains(&Fault::ChangeOfArchive) {
+                self.archive()
+                    .paths()
+                    .into_iter()
+                    .filter(is_named)
+                    .for_each(|path| self.archive().remove(&path).unwrap());
             }
             if self
                 .flipped
