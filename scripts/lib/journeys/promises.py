@@ -10,6 +10,7 @@ import json
 import random
 import re
 import time
+from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -218,7 +219,7 @@ class Promises(Remains):
         """Each member serves what is kept, the archive verifies, and no removal came within a notice of a restore."""
         kept = [batch for batch in self.batches if batch.is_kept]
         lost = [f"{batch} at {member}" for member in self.cluster.members for batch in kept if not has(member, batch)]
-        self.report.check(not lost, "nothing kept is lost", lost or ", ".join(map(str, kept)))
+        self.report.check(not lost, "nothing kept is lost", lost or summary(kept))
         removals = list(self.removals())
         for first, began_ms in self._epochs:
             after = [(time_ms - began_ms) / 1000 for seq, time_ms in removals if seq > first]
@@ -244,13 +245,17 @@ class Promises(Remains):
         if done:
             holders = self.holders_of(*(batch.word for batch in done))
             holders = [holder for holder in holders if not any(name in holder for name in self.out_of_reach)]
-            self.report.check(not holders, f"done is true of {', '.join(map(str, done))}", holders or "no trace")
+            self.report.check(not holders, f"done is true of {summary(done)}", holders or "no trace")
             self._searched.update(done)
         return done == doomed
 
+    def _late_secs(self) -> float:
+        """One gauge counts until a removal is recorded, and the other from then on."""
+        return max(map(self.cluster.leader().gauge, [OVERDUE, PENDING]))
+
     def _account(self) -> str:
         status, leader = self.status(), self.cluster.leader()
-        left = [str(batch) for batch in self.batches if not batch.is_kept and batch not in self._searched]
+        left = summary([batch for batch in self.batches if not batch.is_kept and batch not in self._searched])
         gauges = f"overdue {leader.gauge(OVERDUE):.0f} s, pending {leader.gauge(PENDING):.0f} s"
         return f"{status.get('state')}, {gauges}, waiting for {status.get('waiting_for')}; left: {left}"
 
@@ -258,11 +263,11 @@ class Promises(Remains):
         """While a fault lasts: all that is due goes, or a gauge counts and `waiting_for` matches `cause`."""
 
         def is_alerted() -> bool:
-            status, secs = self.status(), self.cluster.leader().gauge(OVERDUE)
+            status, secs = self.status(), self._late_secs()
             most = time.monotonic() - self._began
             expect(secs <= most, f"that nothing is overdue for longer than the {most:.0f} s of this run", secs)
             is_named = re.search(cause, str(status.get("waiting_for")))
-            return bool(secs >= 1 and (status.get("overdue_secs") or 0) >= 1 and is_named)
+            return bool(secs >= 1 and is_named and (status["state"] == "pending" or status.get("overdue_secs")))
 
         wait_for(DONE_SECS, "it ends or alerts", lambda: self.check_done_is_true() or is_alerted(), self._account)
         self.report.note(f"it ends or alerts: {self._account()}", "ok")
@@ -274,10 +279,15 @@ class Promises(Remains):
             for sentence in self.status().get("waiting_for", []):
                 self._delete_fork(sentence)
                 self._delete_former_files(sentence)
-            return self.check_done_is_true() and not self.cluster.leader().gauge(OVERDUE)
+            return self.check_done_is_true() and not self._late_secs()
 
-        secs = wait_for(DONE_SECS, "all that is due goes, and the gauge is 0", has_ended, self._account)
+        secs = wait_for(DONE_SECS, "all that is due goes, and the gauges are 0", has_ended, self._account)
         self.report.note(f"it ends: after {secs:.1f} s", "ok")
+
+
+def summary(batches: list[Batch]) -> str:
+    counts = Counter(batch.stream for batch in batches for _ in batch.values)
+    return ", ".join(f"{count:,} of {stream}" for stream, count in counts.items()) or "nothing"
 
 
 def has(member: Member, batch: Batch) -> bool:

@@ -18,7 +18,7 @@ DISK_MIB, FREE_MIB_MIN, FULL_MIB = 96, 32, 28
 SMALL_DISK: dict[str, object] = {"wal.disk_free_bytes_min": f"{FREE_MIB_MIN}MiB"}
 COLD: dict[str, object] = {"storage.tiering.local_bytes_max": "1B"}
 # What `waiting_for` says of a fault that may hold removals up.
-DAMAGED, AWAY = "damaged|corrupt|checksum", "archive"
+DAMAGED, AWAY = "is damaged", "archive is|not archived|s3://ledger failed"
 
 
 class Story(Promises):
