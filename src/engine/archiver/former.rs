@@ -4,7 +4,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Display,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -126,16 +125,22 @@ impl FormerPlaces {
         Ok(found)
     }
 
-    /// All places but the configured archive. Blocks.
+    /// All places but the configured archive. The staging file is one, too, and is gone for good afterwards. Blocks.
     fn list(&self, current: Option<StoreId>) -> Result<Vec<Place>> {
-        let archives = self.config.storage.tiering.enable_auto_archival;
+        let (archives, data_dir) =
+            (self.config.storage.tiering.enable_auto_archival, &self.config.node.data_dir);
         if !archives {
             // No archive stage runs that would remove this file.
-            remove(&*self.env.io, &self.config.node.data_dir.join(STAGING_FILE))?;
+            remove(&*self.env.io, &data_dir.join(STAGING_FILE))?;
             if self.state.archived().end > 0 {
                 self.places.remember_that_there_was_one()?;
             }
         }
+        // Or a crash brings back the last segment that was packed.
+        self.env
+            .io
+            .sync_dir(data_dir)
+            .map_err(|error| Error::io(format!("syncing {}", data_dir.display()), &error))?;
         let (mut places, configured) = (self.places.read(current)?, open::place(&self.config));
         places.push(Place { name: self.places.default_dir().display().to_string(), store: None });
         let is_replaced = |place: &Place| place.store.zip(current).is_some_and(|(then, now)| then != now);
@@ -357,6 +362,6 @@ impl Former {
     }
 }
 
-fn conflict(why: impl Display) -> Error {
-    Error::new(Code::Conflict, why.to_string())
+fn conflict(why: impl Into<String>) -> Error {
+    Error::new(Code::Conflict, why.into())
 }

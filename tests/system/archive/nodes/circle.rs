@@ -175,7 +175,9 @@ fn a_ledger_is_lost_and_restored_twice_and_goes_on_in_its_archive() {
     assert!(why.contains(second_cluster) && why.contains("archives no more"), "{why}");
     assert_eq!(status["records"]["archived"], 3_000);
     has_all(&first, 0..3_500, &[]);
-    assert!(files(&archive, "epoch-0000000001") == of_first, "nothing is added to what was gone on from");
+    let mut now = files(&archive, "epoch-0000000001");
+    now.retain(|(path, _)| path.parent() != Some(&archive.join("epoch-0000000001")));
+    assert!(now == of_first, "nothing but its marker is added to what was gone on from");
     // The second one does not mind.
     write(&second, 5_000..5_200);
     wait_archived(&second, 5_201);

@@ -2,10 +2,11 @@
 
 use std::{fs, os::unix::fs::symlink, path::Path};
 
+use scribe_ledger::data_dir::with_checksum;
 use serde_json::json;
 use support::{
     process::{Node, Spec},
-    wait::wait_until,
+    wait::{wait_for, wait_until},
 };
 
 use super::{
@@ -64,19 +65,21 @@ fn a_restored_copy_deletes_nothing_while_the_fenced_cluster_runs() {
     // The copy takes the fence, and removes nothing yet.
     let copy = spec(home.path(), "copy", 1, &archive).start_ready();
     let marker = archive.join("epoch-0000000001/cluster.running");
-    wait_until("the old cluster has left its marker", || marker.exists());
+    let first = wait_for("the old cluster leaves its marker", || fs::read_to_string(&marker).ok());
+    wait_until("the marker is renewed", || fs::read_to_string(&marker).unwrap() != first);
+    old.stop();
     wait_archived(&copy, 2);
     copy.stop();
     scribe(&["verify", "--archive", archive.to_str().unwrap()]);
     restore(&archive, &home.path().join("another"));
 
-    // The old cluster renews the marker twelve times within this notice.
-    let notice = [("LEDGER_RETENTION_NOTICE_SECS", "3")];
-    let copy = spec(home.path(), "copy", 1, &archive).with(&RETENTION).with(&notice).start_ready();
+    // This marker stays young, however slow the machine is.
+    let (cluster, _) = first.split_once("time ").unwrap();
+    fs::write(&marker, with_checksum(&format!("{cluster}time 4000000000000\n"))).unwrap();
+    let copy = spec(home.path(), "copy", 1, &archive).with(&RETENTION).start_ready();
     erase_secret(&copy);
-    wait_until_pending_for(&copy, "epoch-0000000001/cluster.running");
+    wait_until_pending_for(&copy, "wait or delete epoch-0000000001/cluster.running");
     assert_eq!(first_objects(&archive), objects);
-    old.stop();
     fs::remove_file(marker).unwrap();
     wait_until_done(&copy);
     assert!(first_objects(&archive).is_empty());

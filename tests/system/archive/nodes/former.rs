@@ -109,14 +109,14 @@ fn write(disk: &SimIo, path: &Path, bytes: &[u8]) {
 }
 
 /// The files below a directory, by their relative paths.
-type Copy = Vec<(PathBuf, Vec<u8>)>;
+type Files = Vec<(PathBuf, Vec<u8>)>;
 
-fn copy_of(disk: &SimIo, dir: &str) -> Copy {
+fn copy_of(disk: &SimIo, dir: &str) -> Files {
     let file = |path: PathBuf| Some((path.strip_prefix(dir).ok()?.to_owned(), read(disk, &path)));
     disk.paths().into_iter().filter_map(file).collect()
 }
 
-fn play_back(copy: &Copy, disk: &SimIo, dir: &str) {
+fn play_back(copy: &Files, disk: &SimIo, dir: &str) {
     for (path, bytes) in copy {
         write(disk, &Path::new(dir).join(path), bytes);
     }
@@ -133,7 +133,7 @@ fn the_default_archive_is_cleared_after_a_move_to_a_shared_one() {
             let (mut group, seq) = with_secret(seed, 3, "").await;
             let has_archived = |disk: &&SimIo| holders(disk).iter().any(|path| path.starts_with(DEFAULT));
             let disk = group.disks.iter().map(|disks| &disks.own).find(has_archived).unwrap().clone();
-            if seed % 2 == 0 {
+            if seed.is_multiple_of(2) {
                 // A copy has the same marker.
                 play_back(&copy_of(&disk, DEFAULT), &group.disks[0].archive, ARCHIVE);
             }
@@ -264,7 +264,7 @@ fn the_audit_finds_an_old_object_that_comes_back_after_done() {
             let (mut group, seq) = with_secret(seed, 3, ARCHIVE).await;
             let archive = group.disks[0].archive.clone();
             let mut copy = copy_of(&archive, ARCHIVE);
-            if seed % 2 == 0 {
+            if seed.is_multiple_of(2) {
                 // Otherwise the manifest names the old object again.
                 copy.retain(|(path, _)| path.extension().is_some_and(|extension| extension != "entry"));
             }
