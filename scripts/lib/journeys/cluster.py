@@ -121,8 +121,9 @@ class Member:
     def leave_free(self, mebibytes: int) -> None:
         """Fill the disk up to its last so many MiB."""
         assert self.disk.is_mount()
-        with (self.disk / "filler").open("wb") as file:
-            os.posix_fallocate(file.fileno(), 0, shutil.disk_usage(self.disk).free - (mebibytes << 20))
+        with (self.disk / "filler").open("ab") as file:
+            if (more := shutil.disk_usage(self.disk).free - (mebibytes << 20)) > 0:
+                os.posix_fallocate(file.fileno(), file.tell(), more)
 
     def free_disk(self) -> None:
         (self.disk / "filler").unlink()

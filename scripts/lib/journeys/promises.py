@@ -13,6 +13,7 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -93,14 +94,15 @@ class Promises(Remains):
         stubs = [member.disk / stub for member in self.cluster.members]
         wait_for(self.run.bounds.heal, "only the archive has the events", lambda: all(map(Path.exists, stubs)))
 
-    def await_full(self) -> None:
-        def refusals() -> list[Any]:
-            return [member.status().get("writes") for member in self.cluster.members]
+    def fill_disks(self, free_mib: int) -> None:
+        """A member may free a file meanwhile, so its disk is filled until it refuses writes."""
 
-        def are_full() -> bool:
-            return all(writes and not writes["accepted"] for writes in refusals())
+        def is_full(member: Member) -> bool:
+            member.leave_free(free_mib)
+            return member.status().get("writes", {}).get("accepted") is False
 
-        wait_for(self.run.bounds.heal, "all members refuse writes", are_full, refusals)
+        for member in self.cluster.members:
+            wait_for(self.run.bounds.heal, f"{member} refuses writes", partial(is_full, member), member.status)
 
     def expire(self, stream: str, age_secs: int = 1) -> None:
         self.scribe("retention", "set", stream, f"{age_secs}s", "--reason", "logs")
@@ -178,6 +180,11 @@ class Promises(Remains):
             return {str(path.relative_to(str(place))) for path in Path(str(place)).glob("*/**/*.*")}
         with self.cluster.bucket.lock:
             return {name for name, _ in self.cluster.bucket.all_versions()}
+
+    def _follow_advice(self) -> None:
+        for sentence in self.status().get("waiting_for", []):
+            self._delete_fork(sentence)
+            self._delete_former_files(sentence)
 
     def _delete_fork(self, sentence: str) -> None:
         if not (fork := FORK.search(sentence)):
@@ -263,6 +270,7 @@ class Promises(Remains):
         """While a fault lasts: all that is due goes, or a gauge counts and `waiting_for` matches `cause`."""
 
         def is_alerted() -> bool:
+            self._follow_advice()
             status, secs = self.status(), self._late_secs()
             most = time.monotonic() - self._began
             expect(secs <= most, f"that nothing is overdue for longer than the {most:.0f} s of this run", secs)
@@ -276,9 +284,7 @@ class Promises(Remains):
         """Once no fault is in the way: all that is due goes. The operator does only what `waiting_for` names."""
 
         def has_ended() -> bool:
-            for sentence in self.status().get("waiting_for", []):
-                self._delete_fork(sentence)
-                self._delete_former_files(sentence)
+            self._follow_advice()
             return self.check_done_is_true() and not self._late_secs()
 
         secs = wait_for(DONE_SECS, "all that is due goes, and the gauges are 0", has_ended, self._account)

@@ -10,9 +10,10 @@ from journeys.cluster import ARCHIVE_DIR, Cluster, Run
 from journeys.damage import SCRUB, damage_object
 from journeys.machine import FAKETIME, IS_ISOLATED
 from journeys.promises import Batch, Promises, with_notice
-from journeys.report import wait_for
+from journeys.report import DEBUG_BOUNDS, wait_for
 
-NOTICE_SECS = 8
+# Long enough for the operator to save events, and for both faults to begin.
+NOTICE_SECS, DEBUG_NOTICE_SECS = 8, 16
 # A full disk is below the mark, and has the one log file and 8 MiB that a restart needs.
 DISK_MIB, FREE_MIB_MIN, FULL_MIB = 96, 32, 28
 SMALL_DISK: dict[str, object] = {"wal.disk_free_bytes_min": f"{FREE_MIB_MIN}MiB"}
@@ -44,10 +45,10 @@ class Story(Promises):
             self.await_cold(self.late)
         for batch in (self.logs, self.held, self.longer):
             self.expire(batch.stream)
-        self.expire(self.late.stream, 2 * NOTICE_SECS)
+        self.expire(self.late.stream, 2 * self.notice_secs)
         self.erase(secret)
         self.erase(self.mistake)
-        self.due_at = time.monotonic() + NOTICE_SECS
+        self.due_at = time.monotonic() + self.notice_secs
         self.scribe("backup", "--to", self.backup)
         cluster.archive_all()
         self.backed_up = self.archived_names()
@@ -66,7 +67,7 @@ def old_backup(story: Story) -> Iterator[None]:
     story.cluster.lose_volumes()
     story.out_of_reach |= story.archived_names() - story.backed_up
     story.restore(story.backup, story.cluster.members[0])
-    story.due_at = time.monotonic() + NOTICE_SECS
+    story.due_at = time.monotonic() + story.notice_secs
     story.save()
     story.rejoin()
     yield
@@ -76,7 +77,7 @@ def old_backup(story: Story) -> Iterator[None]:
 def lost_volumes(story: Story) -> Iterator[None]:
     story.cluster.lose_volumes()
     story.restore(story.cluster.archive, story.cluster.members[0])
-    story.due_at = time.monotonic() + NOTICE_SECS
+    story.due_at = time.monotonic() + story.notice_secs
     story.rejoin()
     yield
 
@@ -119,9 +120,7 @@ def wrong_clock(story: Story) -> Iterator[None]:
 
 @contextmanager
 def full_disks(story: Story) -> Iterator[None]:
-    for member in story.cluster.members:
-        member.leave_free(FULL_MIB)
-    story.await_full()
+    story.fill_disks(FULL_MIB)
     yield
     for member in story.cluster.members:
         member.free_disk()
@@ -172,7 +171,8 @@ def play(run: Run, seed: int) -> None:
     pair = [fault for fault in pair_of(seed) if is_possible.get(fault, True)]
     # A new archive is filled from the members' files.
     archive = {ARCHIVE_DIR: str(run.home / "former")} if new_archive in pair else COLD
-    settings = with_notice(NOTICE_SECS) | SCRUB | SMALL_DISK | archive
+    notice_secs = DEBUG_NOTICE_SECS if run.bounds == DEBUG_BOUNDS else NOTICE_SECS
+    settings = with_notice(notice_secs) | SCRUB | SMALL_DISK | archive
     cluster = Cluster(run, 3, settings, DISK_MIB, has_wrong_clocks=wrong_clock in pair)
     story = Story(cluster, seed, is_cold=new_archive not in pair)
     with ExitStack() as faults:
