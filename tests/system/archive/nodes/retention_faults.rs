@@ -19,6 +19,7 @@ use scribe_ledger::{
     node::{Origin, Restore},
     raft::Sabotage,
     sim::{self, SimClock, SimIo, SimNetwork},
+    types::Seq,
     verify::{Archived, Plan, Progress},
     wal::{Driver, WalOptions},
 };
@@ -83,8 +84,8 @@ fn copy(from: &SimIo, dir: &Path, to: &SimIo, to_dir: &Path) {
     }
 }
 
-/// What `scribe restore` does with an archive, or with the backup of a cluster.
-fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOptions) {
+/// What `scribe restore` does with an archive, or with the backup of a cluster. Gives the position of the link.
+fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOptions) -> Seq {
     let (runtime, progress, dir) = (sim::runtime(0), Progress::default(), Path::new(FIRST_ARCHIVE));
     let (restore, report) = if backup_of.is_some() {
         let backup = Plan::open(Arc::new(saved.clone()), dir).unwrap();
@@ -101,7 +102,7 @@ fn restore(env: &Env, saved: &SimIo, backup_of: Option<LedgerId>, wal: WalOption
         let report = archived.verify(runtime.handle(), &[], 1, &progress, &restore);
         (restore, report)
     };
-    runtime.block_on(restore.finish(&report.unwrap(), wal, &LedgerConfig::default())).unwrap();
+    Seq(runtime.block_on(restore.finish(&report.unwrap(), wal, &LedgerConfig::default())).unwrap().link.size)
 }
 
 struct Scene {
@@ -171,7 +172,8 @@ impl Scene {
         let clock = Arc::new(SimClock::new(old.clock.right_ms()));
         let env = Env { clock, ..sim::sim_env(&disk, rng.next_u64()) };
         let wal = WalOptions::new(old.config.wal.clone(), Driver::Task);
-        std::thread::scope(|scope| scope.spawn(|| restore(&env, &saved, backup_of, wal)).join().unwrap());
+        let size =
+            std::thread::scope(|scope| scope.spawn(|| restore(&env, &saved, backup_of, wal)).join().unwrap());
         let restored = Instant::now();
 
         let archive = if backup_of.is_some() { SimIo::new(rng.next_u64()) } else { saved };
@@ -184,7 +186,7 @@ impl Scene {
         group.disks = vec![disks];
         group.start_missing().await;
 
-        let (retainer, size) = (group[0].retainer(), group[0].info().sealed());
+        let retainer = group[0].retainer();
         self.world.events.retain(|seq, _| *seq < size);
         let requests = retainer.erasures().await.unwrap();
         self.world.erased.retain(|seq| requests.iter().any(|asked| asked.request.seqs.contains(&seq.0)));
