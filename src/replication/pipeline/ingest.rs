@@ -32,11 +32,10 @@ use super::{
     budget::{Budget, Reservation},
     disk_space::check_log,
     end_segment::EndSegment,
-    forward::Forward,
     founding::Founding,
     gauge::{Gauge, Stay},
     message::{Size, ToBatch, Write, Written},
-    reserve::{lacks_room, write_alone},
+    reserve::{Bypass, lacks_room},
     stage::Inbox,
     waiting_room::{WAIT_MAX, WaitingRoom},
 };
@@ -66,7 +65,7 @@ pub(super) struct IngestDeps {
     pub gauge: Arc<Gauge>,
     pub unsealed: Backpressure,
     pub end_segment: EndSegment,
-    pub forward: Forward,
+    pub bypass: Bypass,
 }
 
 #[derive(Debug)]
@@ -80,7 +79,7 @@ struct Admission {
     gauge: Arc<Gauge>,
     unsealed: Backpressure,
     end_segment: EndSegment,
-    forward: Forward,
+    bypass: Bypass,
     founding: OnceLock<Founding>,
     /// How long a request waits for an entry, unless its permit says otherwise.
     wait_max: Duration,
@@ -104,7 +103,7 @@ impl Ingest {
     /// An entrance with a budget of `pipeline.ingest_bytes_max`.
     #[must_use]
     pub(super) fn new(config: &Config, deps: IngestDeps) -> Self {
-        let IngestDeps { wal, consensus, batch, gauge, unsealed, end_segment, forward } = deps;
+        let IngestDeps { wal, consensus, batch, gauge, unsealed, end_segment, bypass } = deps;
         let bytes_max = config.pipeline.ingest_bytes_max;
         let (budget, stopping) = (Budget::new(bytes_max), AtomicBool::new(false));
         let admission = Admission {
@@ -117,7 +116,7 @@ impl Ingest {
             gauge,
             unsealed,
             end_segment,
-            forward,
+            bypass,
             founding: OnceLock::new(),
             // Requests also queue while a leader is elected.
             wait_max: WAIT_MAX.max(config.consensus.leader_patience),
@@ -201,7 +200,7 @@ impl Ingest {
         self.0.check_reserve(draft.bytes())?;
         self.0.check_first_record().await?;
         // Boxed, so that the futures of all callers stay small.
-        Box::pin(write_alone(&self.0.forward, draft)).await
+        Box::pin(self.0.bypass.write(draft)).await
     }
 
     pub(super) fn waiting_room(&self) -> &WaitingRoom {

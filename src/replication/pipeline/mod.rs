@@ -76,6 +76,7 @@ use self::{
     ingest::{Ingest, IngestDeps},
     packing::OwnEntries,
     replicate::{Replicate, ReplicateDeps},
+    reserve::Bypass,
     stage::Running,
 };
 use crate::raft::{Boundaries, Consensus};
@@ -228,7 +229,15 @@ impl Pipeline {
         let gauge = gauges.ingest.clone();
         let ingest = Ingest::new(
             config,
-            IngestDeps { wal, consensus, batch: inbox, gauge, unsealed, end_segment, forward },
+            IngestDeps {
+                wal,
+                consensus,
+                batch: inbox,
+                gauge,
+                unsealed,
+                end_segment,
+                bypass: Bypass(forward),
+            },
         );
         Self {
             ingest,

@@ -23,12 +23,18 @@ pub(super) fn lacks_room<T>(result: &Result<T>) -> bool {
     result.as_ref().is_err_and(|error| error.code() == Code::DiskFull)
 }
 
-/// Writes a request as an entry of its own, and gives its first position.
-pub(super) async fn write_alone(forward: &Forward, draft: Draft) -> Result<Seq> {
-    let (mut batch, proposed) = (Batch::default(), Instant::now());
-    let op_count = u32::try_from(draft.len()).unwrap_or(u32::MAX);
-    batch.append(draft);
-    // The leader sets the time.
-    let outcome = forward.deliver(batch.encode(0)?).await?;
-    Ok(sole_answer(&outcome, op_count, proposed)?.first_seq)
+/// The way to the leader's log that passes the batches by.
+#[derive(Debug)]
+pub(super) struct Bypass(pub Forward);
+
+impl Bypass {
+    /// Writes a request as an entry of its own, and gives its first position.
+    pub async fn write(&self, draft: Draft) -> Result<Seq> {
+        let (mut batch, proposed) = (Batch::default(), Instant::now());
+        let op_count = u32::try_from(draft.len()).unwrap_or(u32::MAX);
+        batch.append(draft);
+        // The leader sets the time.
+        let outcome = self.0.deliver(batch.encode(0)?).await?;
+        Ok(sole_answer(&outcome, op_count, proposed)?.first_seq)
+    }
 }
