@@ -13,7 +13,6 @@ import time
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +24,7 @@ from journeys.web import RECORDS, url
 
 VERSIONS = "/api/v1/kv/%00scribe%00retention"
 OVERDUE, PENDING = "scribe_retention_overdue_seconds", "scribe_retention_pending_seconds"
-FORK = re.compile(r"from segment (\d+) on in (epoch-\d+)/")
+FORK = re.compile(r"from segment (\d+) on\b.*? in (epoch-\d+)/")
 OBJECT = re.compile(r"(?:epoch-\d+/segments|search)/[\w.-]*\w")
 
 
@@ -95,14 +94,17 @@ class Promises(Remains):
         wait_for(self.run.bounds.heal, "only the archive has the events", lambda: all(map(Path.exists, stubs)))
 
     def fill_disks(self, free_mib: int) -> None:
-        """A member may free a file meanwhile, so its disk is filled until it refuses writes."""
+        """A member may free a file meanwhile, so the disks are filled until all refuse writes."""
 
-        def is_full(member: Member) -> bool:
-            member.leave_free(free_mib)
-            return member.status().get("writes", {}).get("accepted") is False
+        def writes() -> list[Any]:
+            return [member.status().get("writes") for member in self.cluster.members]
 
-        for member in self.cluster.members:
-            wait_for(self.run.bounds.heal, f"{member} refuses writes", partial(is_full, member), member.status)
+        def are_full() -> bool:
+            for member in self.cluster.members:
+                member.leave_free(free_mib)
+            return all(each and not each["accepted"] for each in writes())
+
+        wait_for(self.run.bounds.heal, "all members refuse writes", are_full, writes)
 
     def expire(self, stream: str, age_secs: int = 1) -> None:
         self.scribe("retention", "set", stream, f"{age_secs}s", "--reason", "logs")
@@ -176,8 +178,12 @@ class Promises(Remains):
             member.await_ready()
 
     def archived_names(self) -> set[str]:
-        if place := self.cluster.settings.get(ARCHIVE_DIR):
-            return {str(path.relative_to(str(place))) for path in Path(str(place)).glob("*/**/*.*")}
+        return self.names_in(Path(self.cluster.archive) if ARCHIVE_DIR in self.cluster.settings else None)
+
+    def names_in(self, place: Path | None) -> set[str]:
+        """Without a directory, those in the bucket."""
+        if place:
+            return {str(path.relative_to(place)) for path in place.glob("*/**/*.*")}
         with self.cluster.bucket.lock:
             return {name for name, _ in self.cluster.bucket.all_versions()}
 
@@ -189,12 +195,17 @@ class Promises(Remains):
     def _delete_fork(self, sentence: str) -> None:
         if not (fork := FORK.search(sentence)):
             return
-        bucket, kinds = self.cluster.bucket, re.compile(rf"{fork[2]}/(?:manifest|segments)/(\d+)")
-        names = {name for name in self.archived_names() if (of := kinds.match(name)) and int(of[1]) >= int(fork[1])}
-        with bucket.lock:
-            for name, version in bucket.all_versions():
-                if name in names:
-                    bucket.delete(name, version)
+        place, bucket = next((place for place in self.copies if str(place) in sentence), None), self.cluster.bucket
+        kinds = re.compile(rf"{fork[2]}/(?:manifest|segments)/(\d+)")
+        names = {name for name in self.names_in(place) if (of := kinds.match(name)) and int(of[1]) >= int(fork[1])}
+        if place:
+            for name in sorted(names, reverse=True):
+                (place / name).unlink()
+        else:
+            with bucket.lock:
+                for name, version in bucket.all_versions():
+                    if name in names:
+                        bucket.delete(name, version)
         if names:
             self.report.note(f"the operator deletes {len(names)} names, because {sentence}")
 
