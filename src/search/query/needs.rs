@@ -24,7 +24,7 @@ pub enum Needs {
     Nothing,
     /// These bytes, anywhere, perhaps only once inner escapes are decoded.
     Text(Vec<u8>),
-    /// These bytes, with no word character before or after them.
+    /// These bytes, whose first and last word do not go on in the line.
     Value(Vec<u8>),
     /// Each of two or more.
     All(Vec<Needs>),

@@ -26,6 +26,12 @@ fn a_mistyped_hold_or_age_shows_at_once() {
     for stream in ["billing", "pay-eu", "pay-us", "trail"] {
         send(&node, stream, "unsealed");
     }
+    // A change would seal them.
+    says(
+        &node,
+        "retention set trail 12m --dry-run",
+        &["trail for 12 minutes: 1 event in trail", " 1 events of about 8 bytes"],
+    );
     says(
         &node,
         "retention hold case-18 Billing --reason test",
@@ -33,11 +39,6 @@ fn a_mistyped_hold_or_age_shows_at_once() {
     );
     says(&node, "retention hold case-18 pay- --dry-run", &["did you mean pay-*?"]);
     says(&node, "retention hold case-18 pay-* --reason test", &["on pay-*: 2 events in pay-eu, pay-us"]);
-    says(
-        &node,
-        "retention set trail 12m --dry-run",
-        &["trail for 12 minutes: 1 event in trail", " 1 events of about 8 bytes"],
-    );
     says(&node, "retention set * 36h --dry-run", &[" 4 events of"]);
     says(&node, "retention set billing 36h --reason test", &["for 1 day 12 hours: 3 events in billing"]);
     seal(&node);

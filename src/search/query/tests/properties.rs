@@ -30,8 +30,10 @@ fn is_satisfied(needs: &Needs, line: &[u8]) -> bool {
         }
         forms.iter().any(|text| {
             text.windows(bytes.len()).enumerate().any(|(at, window)| {
-                let touches_word =
-                    text[..at].last().is_some_and(is_word) || text.get(at + bytes.len()).is_some_and(is_word);
+                // In damaged JSON anything may follow an object, but its brace has ended the word.
+                let joins = |ends: [Option<&u8>; 2]| ends.into_iter().all(|end| end.is_some_and(is_word));
+                let touches_word = joins([text[..at].last(), bytes.first()])
+                    || joins([bytes.last(), text.get(at + bytes.len())]);
                 window.eq_ignore_ascii_case(bytes) && !(is_value && touches_word)
             })
         })
