@@ -138,12 +138,13 @@ impl Appends<'_> {
     }
 
     fn may_send(&self) -> bool {
-        let is_near = self.peer.round_trip() < NEAR;
-        let count_max = if is_near { NEAR_IN_FLIGHT_MAX } else { FAR_IN_FLIGHT_MAX };
+        // The round trip is behind a lock, and mostly does not matter.
+        let is_few = self.in_flight.len() < NEAR_IN_FLIGHT_MAX
+            || self.in_flight.len() < FAR_IN_FLIGHT_MAX && self.peer.round_trip() >= NEAR;
         // Two keep the link busy, however large their entries are.
         let has_room = self.in_flight.len() < 2 || self.peer.window.fits(0) || self.is_planted();
         matches!(self.phase, Phase::First | Phase::Flowing)
-            && self.in_flight.len() < count_max
+            && is_few
             && self.plain_bytes < IN_FLIGHT_BYTES_MAX
             && has_room
     }
