@@ -94,6 +94,9 @@ pub(super) async fn run<W: Write>(
         shown.map_err(|error| {
             Failure::Undecided(format!("writing the output failed: {error}; {NOTHING_FILED}"))
         })?;
+    } else if !args.yes && !args.dry_run && io::stderr().is_terminal() {
+        // Whoever confirms has to see what matches.
+        write!(io::stderr(), "{}", found.describe(found.seqs.len() - seqs.len()))?;
     }
     let mut filed = Vec::new();
     let outcome = match found.check(&status) {

@@ -8,8 +8,12 @@ use proof::{
 };
 use store::{
     archive::{
-        Entry, Manifest, ObjectRef, Progress, Staged, Store, fence::Claim, fetched, layout,
-        manifest::DeletionCache, marker::StoreId, marks, running,
+        Entry, Manifest, ObjectRef, Progress, Staged, Store,
+        fence::Claim,
+        fetched, layout,
+        manifest::{DeletionCache, Fork},
+        marker::StoreId,
+        marks, running,
     },
     sealed::{ListedSegment, Segments},
     segment::{BlockCache, Packing, Segment, SegmentSummary},
@@ -46,10 +50,19 @@ pub(super) async fn check_no_fork(manifest: &Manifest, segments: Segments) -> Re
         Some((segment.original_digest().ok()?, segment.summary().end_seq))
     };
     let forks = manifest.forks(own).await?;
-    let Some(fork) = forks.into_iter().filter_map(|(_, fork)| fork.ok()).find(|fork| fork.leaves_records())
-    else {
-        return Ok(());
-    };
+    let is_in_the_way =
+        |(_, fork): &(_, Result<Fork>)| fork.as_ref().map_or(true, |fork| fork.leaves_records());
+    let Some((epoch, fork)) = forks.into_iter().find(is_in_the_way) else { return Ok(()) };
+    let fork = fork.map_err(|error| {
+        let why = format!(
+            "epoch {} of the archive may have records that this ledger lacks, so old objects are kept: {}. Bring that entry back from a \
+             copy, or give the epoch up and delete all names in {}",
+            epoch.0,
+            error.message(),
+            layout::entries(epoch)
+        );
+        Error::new(Code::Conflict, why)
+    })?;
     let (epoch, first) = (fork.epoch.0, fork.segments);
     let why = format!(
         "epoch {epoch} of the archive {} has records that this ledger lacks, so old objects are kept. Save what you need with scribe \

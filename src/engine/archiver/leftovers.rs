@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, pin::pin, sync::Arc};
 use futures_util::{StreamExt, stream};
 use proof::{error::Result, types::SegmentId};
 use store::{
-    archive::{Epoch, Manifest, Store, layout, name::Name},
+    archive::{Epoch, Manifest, ObjectRef, Store, layout, name::Name},
     sealed::{ListedSegment, Sealed},
 };
 
@@ -69,7 +69,10 @@ impl Search {
         let (mut found, mut objects) = (Leftovers::new(), Vec::new());
         for name in names {
             if let Some(segment) = layout::parse_segment(&name).and_then(rewritten) {
+                // A stub names the object of its own edition, which spares a request for each cold segment.
+                let own = segment.stub().map(|stub| ObjectRef::of_stub(segment.summary().id(), stub).name());
                 match self.editions.get(&name) {
+                    _ if own.as_ref() == Some(&name) => {}
                     None => objects.push((name, segment)),
                     Some(edition) if *edition < segment.edition() => {
                         found.entry(segment.summary().id()).or_default().push(name)

@@ -37,7 +37,15 @@ pub(super) struct Erasures {
     erased: BTreeMap<Seq, (u64, u64)>,
     read: BTreeSet<u64>,
     /// The versions that are named and not read, each with its last failure.
-    unread: BTreeMap<u64, Option<(Instant, Error)>>,
+    unread: BTreeMap<u64, Option<Failure>>,
+}
+
+#[derive(Clone, Debug)]
+struct Failure {
+    at: Instant,
+    error: Error,
+    /// Whether the version before it is named, so that it hides no other.
+    is_bridged: bool,
 }
 
 impl Erasures {
@@ -54,14 +62,17 @@ impl Erasures {
         state.last_erasure.into_iter().for_each(|seq| self.note_link(seq));
     }
 
-    pub fn note_link(&mut self, seq: u64) {
+    fn note_link(&mut self, seq: u64) {
         if !self.read.contains(&seq) {
             self.unread.entry(seq).or_default();
         }
     }
 
-    pub fn note_failure(&mut self, seq: u64, error: Error, now: Instant) {
-        self.unread.entry(seq).and_modify(|failure| *failure = Some((now, error)));
+    /// `earlier` are versions that lead on, among them the one just before; none if that cannot be told.
+    pub fn note_failure(&mut self, seq: u64, error: Error, earlier: Option<Vec<u64>>, now: Instant) {
+        let failure = Failure { at: now, error, is_bridged: earlier.is_some() };
+        self.unread.entry(seq).and_modify(|last| *last = Some(failure));
+        earlier.into_iter().flatten().for_each(|seq| self.note_link(seq));
     }
 
     pub fn note_version(&mut self, seq: u64, time_ms: TimestampMs, Version { before, change }: Version) {
@@ -106,7 +117,7 @@ impl Erasures {
     ) -> Option<u64> {
         let wanted =
             self.unread.iter().rev().filter(|(seq, _)| with_history || self.is_current(**seq, state));
-        let tried = wanted.map(|(seq, failure)| (failure.as_ref().map(|(at, _)| *at), *seq));
+        let tried = wanted.map(|(seq, failure)| (failure.as_ref().map(|failure| failure.at), *seq));
         tried
             .filter(|(at, _)| at.is_none() || *at < tried_before)
             .min_by_key(|(at, _)| *at)
@@ -118,7 +129,7 @@ impl Erasures {
     }
 
     fn failures(&self) -> impl Iterator<Item = (u64, &Error)> {
-        self.unread.iter().filter_map(|(seq, failure)| Some((*seq, &failure.as_ref()?.1)))
+        self.unread.iter().filter_map(|(seq, failure)| Some((*seq, &failure.as_ref()?.error)))
     }
 
     fn describe((seq, error): (u64, &Error)) -> Error {
@@ -139,9 +150,15 @@ impl Erasures {
             state.requests.contains_key(seq)
                 || self.requests.get(seq).is_some_and(|erasure| erasure.is_cancelled)
         };
-        let matters =
-            |seq: &&u64| Some(**seq) <= state.last_removal && self.is_current(**seq, state) && !is_idle(seq);
-        let seq = *self.unread.keys().find(matters)?;
+        let is_harmless = |seq: &u64, failure: &Failure| {
+            failure.is_bridged && (Some(*seq) > state.last_removal || is_idle(seq))
+        };
+        let is_pending = state.last_removal > state.done.map(|done| done.removal);
+        let (&seq, _) = self.unread.iter().find(|(seq, failure)| {
+            is_pending
+                && self.is_current(**seq, state)
+                && !failure.as_ref().is_some_and(|failure| is_harmless(seq, failure))
+        })?;
         // A pass that has given up leaves versions untried.
         self.failures().find(|(failed, _)| *failed == seq).map(Self::describe).or_else(|| {
             Some(Error::new(
@@ -202,7 +219,12 @@ pub(super) mod tests {
         erasures.note_links_of(&state);
         while let Some(seq) = erasures.next_unread(&state, with_history, None) {
             match lost.contains(&seq) {
-                true => erasures.note_failure(seq, Error::new(Code::Corrupt, "lost"), now),
+                true => erasures.note_failure(
+                    seq,
+                    Error::new(Code::Corrupt, "lost"),
+                    Some(Vec::from_iter((seq > 100).then_some(seq - 1))),
+                    now,
+                ),
                 false => erasures.note_version(seq, seq * 1_000, versions[&seq].clone()),
             }
         }
@@ -243,6 +265,14 @@ pub(super) mod tests {
             let later = Instant::now() + Duration::from_secs(1);
             assert_eq!(erasures.next_unread(&state, true, Some(later)), Some(lost));
         }
+    }
+
+    #[test]
+    fn a_lost_request_does_not_hide_the_erasure_before_it() {
+        assert_eq!(erased(&play(&changes(), &[106], false)), [(3, 102)]);
+        let (state, mut erasures) = play(&changes(), &[106], false);
+        erasures.note_failure(106, Error::new(Code::Corrupt, "lost"), None, Instant::now());
+        assert!(erasures.gap_in_pending(&state).is_some());
     }
 
     #[test]

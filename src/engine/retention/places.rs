@@ -36,6 +36,12 @@ impl Rewriter {
     /// The former archive may hold the last copy of the records that are kept.
     async fn delete_replaced(&self, former: &Former, id: SegmentId, names: &[Name]) -> Result<()> {
         let (archive, listed) = (self.archive()?, self.listed(id)?);
+        if self.retainer.restore_notice_until_ms(&*self.retainer.state().await?)?.is_some() {
+            return Err(Error::new(
+                Code::Unavailable,
+                "old objects of a former archive stay during the notice after a restore",
+            ));
+        }
         self.former.check_is_ours(former, &listed, names).await?;
         let check_replacement = async {
             let (entry, edition) = archive.entry(&listed).await?;

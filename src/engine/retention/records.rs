@@ -158,12 +158,8 @@ impl Retainer {
                 }
                 Err(error) => {
                     failures += 1;
-                    // Any earlier version leads on.
-                    let earlier = self.version_before_segment_of(seq);
-                    let mut known = known.lock();
-                    let known = Arc::make_mut(&mut known);
-                    known.note_failure(seq, error, Instant::now());
-                    earlier.into_iter().for_each(|seq| known.note_link(seq));
+                    let earlier = self.versions_before(seq).ok();
+                    Arc::make_mut(&mut known.lock()).note_failure(seq, error, earlier, Instant::now());
                 }
             }
         }
@@ -171,10 +167,15 @@ impl Retainer {
         Ok(Records { state, erasures, expire_too_far: self.node.consensus.sabotage().expire_too_far })
     }
 
-    fn version_before_segment_of(&self, seq: u64) -> Option<u64> {
-        let before =
-            self.node.state.sealed().segment_of(Seq(seq))?.summary().head.first_seq.0.checked_sub(1)?;
-        Some(self.node.state.as_of_with(RETENTION_KEY, Seq(before), Values::Skip, Meter::NONE).ok()??.seq.0)
+    /// The version just before this one, and the last before its segment, which may be lost as a whole. Reads keys only.
+    fn versions_before(&self, seq: u64) -> Result<Vec<u64>> {
+        let (ledger, mut earlier) = (&self.node.state, Vec::new());
+        let first = ledger.sealed().segment_of(Seq(seq)).map(|listed| listed.summary().head.first_seq.0);
+        for before in first.into_iter().chain([seq]).filter_map(|end| end.checked_sub(1)) {
+            let version = ledger.as_of_with(RETENTION_KEY, Seq(before), Values::Skip, Meter::NONE)?;
+            earlier.extend(version.map(|record| record.seq.0));
+        }
+        Ok(earlier)
     }
 
     /// The end of the notice after a restore or a recovery, while it runs.

@@ -145,8 +145,12 @@ impl Rewriter {
         }
         let (mut object, mut copy) = (entry.object, archive.fetch(&listed, entry.object).await?);
         self.unlawful(&copy).await?.map_or(Ok(()), Err)?;
-        if copy.holds_any(&demand)? {
-            let (pins, old) = (pins.ok_or_else(not_yet)?, listed.clone());
+        // A follower takes an edition that is not the last one, too, or each try would download it again.
+        let is_behind = pins.is_none() && copy.holds_any(&demand)?;
+        if let Some(pins) = pins
+            && copy.holds_any(&demand)?
+        {
+            let old = listed.clone();
             let written = behind_others(move || {
                 let file = fetched::spool(|mut out| copy.write_edition(&demand, &pins, &mut out))?;
                 let edition = Segment::from_file(file, copy.path(), BlockCache::scratch())?;
@@ -166,7 +170,7 @@ impl Rewriter {
         {
             base::warn!(segment = %id, %error, "a rewritten segment has no search filter");
         }
-        Ok(())
+        if is_behind { Err(not_yet()) } else { Ok(()) }
     }
 
     /// Makes sure that the manifest names this member's edition, or a later lawful one.

@@ -277,6 +277,14 @@ impl Progress {
         }
     }
 
+    /// Why the last piece of work with the store has failed, if it has. Damage of single objects does not count.
+    #[must_use]
+    pub fn failure(&self) -> Option<(Failure, String)> {
+        let now = self.now.lock();
+        let Condition::Failing(failure) = now.condition else { return None };
+        Some((failure, now.why.clone()?))
+    }
+
     /// What the audit finds wrong, if anything is: told while nothing worse is.
     pub fn note_wrong(&self, error: Option<&Error>) {
         self.now.lock().wrong = error.map(|error| (Failure::of(error), error.message().to_owned()));

@@ -107,6 +107,7 @@ pub(super) struct RememberedIds {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[expect(clippy::large_enum_variant, reason = "lines are read and written one at a time")]
 pub(super) enum Line {
     Send(Batch),
     /// An API key that may only append can learn that a batch is stored without learning where.

@@ -10,7 +10,7 @@ use proof::{
     error::{Code, Error, Result},
     retention::{Change, DAY_MS, Retention},
 };
-use store::archive::progress::{Condition, Failure};
+use store::archive::progress::Failure;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::decide::restore_notice_until_ms;
@@ -163,17 +163,22 @@ impl Leader {
     async fn check_can_expire(&self) -> Result<()> {
         let node = &self.retainer.node;
         self.retainer.check_can_expire()?;
-        let Some(archive) = &self.archive else { return Ok(()) };
-        let why = match (timeout(ARCHIVE_TIMEOUT, archive.id()).await, node.archive.now()) {
+        let answer = match &self.archive {
+            Some(archive) => timeout(ARCHIVE_TIMEOUT, archive.id()).await,
+            None if node.archive.is_on() => Ok(Err(Error::new(
+                Code::Unavailable,
+                node.archive.now().1.unwrap_or_else(|| "it is not open".into()),
+            ))),
+            None => return Ok(()),
+        };
+        // An archive on the node's own disk is full until events expire, and may use the reserve for that.
+        let is_bucket = node.archive.place().is_some_and(|place| place.starts_with("s3://"));
+        let failure = node.archive.failure().filter(|(failure, _)| *failure != Failure::Full || is_bucket);
+        let why = match (answer, failure) {
             (Err(_), _) => format!("no answer within {} s", ARCHIVE_TIMEOUT.as_secs()),
             (Ok(Err(error)), _) => error.message().to_owned(),
             (Ok(Ok(None)), _) => "it holds no ledger; is it mounted?".to_owned(),
-            // An archive on the node's own disk is full until events expire, and may use the reserve for that.
-            (_, (Condition::Failing(Failure::Away | Failure::Refused), Some(why)))
-                if node.state.archived().end < node.state.sealed().next_id().0 =>
-            {
-                why
-            }
+            (_, Some((_, why))) if node.state.archived().end < node.state.sealed().next_id().0 => why,
             _ => return Ok(()),
         };
         Err(Error::new(Code::Unavailable, format!("no events expire until the archive is back: {why}")))

@@ -7,7 +7,10 @@
 //!
 //! Each segment has its own progress and its own pause after a failure, so none holds up another.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use base::planted::is_planted;
 use proof::{error::Error, types::SegmentId};
@@ -92,6 +95,8 @@ pub(super) struct Knowledge {
     /// Whether this member looks after the archive.
     leads: bool,
     segments: BTreeMap<SegmentId, Stage>,
+    /// Those of them that were found out of line while no removal was pending.
+    found: BTreeSet<SegmentId>,
     /// Segments take turns, from this one on.
     turn: u64,
     failed: BTreeMap<Step, Failure>,
@@ -187,6 +192,12 @@ impl Knowledge {
         }
     }
 
+    /// As [`Knowledge::enqueue`], for what a check has found after `done`.
+    pub fn enqueue_found(&mut self, segments: BTreeSet<SegmentId>) {
+        self.found.extend(&segments);
+        self.enqueue(segments);
+    }
+
     /// Has only this member's copies of these segments looked at.
     pub fn enqueue_locally(&mut self, segments: impl IntoIterator<Item = SegmentId>) {
         for id in segments {
@@ -199,7 +210,10 @@ impl Knowledge {
     fn set(&mut self, id: SegmentId, stage: Option<Stage>) {
         let before = match stage {
             Some(stage) => self.segments.insert(id, stage),
-            None => self.segments.remove(&id),
+            None => {
+                self.found.remove(&id);
+                self.segments.remove(&id)
+            }
         };
         if let Some(before) = before.filter(|before| Some(*before) != stage) {
             self.failed.remove(&step_of(id, before));
@@ -235,10 +249,22 @@ impl Knowledge {
                 self.set(id, None);
             }
             Step::CheckEpochs => self.epochs_checked_until = Some(seen.now + EPOCHS_CHECK_LASTS),
-            Step::DropCopies => (self.cleared, self.has_copies) = (self.goal.min(seen.log_cleared), false),
+            Step::DropCopies => {
+                (self.cleared, self.has_copies) = (self.goal.min(seen.log_cleared), false);
+                self.failed.remove(&Step::EmptyCache);
+            }
             Step::EmptyCache => self.has_copies = false,
-            Step::RecordDone(_) => self.failed.retain(|step, _| !matches!(step, Step::RecordDone(_))),
+            Step::RecordDone(removal) => self.note_done(Some(removal)),
             Step::NameArchive | Step::ReadHistory | Step::Rest => {}
+        }
+    }
+
+    /// A record that has timed out may have been written.
+    pub fn note_done(&mut self, done: Option<u64>) {
+        while let Some((&step, _)) =
+            self.failed.range(Step::RecordDone(0)..=Step::RecordDone(done.unwrap_or(0))).next()
+        {
+            self.failed.remove(&step);
         }
     }
 
@@ -246,6 +272,10 @@ impl Knowledge {
     pub fn note_failure(&mut self, step: Step, error: Error, now: Instant, check_interval: Duration) {
         if let Step::Rewrite { id, .. } | Step::Delete { id, .. } = step {
             self.turn = id.0 + 1;
+        }
+        // Only the leader can rewrite the object behind a stub.
+        if let (Step::Rewrite { id, uploads: false }, true) = (step, self.leads) {
+            return self.enqueue([id]);
         }
         let pause_max = match step {
             Step::NameArchive => Duration::from_secs(1),
@@ -292,9 +322,15 @@ impl Knowledge {
 
     /// Whether removed records may lie in an archive and cannot be deleted, whatever the records say of `done`.
     pub fn has_leftovers(&self) -> bool {
-        self.failed
-            .keys()
-            .any(|step| matches!(step, Step::CheckEpochs | Step::Delete { .. } | Step::DropCopies))
+        let is_stuck = |id: &SegmentId| match self.segments.get(id) {
+            Some(stage @ Stage::Rewrite { .. }) => self.failed.contains_key(&step_of(*id, *stage)),
+            stage => stage.is_some(),
+        };
+        self.found.iter().any(is_stuck)
+            || self
+                .failed
+                .keys()
+                .any(|step| matches!(step, Step::CheckEpochs | Step::Delete { .. } | Step::DropCopies))
     }
 
     /// What is left to do.

@@ -80,7 +80,14 @@ impl Member {
         if self.known.leads() && !node.consensus.is_leader() {
             self.known.cease_to_lead();
         }
-        self.known.enqueue(node.state.sealed().take_new_editions());
+        // What the archive's audit finds waits until this member looks after the archive.
+        if self.known.leads() || !node.consensus.is_leader() || newest.state.last_removal.is_none() {
+            match (node.state.sealed().take_new_editions(), newest.state.pending_since_ms) {
+                (segments, None) => self.known.enqueue_found(segments),
+                (segments, Some(_)) => self.known.enqueue(segments),
+            }
+        }
+        self.known.note_done(self.done(&newest.state));
         if !retainer.is_in_use() && self.known.is_idle() {
             self.trouble = None;
             return Ok(None);

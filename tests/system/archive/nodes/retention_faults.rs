@@ -408,7 +408,6 @@ fn nothing_kept_is_lost_done_is_true_and_it_ends_or_alerts() {
     for_each_seed(2 * pairs.len() as u64, |seed| {
         // Neighbouring seeds have different first faults.
         let faults = pairs[(seed * 11) as usize % pairs.len()];
-        println!("seed {seed}: {faults:?}");
         play(seed, faults, Sabotage::default());
     });
 }

@@ -150,3 +150,30 @@ fn a_report_never_hides_an_unfinished_segment() {
     known.fill(&mut report, false);
     assert!(!has_left(&report, SegmentId(0), GOAL));
 }
+
+#[test]
+fn an_old_object_that_has_come_back_counts_until_it_is_deleted() {
+    let mut known = Knowledge { leads: true, goal: GOAL, cleared: GOAL, ..Knowledge::default() };
+    known.enqueue_found([SegmentId(1)].into());
+    assert_eq!(play(&mut known, &Seen { others: vec![None], done: GOAL, ..seen() }, ""), "u1");
+    assert!(known.has_leftovers());
+    assert_eq!(play(&mut known, &Seen { done: GOAL, ..seen() }, ""), "epochs d1");
+    assert!(!known.has_leftovers());
+}
+
+#[test]
+fn a_leader_whose_stub_is_behind_goes_to_the_archive() {
+    let mut known = Knowledge { leads: true, goal: GOAL, ..Knowledge::default() };
+    known.enqueue_locally([SegmentId(1)]);
+    assert_eq!(play(&mut known, &seen(), "r1"), "r1 u1 epochs d1 drop done");
+}
+
+#[test]
+fn a_failure_is_forgotten_when_its_record_turns_out_written() {
+    let mut known = member(true);
+    play(&mut known, &seen(), "done");
+    known.note_done(Some(10));
+    assert!(known.trouble().is_some());
+    known.note_done(GOAL);
+    assert_eq!(known.trouble(), None);
+}
