@@ -51,7 +51,7 @@ def filter_decodes_escapes(parting: Parting) -> bool:
     decoded = parting.before.text
     forms = []
     for _ in range(4 if parting.stage.startswith("|=") else 1):
-        decoded = re.sub(r'\\(u[0-9a-f]{4}|["\\/nt])', lambda escape: str(json.loads(f'"{escape[0]}"')), decoded)
+        decoded = re.sub(r'\\(u[0-9a-f]{4}|["\\/nt])', lambda escape: str(json.loads(f'"{escape[0]!s}"')), decoded)
         forms.append(decoded)
     needles = list(map(json.loads, parting.stage[3:].split(" or ")))
     is_stored = any(each in parting.before.text for each in needles)

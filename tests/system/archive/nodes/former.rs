@@ -245,7 +245,7 @@ fn a_leftover_from_before_done_goes_unless_it_is_the_last_copy_or_damaged() {
         play_back(&copy, &disks.own, DEFAULT);
         disks.archive.remove(&replacement).unwrap();
         wait_for(&mut group, Some("stays until the archive has its replacement")).await;
-        assert_eq!(holders(&disks.own), [object.clone()]);
+        assert_eq!(holders(&disks.own), std::slice::from_ref(&object));
 
         let last_byte = read(&disks.own, &object).len() as u64 - 1;
         disks.own.flip_bit(&object, last_byte, 0).unwrap();
