@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use client::Client;
 use proof::{
     duration::parse_span,
-    retention::{Hold, Rule, check_pattern},
+    retention::{Hold, Rule, check_pattern, covers},
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
@@ -256,10 +256,16 @@ fn describe(status: &Json) -> Result<String, Failure> {
             format!("until {}, all that the earlier policy kept stays", text(&status["notice_until"])),
         );
     }
-    for (streams, before) in
-        status["expired"].as_object().into_iter().flatten().filter(|(_, before)| **before != 0)
-    {
-        line("expired", format!("{} before position {}", text(&streams.as_str().into()), text(before)));
+    let horizons = || status["expired"].as_object().into_iter().flatten();
+    for (streams, before) in horizons().filter(|(_, before)| **before != 0) {
+        // A hold or a closer rule has a horizon of its own.
+        let kept = horizons().filter(|(other, own)| covers(streams, other) && own.as_u64() < before.as_u64());
+        let kept = Vec::from_iter(kept.map(|(other, _)| text(&other.as_str().into())));
+        let except = if kept.is_empty() { String::new() } else { format!(", except {}", kept.join(", ")) };
+        line(
+            "expired",
+            format!("{} before position {}{except}", text(&streams.as_str().into()), text(before)),
+        );
     }
     for next in items("next") {
         line(

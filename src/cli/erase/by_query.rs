@@ -272,7 +272,7 @@ impl Matches {
             let pattern = hold["streams"].as_str().unwrap_or_default();
             if let Some(stream) = self.streams.keys().find(|stream| covers(pattern, stream)) {
                 return Err(Failure::Failed(format!(
-                    "the hold {} covers {stream}: leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"', or release the hold and wait for the notice",
+                    "the hold {} covers {stream}: leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or release the hold and wait for the notice",
                     text(&hold["name"])
                 )));
             }

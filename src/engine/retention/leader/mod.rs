@@ -9,6 +9,7 @@ use base::planted::is_planted;
 use proof::{
     error::{Code, Error, Result},
     retention::{Change, DAY_MS, Retention},
+    time::Iso,
 };
 use store::archive::progress::Failure;
 use tokio::time::{Instant, sleep, timeout};
@@ -35,13 +36,16 @@ struct Leader {
     checked: (Option<u64>, Option<u64>, bool),
     /// When the gauge is refreshed next, and the version for which it was.
     gauged: (Instant, Option<u64>),
+    /// Whether the notice after a restore was logged.
+    has_warned: bool,
 }
 
 /// Goes on until its task is ended.
 pub(super) async fn run(retainer: Retainer, archive: Option<Arc<ArchivedEditions>>) {
     let now = Instant::now();
     let (checked, gauged) = (Default::default(), (now, None));
-    let mut leader = Leader { retainer, archive, check_at: now, removed_at: now, checked, gauged };
+    let mut leader =
+        Leader { retainer, archive, check_at: now, removed_at: now, checked, gauged, has_warned: false };
     loop {
         sleep(leader.retainer.pause()).await;
         leader.refresh_gauge().await;
@@ -82,7 +86,16 @@ impl Leader {
         if retainer.node.ledger_now_ms().saturating_sub(state.time_ms) >= DAY_MS {
             return retainer.write(state, Change::Tick).await.map(drop);
         }
-        let is_restored = retainer.restore_notice_until_ms(state)?.is_some();
+        let restored_until_ms = retainer.restore_notice_until_ms(state)?;
+        let is_restored = restored_until_ms.is_some();
+        if let Some(until_ms) = restored_until_ms
+            && !std::mem::replace(&mut self.has_warned, true)
+        {
+            base::warn!(
+                until = %Iso(until_ms),
+                "this ledger was restored, so retention removes nothing for now: set any hold again that scribe retention show lacks"
+            );
+        }
         let changes = (state.policy().and_then(|policy| policy.seq), state.last_erasure, is_restored);
         let is_busy = state.pending_since_ms.is_some() && self.removed_at.elapsed() < DONE_TIMEOUT;
         if !is_busy && (self.check_at <= Instant::now() || self.checked != changes) {
