@@ -5,7 +5,7 @@ use std::io::Write;
 use clap::{Args, Subcommand};
 use client::Client;
 use proof::{
-    duration::parse_span,
+    duration::{parse_span, spelled},
     retention::{Hold, Rule, check_pattern, covers},
 };
 use serde::Deserialize;
@@ -17,9 +17,6 @@ use super::{
 };
 
 pub(super) const PATH: &str = "/api/v1/retention";
-
-/// The units of an age, in seconds.
-const UNITS: [(&str, u64); 4] = [("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)];
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Command {
@@ -198,16 +195,6 @@ pub(super) fn warn(answer: &Json) {
 /// A number with its noun.
 pub(super) fn counted(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
-
-/// An age in words, exactly: `12m` is easily taken for months.
-fn spelled(mut secs: u64) -> String {
-    let parts = UNITS.into_iter().filter_map(|(unit, unit_secs)| {
-        let count = secs / unit_secs;
-        secs %= unit_secs;
-        (count > 0).then(|| counted(count, unit))
-    });
-    parts.collect::<Vec<_>>().join(" ")
 }
 
 /// What the server says that a rule or a hold covers; nothing for a server of 0.1.2.

@@ -6,6 +6,9 @@ use std::time::Duration;
 const DURATION_UNITS: [(&str, u64); 5] =
     [("h", 3_600_000_000), ("m", 60_000_000), ("s", 1_000_000), ("ms", 1_000), ("us", 1)];
 
+/// The units of an age, in seconds.
+const AGE_UNITS: [(&str, u64); 4] = [("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)];
+
 /// A duration: `200us`, `3ms`, `1.5s`, `5m`, `1h`, `30d`. Only zero may stand without a unit.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
@@ -94,4 +97,15 @@ pub fn scaled(number: &str, unit: i128) -> Option<i128> {
 #[must_use]
 pub fn parse_span(text: &str) -> Option<Duration> {
     parse_duration(text).or_else(|| parse_logql_ns(text).map(Duration::from_nanos))
+}
+
+/// An age in words, exactly: `12m` is easily taken for months.
+#[must_use]
+pub fn spelled(mut secs: u64) -> String {
+    let parts = AGE_UNITS.into_iter().filter_map(|(unit, unit_secs)| {
+        let count = secs / unit_secs;
+        secs %= unit_secs;
+        (count > 0).then(|| format!("{count} {unit}{}", if count == 1 { "" } else { "s" }))
+    });
+    parts.collect::<Vec<_>>().join(" ")
 }

@@ -5,24 +5,23 @@ use serde_json::Value as Json;
 
 use crate::{Report, Request, started_ms};
 
-/// The lines of a verdict that have rows of their own.
-const SHOWN_APART: [&str; 4] = ["signed by ", "cosigned by ", "still trusted: ", "not covered: "];
+/// The lines of a verdict that have rows of their own, or stand beside the headline.
+const SHOWN_APART: [&str; 6] =
+    ["signed by ", "cosigned by ", "still trusted: ", "removed under ", "not covered: ", "taken on trust: "];
 
 fn escaped(text: &str) -> String {
     printable(text.as_bytes(), usize::MAX).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> String {
-    let (heading, summary, mut rows) = match outcome {
-        Ok(report) => (
-            r#"<h1 class="verified">Verified</h1>"#,
-            format!("This program has {}", report.lines[0]),
-            rows_of(report),
-        ),
+    let (head, mut rows) = match outcome {
+        Ok(report) => (top_of(report), rows_of(report)),
         Err(Rejection::Wrong(problem)) => {
-            ("<h1>Wrong: do not rely on this evidence</h1>", problem.clone(), Vec::new())
+            (top("wrong", "Wrong: do not rely on this evidence", problem), Vec::new())
         }
-        Err(other) => ("<h1>Cannot tell: this evidence is not verified</h1>", other.to_string(), Vec::new()),
+        Err(other) => {
+            (top("undecided", "Cannot tell: this evidence is not verified", &other.to_string()), Vec::new())
+        }
     };
     let expected = request.expected.expected();
     let asked = [
@@ -44,8 +43,7 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
             env!("CARGO_PKG_VERSION")
         )],
     ));
-    let mut page =
-        format!("{}{heading}\n<p>{}.</p>\n<table>\n", include_str!("page.html"), escaped(&summary));
+    let mut page = format!("{}{head}<table>\n", include_str!("page.html"));
     for (name, lines) in rows {
         let lines = lines.iter().map(|line| escaped(line)).reduce(|text, more| text + "<br>" + &more);
         page += &format!(
@@ -56,9 +54,32 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
     page + "</table>\n<p>This page is not signed. Rely on it only if you ran the verifier yourself.</p>\n</html>\n"
 }
 
+fn top(class: &str, heading: &str, summary: &str) -> String {
+    format!("<h1 class=\"{class}\">{heading}</h1>\n<p>{}.</p>\n", escaped(summary))
+}
+
+/// The headline, and beside it all that was not checked: many readers stop there.
+fn top_of(Report { lines, document }: &Report) -> String {
+    let texts = |field: &str| {
+        Vec::from_iter(document[field].as_array().into_iter().flatten().filter_map(Json::as_str))
+    };
+    let summary = format!("This program has {}", lines[0]);
+    let mut html = match texts("exceptions").is_empty() {
+        true => top("verified", "Verified", &summary),
+        false => top("partly", "Verified only in part", &summary),
+    };
+    for (name, items) in [("Not covered", texts("not_covered")), ("Taken on trust", texts("unchecked"))] {
+        let items: String = items.iter().map(|item| ["<li>", &escaped(item), "</li>"].concat()).collect();
+        if !items.is_empty() {
+            html += &format!("<h2>{name}</h2>\n<ul>{items}</ul>\n");
+        }
+    }
+    html
+}
+
 fn rows_of(Report { lines, document }: &Report) -> Vec<(&'static str, Vec<String>)> {
     let after = |start| lines.iter().filter_map(|line| line.strip_prefix(start)).map(str::to_owned).collect();
-    let [keys, witnesses, trusted, gaps] = SHOWN_APART.map(after);
+    let [keys, witnesses, trusted, removals, ..] = SHOWN_APART.map(after);
     let mut details =
         lines.iter().skip(1).filter(|line| !SHOWN_APART.iter().any(|start| line.starts_with(start))).cloned();
     let times = ["after", "before"]
@@ -71,7 +92,7 @@ fn rows_of(Report { lines, document }: &Report) -> Vec<(&'static str, Vec<String
         ("Keys", keys),
         ("Witnesses", witnesses),
         ("Still trusted", trusted),
-        ("Not covered", gaps),
+        ("Removed under", removals),
         ("Details", details.collect()),
     ]
 }

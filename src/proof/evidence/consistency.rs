@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     error::Result,
-    proof::{Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency},
+    proof::{
+        Hash, ProofError, checkpoint::Checkpoint, consistency::verify_consistency, stream::ConsistencyProof,
+    },
 };
 
 /// The content of [`CONSISTENCY_FILE`].
@@ -18,17 +20,6 @@ use crate::{
 pub struct ConsistencyFile {
     /// In any order.
     pub proofs: Vec<ConsistencyProof>,
-}
-
-/// An RFC 6962 consistency proof.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct ConsistencyProof {
-    /// The size of the smaller tree.
-    pub from: u64,
-    /// The size of the larger tree.
-    pub to: u64,
-    /// The proof.
-    pub hashes: Vec<Hash>,
 }
 
 /// A bundle's consistency proofs, by their sizes.
@@ -46,8 +37,12 @@ impl Ties {
             let bytes = read_whole(bundle, CONSISTENCY_FILE, PROOF_BYTES_MAX)?;
             file = serde_json::from_slice(&bytes).map_err(wrong_in(CONSISTENCY_FILE))?;
         }
-        // Of two proofs for the same sizes, the first counts.
-        Ok(Self(file.proofs.into_iter().rev().map(|proof| ((proof.from, proof.to), proof.hashes)).collect()))
+        Ok(Self::of(file.proofs))
+    }
+
+    /// Of two proofs for the same sizes, the first counts.
+    pub fn of(proofs: Vec<ConsistencyProof>) -> Self {
+        Self(proofs.into_iter().rev().map(|proof| ((proof.from, proof.to), proof.hashes)).collect())
     }
 
     /// Whether the two checkpoints are proven to be of one history; `false` if the proof is missing.

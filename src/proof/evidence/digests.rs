@@ -10,6 +10,7 @@ use super::{
     mark_of_line,
     records::Lines,
     removals::Removals,
+    versions::Versions,
     write_erased_line,
 };
 use crate::{
@@ -23,7 +24,7 @@ use crate::{
             check::{Digests, EventsCheck, Place, ProvenRange},
         },
     },
-    retention::Erased,
+    retention::{Erased, RemovalCheck},
     stream_name::StreamName,
     types::Op,
 };
@@ -55,8 +56,8 @@ pub struct ProvenByDigests {
     pub(super) removals: Removals,
 }
 
-/// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the proof, the senders' names
-/// and the longest line.
+/// Checks a bundle against `keys`, or against its own if there are none. Memory is that of the proof, the senders' names,
+/// the positions of erased events and the longest line.
 ///
 /// # Errors
 /// As [`verify_leaves`](super::verify_leaves).
@@ -89,20 +90,16 @@ pub(super) fn verify_digests_until(
     let (since, until) = (manifest.since.map(Place::from), manifest.until.map(Place::from));
     let mut check =
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
-    let mut removals = Removals::open(&proof.retention, &keys).map_err(wrong_in(PROOF_FILE))?;
+    let versions = Versions::open(&proof, &digests, &keys).map_err(wrong_in(PROOF_FILE))?;
+    let mut erased = RemovalCheck::of_selection();
     let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
     let mut closing = Closing::new(&digests, manifest.until, asked);
     while !lines.text.is_empty() {
         let mark = mark_of_line(&lines.text).filter(|_| manifest.version == VERSION_ERASED);
         let (leaf, sender) = event(&lines, &stream, mark, &mut canonical)?;
-        if let Some(mark) = mark
-            && !removals.add_erased(&stream, leaf.seq, mark.request)
-        {
-            return Err(lines.wrong(&format!(
-                "the value of record {} is missing, and no erasure request covers that",
-                leaf.seq
-            )));
+        if let Some(mark) = mark {
+            erased.add_erased(stream.as_str(), leaf.seq.0, mark.request);
         }
         check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
         closing.push(Place::of(&leaf));
@@ -115,7 +112,8 @@ pub(super) fn verify_digests_until(
     if let Some(after) = range.after {
         closing.push(after);
     }
-    removals.find_expiry(&stream, &range);
+    let removals =
+        Removals::check(versions, erased, &stream, (&proof, &range)).map_err(wrong_in(PROOF_FILE))?;
     Ok(ProvenByDigests {
         removals,
         manifest,

@@ -150,6 +150,17 @@ impl Expected {
                 claim(found)
             )));
         }
+        if let Some((Bound::TimeMs(until_ms), start_ms)) =
+            self.until.or(found.manifest.until).zip(found.ledger_start_ms)
+            && until_ms <= start_ms
+        {
+            return Err(Rejection::Undecided(format!(
+                "cannot tell anything of the time before {}: this ledger began at {}. Evidence goes by the time of arrival, \
+                 not by an event's own time. For imported events, ask for evidence of the time of the import",
+                Iso(until_ms),
+                Iso(start_ms)
+            )));
+        }
         let Some(start) = found.chained.as_ref().and_then(|chained| chained.start) else { return Ok(()) };
         let is_early = |since: Bound| match since {
             Bound::Seq(seq) => seq < start.seq,
@@ -187,7 +198,9 @@ impl Expected {
         let ties = Ties::read(bundle)?;
         let mut outcome = Ok(());
         for KeptCheckpoint { name, checkpoint, .. } in &self.checkpoints {
-            for own in found.anchors().map(|anchor| &anchor.checkpoint).chain(found.removals.checkpoints()) {
+            for own in
+                found.anchors().map(|anchor| &anchor.checkpoint).chain(found.removals.versions.checkpoints())
+            {
                 let is_joined = ties.join(checkpoint, own).map_err(|error| {
                     Rejection::Wrong(format!(
                         "the evidence is not of the history that {name} was kept from: {error}"

@@ -44,6 +44,8 @@ pub struct Anchor {
 pub struct Chained {
     /// The hash of the stream's link before the range.
     pub begins: Hash,
+    /// How many events of the stream precede the range.
+    pub earlier_events: u64,
     /// The hash of its link after the range.
     pub ends: Hash,
     /// Lines by sender; the name is empty for those without.
@@ -77,8 +79,8 @@ pub struct Findings {
     pub positions: Range<u64>,
     /// Nothing is left out before this time; `None` for an empty ledger.
     pub end_ms: Option<TimestampMs>,
-    /// The time of the first line.
-    pub first_ms: Option<TimestampMs>,
+    /// The first line.
+    pub first: Option<Place>,
     /// The time of the ledger's first record, if the bundle shows it.
     pub ledger_start_ms: Option<TimestampMs>,
     /// The newest restore that the bundle shows.
@@ -128,7 +130,7 @@ impl Findings {
             is_followed: edges.after.is_some(),
             positions,
             end_ms,
-            first_ms: first_line.map(time),
+            first: first_line.as_ref().map(Place::of),
             ledger_start_ms: edges.before.or(first).or(edges.after).filter(|leaf| leaf.seq.0 == 0).map(time),
             // A restore's record directly follows the last surviving one, so a restore that lost records of the range
             // is within the range or is the leaf after it.
@@ -181,13 +183,14 @@ impl Findings {
             is_followed: range.after.is_some(),
             positions: range.before.map_or(start.seq, |before| before.seq + 1)..end.seq,
             end_ms: Some(end.ms),
-            first_ms: range.first.map(|first| first.ms),
+            first: range.first,
             ledger_start_ms: (start.seq == 0).then_some(start.ms),
             restored_ms,
             fixed: fixed.unwrap_or(0),
             removals,
             chained: Some(Chained {
                 begins,
+                earlier_events: range.counts.start,
                 ends,
                 senders,
                 start: (start.seq > 0).then_some(start),

@@ -39,6 +39,7 @@ mod removals;
 mod times;
 mod trust;
 mod verdict;
+mod versions;
 
 pub use self::{
     bundle::Bundle,
@@ -53,7 +54,7 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{
     closing::Closing,
-    consistency::{ConsistencyFile, ConsistencyProof},
+    consistency::ConsistencyFile,
     digests::{ProvenByDigests, verify_digests},
     format::{
         CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Edges, FILES, INTERNAL_FILE, LEAVES_FILE,
@@ -69,6 +70,7 @@ pub use self::{
 };
 use self::{
     findings::Findings,
+    removals::{Expiry, Removals},
     times::Times,
     verdict::{Grounds, claim},
 };
@@ -103,7 +105,7 @@ pub fn verify(
         false => Findings::of_leaves(bundle, keys, expected.kept_size())?,
     };
     let times = Times::of(&found, expected, trust.quorum.as_ref(), now_ms)?;
-    let doubt = found.removals.doubt(trust, expected, now_ms)?;
+    let removed = Removals::judge(&found, trust, expected, now_ms)?;
     expected.check_same(&found)?;
     expected.check_kept(bundle, &found)?;
 
@@ -124,16 +126,22 @@ pub fn verify(
         )));
     }
     trust.check_current(&found.signers)?;
-    times.check(bundle)?;
+    // Without the records of an expiry, it would look like a time in which no witness saw the stream.
+    if !(expected.begins_earlier(&found)
+        && found.removals.expiry.as_ref().is_some_and(Expiry::is_only_claimed))
+    {
+        times.check(bundle)?;
+    }
     let grounds = Grounds {
         bundle,
         found: &found,
         times: &times,
+        removed: &removed,
+        expected,
         retired: trust.retired_among(&found.signers),
         fixed: (!expected.checkpoints.is_empty()).then_some(found.fixed),
         is_closed_by_kept: (!expected.checkpoints.is_empty())
             .then(|| found.is_closed_under(expected.kept_size())),
-        is_continued: expected.after.is_some(),
     };
-    found.removals.judge(grounds.verdict(), expected, expected.begins_earlier(&found), doubt)
+    grounds.verdict()
 }

@@ -66,7 +66,11 @@ impl<'a> Times<'a> {
         };
         // With --after alone, the range begins where the earlier one ended, however late the claim begins.
         let continued = found.before.filter(|_| expected.after.is_some() && expected.since.is_none());
-        let start = since_ms.into_iter().chain(found.first_ms).chain(continued.map(|before| before.ms)).min();
+        // Nothing is left to change of events that have expired. The auditor has to accept that expiry.
+        let expiry = found.removals.expiry.as_ref().filter(|_| expected.begins_earlier(found));
+        let kept_since_ms = since_ms.map(|ms| ms.max(expiry.map_or(0, |expiry| expiry.horizon.time_ms)));
+        let first_ms = found.first.map(|first| first.ms);
+        let start = kept_since_ms.into_iter().chain(first_ms).chain(continued.map(|before| before.ms)).min();
         let mut from_ms =
             start.or(found.last.leaf.map(|_| found.last.covered_ms)).unwrap_or(TimestampMs::MAX);
         for anchor in found.anchors() {

@@ -63,7 +63,7 @@ impl Trust {
         else {
             return Ok(None);
         };
-        if self.keys.iter().any(|key| note.signatures().iter().any(|line| line.is_by(key))) {
+        if note.names_any(&self.keys) {
             return Ok(None);
         }
         let origin = note.text().lines().next().unwrap_or_default();

@@ -5,7 +5,8 @@ use std::{cmp::Reverse, collections::BTreeMap, ops::Range};
 use serde_json::{Value as Json, json};
 
 use super::{
-    Bundle, CONSISTENCY_FILE, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, findings::Findings, times::Times,
+    Bound, Bundle, CONSISTENCY_FILE, Expected, FILES, INTERNAL_FILE, LEAVES_FILE, PROOF_FILE, Rejection,
+    findings::Findings, removals::Judged, times::Times,
 };
 use crate::{proof::Hash, time::Iso, types::TimestampMs};
 
@@ -24,6 +25,8 @@ pub struct Verdict {
     pub ends: Option<Hash>,
     /// What the evidence does not prove, a phrase for each gap.
     pub not_covered: Vec<String>,
+    /// What a reader of the headline alone would take for proven, and is not. The headline names these.
+    pub exceptions: Vec<String>,
     /// Who is still trusted, in one sentence.
     pub trusted: String,
     /// The whole verdict in words: a headline, then details. A line may hold control characters of a file's name.
@@ -37,37 +40,56 @@ pub(super) struct Grounds<'a> {
     pub bundle: &'a dyn Bundle,
     pub found: &'a Findings,
     pub times: &'a Times<'a>,
+    pub removed: &'a Judged,
+    pub expected: &'a Expected,
     /// The signers that are retired; `None` if that is not known.
     pub retired: Option<Vec<String>>,
     /// Number of lines under a kept checkpoint; `None` without one.
     pub fixed: Option<u64>,
     /// Whether a kept checkpoint fixes the whole range; `None` without one.
     pub is_closed_by_kept: Option<bool>,
-    /// Whether `--after` was given.
-    pub is_continued: bool,
 }
 
 impl Grounds<'_> {
-    pub fn verdict(&self) -> Verdict {
-        let not_covered = self.not_covered();
-        let mut lines = self.lines();
+    /// Fails if the auditor has not accepted the removals, or they are in doubt.
+    pub fn verdict(&self) -> Result<Verdict, Rejection> {
+        let Self { found, removed, .. } = self;
+        let (exceptions, not_covered) = (self.exceptions(), self.not_covered());
+        let headline = match exceptions.is_empty() {
+            true => format!("verified {}", claim(found)),
+            false => format!("verified {}, but not {}", claim(found), exceptions.join(", nor ")),
+        };
+        let mut document = self.document(&not_covered);
+        document["exceptions"] = json!(exceptions);
+        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() {
+            document["expired_before"] = json!(removed.expired_before);
+            removed.excused.write_fields(&mut document);
+        }
+        if let Some(problem) = &removed.problem {
+            let why = format!("the evidence holds, but lacks {}: {problem}", removed.gaps.join(", and "));
+            (document["verified"], document["problem"]) = (Json::Null, why.clone().into());
+            return Err(Rejection::Removed { why, document });
+        }
+        let mut lines = self.lines(headline);
         lines.extend(not_covered.iter().map(|what| format!("not covered: {what}")));
-        Verdict {
-            records: self.found.records,
-            positions: self.found.positions.clone(),
-            ends: self.found.chained.as_ref().map(|chained| chained.ends),
-            document: self.document(&not_covered),
+        lines.extend(removed.excused.lines());
+        Ok(Verdict {
+            records: found.records,
+            positions: found.positions.clone(),
+            ends: found.chained.as_ref().map(|chained| chained.ends),
+            document,
             not_covered,
+            exceptions,
             trusted: self.trusted(),
             lines,
-        }
+        })
     }
 
-    fn lines(&self) -> Vec<String> {
+    fn lines(&self, headline: String) -> Vec<String> {
         let Self { found, times, .. } = self;
         let (positions, checkpoint) = (&found.positions, &found.last.checkpoint);
         let mut lines = vec![
-            format!("verified {}", claim(found)),
+            headline,
             format!(
                 "unchanged, in order and complete from position {} to before {}{}",
                 positions.start,
@@ -81,7 +103,7 @@ impl Grounds<'_> {
         lines.extend(found.ledger_start_ms.map(|ms| format!("the ledger began at {}", Iso(ms))));
         if let Some(chained) = &found.chained {
             lines.extend(senders(&chained.senders));
-            let continues = if self.is_continued { ", as the earlier evidence ends" } else { "" };
+            let continues = if self.expected.after.is_some() { ", as the earlier evidence ends" } else { "" };
             lines.push(format!("begins {}{continues}", chained.begins));
             lines.push(format!("ends {}; verify the next range with --after and this hash", chained.ends));
         }
@@ -130,10 +152,14 @@ impl Grounds<'_> {
             (Some((at_ms, _)), None) => (" the witnesses,", format!("before {}", Iso(at_ms))),
             (None, _) => ("", "before you got this evidence".to_owned()),
         };
+        let holds = match self.removed.excused.removals.is_empty() {
+            true => "",
+            false => ", and to have left no hold or later policy out of the retention records",
+        };
         let clock = if found.chained.is_none() { ", and never to turn the ledger's clock back" } else { "" };
         format!(
             "the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records \
-             {when}{clock}"
+             {when}{clock}{holds}"
         )
     }
 
@@ -174,14 +200,33 @@ impl Grounds<'_> {
         self.times.stretch.map(|stretch| stretch.ms.div_ceil(1_000))
     }
 
-    fn not_covered(&self) -> Vec<String> {
+    /// The gaps that lie within the range as a reader understands it.
+    fn exceptions(&self) -> Vec<String> {
+        let Self { found, times, expected, .. } = self;
+        let mut gaps = self.gaps_in_range();
+        // A position tells a reader nothing of what is left out, and nobody has stated where the range has to begin.
+        if let (None, Some(Bound::Seq(seq)), Some(chained)) =
+            (expected.since, found.manifest.since, &found.chained)
+            && chained.earlier_events > 0
+            && expected.after.is_none()
+            && found.removals.expiry.is_none()
+        {
+            gaps.push(format!("the stream's {} events before position {seq}", chained.earlier_events));
+        }
+        if found.records == 0 && times.since_ms.is_some() {
+            gaps.push(
+                "events that arrived at another time, such as imported ones, whatever their own times"
+                    .to_owned(),
+            );
+        }
+        gaps
+    }
+
+    fn gaps_in_range(&self) -> Vec<String> {
         let Self { found, times, .. } = self;
         let mut gaps = Vec::new();
-        let end = if found.chained.is_some() { "the last digest" } else { "the checkpoint" };
-        match found.manifest.until {
-            Some(until) if found.covers_until(until) => {}
-            Some(until) => gaps.push(format!("records written after {end}, even before {until}")),
-            None => gaps.push(format!("records written after {end}")),
+        if let Some(until) = found.manifest.until.filter(|until| !found.covers_until(*until)) {
+            gaps.push(format!("records written after {}, even before {until}", self.end()));
         }
         if let Some(ms) = found.ledger_start_ms.filter(|ms| times.since_ms.is_some_and(|since| since < *ms)) {
             gaps.push(format!("the time before {}, when this ledger did not exist", Iso(ms)));
@@ -190,12 +235,25 @@ impl Grounds<'_> {
             times.restored_ms().map(|ms| format!("records that were lost in the restore at {}", Iso(ms))),
         );
         gaps.extend(times.ahead.iter().map(|ahead| format!("the records' times: {ahead}")));
-        if let Some(at_ms) = times.cosigned.at_ms.filter(|_| found.chained.is_none()) {
-            gaps.push(format!("whether the records were written, backdated, as late as {}", Iso(at_ms)));
-        }
         let start = found.chained.as_ref().and_then(|chained| chained.start);
         if let Some(start) = start.filter(|_| found.before.is_none()) {
             gaps.push(format!("events before position {}, where the stream's digests begin", start.seq));
+        }
+        gaps.extend(self.removed.gaps.iter().cloned());
+        gaps
+    }
+
+    const fn end(&self) -> &'static str {
+        if self.found.chained.is_some() { "the last digest" } else { "the checkpoint" }
+    }
+
+    fn not_covered(&self) -> Vec<String> {
+        let Self { found, times, .. } = self;
+        let open_end =
+            found.manifest.until.is_none().then(|| format!("records written after {}", self.end()));
+        let mut gaps = Vec::from_iter(open_end.into_iter().chain(self.gaps_in_range()));
+        if let Some(at_ms) = times.cosigned.at_ms.filter(|_| found.chained.is_none()) {
+            gaps.push(format!("whether the records were written, backdated, as late as {}", Iso(at_ms)));
         }
         if found.internal_records > 0 {
             gaps.push(format!("the values of {} internal records (API keys, audit)", found.internal_records));

@@ -208,6 +208,11 @@ impl Note {
         }
         Ok(signers)
     }
+
+    /// Whether a signature line names one of the keys. That line need not be valid.
+    pub(crate) fn names_any(&self, keys: &[VerifierKey]) -> bool {
+        keys.iter().any(|key| self.signatures.iter().any(|line| line.is_by(key)))
+    }
 }
 
 impl fmt::Display for Note {

@@ -65,7 +65,11 @@ impl Receipt {
     /// [`ProofError::Refused`] when any of it does not hold; [`ProofError::Malformed`] or
     /// [`ProofError::OutOfRange`] when a part makes no sense.
     pub fn verify(&self, known: &[VerifierKey]) -> Result<Verified, ProofError> {
-        let (checkpoint, _) = Checkpoint::open(&self.checkpoint, known)?;
+        self.included_in(Checkpoint::open(&self.checkpoint, known)?.0)
+    }
+
+    /// Checks all but the signatures.
+    pub(crate) fn included_in(&self, checkpoint: Checkpoint) -> Result<Verified, ProofError> {
         let leaf = Leaf::decode(&self.leaf)?;
         if leaf.seq.0 != self.index {
             let (seq, index) = (leaf.seq, self.index);

@@ -5,6 +5,8 @@
 //!
 //! This module does not own the files: `segment::edition` rewrites them, and the engine's `retention` decides when.
 
+mod check;
+mod excused;
 mod horizons;
 mod policy;
 mod removed;
@@ -13,6 +15,8 @@ mod tests;
 mod version;
 
 pub use self::{
+    check::{Excuses, RemovalCheck},
+    excused::Excused,
     horizons::{Horizon, Horizons, best_match, check_pattern, covers},
     policy::{Hold, Origin, Policy, Rule},
     removed::{Erased, Removal, Removed},

@@ -10,11 +10,12 @@ use std::{
 use base::wire::SCRIBE_CHECKPOINTS;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use proof::{
-    evidence::{CONSISTENCY_FILE, ConsistencyFile, ConsistencyProof, KeptCheckpoint},
+    evidence::{CONSISTENCY_FILE, ConsistencyFile, KeptCheckpoint},
     proof::{
         checkpoint::Checkpoint,
         consistency::verify_consistency,
         note::{NOTE_BYTES_MAX, Note},
+        stream::ConsistencyProof,
     },
 };
 use verify::ConsistencyAnswer;
@@ -84,7 +85,7 @@ pub(super) async fn add_proofs(
                 )
                 .await?;
                 hashes = ConsistencyAnswer::read(answer).map_err(invalid)?.hashes;
-                proofs.insert((from, to), ConsistencyProof { from, to, hashes: hashes.clone() });
+                proofs.insert((from, to), ConsistencyProof::new(from, to, hashes.clone()));
             }
             if verify_consistency(from, to, older.root(), newer.root(), &hashes).is_err() {
                 contradiction = Some(format!("{name} is of another history than the ledger has"));

@@ -42,7 +42,7 @@ impl Place {
         self.seq >= bound.seq && self.ms >= bound.ms
     }
 
-    const fn follows(self, earlier: Self) -> bool {
+    pub(crate) const fn follows(self, earlier: Self) -> bool {
         self.seq > earlier.seq && self.ms >= earlier.ms
     }
 }

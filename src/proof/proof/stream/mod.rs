@@ -24,7 +24,7 @@ pub use self::pages::is_same_sender;
 pub use self::{
     digest::Digest,
     pages::Pages,
-    proof::{Neighbour, Piece, ProvenDigest, StreamProof},
+    proof::{ConsistencyProof, ExpiryClaim, Neighbour, Piece, ProvenDigest, StreamProof},
 };
 use super::{Hash, ProofError};
 use crate::types::TimestampMs;

@@ -32,6 +32,51 @@ pub struct StreamProof {
     /// The records of retention that account for expired events before the range, and for erased ones within it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub retention: Vec<ProvenDigest>,
+    /// What ties `retention` to the digests: a proof from each of their checkpoints, and from the last digest's, to the largest of
+    /// these. None in the answers of release 0.1.2 and before.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<Vec<ConsistencyProof>>,
+    /// How far the stream has expired, for a caller that may not see `retention`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired: Option<ExpiryClaim>,
+}
+
+/// An RFC 6962 consistency proof.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ConsistencyProof {
+    /// The size of the smaller tree.
+    pub from: u64,
+    /// The size of the larger tree.
+    pub to: u64,
+    /// The proof.
+    pub hashes: Vec<Hash>,
+}
+
+impl ConsistencyProof {
+    /// A proof of these fields.
+    #[must_use]
+    pub const fn new(from: u64, to: u64, hashes: Vec<Hash>) -> Self {
+        Self { from, to, hashes }
+    }
+}
+
+/// The server's word that a stream's events have expired. Nothing signs it, so it never leads to a verdict that they were removed lawfully.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ExpiryClaim {
+    /// The events before this position have expired.
+    pub before: u64,
+    /// The time of the record before that position.
+    pub time_ms: TimestampMs,
+}
+
+impl ExpiryClaim {
+    /// A claim of these fields.
+    #[must_use]
+    pub const fn new(before: u64, time_ms: TimestampMs) -> Self {
+        Self { before, time_ms }
+    }
 }
 
 /// A link without its `previous`. It has `pages` if one of its events is given, and else `root`.

@@ -86,8 +86,7 @@ impl Digests {
             let wrong = |error| ProofError::refused(format!("digest {number}: {error}"));
             let receipt: Receipt = receipt.parse().map_err(wrong)?;
             // An older receipt may be signed by the keys of an earlier epoch, which the auditor need not have.
-            let is_known = |key| receipt.checkpoint.signatures().iter().any(|line| line.is_by(key));
-            if number < given.len() && !keys.iter().any(is_known) {
+            if number < given.len() && !receipt.checkpoint.names_any(keys) {
                 Digest::decode(value.as_bytes()).map_err(wrong)?;
                 continue;
             }

@@ -1,0 +1,172 @@
+//! The retention records of a bundle: whether they are the ledger's, of its history, and of their time.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use super::{Expected, Rejection, Trust, consistency::Ties, cosigned, times::WITHIN_DEFAULT};
+use crate::{
+    error::{Code, Error, Result},
+    proof::{
+        checkpoint::Checkpoint,
+        key::VerifierKey,
+        note::Note,
+        receipt::{Receipt, Verified},
+        stream::{
+            ProvenDigest, StreamProof,
+            check::{Digests, OpenedDigest, Place},
+        },
+    },
+    retention::{RETENTION_KEY, RemovalCheck, Version},
+    time::{APART_MS_MAX, Iso},
+    types::TimestampMs,
+};
+
+/// What shows that a version is of the same history as the digests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Tie {
+    /// Consistency proofs.
+    Proven,
+    /// The same log has signed both. Release 0.1.2 exports nothing better.
+    SameLog,
+    Nothing,
+}
+
+#[derive(Debug)]
+struct Proven {
+    version: Version,
+    record: Place,
+    note: Note,
+    checkpoint: Checkpoint,
+    /// The trusted keys that signed `note`; there may be none.
+    signers: Vec<String>,
+    tie: Tie,
+}
+
+/// By position.
+#[derive(Debug, Default)]
+pub(super) struct Versions(BTreeMap<u64, Proven>);
+
+fn corrupt(what: impl Into<String>) -> Error {
+    Error::new(Code::Corrupt, what.into())
+}
+
+impl Proven {
+    fn open(ProvenDigest { value, receipt }: &ProvenDigest, keys: &[VerifierKey]) -> Result<Self> {
+        let receipt: Receipt = receipt.parse()?;
+        let (Verified { leaf, checkpoint }, signers) = match receipt.checkpoint.names_any(keys) {
+            true => (receipt.verify(keys)?, receipt.checkpoint.verify(keys)?),
+            false => (receipt.included_in(receipt.checkpoint.text().parse()?)?, Vec::new()),
+        };
+        if !leaf.commits_to(RETENTION_KEY, Some(value.as_bytes())) {
+            return Err(corrupt("the receipt of a retention record is of another record"));
+        }
+        Ok(Self {
+            version: Version::decode(leaf.seq.0, leaf.timestamp_ms, value.as_bytes())?,
+            record: Place::of(&leaf),
+            note: receipt.checkpoint,
+            checkpoint,
+            signers: signers.iter().map(ToString::to_string).collect(),
+            tie: Tie::Nothing,
+        })
+    }
+
+    /// A restore begins another history. It changes the origin, unless the operator has set one, and always the keys.
+    fn is_of_same_log(&self, digests: &Digests) -> bool {
+        let last = &digests.last;
+        let is_before_restore = digests.all().any(|opened| opened.digest.restored_ms >= Some(self.record.ms));
+        let is_in_order = |opened: &OpenedDigest| {
+            let digest = Place::of(&opened.leaf);
+            digest.follows(self.record) || self.record.follows(digest)
+        };
+        self.checkpoint.origin() == last.checkpoint.origin()
+            && digests.all().all(is_in_order)
+            && (!is_before_restore || self.signers.iter().any(|key| last.signers.contains(key)))
+    }
+}
+
+impl Versions {
+    pub fn open(proof: &StreamProof, digests: &Digests, keys: &[VerifierKey]) -> Result<Self> {
+        let mut versions = Self::default();
+        for given in &proof.retention {
+            let proven = Proven::open(given, keys)?;
+            if let Some(Proven { record, .. }) = versions.0.insert(proven.record.seq, proven) {
+                return Err(corrupt(format!("retention record {} is given twice", record.seq)));
+            }
+        }
+        versions.tie(proof, digests)?;
+        Ok(versions)
+    }
+
+    /// All checkpoints are of one history if each is the beginning of the largest.
+    fn tie(&mut self, proof: &StreamProof, digests: &Digests) -> Result<()> {
+        let (ties, last) = (Ties::of(proof.history.clone().unwrap_or_default()), &digests.last.checkpoint);
+        // Of several with the largest size, the digest's counts, or else the newest version's.
+        let Some(largest) = self.checkpoints().chain([last]).max_by_key(|own| own.size()).cloned() else {
+            return Ok(());
+        };
+        let join = |checkpoint| {
+            let other = |error| format!("the retention records are not of the digests' history: {error}");
+            ties.join(checkpoint, &largest).map_err(|error| corrupt(other(error)))
+        };
+        let is_last_joined = join(last)?;
+        for proven in self.0.values_mut() {
+            proven.tie = if join(&proven.checkpoint)? && is_last_joined {
+                Tie::Proven
+            } else if proof.history.is_none() && proven.is_of_same_log(digests) {
+                Tie::SameLog
+            } else {
+                Tie::Nothing
+            };
+        }
+        Ok(())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The checkpoints that the versions are proven under.
+    pub fn checkpoints(&self) -> impl Iterator<Item = &Checkpoint> {
+        self.0.values().map(|proven| &proven.checkpoint)
+    }
+
+    pub fn feed(&self, check: &mut RemovalCheck) -> Result<()> {
+        self.0.values().try_for_each(|proven| check.add_version(proven.record, &proven.version))
+    }
+
+    /// Whether only the operator's signature says that a version is of the digests' history. Witnesses cosign one history of a log.
+    pub fn trusts_history(&self, trust: &Trust) -> bool {
+        trust.quorum.is_none() && self.0.values().any(|proven| proven.tie == Tie::SameLog)
+    }
+
+    /// Why a version may not be the ledger's, or not of its time. Fails for a forged cosignature.
+    pub fn doubt(
+        &self,
+        trust: &Trust,
+        expected: &Expected,
+        now_ms: TimestampMs,
+    ) -> Result<Option<String>, Rejection> {
+        let (within, mut doubt) = (expected.within.unwrap_or(WITHIN_DEFAULT), None);
+        for Proven { record: Place { seq, ms }, note, signers, tie, .. } in self.0.values() {
+            let witnessed_ms = cosigned(note, trust.quorum.as_ref())?.at_ms;
+            let is_late = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(*ms)) > within;
+            doubt = Some(if signers.is_empty() {
+                format!("no trusted key has signed retention record {seq}")
+            } else if *tie == Tie::Nothing {
+                format!(
+                    "nothing shows that retention record {seq} is of the same history as the events. Ask for new evidence"
+                )
+            } else if trust.quorum.is_some() && witnessed_ms.is_none_or(is_late) {
+                format!("witnesses did not cosign retention record {seq} in its time")
+            } else if ms.saturating_sub(now_ms.min(witnessed_ms.unwrap_or(now_ms))) > APART_MS_MAX {
+                format!("retention record {seq} is dated ahead, at {}", Iso(*ms))
+            } else if trust.check_current(signers).is_err() {
+                format!(
+                    "only retired keys signed retention record {seq}: require a cosignature with --witness"
+                )
+            } else {
+                continue;
+            });
+        }
+        Ok(doubt)
+    }
+}
