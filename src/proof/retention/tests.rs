@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::proof::stream::check::Place;
 
 const PATTERNS: [&str; 6] = ["*", "a*", "a", "ab*", "abc", "b"];
 const STREAMS: [&str; 7] = ["a", "ab", "abc", "abd", "ax", "b", "c"];
@@ -104,4 +105,76 @@ proptest! {
             }
         }
     }
+}
+
+/// A history in which `a*` is kept for 5 seconds, expires before second 50, and loses the value at position 60,000 by request.
+fn history() -> Vec<(Place, Version)> {
+    let request = Request { seqs: [60_000].into(), streams: [].into(), origin: Origin::default() };
+    let moved = Horizon { before: 50_000, time_ms: 50_000 };
+    let horizons = Horizons([("a*".to_owned(), moved), ("ab".to_owned(), Horizon::default())].into());
+    let mut state = Retention::default();
+    let changes = [
+        (100, Change::Policy(policy(&[("a*", Some(5))], &["ab"], 10))),
+        (101, Change::Request(request)),
+        (111, Change::Tick),
+        (112, Change::Expire(horizons)),
+        (113, Change::Erase(101_000)),
+    ];
+    let version = |(secs, change)| {
+        let version = Version { before: state.clone(), change };
+        assert!(write(&mut state, secs, version.change.clone()));
+        (Place { seq: secs * 1_000, ms: secs * 1_000 }, version)
+    };
+    changes.into_iter().map(version).collect()
+}
+
+/// Checks that the stream lacks its events up to `last`, given these versions of the history.
+fn excuse(
+    mut check: RemovalCheck,
+    stream: &str,
+    last: Place,
+    given: &[usize],
+) -> crate::error::Result<Excuses> {
+    let history = history();
+    check.add_expired(&stream.parse().unwrap(), last, 3);
+    given.iter().try_for_each(|at| check.add_version(history[*at].0, &history[*at].1))?;
+    check.finish()
+}
+
+const OLD: Place = Place { seq: 49_999, ms: 50_000 };
+
+#[test]
+fn an_expiry_excuses_only_its_own_streams_positions_and_times() {
+    let is_excused = |stream, last| excuse(RemovalCheck::of_ledger(), stream, last, &[0, 1, 2, 3]).is_ok();
+    assert!(is_excused("a", OLD));
+    assert!(!is_excused("ab", OLD) && !is_excused("b", OLD));
+    assert!(!is_excused("a", Place { seq: 50_000, ..OLD }) && !is_excused("a", Place { ms: 50_001, ..OLD }));
+}
+
+#[test]
+fn a_ledger_needs_every_version_and_a_selection_the_policies_in_order() {
+    assert!(excuse(RemovalCheck::of_ledger(), "a", OLD, &[0, 3]).is_err());
+    let selected = |given| excuse(RemovalCheck::of_selection(), "a", OLD, given);
+    assert!(selected(&[3]).is_err() && selected(&[3, 0]).is_err() && selected(&[0, 2, 1, 3]).is_err());
+    let excused = selected(&[0, 3]).unwrap().judge(u64::MAX, 112_000);
+    let lines = Vec::from_iter(excused.lines());
+    assert!(
+        lines[0].ends_with("keeps a* for 5 seconds, with a hold on ab and a notice of 10 seconds"),
+        "{lines:?}"
+    );
+    assert!(lines[1].starts_with("taken on trust: that the operator left no hold"), "{lines:?}");
+}
+
+#[test]
+fn an_excuse_counts_only_if_it_is_signed_not_dated_ahead_and_accepted() {
+    let mut check = RemovalCheck::of_ledger();
+    check.add_erased("a", 60_000, 101_000);
+    check.rest_on(Place { seq: 0, ms: 713_000 });
+    let excuses = excuse(check, "a", OLD, &[0, 1, 2, 3, 4]).unwrap();
+    let problem =
+        |size, now_ms, accepted| excuses.judge(size, now_ms).problem(Some(accepted)).unwrap_or_default();
+    assert_eq!(problem(113_001, 413_000, 101_000), "");
+    assert!(problem(113_001, 413_000, 100_999).ends_with("--accept-removals 101000"));
+    assert!(problem(113_000, 413_000, u64::MAX).contains("no checkpoint of a trusted key"));
+    assert!(problem(113_001, 412_999, u64::MAX).contains("dated ahead"));
 }

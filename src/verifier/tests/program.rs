@@ -76,3 +76,37 @@ fn a_bundle_of_another_account_cannot_be_told() {
     set_mode(&bundle, 0o700);
     assert!(code == 3 && said.contains("Permission denied"), "{code}: {said}");
 }
+
+/// The exit code, and the report down to its table.
+fn top_of_report(args: &str) -> (i32, String) {
+    let home = tempfile::tempdir().unwrap();
+    let (mut command, page) = (Command::new(PROGRAM), home.path().join("report.html"));
+    command.current_dir(VECTORS).args(args.split(' ')).args(["--keys", "keys.json", "--report"]).arg(&page);
+    let (code, page) = (run(&mut command).0, fs::read_to_string(page).unwrap());
+    (code, page[page.find("<h1").unwrap()..page.find("<table").unwrap()].to_owned())
+}
+
+#[test]
+fn the_top_of_a_report_is_true_by_itself() {
+    for (args, code, parts) in [
+        ("v2-second", 0, &[">Verified</h1>"][..]),
+        (
+            "v2-expired",
+            0,
+            &[">Verified only in part<", "but not events before position 2", "which have expired"],
+        ),
+        ("v2-expired --since 2025-03-01T01:00Z", 3, &["Cannot tell", "aud* for 1 day", "a notice of 1 hour"]),
+        (
+            "v3-erased --accept-removals 5",
+            0,
+            &["only in part", "1 erased event", "Taken on trust", "no hold"],
+        ),
+        ("v2-second --until 2021-08-01", 3, &["Cannot tell", "this ledger began at 2025-03-01"]),
+    ] {
+        let (exit_code, top) = top_of_report(args);
+        assert!(
+            exit_code == code && parts.iter().all(|part| top.contains(part)),
+            "{args}: {exit_code}: {top}"
+        );
+    }
+}
