@@ -98,6 +98,13 @@ impl Expected {
         self.since.is_some_and(|since| !found.covers_since(since))
     }
 
+    /// The end of earlier evidence, if expired events may lie between it and this one.
+    fn after_expired(&self, found: &Findings) -> Option<Hash> {
+        let begins = found.chained.as_ref().map(|chained| chained.begins);
+        let is_unexplained = self.since.is_none() && found.removals.expiry.is_some() && self.after != begins;
+        self.after.filter(|_| is_unexplained || self.begins_earlier(found))
+    }
+
     /// Fails if the evidence is of something else.
     pub(super) fn check_same(&self, found: &Findings) -> Result<(), Rejection> {
         let other = |what| Err(Rejection::Wrong(format!("the evidence {what}: it holds {}", claim(found))));
@@ -118,7 +125,9 @@ impl Expected {
             return other(format!("ends before {since}"));
         }
         match (self.after, &found.chained) {
-            (Some(after), Some(chained)) if after != chained.begins && !self.begins_earlier(found) => {
+            (Some(after), Some(chained))
+                if after != chained.begins && self.after_expired(found).is_none() =>
+            {
                 Err(Rejection::Wrong(format!(
                     "the evidence does not continue {after}: it begins with {}. Earlier events were changed, or the two \
                  ranges do not meet",
@@ -131,7 +140,7 @@ impl Expected {
 
     /// Fails if the range reaches beyond what the evidence can speak of.
     pub(super) fn check_covered(&self, found: &Findings) -> Result<(), Rejection> {
-        if let Some(after) = self.after.filter(|_| self.begins_earlier(found)) {
+        if let Some(after) = self.after_expired(found) {
             return Err(Rejection::Undecided(format!(
                 "cannot tell whether the evidence continues {after}: events in between have expired"
             )));

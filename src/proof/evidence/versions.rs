@@ -12,7 +12,7 @@ use crate::{
         receipt::{Receipt, Verified},
         stream::{
             ProvenDigest, StreamProof,
-            check::{Digests, OpenedDigest, Place},
+            check::{Digests, Place},
         },
     },
     retention::{RETENTION_KEY, RemovalCheck, Version},
@@ -28,6 +28,8 @@ enum Tie {
     /// The same log has signed both. Release 0.1.2 exports nothing better.
     SameLog,
     Nothing,
+    /// Times would descend between it and a digest, or both have one position.
+    OutOfOrder,
 }
 
 #[derive(Debug)]
@@ -69,16 +71,16 @@ impl Proven {
         })
     }
 
+    fn is_in_order(&self, digests: &Digests) -> bool {
+        let mut places = digests.all().map(|opened| Place::of(&opened.leaf));
+        places.all(|digest| digest.follows(self.record) || self.record.follows(digest))
+    }
+
     /// A restore begins another history. It changes the origin, unless the operator has set one, and always the keys.
     fn is_of_same_log(&self, digests: &Digests) -> bool {
         let last = &digests.last;
         let is_before_restore = digests.all().any(|opened| opened.digest.restored_ms >= Some(self.record.ms));
-        let is_in_order = |opened: &OpenedDigest| {
-            let digest = Place::of(&opened.leaf);
-            digest.follows(self.record) || self.record.follows(digest)
-        };
         self.checkpoint.origin() == last.checkpoint.origin()
-            && digests.all().all(is_in_order)
             && (!is_before_restore || self.signers.iter().any(|key| last.signers.contains(key)))
     }
 }
@@ -109,7 +111,10 @@ impl Versions {
         };
         let is_last_joined = join(last)?;
         for proven in self.0.values_mut() {
-            proven.tie = if join(&proven.checkpoint)? && is_last_joined {
+            let is_joined = join(&proven.checkpoint)? && is_last_joined;
+            proven.tie = if !proven.is_in_order(digests) {
+                Tie::OutOfOrder
+            } else if is_joined {
                 Tie::Proven
             } else if proof.history.is_none() && proven.is_of_same_log(digests) {
                 Tie::SameLog
@@ -151,14 +156,16 @@ impl Versions {
             let is_late = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(*ms)) > within;
             doubt = Some(if signers.is_empty() {
                 format!("no trusted key has signed retention record {seq}")
+            } else if ms.saturating_sub(now_ms.min(witnessed_ms.unwrap_or(now_ms))) > APART_MS_MAX {
+                format!("retention record {seq} is dated ahead, at {}", Iso(*ms))
+            } else if *tie == Tie::OutOfOrder {
+                format!("retention record {seq} of {} is out of order with the digests", Iso(*ms))
             } else if *tie == Tie::Nothing {
                 format!(
                     "nothing shows that retention record {seq} is of the same history as the events. Ask for new evidence"
                 )
             } else if trust.quorum.is_some() && witnessed_ms.is_none_or(is_late) {
                 format!("witnesses did not cosign retention record {seq} in its time")
-            } else if ms.saturating_sub(now_ms.min(witnessed_ms.unwrap_or(now_ms))) > APART_MS_MAX {
-                format!("retention record {seq} is dated ahead, at {}", Iso(*ms))
             } else if trust.check_current(signers).is_err() {
                 format!(
                     "only retired keys signed retention record {seq}: require a cosignature with --witness"

@@ -77,6 +77,23 @@ impl Policy {
     /// [`Code::Malformed`] with the first mistake.
     pub fn check(&self) -> Result<()> {
         self.origin.check()?;
+        self.check_terms()?;
+        let mut seen = BTreeSet::new();
+        for Hold { name, streams } in &self.holds {
+            if name.trim().is_empty() || name.len() > HOLD_NAME_BYTES_MAX || name.contains(char::is_control) {
+                return malformed(format!(
+                    "a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes, and no control character"
+                ));
+            }
+            if !seen.insert((name, streams)) {
+                return malformed(format!("the hold {name} names {streams} twice"));
+            }
+        }
+        Ok(())
+    }
+
+    /// The part of [`check`](Self::check) that a verdict depends on: all but names and reasons.
+    pub(super) fn check_terms(&self) -> Result<()> {
         if self.rules.len().max(self.holds.len()) > ENTRIES_MAX {
             return malformed(format!(
                 "a policy has at most {ENTRIES_MAX} rules and {ENTRIES_MAX} holds: use prefixes"
@@ -90,18 +107,8 @@ impl Policy {
                     "the age of {streams} is 0: give at least a second, or null for no limit"
                 ));
             }
-            if !seen.insert((None, streams)) {
+            if !seen.insert(streams) {
                 return malformed(format!("{streams} has two rules"));
-            }
-        }
-        for Hold { name, streams } in &self.holds {
-            if name.trim().is_empty() || name.len() > HOLD_NAME_BYTES_MAX || name.contains(char::is_control) {
-                return malformed(format!(
-                    "a hold's name has 1 to {HOLD_NAME_BYTES_MAX} bytes, and no control character"
-                ));
-            }
-            if !seen.insert((Some(name), streams)) {
-                return malformed(format!("the hold {name} names {streams} twice"));
             }
         }
         Ok(())

@@ -72,6 +72,27 @@ fn a_flood_of_policies_blocks_no_hold() {
     assert_eq!((state.policies.len(), state.at(200_000).keep_secs("a")), (64, None));
 }
 
+#[test]
+fn a_version_has_one_spelling_and_only_terms_that_can_be_asked_for() {
+    let state = &mut Retention::default();
+    write(state, 1, Change::Policy(policy(&[("a*", Some(5)), ("b", None)], &[], 10)));
+    let value = String::from_utf8(Version { before: state.clone(), change: Change::Tick }.encode()).unwrap();
+    assert!(Version::decode(2_000, 2_000, value.as_bytes()).is_ok());
+    for (honest, forged) in [
+        (r#""tick""#, r#"{"tick":null}"#),
+        (r#""tick""#, r#" "tick""#),
+        (r#","done":null"#, ""),
+        (r#"{"streams":"b","keep_secs":null}"#, r#"["b",null]"#),
+        (r#""expired_by":{}"#, r#""expired_by":{"b":1,"b":2}"#),
+        (r#""expired_by":{}"#, r#""expired_by":{"":1}"#),
+        (r#""a*""#, r#""a**""#),
+        (r#""a*""#, r#""b""#),
+        (r#""keep_secs":5"#, r#""keep_secs":0"#),
+    ] {
+        assert!(Version::decode(2_000, 2_000, value.replace(honest, forged).as_bytes()).is_err(), "{forged}");
+    }
+}
+
 fn any_policy() -> impl Strategy<Value = Policy> {
     let pattern = || prop::sample::select(&PATTERNS[..]);
     let rules = prop::collection::btree_map(pattern(), prop::option::weighted(0.8, 1..30_u64), 0..5);

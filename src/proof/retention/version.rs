@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Hold, Horizon, Horizons, Origin, Policy, Removal};
+use super::{Hold, Horizon, Horizons, Origin, Policy, Removal, check_pattern};
 use crate::{
     error::{Code, Error, Result},
     types::TimestampMs,
@@ -293,6 +293,11 @@ impl Version {
             Error::new(Code::Corrupt, format!("the retention record at position {seq} is invalid: {why}"))
         };
         let version: Self = serde_json::from_slice(value).map_err(|_| wrong("its value cannot be read"))?;
+        // Parsers disagree on repeated names, on arrays in place of objects, and on much else. One spelling leaves them no choice.
+        if version.encode() != value {
+            return Err(wrong("its value is not spelled as the ledger writes it"));
+        }
+        version.check_terms().map_err(|error| wrong(error.message()))?;
         if version.before.seq.max(version.before.last_erasure) >= Some(seq)
             || version.before.time_ms > time_ms
         {
@@ -300,6 +305,18 @@ impl Version {
         }
         version.check().map_err(|error| wrong(error.message()))?;
         Ok(version)
+    }
+
+    /// Checks that all policies and horizons say what an operator could have asked for.
+    fn check_terms(&self) -> Result<()> {
+        let Self { before, change } = self;
+        before.policies.iter().try_for_each(|binding| binding.policy.check_terms())?;
+        before.expired.0.keys().chain(before.expired_by.keys()).try_for_each(|key| check_pattern(key))?;
+        match change {
+            Change::Policy(policy) => policy.check_terms(),
+            Change::Expire(horizons) => horizons.0.keys().try_for_each(|key| check_pattern(key)),
+            _ => Ok(()),
+        }
     }
 
     /// Checks that the state allows the change. Holds on the records of an erasure are for whoever knows those records.

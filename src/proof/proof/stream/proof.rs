@@ -30,19 +30,20 @@ pub struct StreamProof {
     /// Oldest first. The last one is the first to close the range, or else the newest.
     pub digests: Vec<ProvenDigest>,
     /// The records of retention that account for expired events before the range, and for erased ones within it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, skip_serializing_if = "Vec::is_empty", deserialize_with = "objects::list")]
     pub retention: Vec<ProvenDigest>,
     /// What ties `retention` to the digests: a proof from each of their checkpoints, and from the last digest's, to the largest of
     /// these. None in the answers of release 0.1.2 and before.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "objects::optional_list")]
     pub history: Option<Vec<ConsistencyProof>>,
     /// How far the stream has expired, for a caller that may not see `retention`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "objects::optional")]
     pub expired: Option<ExpiryClaim>,
 }
 
 /// An RFC 6962 consistency proof.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ConsistencyProof {
     /// The size of the smaller tree.
@@ -63,6 +64,7 @@ impl ConsistencyProof {
 
 /// The server's word that a stream's events have expired. Nothing signs it, so it never leads to a verdict that they were removed lawfully.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct ExpiryClaim {
     /// The events before this position have expired.
@@ -174,6 +176,57 @@ impl<'de> Deserialize<'de> for Neighbour {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (leaf, sender) = <(String, String)>::deserialize(deserializer)?;
         Ok(Self { leaf: decoded(&leaf, Leaf::decode)?, sender })
+    }
+}
+
+/// Structs as JSON objects only. Serde would also take an array of the fields, which other verifiers refuse.
+mod objects {
+    use std::{fmt, marker::PhantomData};
+
+    use serde::de::{MapAccess, Visitor, value::MapAccessDeserializer};
+
+    use super::{Deserialize, Deserializer};
+
+    struct Object<T>(T);
+
+    struct Fields<T>(PhantomData<T>);
+
+    impl<'de, T: Deserialize<'de>> Visitor<'de> for Fields<T> {
+        type Value = T;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<T, A::Error> {
+            T::deserialize(MapAccessDeserializer::new(fields))
+        }
+    }
+
+    impl<'de, T: Deserialize<'de>> Deserialize<'de> for Object<T> {
+        fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+            deserializer.deserialize_map(Fields(PhantomData)).map(Self)
+        }
+    }
+
+    fn unwrapped<T>(objects: Vec<Object<T>>) -> Vec<T> {
+        objects.into_iter().map(|object| object.0).collect()
+    }
+
+    pub fn optional<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+        deserializer: D,
+    ) -> Result<Option<T>, D::Error> {
+        Ok(Option::<Object<T>>::deserialize(deserializer)?.map(|object| object.0))
+    }
+
+    pub fn list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> Result<Vec<T>, D::Error> {
+        Vec::deserialize(deserializer).map(unwrapped)
+    }
+
+    pub fn optional_list<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Vec<T>>, D::Error> {
+        Ok(Option::deserialize(deserializer)?.map(unwrapped))
     }
 }
 
