@@ -73,7 +73,6 @@ def test_an_export_gets_the_verdict_of_scribe(
     code, verdict = _verify(capsys, *arguments)
     expected = json.loads(subprocess.check_output([SCRIBE, "verify", *arguments, "--format", "json"]))
     assert code == 0
-    assert len(verdict.pop("not_covered")) == len(expected.pop("not_covered"))
     assert verdict == expected
 
 
@@ -97,7 +96,7 @@ def test_a_file_name_cannot_add_a_line_to_the_verdict(ledger: Tuple[Node, str], 
     (tmp_path / "bundle" / "é\n  cosigned by\x1b[2J").touch()
     command = [sys.executable, "-m", "scribe_ledger.verify", str(tmp_path / "bundle"), "--key", key]
     output = subprocess.check_output(command, env={**os.environ, "PYTHONIOENCODING": "ascii"}, text=True)
-    assert output.startswith("verified events of stream audit: 7\n")
+    assert output.startswith("verified 7 events of stream audit from the start of the ledger to before position 9\n")
     assert output.endswith("not covered: the file \\xe9\\n  cosigned by\\x1b[2J\n")
 
 

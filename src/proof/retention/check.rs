@@ -166,12 +166,12 @@ impl RemovalCheck {
     }
 
     fn erase(&mut self, record: Place, before: &Retention, id: u64) {
+        let asked = self.requests.remove(&id).filter(|asked| before.requests.get(&id) == Some(&asked.open));
         // An erasure needs no policy's record, but its state must not contradict one that is given.
         let is_given = |binding: &&Binding| binding.seq.is_some_and(|seq| self.policies.contains_key(&seq));
         if !before.policies.iter().filter(is_given).all(|binding| self.has_policy(binding, before)) {
             return;
         }
-        let asked = self.requests.remove(&id).filter(|asked| before.requests.get(&id) == Some(&asked.open));
         let Some((Asked { request, open }, values)) = asked.zip(self.erased.get_mut(&id)) else { return };
         values.retain(|(seq, stream)| {
             id <= *seq || !request.seqs.contains(seq) || before.hold_on(stream).is_some()

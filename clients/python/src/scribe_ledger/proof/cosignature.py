@@ -74,7 +74,8 @@ class Quorum:
             found = {witness: time for witness in named if (time := witness.time_of(text, signature)) is not None}
             if named and not found:
                 raise VerificationError(f"the cosignature of {name}+{key_id.hex()} is not over this text")
-            times = {**found, **times}
+            for witness, secs in found.items():
+                times.setdefault(witness, secs)
         if len(times) < self.count:
             have, of = len(times), len(self.witnesses)
             raise TooFewWitnesses(f"{have} of {of} witnesses have cosigned the checkpoint, and {self.count} are needed")

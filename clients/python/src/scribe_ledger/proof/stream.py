@@ -12,6 +12,7 @@ This module only parses. :mod:`.stream_range` checks.
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass
 from hashlib import sha256
 from struct import Struct
@@ -126,6 +127,10 @@ class StreamProof:
     digests: List[Digest]
     #: The value and the receipt of each retention record that accounts for removed events.
     retention: Sequence[Tuple[bytes, Receipt]] = ()
+    #: The consistency proofs that tie ``retention`` to the digests, by their two sizes. Release 0.1.2 sends none.
+    history: Optional[Dict[Tuple[int, int], List[bytes]]] = None
+    #: The server's word on how far the stream has expired: a position, and the time of the record before it.
+    expired: Optional[Tuple[int, int]] = None
 
     @staticmethod
     def parse(document: Dict[str, Any]) -> StreamProof:
@@ -150,7 +155,12 @@ class StreamProof:
             (_utf8(field(item, "value", str), "a retention record"), Receipt.parse(field(item, "receipt", str)))
             for item in (field(document, "retention", list) if "retention" in document else [])
         ]
-        return StreamProof(links, pages, before, after, number(document, "first"), digests, retention)
+        history = None if document.get("history") is None else consistency_proofs(document, "history")
+        expired = None
+        if document.get("expired") is not None:
+            claim = _only(document["expired"], "before", "time_ms")
+            expired = number(claim, "before"), number(claim, "time_ms")
+        return StreamProof(links, pages, before, after, number(document, "first"), digests, retention, history, expired)
 
 
 def parse_object(data: bytes) -> Dict[str, Any]:
@@ -162,8 +172,14 @@ def parse_object(data: bytes) -> Dict[str, Any]:
             raise ValueError("a field is repeated")
         return fields
 
+    def integer(text: str) -> Any:
+        return float(text) if text == "-0" or len(text) > 20 else int(text)
+
+    def refuse(text: str) -> None:
+        raise ValueError(f"{text} is no number")
+
     try:
-        document = json.loads(data.decode(), object_pairs_hook=unique)
+        document = json.loads(data.decode(), object_pairs_hook=unique, parse_int=integer, parse_constant=refuse)
     except (ValueError, RecursionError) as error:
         raise VerificationError(f"invalid JSON: {error}") from error
     if not isinstance(document, dict):
@@ -185,6 +201,29 @@ def number(document: Any, name: str) -> int:
     if not 0 <= value < 2**64:
         raise VerificationError(f"the field {name} is out of range")
     return value
+
+
+def hashes(document: Any, name: str) -> List[bytes]:
+    """A field that lists hashes in hex."""
+    texts = field(document, name, list)
+    if not all(isinstance(text, str) and re.fullmatch("[0-9a-f]{64}", text) for text in texts):
+        raise VerificationError(f"{name} is not a list of hashes in lower-case hex")
+    return [bytes.fromhex(text) for text in texts]
+
+
+def consistency_proofs(document: Any, name: str) -> Dict[Tuple[int, int], List[bytes]]:
+    """A field that lists consistency proofs, by their two sizes. Of two for the same sizes, the first counts."""
+    proofs: Dict[Tuple[int, int], List[bytes]] = {}
+    for item in field(document, name, list):
+        proof = _only(item, "from", "to", "hashes")
+        proofs.setdefault((number(proof, "from"), number(proof, "to")), hashes(proof, "hashes"))
+    return proofs
+
+
+def _only(document: Any, *names: str) -> Dict[str, Any]:
+    if not isinstance(document, dict) or document.keys() != set(names):
+        raise VerificationError(f"expected an object of {', '.join(names)}")
+    return document
 
 
 def _link(document: Dict[str, Any], name: str) -> Optional[Link]:

@@ -6,4 +6,6 @@ Flags, exit codes and the JSON verdict are those of ``scribe verify``. ``docs/ev
 
     command ─► bundle ─► version1 | version2 ─► verdict
     flags      files     what they prove        whether that is what the auditor asked for
+
+What retention has removed is judged by :mod:`.removals`, which needs no bundle.
 """

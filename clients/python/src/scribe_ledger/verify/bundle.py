@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -89,7 +88,10 @@ class Proven:
     end_ms: Optional[int] = None
     records: int = 0
     internal_records: int = 0
-    first_ms: Optional[int] = None
+    #: The first line.
+    first: Optional[Place] = None
+    #: In version 2, how many events of the stream precede the range.
+    earlier_events: int = 0
     #: Lines that a checkpoint of the auditor's covers.
     fixed: int = 0
     ledger_start_ms: Optional[int] = None
@@ -101,7 +103,7 @@ class Proven:
     #: In version 2: where digests begin, if not at position 0; and the ends that are claimed and asked for.
     digests_start: Optional[Place] = None
     range_ends: List[End] = field(default_factory=list)
-    removals: Removals = field(default_factory=Removals)
+    removals: Optional[Removals] = None
 
     def covers_until(self, until: Bound) -> bool:
         """Whether all records after the range, future ones too, reach ``until``."""
@@ -174,28 +176,18 @@ def read_manifest(directory: Path) -> Manifest:
             _bound(document.get("since")),
             _bound(document.get("until")),
             [VerifierKey.parse(str(key)) for key in parsing.field(document, "keys", list)],
-            hashes(document, "first_proof"),
-            hashes(document, "last_proof"),
+            parsing.hashes(document, "first_proof"),
+            parsing.hashes(document, "last_proof"),
         )
 
 
 def read_consistency(directory: Path) -> Dict[Tuple[int, int], List[bytes]]:
     """The bundle's consistency proofs by their two sizes; none if the file is missing."""
-    proofs: Dict[Tuple[int, int], List[bytes]] = {}
-    if (directory / CONSISTENCY).exists():
-        document = read_object(directory, CONSISTENCY, PROOF_BYTES_MAX)
-        with blaming(CONSISTENCY):
-            for proof in parsing.field(document, "proofs", list):
-                proofs.setdefault((parsing.number(proof, "from"), parsing.number(proof, "to")), hashes(proof, "hashes"))
-    return proofs
-
-
-def hashes(document: Any, name: str) -> List[bytes]:
-    """A field that lists hashes in hex."""
-    texts = parsing.field(document, name, list)
-    if not all(isinstance(text, str) and re.fullmatch("[0-9a-f]{64}", text) for text in texts):
-        raise VerificationError(f"{name} is not a list of hashes in lower-case hex")
-    return [bytes.fromhex(text) for text in texts]
+    if not (directory / CONSISTENCY).exists():
+        return {}
+    document = read_object(directory, CONSISTENCY, PROOF_BYTES_MAX)
+    with blaming(CONSISTENCY):
+        return parsing.consistency_proofs(document, "proofs")
 
 
 def _bound(bound: Any) -> Optional[Bound]:

@@ -8,6 +8,9 @@ from functools import lru_cache
 
 from ..times import EPOCH, MILLISECOND
 
+#: How far a leaf may be ahead of the verifier's clock, or of its cosignatures.
+AHEAD_MS_MAX = 300_000
+
 #: The Gregorian calendar repeats every 400 years.
 _CYCLE_MS = 146_097 * 86_400_000
 _YEAR_MAX = 262_142
@@ -34,3 +37,21 @@ def parse_time(text: str) -> int:
     cycles, years = divmod(int(match[1]) - EPOCH.year, 400)
     time = datetime.fromisoformat(f"{EPOCH.year + years}{match[2]}+00:00")
     return cycles * _CYCLE_MS + (time - EPOCH) // MILLISECOND
+
+
+def spell_secs(secs: int) -> str:
+    """An age in words, exactly: ``1 day 12 hours``."""
+    parts = []
+    for unit, unit_secs in (("day", 86_400), ("hour", 3_600), ("minute", 60), ("second", 1)):
+        count, secs = divmod(secs, unit_secs)
+        if count:
+            parts.append(f"{count} {unit}{'' if count == 1 else 's'}")
+    return " ".join(parts)
+
+
+def spell_distance(ms: int) -> str:
+    """A distance between two clocks, roughly: ``2 h 3 min``."""
+    secs = (min(ms, 2**63 - 1) + 500) // 1000
+    if secs >= 86_400:
+        return f"{secs // 86_400} days {secs // 3_600 % 24} h"
+    return f"{secs // 3_600} h {secs // 60 % 60} min" if secs >= 3_600 else f"{secs // 60} min {secs % 60} s"

@@ -18,12 +18,11 @@ from ..proof.stream import field, parse_object
 from ..streams import check_name
 from ..times import EPOCH, MILLISECOND, duration_ms, parse_time
 from .bundle import LEAVES, MANIFEST, PROOF, Bound, read_manifest
-from .removals import Removal
 from .verdict import Asked, judge
+from .versions import WITHIN_MS
 
 T = TypeVar("T")
 
-_WITHIN_MS = 2 * 86_400_000
 _FILE_BYTES_MAX = 1 << 20
 _EXIT_CODES = """exit codes:
   0  verified
@@ -49,7 +48,7 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
         manifest = read_manifest(flags.dir)
         if manifest.version == 1 and (flags.after or flags.within is not None):
             parser.error("--after and --within need evidence of version 2: export it with --digests")
-        verdict = judge(flags.dir, manifest, asked)
+        verdict, headline, removals = judge(flags.dir, manifest, asked)
     except Undecided as error:
         return _refuse(flags, None, error.why)
     except VerificationError as error:
@@ -59,7 +58,7 @@ def main(arguments: Optional[Sequence[str]] = None) -> int:
     if flags.format == "json":
         print(json.dumps(verdict))
     elif verdict["verified"]:
-        _say(sys.stdout, list(_sentences(verdict)))
+        _say(sys.stdout, [headline, *_details(verdict), *removals])
     if not verdict["verified"]:
         _say(sys.stderr, [verdict["problem"]])
     return 0 if verdict["verified"] else 3
@@ -110,7 +109,7 @@ def _asked(flags: Namespace) -> Asked:
         after=flags.after,
         checkpoints=flags.checkpoint,
         quorum=Quorum(flags.witness, flags.quorum) if flags.witness else None,
-        within_ms=_WITHIN_MS if flags.within is None else flags.within,
+        within_ms=WITHIN_MS if flags.within is None else flags.within,
         now_ms=int(time() * 1000),
         accept_removals=flags.accept_removals,
     )
@@ -187,9 +186,7 @@ def _refuse(flags: Namespace, verified: Optional[bool], problem: str) -> int:
     return 3 if verified is None else 1
 
 
-def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
-    what = f"events of stream {verdict['stream']}" if verdict["stream"] else "records"
-    yield f"verified {what}: {verdict['records']}"
+def _details(verdict: Dict[str, Any]) -> Iterator[str]:
     lost = ", but for what the restore lost" if verdict["restored"] else ""
     yield f"unchanged, in order and complete from position {verdict['start']} to before {verdict['end']}{lost}"
     for name, sentence in [
@@ -216,7 +213,6 @@ def _sentences(verdict: Dict[str, Any]) -> Iterator[str]:
     yield "times are times of arrival by the ledger's clock, which is trusted never to go back"
     yield f"still trusted: {verdict['trusted']}"
     yield from (f"not covered: {what}" for what in verdict["not_covered"])
-    yield from (f"removed under {Removal(**removal)}" for removal in verdict.get("removals", ()))
 
 
 def _say(out: TextIO, lines: Sequence[str]) -> None:

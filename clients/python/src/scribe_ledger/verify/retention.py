@@ -5,12 +5,15 @@ A version holds the state after its predecessor and one change, which is judged 
 
 from __future__ import annotations
 
+import dataclasses
+import json
 import re
 from dataclasses import dataclass, replace
 from typing import Any, Dict, FrozenSet, Iterator, List, Mapping, NamedTuple, Optional, Tuple, TypeVar, Union
 
 from ..errors import VerificationError
 from ..proof.stream import field, number, parse_object
+from ..proof.stream_range import Place
 
 T = TypeVar("T")
 
@@ -18,7 +21,9 @@ T = TypeVar("T")
 _GAP_MS_MAX = 2 * 86_400_000
 _POLICIES_MAX = 64
 _REQUESTS_MAX = 1_000
+_ENTRIES_MAX = 256
 _NUMBER_MAX = 2**64 - 1
+_PATTERN = re.compile(r"\*|[A-Za-z0-9._-]{1,128}\*?")
 
 
 def after(time_ms: int, secs: int) -> int:
@@ -26,13 +31,14 @@ def after(time_ms: int, secs: int) -> int:
     return min(time_ms + secs * 1000, _NUMBER_MAX)
 
 
-def _covers(pattern: str, streams: str) -> bool:
+def covers(pattern: str, streams: str) -> bool:
+    """Whether a pattern matches a stream, or all streams of another pattern."""
     return streams.startswith(pattern[:-1]) if pattern.endswith("*") else pattern == streams
 
 
 def _best_match(entries: Mapping[str, T], streams: str) -> Optional[T]:
     """The name wins, then the longest prefix."""
-    matching = [pattern for pattern in entries if _covers(pattern, streams)]
+    matching = [pattern for pattern in entries if covers(pattern, streams)]
     return entries[max(matching, key=lambda each: (not each.endswith("*"), len(each)))] if matching else None
 
 
@@ -57,7 +63,7 @@ class Policy(NamedTuple):
 
     def is_holding(self, streams: str) -> bool:
         """Whether a hold covers a stream or a pattern."""
-        return any(_covers(pattern, streams) for _, pattern in self.holds)
+        return any(covers(pattern, streams) for _, pattern in self.holds)
 
     def keep_secs(self, streams: str) -> Optional[int]:
         """The age at which events expire; None if they do not."""
@@ -102,6 +108,10 @@ class Horizon(NamedTuple):
     before: int = 0
     time_ms: int = 0
 
+    def covers(self, event: Place) -> bool:
+        """Whether the event lies before the horizon, by position and by time."""
+        return event[0] < self.before and event[1] <= self.time_ms
+
 
 class Expire(NamedTuple):
     """Replaces the horizons of all patterns."""
@@ -120,13 +130,20 @@ class Close(NamedTuple):
     erases: bool
 
 
-#: None for a change that bears on no verdict.
-Change = Union[Policy, Request, Expire, Close, None]
+class Done(NamedTuple):
+    """The bytes of the removals up to this position are gone."""
+
+    removal: int
+    epoch: int
+
+
+#: None for a tick.
+Change = Union[Policy, Request, Expire, Close, Done, None]
 
 
 @dataclass(frozen=True)
 class State:
-    """The state after the version at ``seq``."""
+    """The state after the version at ``seq``. The fields are those of a record, in their order."""
 
     seq: Optional[int]
     time_ms: int
@@ -134,7 +151,16 @@ class State:
     policies: List[Binding]
     requests: Dict[int, OpenRequest]
     expired: Expire
-    last_erasure: Optional[int]
+    expired_by: Dict[str, int]
+    last_erasure: Optional[int] = None
+    last_removal: Optional[int] = None
+    pending_since_ms: Optional[int] = None
+    done: Optional[Done] = None
+
+    @staticmethod
+    def first() -> State:
+        """The state before the first version."""
+        return State(None, 0, 0, [], {}, Expire({}), {})
 
     @property
     def is_paused(self) -> bool:
@@ -188,13 +214,42 @@ class Version:
     def parse(seq: int, time_ms: int, value: bytes) -> Version:
         """Reads the value of the record with this position and time, and checks that its state allows its change."""
         try:
-            fields = _only(parse_object(value), "before", "change")
-            version = Version(seq, time_ms, _state(fields.get("before")), _change(fields.get("change")))
+            fields = _object(parse_object(value), "before", "change")
+            version = Version(seq, time_ms, _state(fields["before"]), _change(fields["change"]))
+            # Parsers disagree on much. One spelling leaves them no choice.
+            if json.dumps(fields, ensure_ascii=False, separators=(",", ":")) != value.decode():
+                raise VerificationError("its value is not spelled as the ledger writes it")
             for why in version._faults():
                 raise VerificationError(why)
         except VerificationError as error:
             raise VerificationError(f"the retention record at position {seq} is invalid: {error.why}") from error
         return version
+
+    def apply(self) -> State:
+        """The state after this version."""
+        seq, change, state = self.seq, self.change, replace(self.before.at(self.time_ms), seq=self.seq)
+        if isinstance(change, Policy):
+            return replace(state, policies=state.policies_with(seq, change))
+        if isinstance(change, Request):
+            opened = OpenRequest(self.time_ms, max(change.origin.notice_secs, state.notice_secs))
+            return replace(state, requests={**state.requests, seq: opened}, last_erasure=seq)
+        if isinstance(change, Done):
+            is_pending = change.removal < (state.last_removal or 0)
+            return replace(state, done=change, pending_since_ms=self.time_ms if is_pending else None)
+        if isinstance(change, Close):
+            requests = {other: request for other, request in state.requests.items() if other != change.request}
+            state = replace(state, requests=requests, last_erasure=seq)
+        elif isinstance(change, Expire):
+            movers = {pattern: self._mover(pattern, horizon) for pattern, horizon in change.horizons.items()}
+            state = replace(state, expired=change, expired_by=movers)
+        if change is None or (isinstance(change, Close) and not change.erases):
+            return state
+        since_ms = self.time_ms if state.pending_since_ms is None else state.pending_since_ms
+        return replace(state, last_removal=seq, pending_since_ms=since_ms)
+
+    def _mover(self, pattern: str, horizon: Horizon) -> int:
+        earlier = _best_match(self.before.expired_by, pattern)
+        return self.seq if earlier is None or horizon != self.before.expired.of(pattern) else earlier
 
     def _faults(self) -> Iterator[str]:
         before, change = self.before, self.change
@@ -227,83 +282,113 @@ class Version:
         return new == old or (is_due and is_forward and not before.is_paused)
 
 
-def _only(document: Any, *names: str) -> Dict[str, Any]:
-    """An object without other fields. An unknown one could be a rule that this verifier does not check."""
-    if not isinstance(document, dict) or document.keys() - set(names):
-        raise VerificationError(f"expected an object of {', '.join(names)}")
+def _object(document: Any, *names: str) -> Dict[str, Any]:
+    """An object of exactly these fields. An unknown one could be a rule that this verifier does not check."""
+    if not isinstance(document, dict) or tuple(document) != names:
+        raise VerificationError(f"expected an object of {', '.join(names)}, in this order")
     return document
 
 
 def _optional(document: Dict[str, Any], name: str) -> Optional[int]:
-    return None if document.get(name) is None else number(document, name)
-
-
-def _text(document: Any, name: str) -> str:
-    text: str = field(document, name, str)
-    if re.search("[\ud800-\udfff]", text):
-        raise VerificationError(f"the field {name} is not valid Unicode")
-    return text
+    return None if document[name] is None else number(document, name)
 
 
 def _numbers(document: Any, *names: str) -> List[int]:
-    return [number(_only(document, *names), name) for name in names]
+    return [number(_object(document, *names), name) for name in names]
+
+
+def _ascending(items: List[Any], name: str) -> None:
+    if any(one >= other for one, other in zip(items, items[1:])):
+        raise VerificationError(f"the field {name} is not in ascending order")
+
+
+def _pattern(text: str) -> str:
+    if not _PATTERN.fullmatch(text):
+        raise VerificationError("a pattern is a stream's name, or a prefix and *")
+    return text
+
+
+def _by_pattern(document: Any, name: str) -> Dict[str, Any]:
+    entries: Dict[str, Any] = field(document, name, dict)
+    _ascending([_pattern(pattern) for pattern in entries], name)
+    return entries
 
 
 def _origin(document: Any) -> Origin:
-    fields = _only(document, "by", "reason", "notice_secs")
-    by = None if fields.get("by") is None else _text(fields, "by")
-    return Origin(by, _text(fields, "reason"), number(fields, "notice_secs"))
+    fields = _object(document, "by", "reason", "notice_secs")
+    by = None if fields["by"] is None else field(fields, "by", str)
+    return Origin(by, field(fields, "reason", str), number(fields, "notice_secs"))
 
 
 def _rule(document: Any) -> Tuple[str, Optional[int]]:
-    if "keep_secs" not in _only(document, "streams", "keep_secs"):
-        raise VerificationError("a rule has no keep_secs")
-    return _text(document, "streams"), _optional(document, "keep_secs")
+    fields = _object(document, "streams", "keep_secs")
+    return _pattern(field(fields, "streams", str)), _optional(fields, "keep_secs")
+
+
+def _hold(document: Any) -> Tuple[str, str]:
+    fields = _object(document, "name", "streams")
+    return field(fields, "name", str), _pattern(field(fields, "streams", str))
 
 
 def _policy(document: Any) -> Policy:
-    fields = _only(document, "rules", "holds", "origin")
-    holds = (_only(hold, "name", "streams") for hold in field(fields, "holds", list))
-    return Policy(
-        tuple(map(_rule, field(fields, "rules", list))),
-        tuple((_text(hold, "name"), _text(hold, "streams")) for hold in holds),
-        _origin(fields.get("origin")),
-    )
+    fields = _object(document, "rules", "holds", "origin")
+    rules, holds = tuple(map(_rule, field(fields, "rules", list))), tuple(map(_hold, field(fields, "holds", list)))
+    if max(len(rules), len(holds)) > _ENTRIES_MAX:
+        raise VerificationError(f"a policy has at most {_ENTRIES_MAX} rules and {_ENTRIES_MAX} holds")
+    if len(dict(rules)) < len(rules) or 0 in dict(rules).values():
+        raise VerificationError("a pattern has two rules, or an age of 0")
+    return Policy(rules, holds, _origin(fields["origin"]))
 
 
 def _binding(document: Any) -> Binding:
-    fields = _only(document, "seq", "time_ms", "until_ms", "policy")
+    fields = _object(document, "seq", "time_ms", "until_ms", "policy")
     times = number(fields, "time_ms"), _optional(fields, "until_ms")
-    return Binding(_optional(fields, "seq"), *times, _policy(fields.get("policy")))
+    return Binding(_optional(fields, "seq"), *times, _policy(fields["policy"]))
 
 
 def _request(document: Any) -> Request:
-    fields = _only(document, "seqs", "streams", "origin")
-    if not all(type(stream) is str for stream in field(fields, "streams", list)):
-        raise VerificationError("the field streams is invalid")
-    seqs = frozenset(number({"seqs": seq}, "seqs") for seq in field(fields, "seqs", list))
-    return Request(seqs, _origin(fields.get("origin")))
+    fields = _object(document, "seqs", "streams", "origin")
+    seqs = [number({"seqs": seq}, "seqs") for seq in field(fields, "seqs", list)]
+    _ascending(seqs, "seqs")
+    _ascending([field({"streams": name}, "streams", str) for name in field(fields, "streams", list)], "streams")
+    return Request(frozenset(seqs), _origin(fields["origin"]))
+
+
+def _open_requests(document: Any) -> Dict[int, OpenRequest]:
+    entries = field(document, "requests", dict)
+    if not all(re.fullmatch("0|[1-9][0-9]{0,19}", seq) and int(seq) <= _NUMBER_MAX for seq in entries):
+        raise VerificationError("the id of a request is no position")
+    _ascending([int(seq) for seq in entries], "requests")
+    return {int(seq): OpenRequest(*_numbers(request, "time_ms", "notice_secs")) for seq, request in entries.items()}
 
 
 def _horizons(document: Any, name: str) -> Expire:
-    entries = field(document, name, dict).items()
+    entries = _by_pattern(document, name).items()
     return Expire({pattern: Horizon(*_numbers(horizon, "before", "time_ms")) for pattern, horizon in entries})
 
 
+def _done(document: Any) -> Done:
+    done = Done(*_numbers(document, "removal", "epoch"))
+    if done.epoch >= 2**32:
+        raise VerificationError("the field epoch is out of range")
+    return done
+
+
 def _state(document: Any) -> State:
-    judged = ("seq", "time_ms", "paused_until_ms", "policies", "requests", "expired", "last_erasure")
-    fields = _only(document, *judged, "expired_by", "last_removal", "pending_since_ms", "done")
-    requests = field(fields, "requests", dict)
-    if not all(re.fullmatch("0|[1-9][0-9]{0,19}", seq) for seq in requests):
-        raise VerificationError("the id of a request is no position")
+    fields = _object(document, *(each.name for each in dataclasses.fields(State)))
+    movers = _by_pattern(fields, "expired_by")
     return State(
         _optional(fields, "seq"),
         number(fields, "time_ms"),
         number(fields, "paused_until_ms"),
         [_binding(binding) for binding in field(fields, "policies", list)],
-        {int(seq): OpenRequest(*_numbers(request, "time_ms", "notice_secs")) for seq, request in requests.items()},
+        _open_requests(fields),
         _horizons(fields, "expired"),
+        {pattern: number(movers, pattern) for pattern in movers},
         _optional(fields, "last_erasure"),
+        _optional(fields, "last_removal"),
+        _optional(fields, "pending_since_ms"),
+        None if fields["done"] is None else _done(fields["done"]),
     )
 
 
@@ -317,6 +402,8 @@ def _change(document: Any) -> Change:
         return _horizons(document, kind)
     if kind in ("erase", "cancel"):
         return Close(number(document, kind), erases=kind == "erase")
-    if kind == "done" or document == "tick":
+    if kind == "done":
+        return _done(document[kind])
+    if document == "tick":
         return None
     raise VerificationError("its change is unknown")

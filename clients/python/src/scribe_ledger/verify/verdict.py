@@ -7,20 +7,18 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from itertools import islice
 from pathlib import Path
-from typing import Any, Dict, Iterator, List, Optional, Sequence
+from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Sequence
 
 from ..errors import Undecided, VerificationError
-from ..proof import Checkpoint, Quorum, VerifierKey, WitnessKey, verify_consistency
-from ..proof.cosignature import TooFewWitnesses
+from ..proof import Checkpoint, Quorum, VerifierKey, verify_consistency
 from ..proof.note import parse_note
 from . import bundle, version1, version2
 from .bundle import Bound, Manifest, Proven, blaming
-from .clock import format_time
-
-#: How far a leaf may be ahead of the verifier's clock, or of its cosignatures.
-_AHEAD_MS_MAX = 300_000
+from .clock import AHEAD_MS_MAX, format_time, spell_distance
+from .excuses import Excused
+from .removals import Judged
+from .versions import Trust, signers_of
 
 
 @dataclass(frozen=True)
@@ -46,8 +44,19 @@ class Asked:
         return max((kept.size for kept in self.checkpoints), default=0)
 
 
-def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
-    """The JSON verdict on a bundle that holds. Its ``verified`` is None if only removals leave it open."""
+class Verdict(NamedTuple):
+    """The verdict on a bundle that holds."""
+
+    #: As JSON. Its ``verified`` is None if only removals leave it open.
+    document: Dict[str, Any]
+    #: What is verified, and what of that is not.
+    headline: str
+    #: A line for each policy and request, and for each thing that is taken on trust.
+    removals: List[str]
+
+
+def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
+    """Checks a bundle."""
     later_origin = _later_origin(directory, asked.keys)
     # The bundle's own keys can show it wrong, but never right.
     keys = asked.keys if asked.keys and not later_origin else manifest.keys
@@ -59,11 +68,11 @@ def judge(directory: Path, manifest: Manifest, asked: Asked) -> Dict[str, Any]:
     verdict.check_range()
     if doubts := [*verdict.check_kept(), *verdict.doubts(later_origin)]:
         raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
-    document = verdict.document()
-    for doubt in verdict.doubts_of_removals():
-        lacks = ", and ".join(proven.removals.gaps(verdict.is_asked_earlier))
-        return {**document, "verified": None, "problem": f"the evidence holds, but lacks {lacks}: {doubt}"}
-    return document
+    document, (excused, gaps, _) = verdict.document(), verdict.removed
+    if problem := excused.problem(asked.accept_removals):
+        document.update(verified=None, problem=f"the evidence holds, but lacks {', and '.join(gaps)}: {problem}")
+    exceptions = f", but not {', nor '.join(document['exceptions'])}" if document["exceptions"] else ""
+    return Verdict(document, f"verified {claim(proven)}{exceptions}", list(excused.lines()))
 
 
 def _later_origin(directory: Path, keys: Sequence[VerifierKey]) -> Optional[str]:
@@ -97,33 +106,29 @@ def claim(proven: Proven) -> str:
     what = f"event{plural} of stream {manifest.stream}" if manifest.stream else f"record{plural}"
     if manifest.until and proven.covers_until(manifest.until):
         until = f"before {manifest.until}"
+    elif proven.end_ms is None:
+        until = "a checkpoint of the empty ledger"
     else:
-        until = "a checkpoint of the empty ledger" if proven.end_ms is None else format_time(proven.end_ms)
+        last = "checkpoint's last record" if manifest.version == 1 else "last digest"
+        until = f"the {last} ({format_time(proven.end_ms)})"
     return f"{proven.records} {what} from {manifest.since or 'the start of the ledger'} to {until}"
-
-
-def _signers(checkpoint: Checkpoint, keys: Sequence[VerifierKey]) -> List[VerifierKey]:
-    text, signatures = parse_note(checkpoint.note)
-    signers = (
-        key
-        for name, key_id, signature in signatures
-        for key in keys
-        if (key.name, key.id) == (name, key_id) and key.accepts(text, signature)
-    )
-    return list(dict.fromkeys(signers))
 
 
 class _Verdict:
     def __init__(self, directory: Path, proven: Proven, asked: Asked, keys: Sequence[VerifierKey]) -> None:
         self.directory, self.proven, self.asked = directory, proven, asked
         self.checkpoint, self.digest = proven.anchors[-1].checkpoint, proven.anchors[-1].digest
-        self.keys, self.signers = keys, _signers(self.checkpoint, keys)
-        self.cosigners: List[WitnessKey] = []
-        #: For each retention record, by when the quorum had cosigned it.
-        self.versions_witnessed_ms = {seq: self._witnessed_ms(of) for seq, of in proven.removals.checkpoints.items()}
-        self.is_asked_earlier = bool(asked.since and proven.before and asked.since.is_reached_by(proven.before))
+        self.signers = signers_of(self.checkpoint, keys)
+        self.trust = Trust(asked.now_ms, asked.retired or (), asked.quorum, asked.within_ms)
+        cosigned = [self.trust.cosigned(anchor.checkpoint) for anchor in proven.anchors]
+        self.cosigners = cosigned[-1][0]
         #: For each anchor, by when the quorum had cosigned it.
-        self.witnessed_ms = [self._witnessed_ms(anchor.checkpoint) for anchor in proven.anchors]
+        self.witnessed_ms = [witnessed_ms for _, witnessed_ms in cosigned]
+        self.is_asked_earlier = bool(asked.since and proven.before and asked.since.is_reached_by(proven.before))
+        self.expiry, self.removed = None, Judged(Excused(""), [], {})
+        if proven.removals:
+            self.expiry = proven.removals.expiry
+            self.removed = proven.removals.judge(self.trust, self.is_asked_earlier, proven.first)
         self.since_ms = [bound.value for bound in (proven.manifest.since, asked.since) if bound and bound.is_time]
 
     def check_range(self) -> None:
@@ -131,13 +136,13 @@ class _Verdict:
         proven, asked = self.proven, self.asked
         if asked.stream and asked.stream != proven.manifest.stream:
             why = f"is not of stream {asked.stream}"
-        elif self.is_asked_earlier and not proven.removals.expiry:
+        elif self.is_asked_earlier and not self.expiry:
             why = f"begins after {asked.since}"
         elif asked.until and proven.after and not proven.covers_until(asked.until):
             why = f"ends before {asked.until}"
         elif asked.since and self._ends_before(asked.since):
             why = f"ends before {asked.since}"
-        elif asked.after and asked.after != proven.begins and not self.is_asked_earlier:
+        elif asked.after and asked.after != proven.begins and not self._is_after_expired():
             why = f"does not continue {asked.after}, but {proven.begins}"
         else:
             return
@@ -146,7 +151,8 @@ class _Verdict:
     def check_kept(self) -> Iterator[str]:
         """Fails if a checkpoint of the auditor's is of another history. Yields where there is no proof."""
         proofs = bundle.read_consistency(self.directory) if self.asked.checkpoints else {}
-        given = [*(anchor.checkpoint for anchor in self.proven.anchors), *self.proven.removals.checkpoints.values()]
+        given = [anchor.checkpoint for anchor in self.proven.anchors]
+        given += self.proven.removals.versions.checkpoints if self.proven.removals else []
         for kept in self.asked.checkpoints:
             for checkpoint in given:
                 old, new = sorted((kept, checkpoint), key=lambda each: each.size)
@@ -180,54 +186,45 @@ class _Verdict:
                 f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
                 "from a source you trust, and pass them with --key or --keys"
             )
-        if asked.after and self.is_asked_earlier:
+        if self._is_after_expired():
             yield f"whether the evidence continues {asked.after}: events in between have expired"
         for until in (asked.until, proven.manifest.until if digest else None, asked.since):
             if until and not proven.covers_until(until):
                 yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
+        until, start_ms = asked.until or proven.manifest.until, proven.ledger_start_ms
+        if until and until.is_time and start_ms is not None and until.value <= start_ms:
+            yield (
+                f"anything of the time before {until}: this ledger began at {_time(start_ms)}. Evidence goes by the "
+                "time of arrival, not by an event's own time. For imported events, ask for evidence of the time of "
+                "the import"
+            )
         if start := proven.digests_start:
             for since in [proven.manifest.since, *([asked.since] if asked.since else [])]:
                 if not since or since.value < start[since.is_time]:
                     yield f"what came before position {start[0]}, where digests begin. Export without --digests"
-        since = asked.since or proven.manifest.since
+        if self.trust.is_retired(self.signers):
+            yield "who made this evidence: only retired keys have signed it. Export it again, or pass --witness"
+        # Without the records of an expiry, it would look like a time in which no witness saw the stream.
+        if not (self.is_asked_earlier and self.expiry and not self.expiry.policies):
+            yield from self._doubts_of_times()
+
+    def _doubts_of_times(self) -> Iterator[str]:
+        proven, asked, digest = self.proven, self.asked, self.digest
+        since, stretch_ms = asked.since or proven.manifest.since, self._stretch_ms() or 0
         if asked.quorum and self.witnessed_ms[-1] is None:
             yield "whether witnesses have seen this history: too few have cosigned it. Export it again later"
         elif asked.quorum and digest and not (since and since.is_time):
             # A false digest can give a position any time, and so can the claim if the auditor asks for a position.
             yield "how soon the events were witnessed: the range does not begin at a time. Give --since as a time"
-        elif asked.quorum and digest and self._stretch_ms() > asked.within_ms:
+        elif asked.quorum and digest and stretch_ms > asked.within_ms:
             yield (
-                f"whether the history was rewritten: witnesses saw some of it only after {self._stretch_ms() // 1000} "
+                f"whether the history was rewritten: witnesses saw some of it only after {stretch_ms // 1000} "
                 f"s, and --within allows {asked.within_ms // 1000} s"
             )
         bounds = (proven.manifest.since, proven.manifest.until, asked.since, asked.until)
         if any(bound and bound.is_time for bound in bounds) or (digest and asked.quorum):
-            for why in self._clock_faults():
+            for why in (*self._ahead(), *self._clock_warning()):
                 yield f"whether the evidence is complete for its range of time: {why}. Use a range of positions"
-        if asked.retired and not asked.quorum and all(key in asked.retired for key in self.signers):
-            yield "who made this evidence: only retired keys have signed it. Export it again, or pass --witness"
-
-    def doubts_of_removals(self) -> Iterator[str]:
-        """Why the policies and requests that have removed a part of the range do not count yet."""
-        asked, removals = self.asked, self.proven.removals
-        applied = removals.applied(self.is_asked_earlier)
-        if not applied:
-            return
-        for seq, version in removals.versions.items():
-            witnessed_ms = self.versions_witnessed_ms[seq]
-            if asked.quorum and (witnessed_ms is None or witnessed_ms - version.time_ms > asked.within_ms):
-                yield f"witnesses did not cosign retention record {seq} in its time"
-            if (
-                version.time_ms
-                > min(asked.now_ms, asked.now_ms if witnessed_ms is None else witnessed_ms) + _AHEAD_MS_MAX
-            ):
-                yield f"retention record {seq} is dated ahead, at {format_time(version.time_ms)}"
-            signers = _signers(removals.checkpoints[seq], self.keys)
-            if asked.retired and not asked.quorum and all(key in asked.retired for key in signers):
-                yield f"only retired keys signed retention record {seq}: require a cosignature with --witness"
-        if new := [each for each in applied if asked.accept_removals is None or each.seq > asked.accept_removals]:
-            names = "; ".join(map(str, new))
-            yield f"records were removed under {names}. If that is as intended, give --accept-removals {new[-1].seq}"
 
     def document(self) -> Dict[str, Any]:
         """The keys are those of ``scribe verify --format json``."""
@@ -251,15 +248,22 @@ class _Verdict:
             "retired": None if asked.retired is None else [str(key) for key in self.signers if key in asked.retired],
             "cosigners": [witness.name for witness in self.cosigners],
             "witnessed": _time(self.witnessed_ms[-1]),
-            "stretch_secs": self._stretch_secs() if asked.quorum else None,
+            "stretch_secs": self._stretch_secs(),
             "fixed": proven.fixed if asked.checkpoints else None,
             "ledger_start": _time(proven.ledger_start_ms),
             "restored": _time(self._restored_ms()),
             "closed_by_checkpoint": self._is_closed_by_kept(),
             "trusted": self._trusted(),
-            "not_covered": [*self._not_covered(), *proven.removals.gaps(self.is_asked_earlier)],
-            **proven.removals.fields(self.is_asked_earlier),
+            "not_covered": list(self._not_covered()),
+            "exceptions": list(self._exceptions()),
+            **self.removed.fields,
         }
+
+    def _is_after_expired(self) -> bool:
+        """Whether expired events may lie between the evidence that ``--after`` names and this one."""
+        asked = self.asked
+        is_unexplained = not asked.since and self.expiry is not None and asked.after != self.proven.begins
+        return bool(asked.after) and (is_unexplained or self.is_asked_earlier)
 
     def _ends_before(self, since: Bound) -> bool:
         manifest = self.proven.manifest
@@ -278,32 +282,22 @@ class _Verdict:
         witnesses = " the witnesses,"
         if self._is_closed_by_kept():
             witnesses, when = "", "before you kept the checkpoint"
-        elif not self.asked.quorum:
+        elif self.witnessed_ms[-1] is None:
             witnesses, when = "", "before you got this evidence"
-        elif self.digest:
+        elif self.digest and self.since_ms:
             when = f"in their first {self._stretch_secs()} s (or ever, those before {_time(min(self.since_ms))})"
         else:
             when = f"before {_time(self.witnessed_ms[-1])}"
         clock = "" if self.digest else ", and never to turn the ledger's clock back"
+        holds = ", and to have left no hold or later policy out of the retention records"
         return (
             f"the senders, the source of your keys,{witnesses} and the operator not to have changed or dropped records "
-            f"{when}{clock}"
+            f"{when}{clock}{holds if self.removed.excused.removals else ''}"
         )
 
-    def _stretch_secs(self) -> int:
-        return -(-self._stretch_ms() // 1000)
-
-    def _witnessed_ms(self, checkpoint: Checkpoint) -> Optional[int]:
-        quorum = self.asked.quorum
-        if not quorum:
-            return None
-        try:
-            with blaming(f"the checkpoint of {checkpoint.size} records"):
-                times = quorum.check(checkpoint.note)
-        except TooFewWitnesses:
-            return None
-        self.cosigners = list(times)
-        return sorted(times.values())[quorum.count - 1] * 1000
+    def _stretch_secs(self) -> Optional[int]:
+        stretch_ms = self._stretch_ms()
+        return None if stretch_ms is None else -(-stretch_ms // 1000)
 
     def _restored_ms(self) -> Optional[int]:
         """The newest restore, unless it is known to precede the range."""
@@ -311,46 +305,71 @@ class _Verdict:
         floor_ms = min(self.since_ms, default=proven.before[1] if proven.before else 0)
         return None if self.digest and (proven.restored_ms or 0) < floor_ms else proven.restored_ms
 
-    def _stretch_ms(self) -> int:
+    def _stretch_ms(self) -> Optional[int]:
         """The longest time for which a part of the range was written and not yet witnessed."""
         proven = self.proven
-        starts = [*self.since_ms, *([] if proven.first_ms is None else [proven.first_ms])]
+        # Nothing is left to change of events that have expired. The auditor has to accept that expiry.
+        floor_ms = self.expiry.horizon.time_ms if self.expiry and self.is_asked_earlier else 0
+        starts = [*(max(since, floor_ms) for since in self.since_ms), *([proven.first[1]] if proven.first else [])]
         if proven.before and self.asked.after and not self.asked.since:
             # The range begins where the earlier one ended, however late the claim begins.
             starts.append(proven.before[1])
         covered = min(starts, default=self.digest.time_ms if self.digest else proven.end_ms)
-        stretch = 0
+        stretch = None
         for anchor, witnessed_ms in zip(proven.anchors, self.witnessed_ms):
-            if witnessed_ms is not None and covered is not None:
-                stretch = max(stretch, witnessed_ms - covered)
-                covered = max(covered, anchor.digest.time_ms if anchor.digest else 0)
+            if witnessed_ms is not None:
+                stretch = max(stretch or 0, 0 if covered is None else witnessed_ms - covered)
+                covered = max(covered or 0, anchor.digest.time_ms if anchor.digest else 0)
         return stretch
 
-    def _clock_faults(self) -> Iterator[str]:
-        for anchor, witnessed_ms in zip(self.proven.anchors, self.witnessed_ms):
-            for whose, clock_ms in (("this machine's clock", self.asked.now_ms), ("its cosignatures", witnessed_ms)):
-                if anchor.leaf and clock_ms is not None and anchor.leaf.timestamp_ms > clock_ms + _AHEAD_MS_MAX:
-                    secs = (anchor.leaf.timestamp_ms - clock_ms) // 1000
-                    yield f"record {anchor.leaf.seq} is {secs} s ahead of {whose}"
+    def _ahead(self) -> Iterator[str]:
+        """Names the newest record that is dated too late, if any is."""
+        for anchor, witnessed_ms in reversed(list(zip(self.proven.anchors, self.witnessed_ms))):
+            for whose, clock_ms in (("this machine's clock", self.asked.now_ms), ("its cosignature", witnessed_ms)):
+                if anchor.leaf and clock_ms is not None and anchor.leaf.timestamp_ms > clock_ms + AHEAD_MS_MAX:
+                    distance = spell_distance(anchor.leaf.timestamp_ms - clock_ms)
+                    yield f"the time of record {anchor.leaf.seq} is {distance} ahead of {whose}"
+                    return
+
+    def _clock_warning(self) -> Iterator[str]:
         if (self.directory / bundle.CLOCK_WARNING).exists():
             warning = bundle.read_file(self.directory, bundle.CLOCK_WARNING).decode(errors="replace")
             yield f"its export noted that {warning.strip()[:200]}"
 
-    def _not_covered(self) -> Iterator[str]:
+    def _exceptions(self) -> Iterator[str]:
+        """The gaps that lie within the range as a reader understands it."""
+        proven, since = self.proven, self.proven.manifest.since
+        yield from self._gaps_in_range()
+        # A position tells a reader nothing of what is left out, and nobody has stated where the range has to begin.
+        is_explained = self.asked.since or self.asked.after or self.expiry
+        if since and not since.is_time and proven.earlier_events and not is_explained:
+            yield f"the stream's {proven.earlier_events} events before position {since.value}"
+        if not proven.records and self.since_ms:
+            yield "events that arrived at another time, such as imported ones, whatever their own times"
+
+    def _gaps_in_range(self) -> Iterator[str]:
         proven, until = self.proven, self.proven.manifest.until
-        if not (until and proven.covers_until(until)):
-            last = "last digest" if self.digest else "checkpoint"
-            yield f"records written after the {last}" + (f", even before {until}" if until else "")
+        if until and not proven.covers_until(until):
+            yield f"{self._written_later()}, even before {until}"
         if proven.ledger_start_ms is not None and any(since < proven.ledger_start_ms for since in self.since_ms):
             yield f"the time before {_time(proven.ledger_start_ms)}, when this ledger did not exist"
         if self._restored_ms() is not None:
             yield f"records that were lost in the restore at {_time(self._restored_ms())}"
-        for why in islice(self._clock_faults(), 1):
-            yield f"the records' times: {why}"
-        if self.asked.quorum and not self.digest:
-            yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
+        yield from (f"the records' times: {why}" for why in self._ahead())
         if proven.digests_start and not proven.before:
             yield f"events before position {proven.digests_start[0]}, where the stream's digests begin"
+        yield from self.removed.gaps
+
+    def _written_later(self) -> str:
+        return f"records written after the {'last digest' if self.digest else 'checkpoint'}"
+
+    def _not_covered(self) -> Iterator[str]:
+        proven = self.proven
+        if not proven.manifest.until:
+            yield self._written_later()
+        yield from self._gaps_in_range()
+        if self.asked.quorum and not self.digest:
+            yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
         if proven.internal_records:
             yield f"the values of {proven.internal_records} internal records (API keys, audit)"
         checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, bundle.CLOCK_WARNING, *proven.files}

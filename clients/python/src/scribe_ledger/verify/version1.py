@@ -47,8 +47,7 @@ def check(directory: Path, manifest: Manifest, keys: Sequence[VerifierKey], kept
                     fault = error
                 proven.records += 1
                 proven.fixed += leaf.seq < kept_size
-                if proven.first_ms is None:
-                    proven.first_ms = leaf.timestamp_ms
+                proven.first = proven.first or (leaf.seq, leaf.timestamp_ms)
         if fault:
             raise fault
         for rest in (lines, internal):

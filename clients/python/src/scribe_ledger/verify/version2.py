@@ -9,7 +9,6 @@ from typing import List, Optional, Sequence
 
 from ..errors import VerificationError
 from ..proof import Checkpoint, VerifierKey
-from ..proof.note import parse_note
 from ..proof.stream import Digest, StreamProof
 from ..proof.stream_range import Bounds, StreamRange
 from .bundle import (
@@ -30,6 +29,7 @@ from .bundle import (
 from .closing import End
 from .lines import Lines
 from .removals import Removals
+from .versions import names_any
 
 
 def check(
@@ -46,10 +46,12 @@ def check(
         last = proof.digests[-1]
         if last.receipt.note != checkpoint.note:
             raise VerificationError(f"the last receipt is not under the file {CHECKPOINT}")
-        digests = [*(digest for digest in proof.digests[:-1] if _names_a_key(digest, keys)), last]
+        # An older receipt may be signed by the keys of an earlier epoch. It does not count, and is no tampering.
+        digests = [*(digest for digest in proof.digests[:-1] if names_any(digest.receipt.note, keys)), last]
+        proof = replace(proof, digests=digests)
         anchors = [Anchor(_open(digest, keys), digest.receipt.leaf, digest) for digest in digests]
-        events = StreamRange(replace(proof, digests=digests), stream, _bounds(manifest.since, manifest.until))
-        removals = Removals(proof.retention, keys)
+        events = StreamRange(proof, stream, _bounds(manifest.since, manifest.until))
+        removals = Removals(stream, proof, keys)
 
     proven = Proven(manifest, anchors, before=events.before, files=[PROOF], removals=removals)
     claimed = manifest.until or Bound(last.size, is_time=False)
@@ -63,12 +65,11 @@ def check(
                 raise lines.wrong(f"record {leaf.seq} is not an event of stream {stream}")
             try:
                 if erased_by is not None:
-                    removals.add_erased(stream, leaf.seq, erased_by)
+                    removals.add_erased(leaf.seq, erased_by)
                 events.push(leaf, sender)
             except VerificationError as error:
                 raise lines.wrong(error.why) from error
-            if proven.first_ms is None:
-                proven.first_ms = leaf.timestamp_ms
+            proven.first = proven.first or (leaf.seq, leaf.timestamp_ms)
             for end in proven.range_ends:
                 end.push((leaf.seq, leaf.timestamp_ms))
             senders[sender] += 1
@@ -78,7 +79,9 @@ def check(
     if proven.after:
         for end in proven.range_ends:
             end.push(proven.after)
-    removals.find_expiry(stream, events.before, events.first)
+    proven.earlier_events = events.first
+    if events.before:
+        removals.add_earlier(events.before, events.first)
 
     # A false last digest must not hide what the true ones before it say of a late start or a restore.
     start, start_ms = max(digest.start for digest in digests), max(digest.start_ms for digest in digests)
@@ -92,12 +95,6 @@ def check(
     kept: List[int] = [digest.events - events.first for digest in digests if digest.receipt.leaf.seq < kept_size]
     proven.fixed = min(max(kept, default=0), proven.records)
     return proven
-
-
-def _names_a_key(digest: Digest, keys: Sequence[VerifierKey]) -> bool:
-    """An older receipt may be signed by the keys of an earlier epoch. It does not count, and is no tampering."""
-    named = {(name, key_id) for name, key_id, _ in parse_note(digest.receipt.note)[1]}
-    return any((key.name, key.id) in named for key in keys)
 
 
 def _open(digest: Digest, keys: Sequence[VerifierKey]) -> Checkpoint:
