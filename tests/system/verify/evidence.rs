@@ -149,7 +149,9 @@ fn times_empty_ranges_and_open_ends_are_stated_as_proven() {
     export(&range);
     site.verdict(&format!("e {range}"), 0, &format!("from {} to before {}", times[1], times[2]));
     site.verdict(&format!("e --since {}", times[0]), 1, "begins after");
-    for range in ["--until 2001-01-01T00:00Z", "--since 2999-01-01T00:00Z", "--since 1 --until 1"] {
+    export("--until 2001-01-01T00:00Z");
+    site.verdict("e", 3, "this ledger began at");
+    for range in ["--since 2999-01-01T00:00Z", "--since 1 --until 1"] {
         export(range);
         site.verdict("e", 0, "verified 0 events");
     }
