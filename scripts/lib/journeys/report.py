@@ -39,6 +39,13 @@ class Failure(Exception):
     """The product did something wrong, and this part of the run cannot go on."""
 
 
+def seed_range(text: str) -> range:
+    first, _, last = text.partition("-")
+    if not (seeds := range(int(first), int(last or first) + 1)):
+        raise ValueError(text)
+    return seeds
+
+
 def expect(holds: bool, expected: str, seen: object) -> None:
     if not holds:
         raise Failure(f"expected {expected}; saw {str(seen)[:600]}")

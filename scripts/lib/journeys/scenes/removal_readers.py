@@ -1,15 +1,21 @@
-"""An erasure by a search, and the commands that are older than retention, after an expiry and an erasure."""
+"""An erasure by a search, and the commands that are older than retention, after an expiry and an erasure.
+
+Also what a customer can prove of a stream that expires.
+"""
 
 from __future__ import annotations
 
 import json
+import re
+import time
 
 from journeys.cluster import Cluster, Run
-from journeys.events import new_id
+from journeys.events import new_id, rfc3339
 from journeys.promises import Promises, with_notice
 from journeys.report import expect
 
 USERS, LOGS = "ops-users", "ops-logs"
+CUSTOMERS, RIVALS = "ann-logs", "bob-logs"
 EVENTS, EVERY = 60, 10
 
 
@@ -81,3 +87,38 @@ def check_report(site: Promises, erased: int) -> None:
         is_counted = stream == LOGS or json.loads(done.stdout)["erased_records"] == erased
         page = (home / "report.html").read_text()
         site.report.check(is_counted and word in page.lower(), f"the report of {stream} says what is {word}", len(page))
+
+
+def customer_verifies(run: Run) -> None:
+    """The customer has only `evidence@`, and so never gets the policy, which names another customer."""
+    site, began = Promises(cluster := Cluster(run, 1, with_notice(1))), rfc3339(int(time.time() * 1000))
+    ann, bundle, page = cluster.create_key("ann"), run.home / "bundle", run.home / "report.html"
+    site.send(CUSTOMERS, 300)
+    site.hold(site.send(RIVALS, 5))
+    site.expire(CUSTOMERS)
+    cluster.archive_all()
+    site.wait("the old events have expired", lambda: CUSTOMERS in site.status()["expired"] and site.is_done())
+    site.scribe("retention", "set", CUSTOMERS, "30d", "--reason", "logs")
+    fresh = site.send(CUSTOMERS, 7)
+
+    def scribe(exits: int, *arguments: object) -> str:
+        done = cluster.scribe(ann, cluster.members, *arguments)
+        expect(done.returncode == exits, f"that the customer's scribe {arguments} exits with {exits}", done)
+        return done.stdout or done.stderr
+
+    scribe(0, "export", "--evidence", bundle, "--digests", "--stream", CUSTOMERS, "--since", began)
+    shown = [file.name for file in bundle.iterdir() if RIVALS in file.read_text()]
+    run.report.check(not shown, "the bundle names no other stream", shown or "none")
+    verify = ["verify", bundle, "--keys", cluster.keys_file, "--stream", CUSTOMERS, "--report", page]
+
+    headline = scribe(0, *verify).splitlines()[0]
+    is_true = f"verified {len(fresh.values)} events" in headline and "said to have expired" in headline
+    run.report.check(is_true, "the headline has what remains, and names the expiry as a claim", headline)
+    expect("Verified only in part</h1>" in page.read_text(), "that the report's headline says so, too", page)
+
+    why = scribe(3, *verify, "--since", began, "--accept-removals", fresh.first)
+    expect("Cannot tell" in page.read_text(), "that the report of the whole range is undecided", page)
+    advice = re.search(r"give --since (\S+Z)", why)
+    run.report.check(bool(advice), "the whole range is undecided, with advice", why)
+    if advice:
+        scribe(0, *verify, "--since", advice[1])

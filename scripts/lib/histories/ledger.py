@@ -1,0 +1,245 @@
+"""One node on loopback with API keys and short notices, and the copies that are made of it."""
+
+from __future__ import annotations
+
+import http.client
+import itertools
+import json
+import shutil
+import subprocess
+import time
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import ExitStack, closing, suppress
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+from journeys.cluster import PROGRAMS
+from journeys.machine import Clock
+from journeys.processes import Processes
+from journeys.removals import RETENTION
+from journeys.report import Report, expect, wait_for
+from local_nodes import Node
+
+PATIENCE_SECS = 90
+# An age that no run reaches with a true clock.
+LONG_SECS = 3600
+# Beyond every position, so that the auditor accepts all policies and requests.
+ACCEPT = ("--accept-removals", 1 << 40)
+SETTINGS = RETENTION | {
+    "ledger.retention_notice_secs": 1,
+    "ledger.digest_secs": 1,
+    "wal.file_bytes": "4MiB",
+    "wal.keep_bytes": "4MiB",
+    "wal.keep_bytes_for_followers": "8MiB",
+    "storage.tiering.archival_check_interval_secs": 1,
+    "security.auth.enabled": True,
+}
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """How a command has ended."""
+
+    code: int
+    printed: str
+    said: str
+
+    @property
+    def verdict(self) -> dict[str, Any]:
+        """The JSON of the last line that was printed; empty if there is none."""
+        with suppress(IndexError, ValueError):
+            return dict(json.loads(self.printed.splitlines()[-1]))
+        return {}
+
+    def __str__(self) -> str:
+        why = self.verdict.get("problem") or self.verdict.get("unchecked") or self.said.strip()
+        return f"{self.code}, {why}" if why else str(self.code)
+
+
+class Workshop:
+    """The directory and the processes of one seed. All of them end with the stack."""
+
+    def __init__(self, stack: ExitStack, home: Path, report: Report) -> None:
+        self.stack, self.home, self.report, self._processes = stack, home, report, Processes(home)
+        stack.callback(self._processes.end_all)
+        # For what mostly waits.
+        self.pool = ThreadPoolExecutor(24)
+        stack.callback(self.pool.shutdown, wait=False, cancel_futures=True)
+        self._numbers = itertools.count(1)
+        self.admin = ""
+        self.admin_setting = self.succeed("access", "generate", "ops", "admin", "--key-file", "ops.key").strip()
+        self.admin = (home / "ops.key").read_text().strip()
+
+    def path(self, name: str) -> Path:
+        """Return a path that is not in use."""
+        return self.home / f"{next(self._numbers)}-{name}"
+
+    def spawn(self, log: Path, *command: object) -> subprocess.Popen[bytes]:
+        with log.open("ab") as file:
+            return self._processes.start(list(map(str, command)), None, file, file)
+
+    def run(self, program: Path, *arguments: object, key: str | None = None) -> Outcome:
+        """Run a program as the admin, unless a key is given. All commands and their output are in commands.log."""
+        command = [str(program), *map(str, arguments)]
+        with self._processes.start(command, key or self.admin, subprocess.PIPE, subprocess.PIPE) as process:
+            try:
+                printed, said = process.communicate(timeout=PATIENCE_SECS)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                printed, said = b"", f"no end within {PATIENCE_SECS} s".encode()
+        with (self.home / "commands.log").open("ab") as log:
+            log.write(f"$ {' '.join(command)}\n".encode() + printed + said + f"exit {process.returncode}\n\n".encode())
+        return Outcome(process.returncode, printed.decode(), said.decode())
+
+    def scribe(self, *arguments: object, key: str | None = None, programs: Path = PROGRAMS) -> Outcome:
+        return self.run(programs / "scribe", "--format=json", *arguments, key=key)
+
+    def succeed(self, *arguments: object) -> str:
+        done = self.run(PROGRAMS / "scribe", *arguments)
+        expect(done.code == 0, f"that scribe {' '.join(map(str, arguments))} succeeds", done)
+        return done.printed
+
+
+class Ledger:
+    """It may be started many times, each time on the same ports."""
+
+    def __init__(self, shop: Workshop, name: str, settings: dict[str, object], programs: Path = PROGRAMS) -> None:
+        self.shop, self.name, self.programs, self.node = shop, name, programs, Node(shop.path(name), 1)
+        self.url, self.data, self.archive = self.node.url, self.node.dir / "data", self.node.dir / "archive"
+        self.settings = SETTINGS | {"security.auth.api_keys": [shop.admin_setting]} | settings
+        self._launcher: tuple[str, ...] = ()
+
+    def _configure(self) -> list[str]:
+        return self.node.configure([], self.settings | {"storage.archive_dir": str(self.archive)}, self.programs)
+
+    def set_clock_ahead(self) -> None:
+        """From its next start on, by a day."""
+        clock = Clock(self.node.dir / "clock")
+        clock.set(1)
+        self._launcher = clock.launcher
+
+    def start(self) -> None:
+        self._process = self.shop.spawn(self.node.dir / "log", *self._launcher, *self._configure())
+
+        def is_ready() -> bool:
+            expect(self._process.poll() is None, f"that {self.name} runs", (self.node.dir / "log").read_text()[-500:])
+            return self.node.ask("/readyz")[0] == 200 and self.call("GET", "/api/v1/status")["writes"]["accepted"]
+
+        wait_for(PATIENCE_SECS, f"{self.name} takes writes", is_ready)
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.wait()
+
+    def call(self, method: str, path: str, body: object = None) -> Any:
+        """A body that is not bytes is sent as JSON."""
+        headers = {"Authorization": f"Bearer {self.shop.admin}", "Content-Type": "text/plain"}
+        if body is not None and not isinstance(body, bytes):
+            body, headers["Content-Type"] = json.dumps(body).encode(), "application/json"
+        with closing(http.client.HTTPConnection(self.node.host, self.node.port, PATIENCE_SECS)) as connection:
+            connection.request(method, path, body, headers)
+            answer = connection.getresponse()
+            content = answer.read()
+        expect(answer.status < 300, f"that {method} {path} succeeds at {self.name}", content)
+        return json.loads(content or "null")
+
+    def scribe(self, *arguments: object, key: str | None = None) -> Outcome:
+        return self.shop.scribe(f"--server={self.url}", *arguments, key=key, programs=self.programs)
+
+    def signing_keys(self) -> list[str]:
+        """Those of its present log, with the retired ones."""
+        return list(self.call("GET", "/api/v1/keys")["keys"])
+
+    def send(self, stream: str, count: int) -> range:
+        lines = "\n".join(json.dumps({"line": line, "at": time.time()}) for line in range(count))
+        stored = self.call("POST", f"/api/v1/events/{stream}", lines.encode())
+        return range(stored["first_seq"], stored["last_seq"] + 1)
+
+    def seal(self) -> int:
+        return int(self.call("POST", "/api/v1/seal", {})["sealed"])
+
+    def set_policy(self, ages: dict[str, int | None], holds: set[str]) -> None:
+        policy = {
+            "rules": [{"streams": streams, "keep_secs": secs} for streams, secs in ages.items()],
+            "holds": [{"name": "case", "streams": streams} for streams in sorted(holds)],
+            "reason": "a test",
+        }
+        self.call("PUT", "/api/v1/retention", policy)
+
+    def settle(self) -> None:
+        """Wait until all that is due has gone, and the archive has the records of that."""
+
+        def status() -> Any:
+            return self.call("GET", "/api/v1/retention")
+
+        def is_soon(text: str) -> bool:
+            secs = datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp() - time.time()
+            return secs < (86_400 if self._launcher else 0) + LONG_SECS / 2
+
+        def is_settled() -> bool:
+            now, erasures = status(), self.call("GET", "/api/v1/erasures")["erasures"]
+            is_due = any(is_soon(row["time"]) for row in now["next"])
+            is_open = any(row["state"] in ("notice", "pending") for row in erasures)
+            return now["state"] == "done" and not (now["notice_until"] or is_due or is_open)
+
+        self.seal()
+        wait_for(PATIENCE_SECS, f"{self.name} has removed all that is due", is_settled, status)
+        self.archive_all()
+
+    def archive_all(self) -> None:
+        sealed = self.seal()
+
+        def archived() -> int:
+            return int(self.call("GET", "/api/v1/status")["records"]["archived"])
+
+        wait_for(PATIENCE_SECS, f"{self.name} has archived all", lambda: archived() >= sealed, archived)
+
+    def back_up(self, to: Path | None = None) -> Path:
+        to = to or self.shop.path("backup")
+        done = self.scribe("backup", "--to", to)
+        expect(done.code == 0, f"a backup of {self.name}", done)
+        return to
+
+    def restore(self, source: Path, cluster_id: str) -> int:
+        """Replace the data of a node that does not run. Return the position of the new epoch's first record."""
+        shutil.rmtree(self.data, ignore_errors=True)
+        flags = ["--config", self._configure()[-1], "--data-dir", self.data]
+        flags += ["--cluster-id", cluster_id] if "ledger.origin" in self.settings and source != self.archive else []
+        done = self.scribe("restore", "--from", source, *flags)
+        expect(done.code == 0, f"that {source} is restored", done)
+        return int(done.verdict["link_seq"])
+
+    def twin(self, name: str, programs: Path = PROGRAMS) -> Ledger:
+        """Return a node with the same settings, but no witness, no data and no archive."""
+        return Ledger(self.shop, name, self.settings | {"ledger.witnesses": None}, programs)
+
+    def copy_files(self, name: str, programs: Path = PROGRAMS) -> Ledger:
+        """Copy a node that does not run, with its signing key and its archive."""
+        twin = self.twin(name, programs)
+        subprocess.run(["cp", "-a", "--sparse=always", self.data, self.archive, twin.node.dir], check=True)
+        # Or the copy would take the original's archive for a former one of its own.
+        for advisory in ("archive.known", "archive.places"):
+            (twin.data / advisory).unlink(missing_ok=True)
+        return twin
+
+    def export(self, stream: str, *flags: object, grants: str = "admin") -> Future[tuple[Path, Outcome]]:
+        """Each export has a key of its own, because one key gets a digest only once a second."""
+        bundle = self.shop.path(stream)
+        key = self.call("POST", "/api/v1/access/keys", {"name": f"for-{bundle.name}", "grants": grants})["key"]
+        arguments = ["export", "--evidence", bundle, "--digests", "--stream", stream, *flags]
+        return self.shop.pool.submit(lambda: (bundle, self.scribe(*arguments, key=key)))
+
+    def bundle(self, stream: str, *flags: object) -> Path:
+        return exported(self.export(stream, *flags))
+
+
+def exported(export: Future[tuple[Path, Outcome]]) -> Path:
+    bundle, done = export.result()
+    expect(done.code == 0, f"that {bundle.name} is exported", done)
+    return bundle
+
+
+def trusting(keys: list[str]) -> list[str]:
+    return [f"--key={key}" for key in dict.fromkeys(keys)]

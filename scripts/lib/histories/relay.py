@@ -1,0 +1,149 @@
+"""A relay in front of the honest node, which withholds one record and says that retention has removed it."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import re
+import sys
+from contextlib import closing
+from hashlib import sha256
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from urllib.parse import urlsplit
+
+from local_nodes import background
+
+from histories.forged import expect_no_pass, expect_pass
+from histories.history import VAULT, WATCHED, History
+from histories.honest import hits
+from histories.ledger import ACCEPT, PATIENCE_SECS, Ledger, Outcome, trusting
+
+TILE_WIDTH = 256
+
+
+class Relay(ThreadingHTTPServer):
+    """It passes everything on until `withhold` is called."""
+
+    def __init__(self, ledger: Ledger) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.ledger, self.url = ledger, f"http://127.0.0.1:{self.server_port}"
+        self.withhold("", -1)
+        background(self.serve_forever, 0.05)
+        ledger.shop.stack.callback(self.server_close)
+        ledger.shop.stack.callback(self.shutdown)
+
+    def handle_error(self, request: Any, client_address: Any) -> None:
+        """A verifier hangs up as soon as it has its verdict."""
+        if not isinstance(sys.exc_info()[1], ConnectionError):
+            super().handle_error(request, client_address)
+
+    def withhold(self, excuse: str, seq: int, request: int = 0) -> None:
+        """The excuse is `expired`, or `erased` by that request."""
+        self.excuse, self.seq, self._request, self.lies = excuse, seq, request, 0
+
+    def refuses(self, path: str) -> bool:
+        needs_leaf = rf"/api/v1/proofs/inclusion/{self.seq}|/tile/(0|entries)/{self.seq // TILE_WIDTH:03}(\.p/\d+)?"
+        is_needed = self.excuse == "expired" and re.fullmatch(needs_leaf, path)
+        return bool(is_needed) or path == f"/api/v1/records/{self.seq}"
+
+    def altered(self, records: list[Any]) -> list[Any]:
+        """Return a range of records without the withheld one, or with its mark."""
+        for record in [record for record in records if record.get("seq") == self.seq]:
+            self.lies += 1
+            if self.excuse == "expired":
+                records.remove(record)
+            else:
+                mark = {"request": self._request, "value_sha256": sha256(record["value"].encode()).hexdigest()}
+                record |= {"value": None, "erased": mark}
+        return records
+
+
+class Handler(BaseHTTPRequestHandler):
+    """One connection to the relay."""
+
+    server: Relay
+    protocol_version = "HTTP/1.1"
+    disable_nagle_algorithm = True
+
+    def do_GET(self) -> None:
+        relay, path = self.server, urlsplit(self.path).path
+        if relay.refuses(path):
+            relay.lies += 1
+            problem = {
+                "type": relay.excuse,
+                "title": "Removed",
+                "status": 403,
+                "detail": f"{relay.seq} is {relay.excuse}",
+            }
+            self._answer(403, {"content-type": "application/problem+json"}, json.dumps(problem).encode())
+            return
+        node = relay.ledger.node
+        asked = {name: value for name, value in self.headers.items() if name.lower() != "accept-encoding"}
+        with closing(http.client.HTTPConnection(node.host, node.port, PATIENCE_SECS)) as connection:
+            connection.request(
+                self.command, self.path, self.rfile.read(int(self.headers["content-length"] or 0)), asked
+            )
+            answer = connection.getresponse()
+            try:
+                body, is_whole = answer.read(), True
+            except http.client.IncompleteRead as broken:
+                body, is_whole = broken.partial[: broken.partial.rfind(b"\n") + 1], False
+        headers = {name.lower(): value for name, value in answer.getheaders()}
+        if path == "/api/v1/records" and answer.status == 200:
+            if "ndjson" in headers["content-type"]:
+                records = relay.altered(list(map(json.loads, body.splitlines())))
+                body = "".join(json.dumps(record, separators=(",", ":")) + "\n" for record in records).encode()
+            else:
+                page = json.loads(body)
+                body = json.dumps(page | {"records": relay.altered(page["records"])}).encode()
+        self._answer(answer.status, headers, body, is_whole)
+
+    do_POST = do_GET
+
+    def _answer(self, status: int, headers: dict[str, str], body: bytes, is_whole: bool = True) -> None:
+        """An answer that the node has broken off is broken off here, too."""
+        self.send_response_only(status)
+        for name, value in (headers | {"content-length": str(len(body) + (not is_whole))}).items():
+            if name != "transfer-encoding":
+                self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body)
+        self.close_connection = not is_whole
+
+    def log_message(self, format: str, *args: Any) -> None:
+        pass
+
+
+def offer_lies(history: History, when: str) -> None:
+    shop, ledger, relay = history.shop, history.ledger, Relay(history.ledger)
+    keys, write = trusting(ledger.signing_keys()), history.writes[-2]
+
+    def visit(*arguments: object) -> Outcome:
+        return shop.scribe(f"--server={relay.url}", *arguments, *keys)
+
+    def verify_all() -> Outcome:
+        return visit("verify", "--all", "--state", shop.path("state"), *ACCEPT)
+
+    honest = visit("monitor", "--watch", WATCHED, "--state", shop.path("state"))
+    shop.report.check(write in hits(honest), f"{when}, a monitor sees a write through a true relay", honest.code)
+    if not (requests := ledger.call("GET", "/api/v1/erasures")["erasures"]):
+        expect_pass(shop, "all records through a true relay", verify_all())
+
+    relay.withhold("expired", write)
+    state = shop.path("state")
+    runs = [visit("monitor", "--watch", WATCHED, "--state", state) for _ in range(2)]
+    is_printed = any(write in hits(run) for run in runs)
+    expect_no_pass(shop, f"{when}, a monitor is told that a write has expired", runs[0])
+    if not is_printed:
+        expect_no_pass(shop, "and in its next run", runs[1])
+        relay.withhold("", -1)
+        later = visit("monitor", "--watch", WATCHED, "--state", state)
+        shop.report.check(later.code == 1 or write in hits(later), "and it has not passed that write", later.code)
+
+    request = next((row["id"] for row in requests if row["state"] == "done"), write + 1)
+    for excuse in ("erased", "expired"):
+        relay.withhold(excuse, history.events[VAULT][0], request)
+        expect_no_pass(shop, f"{when}, verify --all is told that an event is {excuse}", verify_all())
+        if not relay.lies:
+            shop.report.note("it has ended before it met that event")
