@@ -222,20 +222,26 @@ impl ClientError {
 }
 
 impl RecordLines<'_> {
+    /// Gives erased records with their marks. Without that, the server breaks the transfer off before each.
+    #[must_use]
+    #[doc(hidden)]
+    pub const fn with_marks(mut self) -> Self {
+        self.asks_for_marks = true;
+        self
+    }
+
     /// Gives erased records with their marks, and goes on behind a stream's expired events.
     #[must_use]
     #[doc(hidden)]
     pub const fn accepting_removed(mut self) -> Self {
         self.accepts_removed = true;
-        self
+        self.with_marks()
     }
 
     /// Changes the next request so that it is not refused again, if the caller accepts that.
     async fn pass_removed(&mut self, refusal: ClientError) -> Result<(), ClientError> {
-        if self.accepts_removed
-            && refusal.slug() == ERASED
-            && !std::mem::replace(&mut self.asks_for_marks, true)
-        {
+        // A server before 0.1.2 knows no marks, and erases nothing.
+        if refusal.lacks_record_ranges() && std::mem::take(&mut self.asks_for_marks) {
             return Ok(());
         }
         if !self.accepts_removed || refusal.slug() != EXPIRED {

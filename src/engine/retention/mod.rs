@@ -13,6 +13,7 @@ mod changes;
 mod coverage;
 mod due;
 mod erasures;
+mod expiry;
 mod leader;
 mod log;
 mod member;

@@ -9,7 +9,7 @@ use base::{
 };
 use proof::{
     error::{Code, Error, Result},
-    retention::{Change, RETENTION_KEY, Retention, Version, best_match},
+    retention::{Change, RETENTION_KEY, Retention, Version},
     stream_name::StreamName,
     types::{SegmentId, Seq, TimestampMs},
 };
@@ -192,25 +192,6 @@ impl Retainer {
             let _ = began.set(link.ok_or_else(missing)?.timestamp_ms);
         }
         Ok(self.shared().restore_notice_until_ms(state, self.node.ledger_now_ms()))
-    }
-
-    /// The positions of the version that let a stream expire up to `start` or further, and of the policies that it names.
-    pub async fn versions_of_expiry(&self, stream: &StreamName, start: Seq) -> Result<BTreeSet<u64>> {
-        let state = self.state().await?;
-        let is_near = start.0.max(1) <= state.expired.of(stream.as_str()).before;
-        let Some(&seq) = best_match(&state.expired_by, stream.as_str()).filter(|_| is_near) else {
-            return Ok(BTreeSet::new());
-        };
-        Ok(self
-            .version(seq)
-            .await?
-            .0
-            .before
-            .policies
-            .iter()
-            .filter_map(|binding| binding.seq)
-            .chain([seq])
-            .collect())
     }
 
     /// The positions of the versions that requested and erased a stream's events at `positions`.

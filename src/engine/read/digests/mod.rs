@@ -14,6 +14,7 @@ mod pieces;
 mod pins;
 mod proof;
 mod round;
+mod versions;
 
 use std::sync::{Arc, OnceLock};
 
@@ -32,7 +33,7 @@ use store::{
 
 pub use self::{
     fold::Chain,
-    proof::{ProofRequest, prove_stream, witnessed_key},
+    proof::{ProofRequest, event_before, prove_stream, witnessed_key},
     round::{Idle, Pass},
 };
 use super::{Reader, Scan, Values, search::Searcher, streams::has_keyed_events};

@@ -11,8 +11,9 @@ use proof::{
         Hash,
         checkpoint::Checkpoint,
         note::Note,
-        receipt::Receipt,
-        stream::{Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof},
+        stream::{
+            Digest, Neighbour, PAGE_EVENTS, Piece, ProvenDigest, StreamLink, StreamProof, check::Place,
+        },
     },
     retention::Removed,
     stream_name::StreamName,
@@ -37,7 +38,7 @@ const DIGESTS_MAX: usize = 10_000;
 /// About what a piece, a page's hash and a digest with its receipt take in an answer, and in memory before that.
 const PIECE_BYTES: usize = 400;
 const PAGE_BYTES: usize = 80;
-const DIGEST_BYTES: usize = 4 << 10;
+pub(super) const DIGEST_BYTES: usize = 4 << 10;
 
 /// Pieces that are hashed, and receipts that are made, at once.
 const READS_AT_ONCE: usize = 4;
@@ -55,6 +56,8 @@ pub struct ProofRequest {
     pub stream: StreamName,
     /// The range, as positions.
     pub positions: Range<Seq>,
+    /// Whether the stream has expired up to the range. An auditor may then ask for an earlier time than the range's start.
+    pub follows_expiry: bool,
     /// The time from which `every` counts; else that of the range's first digest.
     pub since_ms: Option<TimestampMs>,
     /// With witnesses, the proof has the newest digest of each period of this length.
@@ -65,11 +68,20 @@ pub struct ProofRequest {
     pub bytes_max: usize,
 }
 
-fn too_large() -> Error {
-    Error::new(
-        Code::Malformed,
-        "the proof would be too large: ask for a shorter range, or a larger \"every\"",
-    )
+/// `more` continues the advice.
+pub(super) fn too_large(more: &str) -> Error {
+    Error::new(Code::Malformed, format!("the proof would be too large: ask for a shorter range{more}"))
+}
+
+fn too_long() -> Error {
+    too_large(", or a larger \"every\"")
+}
+
+/// The stream's last event before the range of a proof.
+#[must_use]
+pub fn event_before(proof: &StreamProof) -> Option<Place> {
+    let of_base = proof.base.map(|base| Place { seq: base.last_seq, ms: base.last_ms });
+    proof.before.last().map(|neighbour| Place::of(&neighbour.leaf)).or(of_base)
 }
 
 impl Reader {
@@ -107,7 +119,7 @@ impl Reader {
             left.start = period_end.max(next.size.plus(1));
             chosen.extend(self.last_digest(stream, next.size..left.start)?);
             if chosen.len() > DIGESTS_MAX {
-                return Err(too_large());
+                return Err(too_long());
             }
         }
         chosen.sort_unstable();
@@ -210,12 +222,24 @@ pub async fn prove_stream(digests: &Digests, proofs: &Proofs, request: ProofRequ
         return Err(Error::new(Code::Conflict, why));
     }
     let range = start.min(last_at.size)..end.min(last_at.size);
-    let (of_read, sizes, start) = (request.clone(), range.clone(), last.start);
+    let mut proof = digests.links(&request.stream, &last, range.clone(), request.bytes_max).await?;
+    let (mut of_read, mut sizes, start) = (request.clone(), range, last.start);
+    if request.follows_expiry {
+        // Witnesses have to vouch for the silence between the last expired event and the horizon, too.
+        let before = event_before(&proof);
+        sizes.start = Seq(before.map_or(start, |before| before.seq + 1));
+        of_read.since_ms = request.since_ms.or(before.map(|before| before.ms));
+    }
+    let floor = sizes.start;
     let older =
         digests.read(move |reader, meter| reader.older_digests(&of_read, sizes.clone(), meter)).await?;
-    let bytes_max = request.bytes_max.checked_sub((older.len() + 1) * DIGEST_BYTES).ok_or_else(too_large)?;
-    let mut proof = digests.links(&request.stream, &last, range.clone(), bytes_max).await?;
-    let floors = [range.start].into_iter().chain(older.iter().map(|at| at.size.plus(1)));
+    let pages: usize = proof.pieces.iter().filter_map(|piece| piece.pages.as_ref()).map(Vec::len).sum();
+    if proof.pieces.len() * PIECE_BYTES + pages * PAGE_BYTES + (older.len() + 1) * DIGEST_BYTES
+        > request.bytes_max
+    {
+        return Err(too_long());
+    }
+    let floors = [floor].into_iter().chain(older.iter().map(|at| at.size.plus(1)));
     let older: Vec<_> = floors.zip(older.iter().copied()).collect();
     let prove = |(floor, at)| digests.proven_or_earlier(proofs, &request.stream, at, floor);
     let older: Vec<_> = stream::iter(older).map(prove).buffered(READS_AT_ONCE).try_collect().await?;
@@ -305,7 +329,7 @@ impl Digests {
             }
             bytes += PIECE_BYTES + piece.hashes.pages.len() * PAGE_BYTES;
             pieces.push((link, piece));
-            if bytes > bytes_max { Err(too_large()) } else { Ok(()) }
+            if bytes > bytes_max { Err(too_long()) } else { Ok(()) }
         };
         // If the links lead to the digest without a lost segment, the stream had no event there.
         let mut loss = None;
@@ -412,22 +436,8 @@ impl Digests {
         Ok(neighbours)
     }
 
-    /// Proves one of the ledger's own records in the same way as a digest.
-    ///
-    /// # Errors
-    /// As [`prove_stream`].
-    pub async fn proven_record(&self, proofs: &Proofs, seq: Seq) -> Result<ProvenDigest> {
-        let proven = self.proven_digest(proofs, DigestAt { size: seq, seq }).await?;
-        let checkpoint: Checkpoint = proven.receipt.parse::<Receipt>()?.checkpoint.text().parse()?;
-        if Some(checkpoint.origin()) == proofs.origin() {
-            return Ok(proven);
-        }
-        // An auditor need not have the keys from before a restore.
-        self.proven_digest(proofs, DigestAt { size: self.searcher.end(), seq }).await
-    }
-
     /// A digest under the checkpoint that witnesses cosigned in its time; else under the best one that there is now.
-    async fn proven_digest(&self, proofs: &Proofs, at: DigestAt) -> Result<ProvenDigest> {
+    pub(super) async fn proven_digest(&self, proofs: &Proofs, at: DigestAt) -> Result<ProvenDigest> {
         let covering = proofs.cosigned().all().into_iter().filter(|cosigned| at.seq < cosigned.signed.size);
         let current = covering.max_by_key(|cosigned| cosigned.by.len());
         let unkept = current.as_ref().map(|current| current.signed.size);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::extract::State;
+use engine::read::OnErased;
 use hyper::{StatusCode, http::request::Parts};
 use proof::{
     error::{Code, Result},
@@ -44,12 +45,13 @@ pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Par
 /// `GET /api/v1/proofs/streams/{stream}`
 ///
 /// # Errors
-/// 403 for a stream that the caller may not read; 404 without a digest; 409 for a range that begins before digests do.
+/// 400 for a proof that is too large; 403 for a stream that the caller may not read, or for an erased event without `proofs` or
+/// `erased=mark`; 404 without a digest; 409 for a range that begins before digests do; 410 for expired events.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let query = Query::parse(
             parts.uri.query(),
-            &["since", "until", "from", "to", "every", "under", "consistency"],
+            &["since", "until", "from", "to", "every", "under", "erased", "consistency"],
         )?;
         let asked = Asked {
             since: query.time("since")?,
@@ -58,6 +60,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
             to: query.number("to")?.map(Seq),
             every_secs: query.number("every")?.unwrap_or(EVERY_SECS_DEFAULT),
             under: query.number("under")?.map(Seq),
+            accepts_erased: query.on_erased()? == OnErased::Mark,
         };
         if asked.every_secs == 0 {
             return Err(Problem::new(Code::Malformed, "every is a number of seconds, at least 1"));

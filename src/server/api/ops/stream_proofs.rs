@@ -1,6 +1,6 @@
 //! Writes a stream's digest for a caller, and proves a range of the stream.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, fmt::Display, io, sync::Arc};
 
 use base::{
     access::{Need, Purpose, ReadKind, Scope},
@@ -11,19 +11,22 @@ use engine::{
     node::ask_for_digest,
     read::{
         Consistency,
-        digests::{Digests, ProofRequest, prove_stream},
+        digests::{Digests, ProofRequest, event_before, prove_stream},
     },
-    retention::Retainer,
 };
 use proof::{
     error::{Code, Error, Gone, Result},
-    proof::stream::Digest,
+    proof::stream::{Digest, ExpiryClaim},
+    retention::Horizon,
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
 
 use super::search;
 use crate::api::app::App;
+
+/// The most that the last digest's consistency proof takes in an answer.
+const HISTORY_BYTES: usize = 4 << 10;
 
 /// The parameters of a proof.
 pub struct Asked {
@@ -33,6 +36,8 @@ pub struct Asked {
     pub to: Option<Seq>,
     pub every_secs: u64,
     pub under: Option<Seq>,
+    /// Whether a caller who may not see retention records takes a proof without those of erasures.
+    pub accepts_erased: bool,
 }
 
 async fn open(
@@ -66,47 +71,78 @@ pub async fn prove(
     let ns = |ms: TimestampMs| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let by_time = searcher.positions(asked.since.map_or(0, ns)..asked.until.map_or(i64::MAX, ns)).await?;
     let start = by_time.start.max(asked.from.unwrap_or_default());
+    let positions = start..by_time.end.min(asked.to.unwrap_or(searcher.end())).max(start);
+    // The size of a proof is known only once it is made, so few are made at a time.
+    let turn = app.memory().long_page_turns.acquire().await.ok();
+    let (caller, live) = (searcher.caller().clone(), app.backend.live()?);
+    let (retainer, is_in_use) = (&live.retainer, live.retainer.is_in_use());
+    let digests = Digests::new(searcher).pinning(is_in_use.then(|| live.ingest.clone()));
+
+    // Retention records name other streams, so only a caller with `proofs` gets them.
+    let sees_versions = scope.admit(Need::Proofs).is_ok();
+    let mut versions = BTreeSet::new();
+    if is_in_use && (sees_versions || !asked.accepts_erased) {
+        versions = retainer.versions_of_erasures(&stream, positions.clone()).await?;
+    }
+    if !sees_versions && !versions.is_empty() {
+        let why = "the range has an erased event, and the record of its erasure is shown only with the grant proofs";
+        return Err(Error::new(Code::Forbidden, why).of_removal(Gone::Erased));
+    }
+    let state = if is_in_use { retainer.state().await? } else { Arc::default() };
+    let Horizon { before, time_ms } = state.expired.of(stream.as_str());
+    let follows_expiry = start.0.max(1) <= before;
+
+    // A proof is in memory twice while it is written out. Verifiers take four times the largest share.
+    let bytes_max = app.memory().size(Share::Exports) / 2;
     let request = ProofRequest {
-        stream,
-        positions: start..by_time.end.min(asked.to.unwrap_or(searcher.end())).max(start),
+        stream: stream.clone(),
+        positions,
+        follows_expiry,
         since_ms: asked.since,
         every_ms: asked.every_secs.saturating_mul(1_000),
         under: asked.under,
-        bytes_max: app.memory().size(Share::Exports) / 2,
+        bytes_max,
     };
-    // The size of a proof is known only once it is made, so few are made at a time.
-    let turn = app.memory().long_page_turns.acquire().await.ok();
-    let caller = searcher.caller().clone();
-    let live = app.backend.live()?;
-    let digests = Digests::new(searcher).pinning(live.retainer.is_in_use().then(|| live.ingest.clone()));
-    let versions = versions_for(&live.retainer, &scope, &request).await?;
     let mut proof = prove_stream(&digests, &live.proofs, request).await?;
-    for seq in versions {
-        proof.retention.push(digests.proven_record(&live.proofs, Seq(seq)).await?);
+    if let Some(last) = event_before(&proof).filter(|_| follows_expiry) {
+        let of_expiry =
+            if sees_versions { retainer.versions_of_expiry(&state, &stream, last).await? } else { None };
+        proof.expired = of_expiry.is_none().then_some(ExpiryClaim::new(before, time_ms));
+        versions.extend(of_expiry.into_iter().flatten());
     }
-    let json = caller.run(move || serde_json::to_vec(&proof)).await?;
-    let json =
-        json.map_err(|error| Error::new(Code::Internal, format!("building the answer failed: {error}")))?;
-    let reservation = app.memory().reserve(Share::Exports, json.capacity()).await?;
+
+    let measure = move || {
+        let mut length = Length(0);
+        serde_json::to_writer(&mut length, &proof).map(|()| (proof, length.0))
+    };
+    let (mut proof, own_bytes) = caller.run(measure).await?.map_err(unwritable)?;
+    let version_bytes = digests.bytes_of_versions(&versions, bytes_max.saturating_sub(own_bytes)).await?;
+    let bytes = own_bytes + version_bytes + HISTORY_BYTES;
+    let mut reservation = app.memory().reserve(Share::Exports, bytes + version_bytes).await?;
+    digests.add_versions(&live.proofs, &mut proof, &versions).await?;
+    let write = move || {
+        let mut json = Vec::with_capacity(bytes);
+        serde_json::to_writer(&mut json, &proof).map(|()| json)
+    };
+    let json = caller.run(write).await?.map_err(unwritable)?;
     drop(turn);
-    Ok(attach(json.into(), reservation))
+    Ok(attach(json.into(), reservation.split(bytes)))
 }
 
-/// The retention records that account for what a range lacks. They name other streams, so only a caller with `proofs` gets them.
-async fn versions_for(retainer: &Retainer, scope: &Scope, request: &ProofRequest) -> Result<BTreeSet<u64>> {
-    if !retainer.is_in_use() {
-        return Ok(BTreeSet::new());
+fn unwritable(error: impl Display) -> Error {
+    Error::new(Code::Internal, format!("building the answer failed: {error}"))
+}
+
+/// Counts what is written to it.
+struct Length(usize);
+
+impl io::Write for Length {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
     }
-    let of_erasures = retainer.versions_of_erasures(&request.stream, request.positions.clone()).await?;
-    if scope.admit(Need::Proofs).is_ok() {
-        return Ok(
-            &of_erasures | &retainer.versions_of_expiry(&request.stream, request.positions.start).await?
-        );
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
-    let why =
-        "the range has an erased event, and the record of its erasure is shown only with the grant proofs";
-    of_erasures
-        .is_empty()
-        .then_some(of_erasures)
-        .ok_or_else(|| Error::new(Code::Forbidden, why).of_removal(Gone::Erased))
 }
