@@ -7,6 +7,12 @@
 
 const READING = ['read-only', 'read-write', 'admin', 'evidence'];
 
+/** @type {(grants: string[], rights: string[]) => string[]} */
+const prefixesOf = (grants, rights) => grants.flatMap((grant) => {
+  const [right, ...prefix] = grant.split('@');
+  return rights.includes(right) ? [new URLSearchParams(`prefix=${prefix.join('@')}`).get('prefix') ?? ''] : [];
+});
+
 /** The answer of `GET /api/v1/access/me`. */
 export class Access {
   /** @param {{ authentication: boolean, name: string | null, grants: string }} me */
@@ -15,10 +21,9 @@ export class Access {
     this.needsKey = authentication;
     this.name = name;
     /** The prefixes that may be read. */
-    this.prefixes = all.flatMap((grant) => {
-      const [right, ...prefix] = grant.split('@');
-      return READING.includes(right) ? [new URLSearchParams(`prefix=${prefix.join('@')}`).get('prefix') ?? ''] : [];
-    });
+    this.prefixes = prefixesOf(all, READING);
+    /** The prefixes whose streams may be proven by their digests. */
+    this.evidencePrefixes = prefixesOf(all, ['evidence']);
     this.mayMonitor = all.includes('monitor') || all.includes('admin');
     this.mayVerify = all.includes('proofs') || this.mayRead('');
   }
@@ -26,6 +31,11 @@ export class Access {
   /** Whether every key with this prefix may be read. @param {string} prefix */
   mayRead(prefix) {
     return this.prefixes.some((own) => prefix.startsWith(own));
+  }
+
+  /** Whether a record can be verified. @param {string | undefined} stream Its stream, if it is an event. */
+  mayVerifyIn(stream) {
+    return this.mayVerify || (stream !== undefined && this.evidencePrefixes.some((own) => `${stream}/`.startsWith(own)));
   }
 
   /** The views that have something to show. The page opens on the first. */

@@ -7,11 +7,13 @@
  * @module
  */
 
+import { checkEvent } from '../src/digest-reads.js';
 import { Expired, Undecided, VerificationError } from '../src/errors.js';
 import { NoKeyProofs, ProvenKeys } from '../src/key-proofs.js';
 import { inBrowser } from '../src/memory.js';
 import { Checkpoint, UnknownSigner } from '../src/proof/note.js';
-import { NotCovered, Verifier } from '../src/verifying.js';
+import { streamOf } from '../src/streams.js';
+import { DigestNotSigned, NotCovered, Verifier } from '../src/verifying.js';
 import { element, fill } from './elements.js';
 import { linkTo } from './place.js';
 import { provenance } from './provenance.js';
@@ -22,10 +24,20 @@ import { count, counted } from './units.js';
 /** @import { Record } from '../src/records.js' */
 /** @import { Server } from './server.js' */
 
-/** @typedef {{ verifier: Verifier, keys: ProvenKeys }} Checker */
+/**
+ * @typedef {{ verifier: Verifier, keys: ProvenKeys }} Checker
+ *
+ * @typedef {object} Findings
+ * @property {Element[]} items A list item for each.
+ * @property {Checkpoint} [checkpoint] What they are proven under, if not the newest.
+ * @property {Record['erased']} [mark] Stands in for the value.
+ */
 
 /** @type {Checker | undefined} It remembers what it has seen proven. */
 let checker;
+
+/** @type {WeakMap<Record, string>} Why a record's erasure is only the node's word. */
+const claims = new WeakMap();
 
 /** As all of the page's reads: also where nobody leads. */
 const consistency = 'stale';
@@ -39,20 +51,50 @@ const consistency = 'stale';
  */
 export function prove(server, record, verdict) {
   return judge(server, verdict, record.seq + 1, async (by) => {
+    const stream = streamOf(record);
+    const has = element('li', {}, `Record ${count(record.seq)} has this key, ${record.erased ? 'a value with this hash' : 'this value'} and this time, at this position.`);
+    if (stream !== undefined && !server.access.mayVerify) {
+      const checkpoint = await checkEvent({ get: (path) => server.get(path), post: (path) => server.post(path) }, by.verifier, stream, record);
+      return { items: [has, ...erasure(record), ...byDigest(record, stream)], checkpoint, mark: record.erased };
+    }
     await by.verifier.checkRecords([record], true);
-    return [
-      element('li', {}, `Record ${count(record.seq)} has this key, ${record.erased ? 'a value with this hash' : 'this value'} and this time, at this position.`),
-      ...(record.erased === null ? [] : [
-        element('li', {}, `The ledger has the erasure request ${record.erased.request}, and that request names this record.`),
-        element('li', {}, element('strong', {}, 'Not proven: '), 'that the erasure kept to its notice and to holds. “scribe verify” checks that.'),
-      ]),
+    const items = [
+      has,
+      ...erasure(record),
       ...(await standing(by, record)),
       ...(record.claimedSender === null ? [] : [
         element('li', {}, element('strong', {}, 'Not proven: '), 'that ', readableText(record.claimedSender), ' sent it. Evidence with stream digests proves senders.'),
       ]),
     ];
+    return { items, mark: record.erased };
   });
 }
+
+/** @param {(Element | string)[]} what */
+const onTrust = (...what) => element('li', {}, element('strong', {}, 'Taken on trust: '), ...what);
+
+/** @param {Record} record */
+function erasure(record) {
+  if (record.erased === null) return [];
+  const { request, isProven } = record.erased;
+  if (!isProven) return [onTrust(`that request ${request} erased the value. The node could be withholding it: ${claims.get(record)}.`)];
+  return [
+    element('li', {}, `The ledger has the erasure request ${request}. That request names this record, waited for its notice and met no hold.`),
+    onTrust('that the operator left no hold out of the retention records. “scribe verify” of the archive checks that.'),
+  ];
+}
+
+/**
+ * What a digest has shown, and what it rests on.
+ *
+ * @param {Record} event
+ * @param {string} stream
+ */
+const byDigest = ({ claimedSender }, stream) => [
+  ...(claimedSender === null ? [] : [element('li', {}, 'The ledger has recorded ', readableText(claimedSender), ' as its sender.')]),
+  onTrust(`that the signed digest of stream ${stream} is true. Evidence with witnesses shows when it was first seen.`),
+  element('li', {}, element('strong', {}, 'Not proven: '), 'anything about the stream’s other events, or about events that have expired.'),
+];
 
 /**
  * Checks that a key has no value, now or as of record `at`, and shows the verdict.
@@ -66,10 +108,11 @@ export function proveAbsence(server, key, at, verdict) {
   return judge(server, verdict, at === undefined ? 0 : at + 1, async ({ keys }) => {
     const { leaf, size } = await keys.newest(key, { at, consistency });
     if (leaf?.valueCommit) throw new Error(`The key has a value, in record ${count(leaf.seq)}. It was written meanwhile, or the node’s list omits it.`);
-    return [
+    const items = [
       ...byKeyMap(size, 'This exact key is absent: ', ...(leaf ? [linkOf(leaf), ' deletes it.'] : ['it was never written.'])),
       element('li', {}, element('strong', {}, 'Not proven: '), 'that no other key has this prefix.'),
     ];
+    return { items };
   });
 }
 
@@ -77,23 +120,29 @@ export function proveAbsence(server, key, at, verdict) {
  * @param {Server} server
  * @param {Element} verdict
  * @param {number} size What is checked lies among so many records.
- * @param {(by: Checker) => Promise<Element[]>} check Gives a list item for each finding.
+ * @param {(by: Checker) => Promise<Findings>} check
  */
 async function judge(server, verdict, size, check) {
-  const get = async (/** @type {string} */ path) => (await server.get(path)).body;
+  const get = async (/** @type {string} */ path, headers = {}) => (await server.get(path, headers)).body;
   if (!checker) {
-    const verifier = new Verifier({ get, pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)), keys: [], storage: inBrowser });
+    const verifier = new Verifier({
+      get,
+      pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
+      keys: [],
+      storage: inBrowser,
+      onClaim: (record, why) => claims.set(record, why),
+      lacksProofs: !server.access.mayVerify,
+    });
     checker = { verifier, keys: new ProvenKeys(get, verifier) };
   }
   const before = remembered();
   verdict.setAttribute('data-state', 'asking');
   fill(verdict, 'Checking…');
   try {
-    const findings = await check(checker);
-    const checkpoint = await checker.verifier.checkGrowth();
+    const { items, mark, checkpoint = await checker.verifier.checkGrowth() } = await check(checker);
     const more = await provenance(server, checker.verifier, checkpoint, size);
-    verdict.setAttribute('data-state', 'well');
-    fill(verdict, ...proven([...findings, ...more], checkpoint, before));
+    verdict.setAttribute('data-state', mark && !mark.isProven ? 'warned' : 'well');
+    fill(verdict, element('strong', {}, headline(mark)), ...proven([...items, ...more], checkpoint, before));
   } catch (error) {
     showFailure(verdict, error);
   }
@@ -157,11 +206,17 @@ function reason(error) {
     return 'The proof needs an event that has expired, says the node. If this record is still there after a reload, the checkpoint that this browser saved ends among expired events: check the ledger with “scribe verify”, then clear this site’s data.';
   }
   if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
-  if (error instanceof UnknownSigner) {
+  if (error instanceof UnknownSigner || error instanceof DigestNotSigned) {
     return 'No key that this browser trusts has signed the checkpoint. Either the member is new or it is an impostor: check its key, then clear this site’s data.';
   }
   if (error instanceof VerificationError) return `${error.why[0].toUpperCase()}${error.why.slice(1)}.`;
   return error instanceof Error ? error.message : String(error);
+}
+
+/** @param {Findings['mark']} mark */
+function headline(mark) {
+  if (!mark) return 'Verified in this browser';
+  return mark.isProven ? 'Verified in this browser, without its value: that was erased on request' : 'Verified only in part: the value is missing, and its erasure is not proven';
 }
 
 /**
@@ -173,12 +228,12 @@ function proven(findings, { origin, size, note }, before) {
   const known = before.get(origin);
   const others = [...before.keys()].filter((name) => name !== origin);
   return [
-    element('strong', {}, 'Verified in this browser'),
     element('ul', {},
       ...findings,
-      element('li', {}, `The ledger has ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
+      element('li', {}, `The ledger ${size < (known ?? 0) ? 'had' : 'has'} ${counted(size, 'record')} under a checkpoint that a key of ${note.split('\n')[0]} signed.`),
       element('li', {}, known === undefined
         ? 'This browser has not seen this ledger before. The node’s signing keys are trusted on first use, and saved with the checkpoint.'
+        : size < known ? `That checkpoint is of the same history as the one that this browser saved, with ${counted(known, 'record')}.`
         : `The ledger has only grown since this browser last saw it, with ${counted(known, 'record')}.`),
       others.length > 0 && known === undefined && element('li', {}, `Another ledger was here before: ${others.join(', ')}.`),
     ),

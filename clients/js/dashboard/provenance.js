@@ -61,7 +61,7 @@ async function retiredKeys(server, verifier, checkpoint) {
   const retired = await listAt(server, '/api/v1/keys', 'retired');
   if (retired.length === 0) return [];
   // The checkpoint may be the remembered one, which other members have signed by now.
-  const fresh = new TextDecoder().decode((await server.get('/checkpoint')).body);
+  const fresh = verifier.lacksProofs ? checkpoint.note : new TextDecoder().decode((await server.get('/checkpoint')).body);
   const notes = [checkpoint.note, ...(parseNote(fresh).text === parseNote(checkpoint.note).text ? [fresh] : [])];
   const signers = [];
   for (const key of verifier.keys) {

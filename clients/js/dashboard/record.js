@@ -4,9 +4,10 @@
  * @module
  */
 
-import { Expired, Removed, VerificationError } from '../src/errors.js';
+import { Erased, Expired, Removed, VerificationError } from '../src/errors.js';
 import { keyPath, readRecord, Record, withQuery } from '../src/records.js';
 import { fromBase64, toHex, toUtf8 } from '../src/proof/hash.js';
+import { streamOf } from '../src/streams.js';
 import { element, fill, part, save, say, time } from './elements.js';
 import { indented } from './indented.js';
 import { parseJson } from './json.js';
@@ -39,7 +40,7 @@ export function beginRecord(server) {
     fill(part('record-verdict'), verdict);
     try {
       const value = isDelete || erased ? null : await wholeValue(server, shown);
-      await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender, erased }), verdict);
+      await prove(server, new Record(seq, key, value, timestampMs, { claimedSender: sender, erased: erased && { ...erased } }), verdict);
     } catch (error) {
       showFailure(verdict, error);
     }
@@ -74,11 +75,11 @@ export async function showRecord(server) {
     const size = row.isDelete ? 'deletes the key' : row.erased ? 'value erased' : `puts ${bytes(row.valueBytes ?? 0)}`;
     fill(part('record-about'), `${size}, written `, time(row.timestampMs));
     if (!row.erased) part('record-about').append(' · ', element('a', { href: linkTo('keys', { at: seq }) }, 'all keys as of this record'));
-    const [, stream, position] = /^([\w.-]+)\/([0-9a-f]{16})$/.exec(textOf(row.key) ?? '') ?? [];
-    if (Number.parseInt(position, 16) === seq) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
+    const stream = streamOfRow(row);
+    if (stream !== undefined) part('record-about').append(' · ', element('a', { href: linkTo('search', { stream, around: seq }) }, 'surrounding events'));
     if (row.sender !== null) {
       const link = senderLink(row.sender, { stream, filter: `sender=${row.sender}` });
-      fill(part('record-sender'), 'Sent by ', link, ', says the node: the record’s proof does not cover its sender.');
+      fill(part('record-sender'), 'Sent by ', link, server.access.mayVerify ? ', says the node: the record’s proof does not cover its sender.' : ', says the node.');
     }
     await Promise.all([showValue(server, row, question), listVersions(server, row, question)]);
   } catch (error) {
@@ -99,7 +100,7 @@ async function find(server, seq) {
     listed = page.records.length > 0 ? rowOf(page.records[0]) : undefined;
   }
   // A list skips expired events and the ledger's hidden records, and whoever may read only some keys is given records one by one.
-  const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq);
+  const row = listed && listed.seq <= seq ? listed : await findAlone(server, seq).catch((error) => findMarked(server, seq, error));
   if (row.seq !== seq) throw new VerificationError(`it was asked for record ${count(seq)} and gave record ${count(row.seq)}`);
   return row;
 }
@@ -115,6 +116,25 @@ async function findAlone(server, seq) {
 }
 
 /**
+ * An erased event of a customer. Only a list has its mark, and such a key lists only its own prefixes.
+ *
+ * @param {Server} server
+ * @param {number} seq
+ * @param {unknown} refusal
+ * @returns {Promise<Row>}
+ */
+async function findMarked(server, seq, refusal) {
+  for (const prefix of refusal instanceof Erased ? server.access.evidencePrefixes : []) {
+    const page = await server.json(withQuery('/api/v1/records', { prefix: prefix || undefined, from: seq, to: seq + 1, keys_only: 'true', erased: 'mark', consistency: 'stale' }));
+    if (page.records.length > 0) return rowOf(page.records[0]);
+  }
+  throw refusal;
+}
+
+/** @param {Row} row */
+const streamOfRow = ({ seq, key }) => streamOf({ seq, keyText: textOf(key) ?? '' });
+
+/**
  * @param {Server} server
  * @param {Row} row
  * @param {number} question
@@ -123,18 +143,22 @@ async function showValue(server, row, question) {
   const value = row.isDelete || row.erased ? undefined : await valueOf(server, row, SHOWN_BYTES_MAX);
   if (question !== asked) return;
   if (value) writeValue(value, row);
-  if (row.erased) writeMark(row.erased);
+  if (row.erased) writeMark(row.erased, server.access.mayRead(''));
   // Not before, so that what is verified is what one sees.
   part('record-actions').hidden = false;
-  part('record-verify').hidden = !server.access.mayVerify;
+  part('record-verify').hidden = !server.access.mayVerifyIn(streamOfRow(row));
   part('record-save').hidden = row.isDelete || row.erased !== null;
 }
 
-/** @param {NonNullable<Row['erased']>} mark */
-function writeMark({ request, valueSha256 }) {
+/**
+ * @param {NonNullable<Row['erased']>} mark
+ * @param {boolean} mayReadRequest
+ */
+function writeMark({ request, valueSha256 }, mayReadRequest) {
+  const name = `request ${request}`;
   fill(part('record-value'), element('div', { class: 'verdict' }, element('div', {},
-    element('strong', {}, 'The value was erased'),
-    element('p', {}, 'The node names ', element('a', { href: linkTo('record', { seq: request }) }, `request ${request}`), '. The value’s SHA-256 remains: ', element('code', {}, toHex(valueSha256))),
+    element('strong', {}, 'The node says that the value was erased'),
+    element('p', {}, 'It names ', mayReadRequest ? element('a', { href: linkTo('record', { seq: request }) }, name) : name, '. The value’s SHA-256 remains: ', element('code', {}, toHex(valueSha256))),
   )));
 }
 
@@ -219,8 +243,8 @@ function complain(into, error) {
   if (isRefuted(error)) showFailure(box, error);
   else if (error instanceof Removed) {
     fill(box,
-      element('strong', {}, error instanceof Expired ? 'The event has expired' : 'The value was erased'),
-      element('p', {}, `The node says that ${error.detail}. “scribe verify” checks that a policy or a request covers each removal; this page does not.`),
+      element('strong', {}, `The node says that ${error instanceof Expired ? 'the event has expired' : 'the value was erased'}`),
+      element('p', {}, `Its answer: ${error.detail}. “scribe verify” checks that a policy or a request covers each removal; this page does not.`),
     );
   }
   fill(into, box);

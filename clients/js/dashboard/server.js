@@ -86,13 +86,39 @@ export class Server {
    * @param {string} path
    * @param {{ [name: string]: string }} [headers]
    * @param {AbortSignal} [signal] Ends the request, instead of the usual timeout.
-   * @returns {Promise<{ headers: Headers, body: Uint8Array }>}
+   * @returns {Promise<{ status: number, headers: Headers, body: Uint8Array }>}
    */
-  async get(path, headers = {}, signal = undefined) {
+  get(path, headers = {}, signal = undefined) {
+    return this.#ask('GET', path, headers, signal);
+  }
+
+  /**
+   * Asks the ledger for a stream's digest, which is all that the page ever has written. Throws as {@link get} does.
+   *
+   * @param {string} path
+   */
+  async post(path) {
+    try {
+      return await this.#ask('POST', path, {});
+    } catch (error) {
+      if (!(error instanceof ServerError && error.status === 429)) throw error;
+      // A key gets one digest a second.
+      await new Promise((resolve) => setTimeout(resolve, 1_000));
+      return this.#ask('POST', path, {});
+    }
+  }
+
+  /**
+   * @param {string} method
+   * @param {string} path
+   * @param {{ [name: string]: string }} headers
+   * @param {AbortSignal} [signal]
+   */
+  async #ask(method, path, headers, signal) {
     // An idle tab must not fill the audit log with an expired key.
     if (this.#rejection) throw this.#rejection;
-    const response = await this.#send(path, headers, signal ?? this.timeout());
-    if (response.ok) return { headers: response.headers, body: response.body };
+    const response = await this.#send(path, headers, signal ?? this.timeout(), method);
+    if (response.ok) return response;
     const refused = refusal(response);
     if (refused.status === 401) {
       if (this.#key !== undefined) this.#rejection = refused;
@@ -106,12 +132,12 @@ export class Server {
    * @param {{ [name: string]: string }} headers
    * @param {AbortSignal} signal
    */
-  async #send(path, headers, signal) {
+  async #send(path, headers, signal, method = 'GET') {
     // The first keeps the browser from asking for a password in a window of its own.
     const sent = { 'x-requested-with': 'XMLHttpRequest', ...headers };
     if (this.#key !== undefined) Object.assign(sent, { authorization: `Bearer ${this.#key}` });
     try {
-      const response = await fetch(path, { headers: sent, cache: 'no-store', signal });
+      const response = await fetch(path, { method, headers: sent, cache: 'no-store', signal });
       return { ok: response.ok, status: response.status, headers: response.headers, body: new Uint8Array(await response.arrayBuffer()) };
     } catch (error) {
       throw new NoAnswer('the node does not answer', { cause: error });

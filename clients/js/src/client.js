@@ -101,6 +101,7 @@ export class Client {
   #digests;
   #maxAgeMs;
   #hasWarned = false;
+  #hasWarnedOfClaim = false;
 
   /**
    * @param {string | string[]} [servers] Where its nodes are, `http://HOST:PORT` or `https://…`: one, several with commas
@@ -129,9 +130,9 @@ export class Client {
     this.#maxAgeMs = maxAgeMs;
     if (apiKey !== undefined) this.#headers.authorization = `Bearer ${apiKey.trim()}`;
     if (verify) {
-      const get = async (/** @type {string} */ path) => (await this.#call({ method: 'GET', path })).body;
+      const get = async (/** @type {string} */ path, headers = {}) => (await this.#call({ method: 'GET', path, headers })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
-      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state });
+      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, onClaim: (record, why) => this.#reportClaim(record, why) });
       if (complete) this.#proven = new ProvenKeys(get, this.#verifier, maxAgeMs);
       if (policy) this.#receipt = `witnesses=${policy.count}`;
     }
@@ -343,6 +344,16 @@ export class Client {
     if (closed === false || this.#hasWarned) return;
     this.#hasWarned = true;
     console.warn(`scribe-ledger: ${why}. Pass closed: true to make this an error, or closed: false to accept it.`);
+  }
+
+  /**
+   * @param {Record} record
+   * @param {string} why
+   */
+  #reportClaim({ seq }, why) {
+    if (this.#hasWarnedOfClaim) return;
+    this.#hasWarnedOfClaim = true;
+    console.warn(`scribe-ledger: only the server says that the value of record ${seq} was erased: ${why}. Such records have erased.isProven === false.`);
   }
 
   /**

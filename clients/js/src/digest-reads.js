@@ -1,30 +1,32 @@
 /**
  * Reads of a stream for `digests: true`: the events of a range and their senders, proven by one digest of the stream.
  *
- * The digest is a record, and is proven like any other, so keys, witnesses and the remembered checkpoint apply. Without a
- * digest there is no answer.
+ * The digest is a record, so keys, witnesses and the remembered checkpoint apply. Without a digest there is no answer. The grant
+ * `evidence` suffices.
  *
  * @module
  */
 
-import { ServerError, Undecided, VerificationError } from './errors.js';
+import { proveVersions } from './erasures.js';
+import { Erased, Expired, ServerError, Undecided, VerificationError } from './errors.js';
 import { toUtf8 } from './proof/hash.js';
 import { Receipt } from './proof/receipt.js';
 import { RangeCheck } from './proof/stream-range.js';
 import { digestKey, parseDigest } from './proof/stream.js';
 import { leafOf, readJson, Record, RETENTION_KEY, withQuery, withSender } from './records.js';
-import { readPages } from './stream-reads.js';
-import { containing, digestsPath } from './streams.js';
+import { firstPage, readPages } from './stream-reads.js';
+import { containing, digestsPath, Selection } from './streams.js';
+import { DigestNotSigned } from './verifying.js';
 
+/** @import { Checkpoint } from './proof/note.js' */
 /** @import { Digest } from './proof/stream.js' */
 /** @import { Get, Reading } from './stream-reads.js' */
-/** @import { Selection } from './streams.js' */
 /** @import { Verifier } from './verifying.js' */
 
 /**
  * @typedef {{ get: Get, post: Get }} Requests
- * @typedef {{ proof: any, digest: Digest, record: Record, versions: Record[] }} Offer A server's proof with its last digest and
- *   its retention records, unverified. An API key with a prefix cannot read requests to erase in any other way.
+ * @typedef {{ proof: any, digest: Digest, record: Record, receipt: Receipt, versions: Record[] }} Offer A server's proof with its last
+ *   digest and its retention records, unverified. An API key with a prefix cannot read requests to erase in any other way.
  */
 
 /**
@@ -35,13 +37,95 @@ import { containing, digestsPath } from './streams.js';
  * @param {Reading} reading
  * @returns {AsyncGenerator<Record, void, undefined>}
  */
-export async function* readByDigest(requests, verifier, { wanted, contains, limit, maxAgeMs, onOpenRange }) {
-  const { proof, digest, record, versions } = await findDigest(requests, verifier, wanted, await verifier.currentSize(maxAgeMs));
-  await verifier.checkRecords([record], true);
+export async function* readByDigest(requests, verifier, reading) {
+  try {
+    yield* readRange(requests, verifier, reading);
+  } catch (error) {
+    if (!(error instanceof Expired)) throw error;
+    const judged = await judgeExpiry(requests, verifier, reading).catch((failure) => {
+      if (!(failure instanceof ServerError)) throw failure;
+    });
+    throw judged ?? error;
+  }
+}
+
+/**
+ * Checks one event and its sender, and gives the checkpoint that shows its digest.
+ *
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {string} stream
+ * @param {Record} event
+ */
+export async function checkEvent(requests, verifier, stream, event) {
+  const wanted = new Selection(stream, { start: event.seq, end: event.seq + 1 });
+  const get = (/** @type {string} */ path) => requests.get(event.erased ? marked(path) : path);
+  const { proof, versions, check, checkpoint } = await proveRange({ ...requests, get }, verifier, wanted);
+  const entry = await entryOf(event);
+  await withEvidence(verifier, { proof, events: [event] }, () => {
+    check.push(entry);
+    check.finish();
+  });
+  await verifier.checkErasures([event], versions);
+  return checkpoint;
+}
+
+/**
+ * The error of a read that has met its stream's expired events. It says whether retention records excuse them.
+ *
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {Reading} reading
+ */
+async function judgeExpiry(requests, verifier, { wanted: { stream, start }, maxAgeMs }) {
+  const { expiredBefore: before } = await firstPage(requests.get, new Selection(stream, {}), { limit: 1 });
+  if (before <= start) return undefined;
+  const { proof, versions, check } = await proveRange(requests, verifier, new Selection(stream, { start: before, end: before }), maxAgeMs);
+  await withEvidence(verifier, { proof }, () => check.finish());
+  const excuse = check.before && (await proveVersions(verifier, versions)).excuseExpiry(stream, check.before, Date.now());
+  const unshown = verifier.lacksProofs ? 'an API key without the grant proofs gets no retention records' : 'it shows no retention records that cover them';
+  const doubt = excuse?.isCovered ? excuse.doubt : unshown;
+  const what = `events of stream ${stream} before position ${before} have expired`;
+  const detail = `${doubt ? `only the server says that ${what} (${doubt})` : what}: read the rest with start: ${before}`;
+  return Object.assign(new Expired(410, 'expired', detail), { before, isProven: !doubt });
+}
+
+/**
+ * A proof whose digest is the ledger's, and a check that is ready for the range's first event.
+ *
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {Selection} wanted
+ * @param {number} [maxAgeMs]
+ * @returns {Promise<Offer & { check: RangeCheck, checkpoint: Checkpoint }>}
+ */
+async function proveRange(requests, verifier, wanted, maxAgeMs) {
+  const size = await verifier.sizeForDigest(maxAgeMs);
+  let offer = await findDigest(requests, verifier, wanted, size);
+  let checkpoint;
+  for (const wait = verifier.patience(); !checkpoint; ) {
+    try {
+      checkpoint = await verifier.checkDigest(offer.record, offer.receipt);
+    } catch (error) {
+      if (!(error instanceof DigestNotSigned && (await wait()))) throw error;
+      offer = await awaitDigest(requests.get, verifier, wanted, size);
+    }
+  }
+  const { proof, digest } = offer;
   if (wanted.start < digest.start && wanted.sinceMs < digest.startMs) {
     throw new Undecided(`digests cover the events from record ${digest.start} on: start there, or read without digests: true`);
   }
-  const check = await withEvidence(verifier, { proof }, () => new RangeCheck(proof, digest, wanted));
+  return { ...offer, checkpoint, check: await withEvidence(verifier, { proof }, () => new RangeCheck(proof, digest, wanted)) };
+}
+
+/**
+ * @param {Requests} requests
+ * @param {Verifier} verifier
+ * @param {Reading} reading
+ * @returns {AsyncGenerator<Record, void, undefined>}
+ */
+async function* readRange(requests, verifier, { wanted, contains, limit, maxAgeMs, onOpenRange }) {
+  const { proof, digest, versions, check } = await proveRange(requests, verifier, wanted, maxAgeMs);
   if (wanted.hasEnd && !closes(digest, wanted)) onOpenRange();
 
   const matches = containing(contains);
@@ -81,6 +165,17 @@ async function findDigest({ get, post }, verifier, wanted, size) {
   const known = wanted.hasEnd ? await fetchOffer(get, verifier, wanted) : undefined;
   if (known && closes(known.digest, wanted)) return known;
   await post(digestsPath(wanted.stream)).catch(refuse);
+  return awaitDigest(get, verifier, wanted, size);
+}
+
+/**
+ * @param {Get} get
+ * @param {Verifier} verifier
+ * @param {Selection} wanted
+ * @param {number} size
+ * @returns {Promise<Offer>}
+ */
+async function awaitDigest(get, verifier, wanted, size) {
   const wait = verifier.patience();
   for (;;) {
     const offer = await fetchOffer(get, verifier, wanted);
@@ -100,7 +195,7 @@ async function findDigest({ get, post }, verifier, wanted, size) {
  * @returns {Promise<Offer | undefined>}
  */
 async function fetchOffer(get, verifier, wanted) {
-  const answer = await get(withQuery(digestsPath(wanted.stream), wanted.query)).catch((error) => {
+  const answer = await fetchProof(get, withQuery(digestsPath(wanted.stream), wanted.query)).catch((error) => {
     return error instanceof ServerError && error.type === 'not-found' ? undefined : refuse(error);
   });
   if (!answer) return undefined;
@@ -108,13 +203,28 @@ async function fetchOffer(get, verifier, wanted) {
   return withEvidence(verifier, { proof }, () => {
     const { value, receipt } = Object(Array.isArray(proof.digests) && proof.digests.at(-1));
     if (typeof value !== 'string' || typeof receipt !== 'string') throw new VerificationError('the proof has no digest');
-    const [digest, { leaf }] = [parseDigest(value), Receipt.parse(receipt)];
+    const [digest, parsed] = [parseDigest(value), Receipt.parse(receipt)];
+    const { leaf } = parsed;
     if (digest.stream !== wanted.stream) throw new VerificationError('the digest is that of another stream');
     if (digest.size > leaf.seq || digest.timeMs > leaf.timestampMs) throw new VerificationError('the digest covers records that were written after it');
     const versions = Array.isArray(proof.retention) ? proof.retention.map(readVersion) : [];
-    return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs), versions };
+    return { proof, digest, record: new Record(leaf.seq, digestKey(digest), toUtf8(value), leaf.timestampMs), receipt: parsed, versions };
   });
 }
+
+/**
+ * Without the grant `proofs`, a range with an erased event is proven only on request. Release 0.1.2 refuses that request as malformed.
+ *
+ * @param {Get} get
+ * @param {string} path
+ */
+const fetchProof = (get, path) => get(path).catch((refusal) => {
+  if (!(refusal instanceof Erased)) throw refusal;
+  return get(marked(path)).catch((error) => Promise.reject(error instanceof ServerError && error.status === 400 ? refusal : error));
+});
+
+/** @param {string} path */
+const marked = (path) => `${path}${path.includes('?') ? '&' : '?'}erased=mark`;
 
 /** @param {unknown} item */
 function readVersion(item) {

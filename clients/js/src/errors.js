@@ -42,14 +42,22 @@ export class PreconditionFailed extends ServerError {
   name = 'PreconditionFailed';
 }
 
-/** The server says that retention has removed what the call needs. That is no sign of tampering, and not proven. */
+/** The server says that retention has removed what the call needs. That is no sign of tampering, and only its word unless `isProven`. */
 export class Removed extends ServerError {
   name = 'Removed';
+  /** Whether the ledger's retention records show that the removal kept to the rules. */
+  isProven = false;
 }
 
 /** An event has expired that the call asks for, or that its proof needs. */
 export class Expired extends Removed {
   name = 'Expired';
+  /**
+   * With `digests`: the position from which the stream can be read. If `isProven`, all its earlier events have expired.
+   *
+   * @type {number | undefined}
+   */
+  before;
 }
 
 /** A value was erased, and the call cannot give its mark instead. */

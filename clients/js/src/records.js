@@ -23,12 +23,13 @@ const VALUE_BYTES_MAX = 64 << 20;
 export const RETENTION_KEY = '\0scribe\0retention';
 
 /**
- * The mark that stands in for an erased value. With `verify`, the hash is proven, and so is that the ledger has this request and
- * that it names the record. Only `scribe verify` and evidence also check its notice and holds.
+ * The mark that stands in for an erased value. With `verify`, the hash is proven.
  *
  * @typedef {object} Erasure
  * @property {number} request The position of the request.
  * @property {Uint8Array} valueSha256
+ * @property {boolean} isProven Whether the ledger's retention records show that the request named the record, waited for its notice
+ *   and met no hold. Otherwise the erasure is the server's word, and the value may be withheld.
  */
 
 /** One record of the ledger: a version of a key. */
@@ -288,7 +289,7 @@ export function readRecord(document, { key, valueIsText = false } = {}) {
  */
 function readErasure({ request, value_sha256: hash }) {
   if (!isUnsigned(request) || typeof hash !== 'string' || !/^[0-9a-f]{64}$/.test(hash)) throw new TypeError('its mark of an erasure is invalid');
-  return { request, valueSha256: Uint8Array.from(hash.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)) };
+  return { request, valueSha256: Uint8Array.from(hash.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16)), isProven: false };
 }
 
 /** The records of a watch, from server-sent events, however the stream is cut. */

@@ -127,7 +127,7 @@ export async function* readPages(get, wanted, query, first) {
 }
 
 /** @type {(get: Get, wanted: Selection, query: { [name: string]: string | number | undefined }) => Promise<Page>} */
-const firstPage = async (get, wanted, query) => readPage(await withMarks(get, wanted.path({ ...query, consistency: 'linearizable' })));
+export const firstPage = async (get, wanted, query) => readPage(await withMarks(get, wanted.path({ ...query, consistency: 'linearizable' })));
 
 /**
  * @param {Answer} answer

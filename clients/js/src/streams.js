@@ -77,8 +77,18 @@ export class Selection {
    * @param {number} before
    */
   expired(before) {
-    return new Expired(410, 'expired', `events of stream ${this.stream} before position ${before} have expired`);
+    return new Expired(410, 'expired', `the server says that events of stream ${this.stream} before position ${before} have expired`);
   }
+}
+
+/**
+ * The stream of an event; nothing for any other record.
+ *
+ * @param {{ seq: number, keyText: string }} record
+ */
+export function streamOf({ seq, keyText }) {
+  const [, stream, position] = /^([\w.-]{1,128})\/([0-9a-f]{16})$/.exec(keyText) ?? [];
+  return Number.parseInt(position, 16) === seq ? stream : undefined;
 }
 
 /** @param {string} stream */

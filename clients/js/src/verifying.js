@@ -13,17 +13,19 @@
  * @module
  */
 
-import { Erased, Expired, ServerError, Undecided, VerificationError } from './errors.js';
+import { Erasures } from './erasures.js';
+import { Expired, Removed, ServerError, Undecided, VerificationError } from './errors.js';
 import { Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
-import { toBase64, toHex } from './proof/hash.js';
+import { toBase64, toHex, toUtf8 } from './proof/hash.js';
 import { checkKeyProof } from './proof/key-map.js';
 import { Leaf, LEAF_BYTES } from './proof/leaf.js';
 import { Checkpoint, UnknownSigner, VerifierKey } from './proof/note.js';
 import { Receipt } from './proof/receipt.js';
 import { leafHash, verifyConsistency, verifyInclusion, verifyRun } from './proof/tree.js';
-import { isLeafOf, readJson, readRecord, RETENTION_KEY } from './records.js';
+import { isLeafOf, readJson, readRecord } from './records.js';
 
+/** @import { OnClaim } from './erasures.js' */
 /** @import { Storage } from './memory.js' */
 /** @import { Quorum } from './proof/cosignature.js' */
 /** @import { KeyQuery } from './proof/key-map.js' */
@@ -34,7 +36,6 @@ import { isLeafOf, readJson, readRecord, RETENTION_KEY } from './records.js';
 /** Leaves that are proven together. */
 const TILE = 256;
 const TILES_KEPT = 64;
-const REQUESTS_KEPT = 16;
 
 /** How long a server may not yet have what another one has signed. */
 const LAG_MS = 5_000;
@@ -45,6 +46,9 @@ const WITNESSES_MS = 15_000;
 
 /** No signed checkpoint has the records yet: the server's signing lags, or it has made them up. */
 export class NotCovered extends VerificationError {}
+
+/** Only an unknown key has signed a digest's receipt. Another member may sign it with a known one. */
+export class DigestNotSigned extends Undecided {}
 
 /** Checks for one client. */
 export class Verifier {
@@ -73,21 +77,25 @@ export class Verifier {
   #isReady = false;
   /** @type {Map<number, Uint8Array[]>} */
   #tiles = new Map();
-  /** @type {Map<number, Set<unknown>>} The positions that proven requests to erase name. */
-  #requests = new Map();
+  #erasures;
+  #lacksProofs;
   /** @type {Promise<unknown>} */
   #turn = Promise.resolve();
 
   /**
    * @param {object} how
-   * @param {(path: string) => Promise<Uint8Array>} how.get Asks a server.
+   * @param {(path: string, headers?: { [name: string]: string }) => Promise<Uint8Array>} how.get Asks a server.
    * @param {(ms: number) => Promise<void>} how.pause Waits, and then turns to another server.
    * @param {string[]} how.keys
    * @param {Quorum} [how.quorum]
    * @param {Storage} how.storage
    * @param {string} [how.state]
+   * @param {OnClaim} how.onClaim
+   * @param {boolean} [how.lacksProofs] If the caller knows it. Else one refusal shows it.
    */
-  constructor({ get, pause, keys, quorum, storage, state }) {
+  constructor({ get, pause, keys, quorum, storage, state, onClaim, lacksProofs = false }) {
+    this.#erasures = new Erasures(this, onClaim);
+    this.#lacksProofs = lacksProofs;
     this.#get = get;
     this.#pause = pause;
     this.#given = keys.map(VerifierKey.parse);
@@ -100,6 +108,11 @@ export class Verifier {
   /** Whose signatures are believed; none before the first check. */
   get keys() {
     return this.#keys;
+  }
+
+  /** Whether the API key lacks the grant `proofs`. With `evidence` it still gets digests, and proofs between their checkpoints. */
+  get lacksProofs() {
+    return this.#lacksProofs;
   }
 
   /**
@@ -187,39 +200,37 @@ export class Verifier {
   }
 
   /**
-   * Checks that a request in the ledger names each erased record. Else a proxy could withhold any value.
+   * Checks that the ledger has the record of a digest, and gives the checkpoint that shows it.
    *
-   * @param {Record[]} records
-   * @param {Record[]} [given] Unproven retention records, which need not be fetched.
+   * @param {Record} record
+   * @param {Receipt} receipt Counts only without the grant `proofs`: its checkpoint may lack the signatures that this client requires.
+   * @returns {Promise<Checkpoint>}
    */
-  async checkErasures(records, given = []) {
-    for (const record of records) {
-      if (!record.erased) continue;
-      const at = record.erased.request;
-      const named = this.#requests.get(at) ?? (await this.#request(record.seq, at, given.find(({ seq }) => seq === at)));
-      if (record.seq < at && named.has(record.seq)) continue;
-      await this.reject(`the value of record ${record.seq} is withheld: request ${at} does not name it`, { record: shown(record) });
-    }
+  checkDigest(record, receipt) {
+    const byInclusion = async () => {
+      await this.checkRecords([record], true);
+      return this.#trusted ?? this.checkGrowth();
+    };
+    return this.#byGrant(byInclusion, () => this.#withEvidence(async (answers) => {
+      const memory = await this.#begin(answers);
+      Object.assign(answers, { record: shown(record), receipt: receipt.note });
+      const signed = await receipt.verify(this.#keys, record.key, record.value).catch((error) => {
+        throw error instanceof UnknownSigner ? new DigestNotSigned('no known key has signed the digest: a member is new, the ledger was restored, or the digest is forged') : error;
+      });
+      if (this.#quorum) await this.#checkLine(answers, signed, await this.#cover(answers, memory, signed.size));
+      else await this.#believe(memory, signed, answers);
+      return signed;
+    }));
   }
 
   /**
-   * The positions that the request at `seq` provably names.
+   * Checks the mark of each erased record: see {@link Erasures.check}.
    *
-   * @param {number} erased
-   * @param {number} seq
-   * @param {Record} [given]
+   * @param {Record[]} records
+   * @param {Record[]} [given]
    */
-  async #request(erased, seq, given) {
-    const request = given ?? (await this.fetchRecord(seq).catch((error) => {
-      if (!(error instanceof ServerError && error.status === 403)) throw error;
-      throw new Erased(403, 'erased', `the value at position ${erased} is said to be erased by request ${seq}, which cannot be read: ${error.detail}`);
-    }));
-    const named = request.seq === seq ? requestedPositions(request) : undefined;
-    if (!named) return this.reject(`record ${seq} is no request to erase`, { request: shown(request) });
-    await this.checkRecords([request], true);
-    if (this.#requests.size >= REQUESTS_KEPT) this.#requests.clear();
-    this.#requests.set(seq, named);
-    return named;
+  async checkErasures(records, given) {
+    for (const record of records) if (record.erased) await this.#erasures.check(record, given);
   }
 
   /** How many records the ledger provably has by now. */
@@ -251,6 +262,16 @@ export class Verifier {
     await this.#withEvidence((answers) => this.#look(answers, 0, maxAgeMs));
     this.#isReady = true;
     return this.knownSize();
+  }
+
+  /**
+   * How many records a new digest has to cover. An API key without `proofs` sees no checkpoint but those of digests and witnesses.
+   *
+   * @param {number} [maxAgeMs]
+   */
+  async sizeForDigest(maxAgeMs) {
+    const memory = await this.#withEvidence((answers) => this.#begin(answers));
+    return this.#quorum ? this.currentSize(maxAgeMs) : this.#byGrant(() => this.currentSize(), () => this.#sizeIn(memory));
   }
 
   /**
@@ -568,7 +589,10 @@ export class Verifier {
     if (before.origin !== now.origin) throw new VerificationError(`this is the log ${now.origin}, and that was ${before.origin}`);
     const needsProof = before.size > 0 && before.size < now.size;
     const path = `/api/v1/proofs/consistency?from=${before.size}&to=${now.size}`;
-    const proof = needsProof ? await this.#document(answers, path).catch(unlessExpired) : { hashes: [] };
+    // Without the grant proofs, a caller has to show that both sizes were signed.
+    const signed = () => ({ 'scribe-checkpoints': [before, now].map(({ note }) => toBase64(toUtf8(note))).join() });
+    const fetch = () => this.#byGrant(() => this.#document(answers, path), () => this.#document(answers, path, signed()));
+    const proof = needsProof ? await fetch().catch(unlessExpired) : { hashes: [] };
     if (!proof) {
       const why = `the checkpoint of ${before.size} records ends among expired events, so no proof leads on from it`;
       throw new Expired(403, 'expired', `${why}: check the ledger in another way, then use a new state`);
@@ -594,7 +618,10 @@ export class Verifier {
     let origin;
     let place = this.#state;
     if (place === undefined) {
-      const named = Checkpoint.hearsay(toText(await this.#show(answers, '/checkpoint'))).origin;
+      const named = await this.#byGrant(
+        async () => Checkpoint.hearsay(toText(await this.#show(answers, '/checkpoint'))).origin,
+        async () => String((await this.#document(answers, '/api/v1/keys')).origin),
+      );
       // An unsigned name must not lead away from what is remembered of the pinned ledger.
       origin = this.#given.some(({ name }) => name === named) ? named : (this.#given[0]?.name ?? named);
       place = this.#storage.place(Memory.fileName(origin));
@@ -618,9 +645,27 @@ export class Verifier {
   /**
    * @param {Answers} answers
    * @param {string} path
+   * @param {{ [name: string]: string }} [headers]
    */
-  async #document(answers, path) {
-    return readJson(await this.#show(answers, path));
+  async #document(answers, path, headers) {
+    return readJson(await this.#show(answers, path, headers));
+  }
+
+  /**
+   * Takes the first way, unless the server refuses it for lack of the grant `proofs`. Refusals are audited, so one has to do.
+   *
+   * @template T
+   * @param {() => Promise<T>} byProofs
+   * @param {() => Promise<T>} byEvidence
+   */
+  async #byGrant(byProofs, byEvidence) {
+    try {
+      if (!this.#lacksProofs) return await byProofs();
+    } catch (error) {
+      if (!(error instanceof ServerError && error.status === 403) || error instanceof Removed) throw error;
+      this.#lacksProofs = true;
+    }
+    return byEvidence();
   }
 
   /**
@@ -628,13 +673,14 @@ export class Verifier {
    *
    * @param {Answers} answers
    * @param {string} path
+   * @param {{ [name: string]: string }} [headers]
    * @returns {Promise<Uint8Array>}
    */
-  async #show(answers, path) {
+  async #show(answers, path, headers) {
     const wait = this.patience();
     for (;;) {
       try {
-        const body = await this.#get(path);
+        const body = await this.#get(path, headers);
         answers[path] = path.startsWith('/tile/') ? toBase64(body) : toText(body);
         return body;
       } catch (error) {
@@ -675,20 +721,6 @@ export class Verifier {
  */
 function unlessExpired(error) {
   if (!(error instanceof Expired)) throw error;
-}
-
-/**
- * The positions that a record names, if it is a request to erase.
- *
- * @param {Record} record
- */
-function requestedPositions({ keyText, text }) {
-  try {
-    const { seqs } = JSON.parse(text).change.request;
-    return keyText === RETENTION_KEY && Array.isArray(seqs) ? new Set(seqs) : undefined;
-  } catch {
-    return undefined;
-  }
 }
 
 /**

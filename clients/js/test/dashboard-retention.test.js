@@ -7,15 +7,16 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../src/node.js';
 import { startNode } from './nodes.js';
 import { HOSTILE, open, says, skip } from './pages.js';
+import { startProxy } from './proxy.js';
 
-const [ADMIN, TENANT] = ['a'.repeat(40), 't'.repeat(40)];
+const [ADMIN, TENANT, CUSTOMER] = ['a', 't', 'c'].map((letter) => letter.repeat(40));
 const env = {
   SCRIBE_LEDGER_DIGEST_SECS: '1',
   SCRIBE_LEDGER_RETENTION: 'true',
   SCRIBE_LEDGER_RETENTION_NOTICE_SECS: '0',
   SCRIBE_LEDGER_RETENTION_CHECK_SECS: '1',
   SCRIBE_SECURITY_AUTH_ENABLED: 'true',
-  SCRIBE_SECURITY_AUTH_API_KEYS: `ann:admin:${ADMIN},tom:read-only@audit/:${TENANT}`,
+  SCRIBE_SECURITY_AUTH_API_KEYS: `ann:admin:${ADMIN},tom:read-only@audit/:${TENANT},cat:evidence@logs/+evidence@audit/:${CUSTOMER}`,
 };
 
 test('removed records show as removed, and only a reader of everything sees the policy', { skip, timeout: 90_000 }, async (t) => {
@@ -55,13 +56,14 @@ test('removed records show as removed, and only a reader of everything sees the 
   await visit(`records?at=${old}`);
   await says(page, '#records-rows', 'passworderased');
   await visit('record?seq=3');
-  await says(page, '#record-verdict', 'The event has expired');
-  for (const [seq, value] of [[kept, 'kept'], [old, `erasedThe node names request ${id}`]]) {
+  await says(page, '#record-verdict', 'The node says that the event has expired');
+  for (const [seq, value] of [[kept, 'kept'], [old, `erasedIt names request ${id}`]]) {
     await visit(`record?seq=${seq}`);
     await says(page, '#record-value', value);
     await page.getByRole('button', { name: 'Verify' }).click();
     await says(page, '#record-verdict [data-state=well]', `Record ${seq} has this key`);
   }
+  await says(page, '#record-verdict strong', 'Verified in this browser, without its value');
   await says(page, '#record-versions tr:last-child', 'erased');
 
   const tenant = await open(t, url, { hash: `#/retention?key=${TENANT}` });
@@ -70,4 +72,24 @@ test('removed records show as removed, and only a reader of everything sees the 
   assert.doesNotMatch(await tenant.evaluate('performance.getEntriesByType("resource").map(({ name }) => name).join()'), /v1\/(?:retention|erasures)/);
   await tenant.goto(`${url}/ui#/record?seq=${kept + 1}`);
   await says(tenant, '#record-verdict', `was erased by request ${id}`);
+
+  let lie = (_, text) => text;
+  const proxy = await startProxy(t, () => url, { change: (path, text) => lie(path, text) });
+  const customer = await open(t, proxy, { hash: `#key=${CUSTOMER}` });
+  const refused = [];
+  customer.on('response', (response) => response.status() === 403 && refused.push(new URL(response.url()).pathname));
+  const verify = async (seq, state, text) => {
+    await customer.goto(`${proxy}/ui#/record?seq=${seq}`);
+    await says(customer, '#record-about', 'written');
+    await says(customer, '#record-title', `Record ${seq}`);
+    await customer.getByRole('button', { name: 'Verify' }).click();
+    await says(customer, `#record-verdict [data-state=${state}]`, text);
+  };
+  const { seq: fresh } = await ledger.append('audit', ['no digest has this yet']);
+  await verify(fresh, 'well', /^Verified in this browserRecord.*recorded ann as its sender.*Taken on trust/);
+  await verify(kept, 'well', 'of the same history as the one that this browser saved');
+  await verify(kept + 1, 'warned', /^Verified only in part: the value is missing.*could be withholding it/);
+  assert.deepEqual(refused.filter((path) => path !== `/api/v1/records/${kept + 1}`), []);
+  lie = (path, text) => (path.startsWith('/api/v1/records/') ? text.replace('"ann"', '"eve"') : text);
+  await verify(kept, 'bad', 'has another sender');
 });

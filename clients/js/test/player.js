@@ -30,6 +30,7 @@ for await (const line of createInterface(process.stdin)) {
       const most = ['watch', 'follow'].includes(method) ? watched : 100;
       Object.assign(outcome, { senders: [], claimed_senders: [] });
       for await (const item of result) {
+        if (item.erased?.isProven) outcome.is_proven = true;
         outcome.senders.push(item.sender ?? null);
         outcome.claimed_senders.push(item.claimedSender ?? null);
         if (outcome.items.push(item) === most) break;
@@ -38,7 +39,8 @@ for await (const line of createInterface(process.stdin)) {
       outcome.items = [result];
     }
   } catch (error) {
-    const { name, message, evidence, idempotencyKey } = error;
+    const { name, message, evidence, idempotencyKey, isProven } = error;
+    if (isProven) outcome.is_proven = true;
     Object.assign(outcome, { error: error instanceof ScribeError ? name : 'crash', message, evidence, idempotency_key: idempotencyKey });
   }
   process.stdout.write(`${JSON.stringify(outcome)}\n`);

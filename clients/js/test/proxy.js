@@ -4,13 +4,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 
-const KEPT = ['content-type', 'idempotency-replayed', 'retry-after', 'scribe-start', 'scribe-end', 'scribe-time-ms'];
+const KEPT = ['content-type', 'idempotency-replayed', 'retry-after', 'scribe-start', 'scribe-end', 'scribe-expired-before', 'scribe-time-ms'];
 
 /**
  * Starts one. `change(path, text)` gives what is said instead of `text`, or a status; `pages(path, body)` answers what is not the
- * node's, with `{ type, text }`, and breaks the connection when it throws.
+ * node's, with `{ type, text }`, and breaks the connection when it throws; `headers(path)` adds headers.
  */
-export async function startProxy(t, target, { change = (_, text) => text, pages = () => undefined } = {}) {
+export async function startProxy(t, target, { change = (_, text) => text, pages = () => undefined, headers: added = () => ({}) } = {}) {
   const answer = async (request, response) => {
     const body = Buffer.concat(await request.toArray());
     const page = await pages(request.url, body);
@@ -29,7 +29,7 @@ export async function startProxy(t, target, { change = (_, text) => text, pages 
     });
     const kept = KEPT.filter((name) => given.headers.has(name)).map((name) => [name, given.headers.get(name)]);
     response.statusCode = given.status;
-    response.setHeaders(new Map(kept));
+    response.setHeaders(new Map([...kept, ...Object.entries(added(request.url))]));
     const type = given.headers.get('content-type');
     if (type === 'application/octet-stream') {
       response.end(Buffer.from(await given.arrayBuffer()));

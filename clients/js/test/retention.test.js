@@ -10,13 +10,13 @@ import { Client, Erased, Expired, VerificationError } from '../src/node.js';
 import { all, startNode, temporary } from './nodes.js';
 import { startProxy } from './proxy.js';
 
-const [ADMIN, TENANT] = ['the-long-key-of-the-admin', 'the-long-key-of-a-tenant'];
+const [ADMIN, TENANT, CUSTOMER] = ['the-long-key-of-the-admin', 'the-long-key-of-a-tenant', 'the-long-key-of-a-customer'];
 const SETTINGS = {
   SCRIBE_LEDGER_RETENTION: 'true',
   SCRIBE_LEDGER_RETENTION_NOTICE_SECS: '0',
   SCRIBE_LEDGER_RETENTION_CHECK_SECS: '1',
   SCRIBE_SECURITY_AUTH_ENABLED: 'true',
-  SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${ADMIN},app:read-only@audit/+proofs:${TENANT}`,
+  SCRIBE_SECURITY_AUTH_API_KEYS: `ops:admin:${ADMIN},app:read-only@audit/+proofs:${TENANT},acme:evidence@acme/:${CUSTOMER}`,
 };
 
 const hashOf = (value) => createHash('sha256').update(value).digest('hex');
@@ -36,11 +36,11 @@ async function startLedger(t, env) {
     return answer.json();
   };
   /** Gives the request's id once all that is due is removed. */
-  const erase = async (seqs) => {
+  const erase = async (seqs, hasExpiry = true) => {
     const { id } = await call('POST', 'erasures', { seqs, reason: 'a leak' });
     for (;;) {
       const { state: progress, open_erasures: open, next } = await call('GET', 'retention');
-      if (progress === 'done' && open.length === 0 && next.length === 0) return id;
+      if (progress === 'done' && open.length === 0 && !(hasExpiry && next.length > 0)) return id;
       await sleep(50, undefined, { signal: t.signal });
     }
   };
@@ -76,12 +76,15 @@ test('reads beside removed records', { timeout: 120_000 }, async (t) => {
       assert.deepEqual(await shown(client.watch('pass', { start }), 2), [old, 'new']);
       assert.deepEqual((await shown(client.watch('', { start }), 5)).filter(Array.isArray), [events[1], old]);
       await assert.rejects(client.get('password', { at: password }), Erased);
+      for (const records of [client.events('audit', { start, end }), client.history('password')]) {
+        assert.equal((await all(records))[1].erased.isProven, Boolean(mode.verify));
+      }
     });
 
     await t.test(`expired events throw their own error: ${JSON.stringify(mode)}`, async () => {
       await assert.rejects(all(client.events('logs', { start: logs + 1, end })), Expired);
       await assert.rejects(all(client.follow('logs', { start: logs }), 1), Expired);
-      if (mode.verify) await assert.rejects(all(client.events('logs', { end })), Expired);
+      if (mode.verify) await assert.rejects(all(client.events('logs', { end })), { name: 'Expired', isProven: Boolean(mode.digests) });
       else assert.deepEqual(await all(client.events('logs')), []);
       const { expiredBefore } = (await all(client.streams())).find(({ name }) => name === 'logs');
       assert.deepEqual(await all(client.events('logs', { start: expiredBefore, end: request })), []);
@@ -120,6 +123,74 @@ test('reads beside removed records', { timeout: 120_000 }, async (t) => {
       }
     }
   });
+});
+
+test('a customer reads an expiring stream, and is told what is only claimed', { timeout: 120_000 }, async (t) => {
+  const { url, connect, call, erase } = await startLedger(t);
+  const warn = t.mock.method(console, 'warn', () => {});
+  const admin = connect({});
+  const keep = (secs) => call('PUT', 'retention', { rules: [{ streams: 'acme', keep_secs: secs }], holds: [], reason: 'a contract' });
+  const { seq: first } = await admin.append('acme', ['old', 'old']);
+  const { seq: foreign } = await admin.append('rival', ['one', 'two']);
+  await call('POST', 'proofs/streams/acme');
+  await call('POST', 'seal', {});
+  await keep(1);
+  await erase([foreign]);
+  await keep(86_400);
+  const { seq } = await admin.append('acme', ['before', 'secret', 'after']);
+  const request = await erase([seq + 1], false);
+  const events = ['before', [request, hashOf('secret')], 'after'];
+
+  for (const [apiKey, isProven] of [[ADMIN, true], [CUSTOMER, false]]) {
+    await t.test(`the removals are ${isProven ? 'proven to an admin' : 'claims to a customer'}`, async (t) => {
+      // A second client has to tie the digest to the checkpoint that the first has saved.
+      const state = join(await temporary(t), 'state.json');
+      const expired = await all(connect({ verify: true, digests: true, apiKey, state }).events('acme')).catch((error) => error);
+      assert.deepEqual([expired.name, expired.isProven, expired.message.startsWith('only the server says')], ['Expired', isProven, !isProven]);
+      assert.ok(first < expired.before && expired.before <= seq);
+      const read = await all(connect({ verify: true, digests: true, apiKey, state }).events('acme', { start: expired.before }));
+      assert.deepEqual([await shown(read), read[1].erased.isProven, read[0].sender], [events, isProven, 'ops']);
+      assert.equal(warn.mock.callCount(), isProven ? 0 : 1);
+    });
+  }
+
+  await t.test('a customer still gets nothing of other streams', async () => {
+    for (const path of ['checkpoint', `api/v1/proofs/inclusion/${seq}`, `api/v1/records/${request}`, 'api/v1/proofs/streams/rival']) {
+      assert.equal((await fetch(`${url}/${path}`, { headers: { authorization: `Bearer ${CUSTOMER}` } })).status, 403, path);
+    }
+  });
+
+  await t.test('a true expiry does not excuse later events', async (t) => {
+    const headers = (path) => (path.startsWith('/api/v1/records?') ? { 'scribe-expired-before': `${seq + 1}` } : {});
+    const proxy = await startProxy(t, () => url, { headers });
+    await assert.rejects(all(connect({ verify: true, digests: true }, proxy).events('acme', { end: seq + 1 })), { name: 'Expired', before: seq + 1, isProven: false });
+  });
+
+  await t.test('an erasure that is dated ahead is only claimed', async (t) => {
+    const now = Date.now();
+    t.mock.method(Date, 'now', () => now - 3_600_000);
+    const [{ erased }] = await all(connect({ verify: true, digests: true }).events('acme', { start: seq + 1, end: seq + 2 }));
+    assert.equal(erased.isProven, false);
+    assert.match(warn.mock.calls.at(-1).arguments[0], /dated ahead/);
+  });
+});
+
+test('a cancelled request excuses nothing', async (t) => {
+  const { url, connect, call } = await startLedger(t, { SCRIBE_LEDGER_RETENTION_NOTICE_SECS: '3600' });
+  const { seq } = await connect({}).append('audit', ['kept', 'kept', 'kept']);
+  const ids = [];
+  for (const at of [0, 1, 2]) ids.push((await call('POST', 'erasures', { seqs: [seq + at], reason: 'a mistake' })).id);
+  for (const id of ids) await call('DELETE', `erasures/${id}`);
+  const change = (path, text) => {
+    const page = path.startsWith('/api/v1/records?') ? JSON.parse(text) : {};
+    const mark = (record) => ({ ...record, value: null, erased: { request: ids[record.seq - seq], value_sha256: hashOf('kept') } });
+    return page.records ? JSON.stringify({ ...page, records: page.records.map(mark) }) : text;
+  };
+  const proxy = await startProxy(t, () => url, { change });
+  for (const [at, digests] of [[0, false], [1, false], [2, false], [0, true]]) {
+    const read = all(connect({ verify: true, digests }, proxy).events('audit', { start: seq + at, end: seq + at + 1 }));
+    await assert.rejects(read, { name: 'VerificationError', message: /not carried out by the rules/ });
+  }
 });
 
 test('a complete history has its erased versions', { timeout: 120_000 }, async (t) => {

@@ -113,6 +113,8 @@ def _check_step(step: Dict[str, Any], outcome: Outcome) -> None:
     assert bool(outcome.evidence) == (outcome.error == "VerificationError")
     if outcome.error:
         assert outcome.items == []
+    # These ledgers have removed nothing.
+    assert not outcome.is_proven
     assert outcome.warned == step.get("warned", False)
     if "count" in step:
         assert len(outcome.items) == step["count"]

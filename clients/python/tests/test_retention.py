@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+import time
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import islice
@@ -13,18 +14,29 @@ import pytest
 from conftest import Connect
 from nodes import PROGRAM, Node, wait_for
 
-from scribe_ledger import AsyncClient, Client, Erased, Erasure, Expired, Record, VerificationError
+from scribe_ledger import (
+    AsyncClient,
+    ClaimedErasureWarning,
+    Client,
+    Erased,
+    Erasure,
+    Expired,
+    Record,
+    VerificationError,
+)
 from scribe_ledger.blocking import BlockingTransport, run
 from scribe_ledger.transport import Answer, Request, Server
 from scribe_ledger.verify.command import main
 
-ADMIN, TENANT = "the-long-key-of-the-admin", "the-long-key-of-a-tenant"
+ADMIN, TENANT, CUSTOMER = "the-long-key-of-the-admin", "the-long-key-of-a-tenant", "the-long-key-of-a-customer"
 SETTINGS = {
     "SCRIBE_LEDGER_RETENTION": "true",
     "SCRIBE_LEDGER_RETENTION_NOTICE_SECS": "0",
     "SCRIBE_LEDGER_RETENTION_CHECK_SECS": "1",
     "SCRIBE_SECURITY_AUTH_ENABLED": "true",
-    "SCRIBE_SECURITY_AUTH_API_KEYS": f"ops:admin:{ADMIN},app:read-only@audit/+proofs:{TENANT}",
+    "SCRIBE_SECURITY_AUTH_API_KEYS": (
+        f"ops:admin:{ADMIN},app:read-only@audit/+proofs:{TENANT},acme:evidence@acme/:{CUSTOMER}"
+    ),
 }
 MODES = [{}, {"verify": True}, {"verify": True, "digests": True}]
 
@@ -51,10 +63,12 @@ class Ledger:
     def erase(self, *seqs: int) -> None:
         self.request = self.scribe("erase", *seqs, "--reason", "a leak")["id"]
 
-    def wait(self) -> None:
+    def wait(self, has_expiry: bool = True) -> None:
         def is_done() -> bool:
             status = self.scribe("retention", "show")
-            return bool(status["state"] == "done" and not status["open_erasures"] and not status["next"])
+            return bool(
+                status["state"] == "done" and not status["open_erasures"] and not (has_expiry and status["next"])
+            )
 
         wait_for(is_done)
 
@@ -110,6 +124,8 @@ def test_an_erased_value_is_shown_with_its_request(ledger: Ledger, connect: Conn
     assert [each for each in shown(islice(client.watch(start=ledger.audit), 5)) if each[1]] == [events[1], versions[1]]
     with pytest.raises(Erased, match=f"request {ledger.request}"):
         client.get("password", at=ledger.password)
+    for records in (client.events("audit", start=ledger.audit, end=ledger.audit + 3), client.history("password")):
+        assert [record.erased.is_proven for record in records if record.erased] == [bool(mode)]
 
 
 @pytest.mark.parametrize("mode", MODES)
@@ -125,8 +141,9 @@ def test_expired_events_raise_their_own_error(ledger: Ledger, connect: Connect, 
     else:
         assert list(client.events("logs")) == []
     for read in reads:
-        with pytest.raises(Expired):
+        with pytest.raises(Expired) as raised:
             read()
+    assert raised.value.is_proven == ("digests" in mode)
     horizons = {stream.name: stream.expired_before for stream in client.streams()}
     assert horizons["audit"] == 0 < horizons["logs"]
     assert list(client.events("logs", start=horizons["logs"], end=ledger.request)) == []
@@ -161,19 +178,20 @@ def test_a_key_with_a_prefix_reads_past_an_erasure_by_digests(ledger: Ledger, co
 
 
 class Forging(BlockingTransport):
-    """Changes the first record of each page of events."""
+    """Changes the first record of each page of events, and its headers."""
 
-    def __init__(self, fields: Dict[str, Any]) -> None:
+    def __init__(self, fields: Dict[str, Any], headers: Optional[Dict[str, str]] = None) -> None:
         super().__init__()
-        self._fields = fields
+        self._fields, self._headers = fields, headers or {}
 
     async def exchange(self, server: Server, request: Request, timeout: float) -> Answer:
         answer = await super().exchange(server, request, timeout)
         if not (request.path.startswith("/api/v1/records?") and answer.status == 200):
             return answer
         page = json.loads(answer.body)
-        page["records"][0].update(self._fields)
-        return replace(answer, body=json.dumps(page).encode())
+        for record in page["records"][:1]:
+            record.update(self._fields)
+        return replace(answer, headers={**answer.headers, **self._headers}, body=json.dumps(page).encode())
 
 
 @pytest.mark.parametrize("digests", [False, True])
@@ -189,6 +207,81 @@ def test_a_forged_mark_is_refused(ledger: Ledger, digests: bool, tmp_path: Path)
         with pytest.raises(VerificationError, match=why):
             run(client.events("audit", start=seq, end=seq + 1).__anext__())
         run(client.close())
+
+
+def test_a_cancelled_request_excuses_nothing(tmp_path: Path) -> None:
+    ledger = Ledger(Node(tmp_path, environment={**SETTINGS, "SCRIBE_LEDGER_RETENTION_NOTICE_SECS": "3600"}).ready())
+    try:
+        with Client(ledger.node.url, api_key=ADMIN) as plain:
+            first = plain.append("audit", ["kept"] * 3).seq
+        requests = [ledger.scribe("erase", first + at, "--reason", "a mistake")["id"] for at in range(3)]
+        for request in requests:
+            ledger.scribe("erase", "--cancel", request)
+        for at, digests in [(0, False), (1, False), (2, False), (0, True)]:
+            mark = {"request": requests[at], "value_sha256": sha256(b"kept").hexdigest()}
+            options: Dict[str, Any] = {"api_key": ADMIN, "transport": Forging({"value": None, "erased": mark})}
+            client = AsyncClient(ledger.node.url, verify=True, digests=digests, state=tmp_path / "state", **options)
+            with pytest.raises(VerificationError, match="no erasure request covers"):
+                run(client.events("audit", start=first + at, end=first + at + 1).__anext__())
+            run(client.close())
+    finally:
+        ledger.node.stop()
+
+
+@pytest.fixture(scope="module")
+def acme(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ledger]:
+    """The old events of a customer's stream have expired, and the middle one of the three at ``audit`` is erased."""
+    ledger = Ledger(Node(tmp_path_factory.mktemp("acme"), environment=SETTINGS).ready())
+    try:
+        state = ledger.node.data.with_name("state.json")
+        with Client(ledger.node.url, api_key=ADMIN, verify=True, digests=True, state=state) as client:
+            client.append("acme", ["old", "old"])
+            next(client.events("acme"))
+            ledger.scribe("seal")
+            ledger.scribe("retention", "set", "acme", "1s", "--reason", "a contract")
+            wait_for(lambda: any(stream.expired_before for stream in client.streams()))
+            ledger.scribe("retention", "set", "acme", "1d", "--reason", "another contract")
+            ledger.audit = client.append("acme", ["before", "secret", "after"]).seq
+        ledger.erase(ledger.audit + 1)
+        ledger.wait(has_expiry=False)
+        yield ledger
+    finally:
+        ledger.node.stop()
+
+
+@pytest.mark.parametrize(("api_key", "is_proven"), [(ADMIN, True), (CUSTOMER, False)], ids=["admin", "customer"])
+def test_an_expiring_stream_is_read_and_claims_are_named(
+    acme: Ledger, api_key: str, is_proven: bool, tmp_path: Path, recwarn: pytest.WarningsRecorder
+) -> None:
+    options: Dict[str, Any] = {"api_key": api_key, "verify": True, "digests": True, "state": tmp_path / "state.json"}
+    with Client(acme.node.url, **options) as client, pytest.raises(Expired) as raised:
+        list(client.events("acme"))
+    assert (raised.value.is_proven, "only the server says" in str(raised.value)) == (is_proven, not is_proven)
+    # Another client has to tie the digest to the checkpoint that the first has saved.
+    with Client(acme.node.url, **options) as client:
+        events = list(client.events("acme", start=raised.value.before or 0))
+    assert (shown(events), {event.sender for event in events}) == (acme.audit_events(), {"ops"})
+    assert [event.erased.is_proven for event in events if event.erased] == [is_proven]
+    assert any(each.category is ClaimedErasureWarning for each in recwarn) != is_proven
+
+
+def test_a_true_expiry_does_not_excuse_later_events(acme: Ledger, tmp_path: Path) -> None:
+    forging = Forging({}, {"scribe-expired-before": str(acme.audit + 1)})
+    options: Dict[str, Any] = {"api_key": ADMIN, "state": tmp_path / "state.json", "transport": forging}
+    client = AsyncClient(acme.node.url, verify=True, digests=True, **options)
+    with pytest.raises(Expired, match="only the server says") as raised:
+        run(client.events("acme", end=acme.audit + 1).__anext__())
+    run(client.close())
+    assert (raised.value.before, raised.value.is_proven) == (acme.audit + 1, False)
+
+
+def test_an_erasure_that_is_dated_ahead_is_only_claimed(
+    ledger: Ledger, connect: Connect, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("scribe_ledger.erasures.time", lambda: time.time() - 3_600)
+    with pytest.warns(ClaimedErasureWarning, match="dated ahead"):
+        versions = list(connect(ledger.node.url, api_key=ADMIN, verify=True).history("password"))
+    assert [version.erased.is_proven for version in versions if version.erased] == [False]
 
 
 def test_a_complete_history_has_its_erased_versions(tmp_path: Path) -> None:

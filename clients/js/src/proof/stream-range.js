@@ -74,6 +74,8 @@ export class RangeCheck {
     for (const entry of before) this.#take(entry);
     const last = this.#last;
     need(!last || last.seq < range.start || last.timestampMs < range.sinceMs, `the range starts too late: event ${last?.seq} is omitted`);
+    /** The stream's event before the range, if it has one. Within a page, it is proven only with that page. */
+    this.before = last;
   }
 
   /** How many events of the range are proven so far. */

@@ -11,6 +11,7 @@ from .asynchronous import AsyncClient
 from .client import Client
 from .counts import Count, Series
 from .errors import (
+    ClaimedErasureWarning,
     Erased,
     Expired,
     NoAnswer,
@@ -31,6 +32,7 @@ __all__ = [
     "AsyncClient",
     "AsyncSearch",
     "Checkpoint",
+    "ClaimedErasureWarning",
     "Client",
     "Count",
     "Erased",

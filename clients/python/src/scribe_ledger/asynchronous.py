@@ -509,8 +509,8 @@ class AsyncClient:
         if self._verifier:
             await self._verifier.check_records(records, are_asked_for)
 
-    async def _get(self, path: str) -> bytes:
-        return (await self._call(Request("GET", path))).body
+    async def _get(self, path: str, headers: Optional[Mapping[str, str]] = None) -> bytes:
+        return (await self._call(Request("GET", path, headers or {}))).body
 
     async def _call(self, request: Request) -> Answer:
         answer, _ = await self._ask(request, is_stream=False)

@@ -1,39 +1,92 @@
 """Reads a range of a stream for ``digests=True``: the proof comes first, then events, each yielded once its page holds.
 
-Only the last digest of a proof is proven to be in the ledger. Without a proof there is no answer.
+Only the last digest of a proof is proven to be in the ledger. Without a proof there is no answer. The grant
+``evidence`` suffices.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from contextlib import suppress
 from dataclasses import replace
 from typing import Any, AsyncGenerator, Deque, Dict, Optional, Tuple
 
 from .completeness import report_open
-from .errors import ServerError, Undecided, VerificationError
+from .erasures import prove_versions
+from .errors import Erased, Expired, ServerError, Undecided, VerificationError
 from .proof.stream import StreamProof
 from .proof.stream_range import Bounds, StreamRange
 from .records import Record, leaf_of, may_contain, read_json, vouch_for_sender, with_query
-from .removals import RETENTION_KEY
+from .removals import RETENTION_KEY, marked
 from .stream_reads import Call, Options, fetch_page, read_pages
 from .streams import Selection
 from .times import format_ms
 from .transport import Request
-from .verifying import Verifier
+from .verifying import DigestNotSigned, Verifier
 
 
 async def read_by_digests(
     call: Call, verifier: Verifier, wanted: Selection, options: Options
 ) -> AsyncGenerator[Record, None]:
     """See :meth:`AsyncClient.events`."""
-    bounds = Bounds(wanted.start, wanted.end, wanted.since_ms, wanted.until_ms)
-    document, proof, check = await _prove(call, verifier, wanted, bounds, await verifier.fresh_size(options.max_age))
-    digest = proof.digests[-1]
-    # An API key with a prefix cannot read requests to erase in any other way.
-    versions = {
+    events = _read_range(call, verifier, wanted, options)
+    try:
+        async for event in events:
+            yield event
+    except Expired as error:
+        judged = None
+        with suppress(ServerError):
+            judged = await _judge_expiry(call, verifier, wanted, options.max_age)
+        if judged:
+            raise judged from error
+        raise
+    finally:
+        await events.aclose()
+
+
+async def _judge_expiry(
+    call: Call, verifier: Verifier, wanted: Selection, max_age: Optional[float]
+) -> Optional[Expired]:
+    """The error of a read that has met its stream's expired events. It says whether retention records excuse them."""
+    stream = wanted.stream
+    before = (await fetch_page(call, Selection(stream), 1)).expired_before
+    if before <= wanted.start:
+        return None
+    size = await verifier.size_for_digest(max_age)
+    empty = Selection(stream, before, before)
+    document, proof, check = await _prove(call, verifier, empty, Bounds(before, before), size)
+    try:
+        check.finish()
+    except VerificationError as error:
+        await verifier.reject(error.why, {"stream_proof": document})
+    if verifier.lacks_proofs:
+        doubt: Optional[str] = "an API key without the grant proofs gets no retention records"
+    else:
+        versions = await prove_versions(verifier, list(_retention_of(proof).values()))
+        is_covered = check.before and versions.rule.expiry(stream, check.before)
+        doubt = versions.doubt() if is_covered else "it shows no retention records that cover them"
+    what = f"events of stream {stream} before position {before} have expired"
+    what = f"only the server says that {what} ({doubt})" if doubt else what
+    expired = Expired(410, "expired", f"{what}: read the rest with start={before}")
+    expired.before, expired.is_proven = before, not doubt
+    return expired
+
+
+def _retention_of(proof: StreamProof) -> Dict[int, Record]:
+    """An API key with a prefix cannot read retention records in any other way."""
+    return {
         receipt.leaf.seq: Record(receipt.leaf.seq, RETENTION_KEY, value, receipt.leaf.timestamp_ms)
         for value, receipt in proof.retention
     }
+
+
+async def _read_range(
+    call: Call, verifier: Verifier, wanted: Selection, options: Options
+) -> AsyncGenerator[Record, None]:
+    bounds = Bounds(wanted.start, wanted.end, wanted.since_ms, wanted.until_ms)
+    size = await verifier.size_for_digest(options.max_age)
+    document, proof, check = await _prove(call, verifier, wanted, bounds, size)
+    digest, versions = proof.digests[-1], _retention_of(proof)
     if digest.start and not check.before and not bounds.begins_after(digest.start - 1, digest.start_ms - 1):
         raise Undecided(f"digests count events only from position {digest.start} on: read without digests=True")
     if not bounds.ends_by(digest.size, digest.time_ms):
@@ -87,7 +140,7 @@ async def _prove(
         wait = verifier.patience()
     while True:
         try:
-            document = await _ask(call, Request("GET", path))
+            document = await _fetch_proof(call, path)
         except ServerError as error:
             if error.type != "not-found" or (wait and not await wait()):
                 raise
@@ -99,16 +152,33 @@ async def _prove(
             except VerificationError as error:
                 await verifier.reject(error.why, {path: document})
             if digest.size >= size or bounds.ends_by(digest.size, digest.time_ms):
-                # The receipt's own checkpoint may lack the signatures that this client requires.
                 leaf = digest.receipt.leaf
-                await verifier.check_records([Record(leaf.seq, digest.key, digest.value, leaf.timestamp_ms)], True)
-                return document, proof, check
+                record = Record(leaf.seq, digest.key, digest.value, leaf.timestamp_ms)
+                try:
+                    await verifier.check_digest(record, digest.receipt)
+                    return document, proof, check
+                except DigestNotSigned as error:
+                    if await (wait := wait or verifier.patience())():
+                        continue
+                    raise Undecided(error.why) from error
             if wait and not await wait():
                 why = f"the digest is old: it covers {digest.size} records, and the ledger has {size}"
                 await verifier.reject(why, {path: document})
         if not wait:
             await _ask(call, Request("POST", route))
             wait = verifier.patience()
+
+
+async def _fetch_proof(call: Call, path: str) -> Dict[str, Any]:
+    """Without the grant ``proofs``, a range with an erased event is proven only on request."""
+    try:
+        return await _ask(call, Request("GET", path))
+    except Erased as refusal:
+        try:
+            return await _ask(call, Request("GET", marked(path)))
+        except ServerError as error:
+            # Release 0.1.2 refuses that request as malformed.
+            raise (refusal if error.status == 400 else error) from None
 
 
 async def _ask(call: Call, request: Request) -> Dict[str, Any]:

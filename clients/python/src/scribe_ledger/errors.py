@@ -36,11 +36,19 @@ class PreconditionFailed(ServerError):
 
 
 class Removed(ServerError):
-    """The server says that retention has removed what the call needs. That is no sign of tampering, and not proven."""
+    """The server says that retention has removed what the call needs. That is no sign of tampering, and only its word
+    unless ``is_proven``.
+    """
+
+    #: Whether the ledger's retention records show that the removal kept to the rules.
+    is_proven = False
 
 
 class Expired(Removed):
     """An event has expired that the call asks for, or that its proof needs."""
+
+    #: With ``digests``: where the stream can be read from. If ``is_proven``, all its earlier events have expired.
+    before: Optional[int] = None
 
 
 class Erased(Removed):
@@ -78,3 +86,7 @@ class Undecided(VerificationError):
 
 class OpenRangeWarning(UserWarning):
     """Nothing closes the range of a verified read: more events of it may come, or may be withheld."""
+
+
+class ClaimedErasureWarning(UserWarning):
+    """A verified read has met an erased value without proof of its erasure: the value may be withheld."""

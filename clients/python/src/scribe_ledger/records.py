@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 from base64 import b64decode, b64encode
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from struct import Struct
 from typing import Any, Dict, Iterable, Iterator, List, Optional, Tuple, Union
 from urllib.parse import quote_from_bytes
@@ -27,16 +27,15 @@ _VALUE_BYTES_MAX = 64 << 20
 
 @dataclass(frozen=True)
 class Erasure:
-    """The mark that stands in for an erased value.
-
-    With ``verify``, the hash is proven, and so is that the ledger has this request and that it names the record. Only
-    ``scribe verify`` and evidence also check its notice and holds.
-    """
+    """The mark that stands in for an erased value. With ``verify``, the hash is proven."""
 
     #: The position of the request.
     request: int
     #: SHA-256 of the value.
     value_sha256: bytes
+    #: Whether the ledger's retention records show that the request named the record, waited for its notice and met no
+    #: hold. Otherwise the erasure is the server's word, and the value may be withheld.
+    is_proven: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)

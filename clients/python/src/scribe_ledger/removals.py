@@ -1,12 +1,10 @@
-"""What reads need beside erased records: asking for their marks, and reading the request that a mark names."""
+"""What reads need beside erased records: asking for their marks."""
 
 from __future__ import annotations
 
-from typing import Awaitable, Callable, FrozenSet, TypeVar
+from typing import Awaitable, Callable, TypeVar
 
-from .errors import Erased, VerificationError
-from .proof.stream import field, parse_object
-from .records import Record
+from .errors import Erased
 
 T = TypeVar("T")
 
@@ -19,15 +17,9 @@ async def with_marks(get: Callable[[str], Awaitable[T]], path: str) -> T:
     try:
         return await get(path)
     except Erased:
-        return await get(f"{path}{'&' if '?' in path else '?'}erased=mark")
+        return await get(marked(path))
 
 
-def requested_positions(record: Record) -> FrozenSet[int]:
-    """The positions that a request to erase names."""
-    try:
-        if record.key != RETENTION_KEY:
-            raise VerificationError("it has another key")
-        request = field(field(parse_object(record.value or b""), "change", dict), "request", dict)
-        return frozenset(seq for seq in field(request, "seqs", list) if type(seq) is int)
-    except VerificationError as error:
-        raise VerificationError(f"record {record.seq} is no request to erase: {error.why}") from error
+def marked(path: str) -> str:
+    """The same request, with marks in place of erased values."""
+    return f"{path}{'&' if '?' in path else '?'}erased=mark"

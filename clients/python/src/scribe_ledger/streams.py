@@ -11,6 +11,8 @@ from .errors import Expired, ScribeError
 from .records import _FRAME, _PUT, _VALUE_BYTES_MAX, Bytes, Record, as_bytes, read_number, with_query
 from .times import format_ms, parse_time
 
+_NAME = re.compile(r"[A-Za-z0-9._-]{1,128}")
+
 
 @dataclass(frozen=True)
 class StreamInfo:
@@ -79,12 +81,13 @@ class Selection:
 
     def expired(self, before: int) -> Expired:
         """The error of a verified read whose events the server has left out as expired."""
-        return Expired(410, "expired", f"events of stream {self.stream} before position {before} have expired")
+        why = f"the server says that events of stream {self.stream} before position {before} have expired"
+        return Expired(410, "expired", why)
 
 
 def check_name(stream: str) -> str:
     """Returns a valid stream name, or raises ValueError."""
-    if not (isinstance(stream, str) and re.fullmatch(r"[A-Za-z0-9._-]{1,128}", stream)):
+    if not (isinstance(stream, str) and _NAME.fullmatch(stream)):
         raise ValueError(f"a stream name is 1 to 128 letters, digits, '.', '_' or '-', not {stream!r}")
     return stream
 
@@ -110,3 +113,9 @@ def event_values(events: Iterable[Bytes]) -> List[bytes]:
 def event_frames(values: Sequence[bytes]) -> bytes:
     """The body of an append: batch frames with empty keys."""
     return b"".join(_FRAME.pack(_PUT, 0, 0, len(value)) + value for value in values)
+
+
+def stream_of(record: Record) -> str:
+    """The stream of an event; empty for any other record."""
+    name = record.key.rpartition(b"/")[0].decode(errors="replace")
+    return name if _NAME.fullmatch(name) and record.key == event_key(name, record.seq) else ""

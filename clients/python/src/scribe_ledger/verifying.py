@@ -23,7 +23,6 @@ from typing import (
     Awaitable,
     Callable,
     Dict,
-    FrozenSet,
     Iterable,
     Iterator,
     List,
@@ -32,9 +31,11 @@ from typing import (
     Optional,
     Sequence,
     Tuple,
+    TypeVar,
 )
 
-from .errors import Erased, Expired, ScribeError, ServerError, Undecided, VerificationError
+from .erasures import Erasures, Given
+from .errors import Expired, Removed, ScribeError, ServerError, Undecided, VerificationError
 from .memory import Memory, Remembered
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
@@ -43,12 +44,10 @@ from .proof.leaf import LEAF_BYTES, hash_leaves
 from .proof.note import UnknownSigner
 from .proof.tree import leaf_hash
 from .records import Record, leaf_of, read_json, read_record
-from .removals import requested_positions
 
 #: Leaves that are proven together.
 _TILE = 256
 _TILES_KEPT = 64
-_REQUESTS_KEPT = 16
 
 #: How long a server may not yet have what another one has signed.
 _LAG_SECONDS = 5.0
@@ -58,14 +57,19 @@ _PAUSE_SECONDS = 0.05
 _WITNESSES_SECONDS = 15.0
 
 Operation = Tuple[bytes, Optional[bytes]]
+T = TypeVar("T")
+
+
+class DigestNotSigned(Undecided):
+    """Only an unknown key has signed a digest's receipt. Another member may sign it with a known one."""
 
 
 class Verifier:
-    """Checks for one client. ``get`` asks a server for a path, ``pause`` waits and then turns to another server."""
+    """Checks for one client. ``get`` asks a server for a path with headers, ``pause`` waits and turns to another."""
 
     def __init__(
         self,
-        get: Callable[[str], Awaitable[bytes]],
+        get: Callable[[str, Optional[Mapping[str, str]]], Awaitable[bytes]],
         pause: Callable[[float], Awaitable[None]],
         work: Callable[[Callable[[], Any]], Awaitable[Any]],
         keys: Sequence[VerifierKey],
@@ -89,7 +93,10 @@ class Verifier:
         self._keys: Tuple[VerifierKey, ...] = ()
         self._newest: Optional[Checkpoint] = None
         self._tiles: Dict[int, List[bytes]] = {}
-        self._requests: Dict[int, FrozenSet[int]] = {}
+        self._erasures = Erasures(self)
+        #: Whether the API key lacks the grant ``proofs``. With ``evidence`` it still gets digests, and proofs between
+        #: their checkpoints.
+        self.lacks_proofs = False
 
     async def known_size(self) -> int:
         """The position below which no new record can be.
@@ -157,19 +164,33 @@ class Verifier:
                     raise VerificationError(f"record {record.seq} is another one than what the server gives for it")
         await self.check_erasures(records)
 
-    async def check_erasures(self, records: Sequence[Record], given: Optional[Mapping[int, Record]] = None) -> None:
-        """Checks that a request in the ledger names each erased record. Else a proxy could withhold any value.
+    async def check_digest(self, record: Record, receipt: Receipt) -> None:
+        """Checks that the ledger has the record of a digest.
 
-        ``given`` has unproven retention records by position, which need not be fetched.
+        The receipt counts only without the grant ``proofs``: it may lack the signatures that this client requires.
         """
+
+        async def by_receipt() -> None:
+            with self._evidence() as answers:
+                memory = await self._begin(answers)
+                answers.update(record=_shown(record), receipt=receipt.note)
+                try:
+                    signed = receipt.verify(self._keys, record.key, record.value)
+                except UnknownSigner as error:
+                    why = "a member is new, the ledger was restored, or the digest is forged"
+                    raise DigestNotSigned(f"no known key has signed the digest: {why}") from error
+                if self._quorum:
+                    await self._check_line(answers, signed, await self._cover(answers, memory, signed.size))
+                else:
+                    await self._believe(answers, memory, signed)
+
+        await self._by_grant(partial(self.check_records, [record], True), by_receipt)
+
+    async def check_erasures(self, records: Sequence[Record], given: Optional[Given] = None) -> None:
+        """Checks the mark of each erased record: see :meth:`Erasures.check`."""
         for record in records:
-            if not record.erased:
-                continue
-            at = record.erased.request
-            named = self._requests.get(at) or await self._request(record.seq, at, (given or {}).get(at))
-            if not (record.seq < at and record.seq in named):
-                why = f"the value of record {record.seq} is withheld: request {at} does not name it"
-                await self.reject(why, {"record": _shown(record)})
+            if record.erased:
+                await self._erasures.check(record, given)
 
     async def size(self) -> int:
         """How many records the ledger provably has by now."""
@@ -187,6 +208,20 @@ class Verifier:
             await self._look(answers, 0, max_age)
             self._is_ready = True
         return await self.known_size()
+
+    async def size_for_digest(self, max_age: Optional[float]) -> int:
+        """How many records a new digest has to cover.
+
+        An API key without ``proofs`` sees no checkpoint but those of digests and witnesses.
+        """
+        with self._evidence() as answers:
+            memory = await self._begin(answers)
+
+        async def remembered() -> int:
+            return self._size_in(memory)
+
+        fresh = partial(self.fresh_size, max_age)
+        return await (fresh() if self._quorum else self._by_grant(fresh, remembered))
 
     async def start_of_now(self, max_age: Optional[float]) -> int:
         """Where a watch from now starts. An empty ledger may have no cosignatures yet, and 0 omits nothing."""
@@ -265,26 +300,6 @@ class Verifier:
         """As :meth:`reject`, with these records and their senders in the evidence."""
         shown = [{**_shown(record), "sender": record.claimed_sender} for record in records]
         await self.reject(why, {**evidence, "records": shown})
-
-    async def _request(self, erased: int, seq: int, request: Optional[Record]) -> FrozenSet[int]:
-        """The positions that the request at ``seq`` provably names."""
-        try:
-            request = request or await self.fetch_record(seq)
-        except ServerError as error:
-            if error.status != 403:
-                raise
-            why = f"the value at position {erased} is said to be erased by request {seq}, which cannot be read"
-            raise Erased(403, "erased", f"{why}: {error.detail}") from error
-        with self._evidence() as answers:
-            answers["request"] = _shown(request)
-            if request.seq != seq:
-                raise VerificationError(f"the server gives record {request.seq} for request {seq}")
-            named = requested_positions(request)
-        await self.check_records([request], True)
-        if len(self._requests) >= _REQUESTS_KEPT:
-            self._requests.clear()
-        self._requests[seq] = named
-        return named
 
     def _size_in(self, memory: Memory) -> int:
         known = memory.newest()
@@ -433,8 +448,11 @@ class Verifier:
         hashes: List[bytes] = []
         if 0 < before.size < now.size:
             path = f"/api/v1/proofs/consistency?from={before.size}&to={now.size}"
+            # Without the grant proofs, a caller has to show that both sizes were signed.
+            signed = {"Scribe-Checkpoints": ",".join(_base64(each.note.encode()) for each in (before, now))}
+            fetch = partial(self._document, answers, path)
             try:
-                hashes = _hex(await self._document(answers, path), "hashes")
+                hashes = _hex(await self._by_grant(fetch, partial(fetch, signed)), "hashes")
             except Expired as error:
                 why = f"the checkpoint of {before.size} records ends among expired events, so no proof leads on from it"
                 advice = "check the ledger in another way, then use a new state file"
@@ -450,7 +468,7 @@ class Verifier:
         if self._memory is None:
             origin, path = None, self._state
             if path is None:
-                origin = Checkpoint.hearsay(_text(await self._show(answers, "/checkpoint"))).origin
+                origin = await self._claimed_origin(answers)
                 # An unsigned name must not lead away from what is remembered of the pinned ledger.
                 if self._given and all(key.name != origin for key in self._given):
                     origin = self._given[0].name
@@ -469,15 +487,40 @@ class Verifier:
                     self._trusted = remembered.checkpoint
         return self._memory
 
-    async def _document(self, answers: Dict[str, Any], path: str) -> Dict[str, Any]:
-        return read_json(await self._show(answers, path))
+    async def _claimed_origin(self, answers: Dict[str, Any]) -> str:
+        async def of_checkpoint() -> str:
+            return Checkpoint.hearsay(_text(await self._show(answers, "/checkpoint"))).origin
 
-    async def _show(self, answers: Dict[str, Any], path: str) -> bytes:
+        async def of_keys() -> str:
+            return str((await self._document(answers, "/api/v1/keys")).get("origin"))
+
+        return await self._by_grant(of_checkpoint, of_keys)
+
+    async def _by_grant(self, by_proofs: Callable[[], Awaitable[T]], by_evidence: Callable[[], Awaitable[T]]) -> T:
+        """Takes the first way, unless the server refuses it for lack of the grant ``proofs``.
+
+        Refusals are audited, so one has to do.
+        """
+        try:
+            if not self.lacks_proofs:
+                return await by_proofs()
+        except ServerError as error:
+            if error.status != 403 or isinstance(error, Removed):
+                raise
+            self.lacks_proofs = True
+        return await by_evidence()
+
+    async def _document(
+        self, answers: Dict[str, Any], path: str, headers: Optional[Mapping[str, str]] = None
+    ) -> Dict[str, Any]:
+        return read_json(await self._show(answers, path, headers))
+
+    async def _show(self, answers: Dict[str, Any], path: str, headers: Optional[Mapping[str, str]] = None) -> bytes:
         """What a server shows of what was signed."""
         wait = self.patience()
         while True:
             try:
-                body = await self._get(path)
+                body = await self._get(path, headers)
                 answers[path] = _base64(body) if path.startswith("/tile/") else body.decode(errors="replace")
                 return body
             except ServerError as error:

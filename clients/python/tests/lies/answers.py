@@ -61,8 +61,8 @@ class Answer:
         return Answer(status, content_type, {"headers": headers, "body": body})
 
     @staticmethod
-    def problem(status: int) -> "Answer":
-        body = {"type": "not-found" if status == 404 else "refused", "status": status, "detail": "says the relay"}
+    def problem(status: int, type: str = "refused") -> "Answer":
+        body = {"type": "not-found" if status == 404 else type, "status": status, "detail": "says the relay"}
         return Answer(status, "application/problem+json", {"headers": {}, "body": body})
 
     def encode(self) -> bytes:

@@ -14,7 +14,7 @@ from unittest.mock import patch
 from conftest import Looped
 from nodes import PROGRAM, ROOT
 
-from scribe_ledger import Checkpoint, Client, OpenRangeWarning, ScribeError, Written
+from scribe_ledger import Checkpoint, ClaimedErasureWarning, Client, OpenRangeWarning, ScribeError, Written
 
 from .relay import WATCHED
 
@@ -30,8 +30,10 @@ class Outcome:
     #: Of each item of a loop.
     senders: List[Optional[str]] = field(default_factory=list)
     claimed_senders: List[Optional[str]] = field(default_factory=list)
-    #: Whether the user was warned that nothing closes the range.
+    #: Whether the user was warned that nothing closes the range, or that an erasure is only claimed.
     warned: bool = False
+    #: Whether a mark or the error calls a removal proven.
+    is_proven: bool = False
     #: The class of a ``ScribeError``, ``exit N``, or ``crash``.
     error: Optional[str] = None
     message: str = ""
@@ -49,7 +51,7 @@ def python(call: Call, kind: Any = Client) -> Outcome:
         if not call["patient"]:
             stack.enter_context(patch.multiple("scribe_ledger.verifying", _LAG_SECONDS=0, _WITNESSES_SECONDS=0))
         caught = stack.enter_context(warnings.catch_warnings(record=True))
-        warnings.simplefilter("always", OpenRangeWarning)
+        warnings.simplefilter("always")
         ledger = kind(call["url"], **call["client"])
         stack.callback(ledger.close if kind is Client else ledger.end)
         try:
@@ -62,15 +64,17 @@ def python(call: Call, kind: Any = Client) -> Outcome:
                 stack.callback(result.close)  # type: ignore[attr-defined]
                 for item in islice(result, WATCHED if call["method"] in ("watch", "follow") else 100):
                     outcome.items.append(astuple(item))
+                    outcome.is_proven |= bool(getattr(item, "erased", None) and item.erased.is_proven)
                     outcome.senders.append(getattr(item, "sender", None))
                     outcome.claimed_senders.append(getattr(item, "claimed_sender", None))
             elif result:
                 outcome.items = [astuple(result)]
         except ScribeError as error:
             outcome.error, outcome.message = type(error).__name__, str(error)
+            outcome.is_proven = getattr(error, "is_proven", False)
             outcome.evidence = getattr(error, "evidence", None)
             outcome.idempotency_key = getattr(error, "idempotency_key", None)
-        outcome.warned = any(each.category is OpenRangeWarning for each in caught)
+        outcome.warned = any(each.category in (OpenRangeWarning, ClaimedErasureWarning) for each in caught)
     return outcome
 
 

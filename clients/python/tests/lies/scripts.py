@@ -55,7 +55,7 @@ class Faults:
         action = actions[min(self.asked[request.kind], len(actions) - 1)]
         self.asked[request.kind] += 1
         if "status" in action or self.asked["watch"] > 1:
-            return Answer.problem(action.get("status", 410))
+            return Answer.problem(action.get("status", 410), action.get("type", "refused"))
         if "body" in action:
             old, new = action["body"]
             request = replace(request, body=request.body.replace(old.encode(), new.encode()))

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from contextlib import ExitStack
 from datetime import datetime, timedelta, timezone
+from hashlib import sha256
 from pathlib import Path
 from string import Template
 from typing import Any, Dict
@@ -51,6 +52,7 @@ class World:
         self._begin()
         self._branch()
         self._write_round(1)
+        self._create_key("customer", "evidence@audit/+evidence@other/")
         self.home.mkdir()
         self._remember()
         self._ledger.put("noise", "so that the older responses have a consistency proof")
@@ -110,12 +112,8 @@ class World:
     def _begin(self) -> None:
         """Positions 0, 2 and 3 are hidden records: API keys. Position 4 is a tombstone."""
         self._ledger.put("door", "new")
-        for name, grants in [("user", "read-write+delete"), ("tenant", "read-write@w")]:
-            file = self._directory / f"{name}.key"
-            command = [str(PROGRAM.with_name("scribe")), "access", "create", name, grants, "--key-file", str(file)]
-            environment = {"SCRIBE_SERVER": self.node.url, "SCRIBE_API_KEY": self.names["admin"]}
-            subprocess.run(command, env=environment, check=True, capture_output=True)
-            self.names[name] = file.read_text().strip()
+        self._create_key("user", "read-write+delete")
+        self._create_key("tenant", "read-write@w")
         deleted = Receipt.parse(self._ledger.delete("door").receipts[0]).leaf
         assert deleted.seq == 4
         state = json.loads((self._directory / "state.json").read_text())
@@ -124,6 +122,13 @@ class World:
         self.names.update(
             witness=WITNESS_KEY, deleted_ms=deleted.timestamp_ms, empty_file=str(self._directory / "empty")
         )
+
+    def _create_key(self, name: str, grants: str) -> None:
+        file = self._directory / f"{name}.key"
+        command = [str(PROGRAM.with_name("scribe")), "access", "create", name, grants, "--key-file", str(file)]
+        environment = {"SCRIBE_SERVER": self.node.url, "SCRIBE_API_KEY": self.names["admin"]}
+        subprocess.run(command, env=environment, check=True, capture_output=True)
+        self.names[name] = file.read_text().strip()
 
     def _branch(self) -> None:
         self.node.stop()
@@ -148,6 +153,7 @@ class World:
             self.names.update({f"{stream}{number}": written.seq, f"{stream}{number}_time": time.isoformat()})
             self.names[f"{stream}{number}_ms"] = time_ms
         self.names["false_key"] = f"audit/{self.names['other1']:016x}"
+        self.names["value_sha256"] = sha256(b"audit 1.0").hexdigest()
         self.names["sender"] = next(self._ledger.events("audit")).claimed_sender
 
     def _reach_a_head(self) -> None:
