@@ -30,6 +30,7 @@ mod records;
 mod recover;
 mod reindex;
 mod reload;
+mod removals;
 mod restore;
 mod retention;
 mod search;

@@ -23,7 +23,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use clap::Args;
 use client::ClientError;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use proof::proof::{
     Hash, ProofError,
     bundle::decode_entries,
@@ -36,12 +36,14 @@ use proof::proof::{
     note::Note,
     tile::{TILE_WIDTH, Tile, TilePath},
 };
+use proof::retention::Excused;
 use scribe_verify::quorum_of;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use verify::{Distrust, Evidence, Followed, Remembered, Tiles, Visit, Wanting, keep_evidence_of, keys};
 
 use self::{
+    expired::is_removed,
     heads::Heads,
     source::Source,
     state::{StateFile, pin_origin},
@@ -73,7 +75,8 @@ Exit codes:
   0  everything held; what was watched for has been printed
   1  wrong: the log has changed its history, shows something else than it has signed, or has a false head; the evidence is kept
   2  invalid arguments
-  3  inconclusive or incomplete: something that the log has signed for was not to be had
+  3  inconclusive or incomplete: something that the log has signed for was not to be had; or events have expired \
+unseen, and --accept-removals does not cover that
   4  no server answered in time";
 
 #[derive(Debug, Args)]
@@ -111,6 +114,9 @@ pub(super) struct MonitorArgs {
     /// Let the key map's head at this position pass unchecked, to get past a false one; repeatable.
     #[arg(long, value_name = "SEQ", requires = "key_map")]
     accept_head: Vec<u64>,
+    /// Accept what the retention policies up to this position have let expire before the monitor saw it.
+    #[arg(long, value_name = "SEQ")]
+    accept_removals: Option<u64>,
     /// Run continuously, polling at this interval in seconds.
     #[arg(long, value_name = "SECS", value_parser = seconds)]
     every: Option<Duration>,
@@ -200,7 +206,7 @@ impl Monitor<'_> {
             match looked {
                 Ok(()) => said = None,
                 // The log may be back next time.
-                Err(failure @ (Failure::Undecided(_) | Failure::Call(_))) => {
+                Err(failure @ (Failure::Undecided(_) | Failure::Doubted(_) | Failure::Call(_))) => {
                     let what = failure.message();
                     if said != what {
                         super::bar::say(&format!("{}; going on", what.as_deref().unwrap_or_default()));
@@ -222,7 +228,20 @@ impl Monitor<'_> {
         let mut seen = Seen::default();
         match self.try_look(&mut seen, held, printer).await {
             Ok(()) => Ok(()),
-            Err(Trouble::Failure(failure)) => Err(failure),
+            Err(Trouble::Failure(failure)) => {
+                let failure = match failure {
+                    Failure::Call(error) if error.is_removed() => {
+                        Failure::Undecided(format!("cannot tell: {error}"))
+                    }
+                    failure => failure,
+                };
+                // The next run begins behind the expired events, and would not tell of them.
+                let passed = seen.excused.problem(self.args.accept_removals);
+                Err(match passed.filter(|_| !matches!(failure, Failure::Doubted(_))) {
+                    Some(passed) => failure.and(&format!("before that, {passed}")),
+                    None => failure,
+                })
+            }
             Err(Trouble::Distrust(why, answers)) => {
                 let url = self.source.url();
                 let Some(path) = &seen.path else {
@@ -301,15 +320,21 @@ impl Monitor<'_> {
             true => Some(Heads::open(self, held.take(), &path, now).await?),
             false => None,
         };
-        let mut skipped = 0;
         while has_entries && edge.size() < now.size() {
-            let from = edge.size();
-            let entries = self.check_stretch(now, &mut tiles, &mut edge).await?;
-            skipped += edge.size() - from - entries.len() as u64;
-            for (index, entry) in &entries {
-                let mut hits = self.args.watch.iter().filter_map(|key| hit(*index, entry, key));
-                hits.try_for_each(|hit| printer.hit(&hit))?;
-            }
+            let (entries, hits) = match self.check_stretch(now, &mut tiles, &mut edge).await {
+                // A key map needs every leaf.
+                Err(trouble) if is_removed(&trouble) && !self.args.key_map => {
+                    let (hits, excused) = Box::pin(self.pass_expired(now, &mut edge)).await?;
+                    seen.excused.merge(excused);
+                    (Vec::new(), hits)
+                }
+                entries => {
+                    let entries = entries?;
+                    let hits = entries.iter().flat_map(|(index, entry)| self.hits(*index, entry)).collect();
+                    (entries, hits)
+                }
+            };
+            hits.iter().try_for_each(|hit| printer.hit(hit))?;
             // Only what was printed is never printed again.
             printer.flush()?;
             Followed::new(visit.clone().remember(), edge.clone()).store(
@@ -329,13 +354,10 @@ impl Monitor<'_> {
         }
         let tally = heads.as_mut().map(Heads::save).transpose()?;
         *held = heads;
-        if skipped > 0 {
-            let what = format!(
-                "cannot tell what {skipped} new entries were: the log says that they have expired, or share a tile with expired events. Its history is unchanged, and the next run goes on at {}",
-                now.size()
-            );
-            return Err(Trouble::Failure(Failure::Undecided(what)));
-        }
+        let problem = seen.excused.problem(self.args.accept_removals).map(|why| {
+            let (count, size) = (seen.excused.expired_records, now.size());
+            format!("{count} events expired before the monitor saw them, and the next run goes on at {size}: {why}")
+        });
         if !self.args.quiet && (self.args.every.is_none() || now.size() > began) {
             printer.monitored(&Monitored {
                 origin: &origin,
@@ -345,11 +367,18 @@ impl Monitor<'_> {
                 new: now.size() - began,
                 has_entries,
                 heads: tally.as_ref(),
+                excused: &seen.excused,
+                problem: problem.as_deref(),
                 state: &path,
             })?;
             printer.flush()?;
         }
-        Ok(())
+        problem.map_or(Ok(()), |problem| Err(Trouble::Failure(Failure::Doubted(problem))))
+    }
+
+    /// What an entry says of the watched keys.
+    fn hits(&self, index: u64, entry: &[u8]) -> impl Iterator<Item = Hit> {
+        self.args.watch.iter().filter_map(move |key| hit(index, entry, key))
     }
 
     /// Verifies a checkpoint of the log `origin`.
@@ -445,7 +474,8 @@ impl Monitor<'_> {
         Ok(bytes[..bytes.len().min(usize::from(tile.width()) * 32)].to_vec())
     }
 
-    /// Proves the entries from the edge to the end of its stretch, and moves the edge there; those entries, by position.
+    /// Proves the entries from the edge to the end of its stretch, and moves the edge there; those entries, by position. It ends early
+    /// where the log says that events have expired, and fails if it begins there.
     async fn check_stretch(
         &self,
         now: &Checkpoint,
@@ -462,25 +492,28 @@ impl Monitor<'_> {
             .collect();
         let fetch = |tile: Tile| async move {
             let bundle = self.source.signed(&TilePath::Entries(tile), size, self.patience).await;
-            // A key map needs every leaf.
-            if bundle.as_ref().is_err_and(ClientError::is_removed) && !self.args.key_map {
-                return Ok((tile, None));
-            }
-            bundle.map(|bundle| (tile, Some(bundle))).map_err(|error| match error.is_not_found() {
+            bundle.map(|bundle| (tile, bundle)).map_err(|error| match error.is_not_found() {
                 true => error.with_advice(
                     "the next run tries again; if this log serves no entries, give --hashes-only",
                 ),
                 false => error,
             })
         };
-        let bundles: Vec<(Tile, Option<Bytes>)> =
-            stream::iter(places).map(fetch).buffered(FETCHED_AT_ONCE).try_collect().await?;
+        let (mut fetched, mut bundles) =
+            (stream::iter(places).map(fetch).buffered(FETCHED_AT_ONCE), Vec::new());
+        while let Some(bundle) = fetched.next().await {
+            match bundle {
+                Err(error) if error.is_removed() => break,
+                bundle => bundles.push(bundle?),
+            }
+        }
+        drop(fetched);
         let (mut new, mut grown) = (Vec::new(), edge.clone());
+        if bundles.is_empty() {
+            new = self.kept_entries(now, edge.size()).await?;
+            new.iter().for_each(|(_, entry)| grown.append(leaf_hash(entry)));
+        }
         for (tile, bundle) in &bundles {
-            let Some(bundle) = bundle else {
-                new.extend(self.pass_expired(now, *tile, &mut grown).await?);
-                continue;
-            };
             let entries =
                 entries_of(*tile, bundle).map_err(|error| wrong_bundle(error.into(), *tile, bundle, None))?;
             for (index, entry) in (tile.index() * width..).zip(entries) {
@@ -496,18 +529,14 @@ impl Monitor<'_> {
             true => {
                 Err(Trouble::from(Distrust("its entries do not make the root that it has signed".to_owned())))
             }
-            false => self.prove(now, tiles, |tiles| tiles.check_growth((grown.size(), &root), now)).await,
+            false => self.check_growth((grown.size(), &root), now, tiles).await,
         };
         match proven {
             Ok(()) => {
                 *edge = grown;
                 Ok(new)
             }
-            Err(Trouble::Distrust(why, _)) => {
-                let bundles =
-                    Vec::from_iter(bundles.into_iter().filter_map(|(tile, bundle)| Some((tile, bundle?))));
-                Err(self.culprit(now, &bundles, why).await)
-            }
+            Err(Trouble::Distrust(why, _)) => Err(self.culprit(now, &bundles, why).await),
             Err(failure) => Err(failure),
         }
     }
@@ -534,6 +563,8 @@ struct Seen {
     path: Option<PathBuf>,
     followed: Option<Followed>,
     note: String,
+    /// The expired events that it has passed.
+    excused: Excused,
 }
 
 /// The entries of a bundle; of a full one that has taken a partial one's place, those that the partial one had.

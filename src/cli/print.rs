@@ -13,6 +13,7 @@ mod heads;
 mod looks;
 mod members;
 mod monitored;
+mod removed;
 mod status;
 mod verdict;
 

@@ -6,6 +6,7 @@ mod all;
 mod archive;
 mod directory;
 mod heads;
+mod samples;
 mod server;
 
 use std::{

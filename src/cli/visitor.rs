@@ -63,7 +63,7 @@ impl From<ClientError> for Trouble {
     fn from(error: ClientError) -> Self {
         if error.is_removed() {
             return Self::Failure(Failure::Undecided(format!(
-                "cannot tell: the server says that {error}; scribe verify checks removals in an archive or a backup"
+                "cannot tell: the server says that {error}, and gives no proof of that"
             )));
         }
         // A missing key or grant says nothing about the ledger.

@@ -125,7 +125,7 @@ fn read<T: for<'a> Deserialize<'a>>(what: &str, document: Json) -> Result<T, Pro
 }
 
 /// A leaf in lower-case hex: as a hash, it has one spelling.
-fn leaf<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Leaf, D::Error> {
+pub(super) fn leaf<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Leaf, D::Error> {
     let text = String::deserialize(deserializer)?;
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

@@ -13,6 +13,8 @@
 //! server      Remembered ─► Visit: signature ─► consistency ─► samples ─► Remembered
 //!             state file     /checkpoint       /proofs/…      /proofs/…, /records/…
 //!
+//! expired     counts by digests ─► kept leaves and gaps ─► the gaps are those events      where a log or a server refuses leaves
+//!
 //! digests     each verified segment ─► streams' chains ─► each digest again      within the first two
 //!
 //! heads       proven leaves or records ─► key map ─► each head again      with --key-map, after any of the first three
@@ -30,6 +32,8 @@ mod chain;
 #[doc(hidden)]
 pub mod digests;
 mod directory;
+#[doc(hidden)]
+pub mod expired;
 #[doc(hidden)]
 pub mod heads;
 mod in_turn;

@@ -3,6 +3,7 @@
 mod coverage;
 mod erase_by_query;
 mod readers;
+mod verifiers;
 
 use std::{fs, path::Path, process::Output};
 

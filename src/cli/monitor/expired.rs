@@ -1,23 +1,24 @@
-//! What a monitor does where a log refuses a tile because events in it have expired: it asks for proofs instead.
+//! What a monitor does where a log refuses a tile because events in it have expired: it asks for proofs instead, and passes no
+//! position that they do not account for.
 
 use bytes::Bytes;
 use client::ClientError;
 use proof::proof::{
-    Hash,
-    checkpoint::Checkpoint,
-    consistency::verify_consistency,
-    frontier::Frontier,
-    growth::Growth,
-    inclusion::verify_inclusion,
-    tile::{TILE_WIDTH, Tile},
+    Hash, checkpoint::Checkpoint, consistency::verify_consistency, frontier::Frontier,
+    inclusion::verify_inclusion, leaf::Leaf, tile::TILE_WIDTH,
 };
+use proof::retention::Excused;
 use serde_json::Value as Json;
 use verify::{ConsistencyAnswer, Distrust, InclusionAnswer, Tiles};
 
 use super::{Monitor, Trouble};
-use crate::cli::Failure;
+use crate::cli::{
+    Failure,
+    print::Hit,
+    removals::{Removals, SPAN_POSITIONS, Unexcused},
+};
 
-fn is_removed(trouble: &Trouble) -> bool {
+pub(super) fn is_removed(trouble: &Trouble) -> bool {
     matches!(trouble, Trouble::Failure(Failure::Call(error)) if error.is_removed())
 }
 
@@ -76,31 +77,54 @@ impl Monitor<'_> {
         Ok(proof)
     }
 
-    /// Moves `edge` behind a refused tile, and gives the new entries that follow its last expired event. The caller proves the edge.
+    /// The entries of a refused tile from position `from` up to the first that is refused, too. Fails if there are none.
+    pub(super) async fn kept_entries(
+        &self,
+        now: &Checkpoint,
+        from: u64,
+    ) -> Result<Vec<(u64, Bytes)>, Trouble> {
+        let mut entries = Vec::new();
+        for seq in from..(from + 1).next_multiple_of(TILE_WIDTH.into()).min(now.size()) {
+            match self.inclusion(now, seq).await {
+                Err(trouble) if is_removed(&trouble) && seq > from => break,
+                proof => entries.push((seq, Bytes::copy_from_slice(&proof?.leaf.encode()))),
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Moves `edge` from a refused position behind the span around that, if nothing is missing there but lawfully expired events.
+    /// Gives what was watched for among the new entries, and the excuse for the others.
     pub(super) async fn pass_expired(
         &self,
         now: &Checkpoint,
-        tile: Tile,
         edge: &mut Frontier,
-    ) -> Result<Vec<(u64, Bytes)>, Trouble> {
-        let (width, mut entries) = (u64::from(TILE_WIDTH), Vec::new());
-        for seq in (edge.size()..tile.index() * width + u64::from(tile.width())).rev() {
-            match self.inclusion(now, seq).await {
-                Err(trouble) if is_removed(&trouble) => break,
-                proof => entries.insert(0, (seq, Bytes::copy_from_slice(&proof?.leaf.encode()))),
+    ) -> Result<(Vec<Hit>, Excused), Trouble> {
+        let removals = Removals::new(now, async |path: &str| self.source.get(path).await);
+        let (from, mut hits, mut kept) = (edge.size(), Vec::new(), 0);
+        // A span may begin before the edge. Its earlier entries count again, but were printed then.
+        let look_at = |leaf: &Leaf| {
+            if from <= leaf.seq.0 {
+                kept += 1;
+                hits.extend(self.hits(leaf.seq.0, &leaf.encode()));
             }
-        }
-        *edge = match Tile::of_tree(1, tile.index() / width, now.size()).filter(|_| tile.is_full()) {
-            Some(above) => {
-                let mut tree = Growth::from_frontier(edge);
-                tree.append_tile(
-                    above.decode(&self.tile(now, above).await?)?[(tile.index() % width) as usize],
-                    |_, _| (),
-                );
-                tree.frontier()
-            }
-            None => self.edge(now, &mut Tiles::default()).await?,
         };
-        Ok(entries)
+        let accounted = async {
+            let positions = removals.span_around(from, SPAN_POSITIONS).await?;
+            removals.account(positions, &mut { u64::MAX }, look_at).await
+        };
+        let accounted = accounted.await.map_err(|why| match why {
+            Unexcused::False(why) => why.into(),
+            why => Trouble::Failure(Failure::Undecided(format!(
+                "cannot tell what entry {from} is: the log says that it has expired, but {why}. The monitor stays there; to give up on \
+                 the entries so far, begin again with --from-now and a new --state"
+            ))),
+        })?;
+        *edge = accounted.edge;
+        let excused = match edge.size() - from - kept {
+            0 => Excused::default(),
+            expired_records => Excused { expired_records, ..accounted.excused },
+        };
+        Ok((hits, excused))
     }
 }

@@ -7,6 +7,7 @@ use std::{
 
 use proof::{
     proof::Hash,
+    retention::Excused,
     types::{Op, TimestampMs},
 };
 use serde_json::json;
@@ -15,6 +16,7 @@ use verify::heads::Tally;
 use super::{
     Format, Printer,
     heads::heads_json,
+    removed::{headline, write_removals},
     verdict::{escaped, utc},
 };
 
@@ -46,6 +48,10 @@ pub struct Monitored<'a> {
     pub has_entries: bool,
     /// The heads of the key map, where they were checked.
     pub(crate) heads: Option<&'a Tally>,
+    /// The expired events that were passed.
+    pub excused: &'a Excused,
+    /// Why they leave the verdict open.
+    pub problem: Option<&'a str>,
     /// Where the checkpoint is remembered.
     pub state: &'a Path,
 }
@@ -70,7 +76,8 @@ impl<W: Write> Printer<W> {
 
     /// What was checked.
     pub(in crate::cli) fn monitored(&mut self, seen: &Monitored<'_>) -> io::Result<()> {
-        let Monitored { origin, size, root, signers, new, has_entries, heads, state } = seen;
+        let Monitored { origin, size, root, signers, new, has_entries, heads, excused, problem, state } =
+            seen;
         if self.format == Format::Json {
             let mut document = json!({
                 "verified": true, "origin": origin, "size": size, "root": root, "signers": signers, "new": new,
@@ -79,10 +86,17 @@ impl<W: Write> Printer<W> {
             if let Some(heads) = heads {
                 document["key_map"] = heads_json(heads);
             }
+            write_removals(&mut document, excused, *problem);
             return self.line(&document);
         }
-        writeln!(self.out, "verified {size} entries of {}, {new} of them new, root {root}", escaped(origin))?;
+        let (verb, except) = headline(excused, 0, problem.is_some());
+        writeln!(
+            self.out,
+            "{verb} {size} entries of {}, {new} of them new, root {root}{except}",
+            escaped(origin)
+        )?;
         writeln!(self.out, "  signed by {}", escaped(&signers.join(", ")))?;
+        excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
         if !has_entries {
             writeln!(
                 self.out,

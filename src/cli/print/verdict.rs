@@ -7,11 +7,19 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-use proof::proof::{Hash, key::VerifierKey};
+use proof::{
+    proof::{Hash, key::VerifierKey},
+    retention::Excused,
+};
 use serde_json::{Value as Json, json};
 use verify::{CheckedNote, CosignedCheckpoint, LeftBehind, Report, digests::DigestTally, heads::Tally};
 
-use super::{Format, Printer, heads::heads_json, printable};
+use super::{
+    Format, Printer,
+    heads::heads_json,
+    printable,
+    removed::{headline, write_removals},
+};
 
 /// A visit to a server in which everything held.
 #[derive(Debug)]
@@ -34,6 +42,14 @@ pub struct Visited {
     pub samples: u64,
     /// Records whose content was not read.
     pub unread: u64,
+    /// Whether every record was asked for.
+    pub is_all: bool,
+    /// What the server did not give of those that were.
+    pub excused: Excused,
+    /// Of the expired ones, those that only the server calls events.
+    pub on_trust: u64,
+    /// Why the removals leave the verdict open.
+    pub problem: Option<String>,
     /// What witnesses have cosigned, where that was asked for.
     pub cosigned: Option<CosignedCheckpoint>,
     /// Where the checkpoint is remembered.
@@ -197,7 +213,8 @@ impl<W: Write> Printer<W> {
         }
         let Visited { server, size, root, samples, .. } = visited;
         let (origin, state) = (escaped(&visited.origin), escaped(&visited.state.display().to_string()));
-        writeln!(self.out, "verified {size} records of {origin} at {server}, root {root}")?;
+        let (verb, except) = headline(&visited.excused, visited.on_trust, visited.problem.is_some());
+        writeln!(self.out, "{verb} {size} records of {origin} at {server}, root {root}{except}")?;
         writeln!(self.out, "  signed by {}", escaped(&visited.signers.join(", ")))?;
         if let Some(CosignedCheckpoint { by, .. }) = &visited.cosigned {
             let by: Vec<String> =
@@ -214,12 +231,19 @@ impl<W: Write> Printer<W> {
                 "  FIRST VISIT: trusting the server's verifier keys on first use; compare them, or pin them with --key"
             )?,
         }
-        if visited.unread == 0 && samples < size {
+        if visited.is_all && visited.unread > 0 {
+            let (read, removed) = (size - visited.unread, visited.unread);
+            writeln!(
+                self.out,
+                "  {read} records were read, and lead to that root with the hashes of the {removed} removed ones"
+            )?;
+        } else if visited.unread == 0 && samples < size {
             writeln!(self.out, "  all {size} records were read, and lead to that root")?;
         } else {
             writeln!(self.out, "  {samples} records sampled, each with a valid inclusion proof")?;
         }
-        if visited.unread > 0 {
+        visited.excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
+        if !visited.is_all && visited.unread > 0 {
             writeln!(
                 self.out,
                 "  not read: the other {} records, which may be damaged; --all reads them",
@@ -312,7 +336,7 @@ fn visited_json(visited: &Visited) -> Json {
         let by = cosigned.by.iter().map(|(witness, secs)| json!({ "witness": witness, "time": secs }));
         json!({ "size": cosigned.checkpoint.size(), "by": by.collect::<Json>() })
     });
-    json!({
+    let mut document = json!({
         "cosigned": cosigned,
         "verified": true,
         "server": visited.server,
@@ -325,5 +349,7 @@ fn visited_json(visited: &Visited) -> Json {
         "samples": visited.samples,
         "unread": visited.unread,
         "state": visited.state.display().to_string(),
-    })
+    });
+    write_removals(&mut document, &visited.excused, visited.problem.as_deref());
+    document
 }

@@ -1,53 +1,215 @@
 //! `scribe verify --url … --all`: computes the signed root from every record that a server gives.
 
+use std::collections::VecDeque;
+
 use client::{Client, ClientError, RecordFilter};
 use futures_util::{StreamExt, stream};
 use proof::{
-    error::Code,
+    error::{Code, Error},
     evidence::mark_of_line,
-    proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf},
+    proof::{checkpoint::Checkpoint, frontier::Frontier, leaf::Leaf, stream::check::Place},
+    retention::{Erased, Excused, RETENTION_KEY, RemovalCheck, Version},
     types::Record,
 };
-use verify::{Distrust, RecordAnswer};
+use verify::{
+    Distrust, RecordAnswer,
+    expired::{Remnant, Span},
+};
 
+use super::server::{Lacking, removals_of};
 use crate::cli::{
     Failure,
     export::parse::{parse_records, split_lines},
     patience::until_answered,
+    removals::{SPAN_POSITIONS, Unexcused, judge, stream_of_record},
     visitor::{Trouble, get},
 };
 
 /// Single records that are asked for at once.
 const REQUESTS: usize = 16;
 
-/// Gives the number of erased values, of which only the hashes were checked.
-pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<u64, Trouble> {
-    let (filter, size, mut tree) = (RecordFilter::default(), checkpoint.size(), Frontier::default());
-    let (mut transfer, mut erased) = (client.record_lines(&filter, 0..size).accepting_removed(), 0);
+pub(super) async fn check(client: &Client, checkpoint: &Checkpoint) -> Result<Lacking, Trouble> {
+    let (filter, size) = (RecordFilter::default(), checkpoint.size());
+    let mut transfer = client.record_lines(&filter, 0..size).accepting_removed();
+    let (mut reading, mut expired_before) = (Reading::new(client, checkpoint), None);
     while let Some(lines) = until_answered(async || transfer.next().await).await.map_err(unread)? {
-        for (Record { seq, op, timestamp_ms, key, value }, line) in
-            parse_records(&lines)?.0.into_iter().zip(split_lines(&lines))
-        {
-            if tree.size() < seq.0 {
-                add_internal(client, &mut tree, seq.0.min(size)).await?;
+        // The first answer counts: spans have to be followed from position 0 on.
+        reading.expired_before = *expired_before.get_or_insert(transfer.expired_before().unwrap_or(0));
+        for (record, line) in parse_records(&lines)?.0.into_iter().zip(split_lines(&lines)) {
+            if reading.tree.size() < record.seq.0 {
+                reading.add_left_out(record.seq.0.min(size)).await?;
             }
-            let mut leaf = Leaf::of(op, seq, timestamp_ms, &key, &value);
-            if let Some(mark) = mark_of_line(line) {
-                (leaf.value_commit, erased) = (mark.value_sha256, erased + 1);
-            }
-            tree.append(leaf.hash());
+            reading.enter_span().await?;
+            reading.add(&record, mark_of_line(line));
         }
     }
-    add_internal(client, &mut tree, size).await?;
-    if tree.root() == *checkpoint.root() {
-        return check_reported_damage(client).await.map(|()| erased);
+    reading.add_left_out(size).await?;
+    let root = reading.tree.root();
+    if root != *checkpoint.root() {
+        let signed = checkpoint.root();
+        return Err(
+            Distrust(format!("its {size} records have the root {root}, and it has signed {signed}")).into()
+        );
     }
-    Err(Distrust(format!(
-        "its {size} records have the root {}, and it has signed {}",
-        tree.root(),
-        checkpoint.root()
-    ))
-    .into())
+    check_reported_damage(client).await?;
+    reading.finish()
+}
+
+/// The records so far, in order. Nothing of it is proven before the root is.
+struct Reading<'a> {
+    client: &'a Client,
+    checkpoint: &'a Checkpoint,
+    tree: Frontier,
+    /// It sees every retention record, and so would notice a hold that was left out.
+    removals: RemovalCheck,
+    /// The first retention record that breaks the rules.
+    invalid: Option<Error>,
+    erased: u64,
+    /// The position before which the server says that events have expired.
+    expired_before: u64,
+    /// The span of the next position, where events have expired.
+    span: Option<Span>,
+    /// The leaves and gaps that were fetched ahead, each with its position.
+    remnants: VecDeque<(u64, Remnant)>,
+    /// Of the spans that are over: their gaps, and the first that digests do not account for.
+    expired: u64,
+    mismatch: Option<String>,
+}
+
+impl<'a> Reading<'a> {
+    fn new(client: &'a Client, checkpoint: &'a Checkpoint) -> Self {
+        let (tree, invalid, span, remnants, mismatch) = Default::default();
+        let removals = RemovalCheck::of_ledger();
+        Self {
+            client,
+            checkpoint,
+            tree,
+            removals,
+            invalid,
+            erased: 0,
+            expired_before: 0,
+            span,
+            remnants,
+            expired: 0,
+            mismatch,
+        }
+    }
+
+    fn add(&mut self, Record { seq, op, timestamp_ms, key, value }: &Record, mark: Option<Erased>) {
+        let mut leaf = Leaf::of(*op, *seq, *timestamp_ms, key, value);
+        if let Some(mark) = mark {
+            (leaf.value_commit, self.erased) = (mark.value_sha256, self.erased + 1);
+            self.removals.add_erased(&stream_of_record(key, seq.0), seq.0, mark.request);
+        } else if key == RETENTION_KEY && self.invalid.is_none() {
+            let version = Version::decode(seq.0, *timestamp_ms, value);
+            self.invalid =
+                version.and_then(|version| self.removals.add_version(Place::of(&leaf), &version)).err();
+        }
+        if let Some(span) = &mut self.span {
+            span.add_record(&leaf, key);
+        }
+        self.tree.append(leaf.hash());
+    }
+
+    fn leave_span(&mut self) {
+        if let Some(span) = self.span.take_if(|span| span.positions().end <= self.tree.size()) {
+            self.expired += span.missing();
+            self.mismatch = self.mismatch.take().or_else(|| span.mismatch());
+        }
+    }
+
+    /// Readies the span of the next position, if it needs one.
+    async fn enter_span(&mut self) -> Result<(), Trouble> {
+        self.leave_span();
+        let at = self.tree.size();
+        if self.span.is_some() || self.expired_before <= at {
+            return Ok(());
+        }
+        let removals = removals_of(self.client, self.checkpoint);
+        let positions = removals.span_around(at, SPAN_POSITIONS).await.map_err(unproven)?;
+        if positions.start != at {
+            return Err(unproven(Unexcused::Uncovered(format!(
+                "no retention record shows that a segment begins at {at}"
+            ))));
+        }
+        let span = Box::pin(removals.open_span(positions, &mut { u64::MAX })).await.map_err(unproven)?;
+        span.demand(&mut self.removals);
+        self.span = Some(span);
+        Ok(())
+    }
+
+    /// Adds the positions up to `end`. A range leaves out expired events, and the ledger's own records.
+    async fn add_left_out(&mut self, end: u64) -> Result<(), Trouble> {
+        while self.tree.size() < end {
+            self.enter_span().await?;
+            let at = self.tree.size();
+            let Some(span) = &mut self.span else { return self.add_one_by_one(end).await };
+            let span_end = span.positions().end;
+            while self.remnants.pop_front_if(|(seq, _)| *seq < at).is_some() {}
+            if self.remnants.is_empty() {
+                let page = removals_of(self.client, self.checkpoint).leaves(at..span_end).await;
+                let mut next = at;
+                for remnant in page.map_err(|error| unproven(error.into()))?.leaves {
+                    self.remnants.push_back((next, remnant));
+                    next = next.saturating_add(remnant.positions());
+                }
+            }
+            let end = end.min(span_end);
+            let is_kept = |(_, remnant): &&(u64, Remnant)| matches!(remnant, Remnant::Leaf(_));
+            match (
+                self.remnants.iter().take((end - at) as usize).take_while(is_kept).count(),
+                self.remnants.front(),
+            ) {
+                (0, Some((seq, gap))) if *seq == at && gap.append_to(&mut self.tree, end) => {
+                    span.add_gap(gap.positions())
+                }
+                (0, _) => {
+                    let why = format!("its records and its leaves differ at position {at}");
+                    return Err(unproven(Unexcused::Uncovered(why)));
+                }
+                (kept, _) => self.add_one_by_one(at + kept as u64).await?,
+            }
+        }
+        self.leave_span();
+        Ok(())
+    }
+
+    async fn add_one_by_one(&mut self, end: u64) -> Result<(), Trouble> {
+        let client = self.client;
+        let ask = |seq| async move { get(client, &format!("/api/v1/records/{seq}")).await };
+        let mut answers = stream::iter(self.tree.size()..end).map(ask).buffered(REQUESTS);
+        while let Some(answer) = answers.next().await {
+            let RecordAnswer { seq, op, timestamp_ms, key, value } =
+                RecordAnswer::read(answer.map_err(unread)?)?;
+            self.add(
+                &Record { seq, op, timestamp_ms, key: key.into(), value: value.unwrap_or_default().into() },
+                None,
+            );
+        }
+        Ok(())
+    }
+
+    /// Judges what was missing, once the records have led to the signed root.
+    fn finish(self) -> Result<Lacking, Trouble> {
+        let excused = match (self.invalid, self.mismatch) {
+            _ if self.erased + self.expired == 0 => Ok(Excused::default()),
+            (Some(invalid), _) => Err(Distrust(invalid.message().to_owned()).into()),
+            (None, Some(why)) => Err(Unexcused::Uncovered(why)),
+            (None, None) => judge(self.removals, self.checkpoint),
+        };
+        Lacking::new(excused, self.erased, self.expired)
+    }
+}
+
+/// Without the hashes of expired events there is no root to compare.
+fn unproven(why: Unexcused) -> Trouble {
+    match why {
+        Unexcused::False(why) => why.into(),
+        why => {
+            Failure::Undecided(format!("cannot tell: the server says that events have expired, but {why}"))
+                .into()
+        }
+    }
 }
 
 /// A server may give good records from its cache while their stored copies are damaged. Not every key may read the status.
@@ -59,17 +221,6 @@ async fn check_reported_damage(client: &Client) -> Result<(), Trouble> {
     }
     let summary = integrity["summary"].as_str().unwrap_or_default().escape_debug();
     Err(Failure::Failed(format!("all records lead to the signed root, but the server reports that a stored copy is damaged ({summary})")).into())
-}
-
-/// Adds the records up to `end` one by one: a range leaves out the ledger's own.
-async fn add_internal(client: &Client, tree: &mut Frontier, end: u64) -> Result<(), Trouble> {
-    let ask = |seq| async move { get(client, &format!("/api/v1/records/{seq}")).await };
-    let mut answers = stream::iter(tree.size()..end).map(ask).buffered(REQUESTS);
-    while let Some(answer) = answers.next().await {
-        let RecordAnswer { seq, op, timestamp_ms, key, value } = RecordAnswer::read(answer.map_err(unread)?)?;
-        tree.append(Leaf::of(op, seq, timestamp_ms, &key, &value.unwrap_or_default()).hash());
-    }
-    Ok(())
 }
 
 /// A server that reports damage has answered the question.

@@ -2,17 +2,57 @@
 
 use std::{io::Write, time::Duration};
 
-use client::Client;
-use proof::proof::cosignature::Quorum;
-use serde_json::Value as Json;
-use verify::{InclusionAnswer, RecordAnswer, Visit};
-
-use super::{VerifyArgs, all};
-use crate::cli::{
-    Failure, bar,
-    print::{Printer, Visited},
-    visitor::{Trouble, Visitor, get, look_for_cosigned},
+use bytes::Bytes;
+use client::{Client, ClientError};
+use proof::{
+    proof::{checkpoint::Checkpoint, cosignature::Quorum},
+    retention::Excused,
 };
+use serde_json::Value as Json;
+
+use super::{VerifyArgs, all, samples};
+use crate::cli::{
+    Failure,
+    patience::within_rate_limit,
+    print::{Printer, Visited},
+    removals::{Removals, Unexcused},
+    visitor::{Trouble, Visitor, look_for_cosigned},
+};
+
+/// What a server did not give of the records that were asked for, and its excuse.
+#[derive(Default)]
+pub(super) struct Lacking {
+    pub excused: Excused,
+    /// Of the expired records, those that only the server calls events.
+    pub on_trust: u64,
+}
+
+impl Lacking {
+    /// Fails only for a false proof: the checkpoint holds without an excuse, and is remembered.
+    pub fn new(excused: Result<Excused, Unexcused>, erased: u64, expired: u64) -> Result<Self, Trouble> {
+        let excused = match excused {
+            Ok(excused) => excused,
+            Err(Unexcused::False(why)) => return Err(why.into()),
+            Err(why) => {
+                let count = erased + expired;
+                let doubt =
+                    format!("the server says that retention has removed {count} of the records, but {why}");
+                Excused { doubt: Some(doubt), ..Excused::default() }
+            }
+        };
+        Ok(Self {
+            excused: Excused { erased_records: erased, expired_records: expired, ..excused },
+            on_trust: 0,
+        })
+    }
+}
+
+pub(super) fn removals_of<'a>(
+    client: &'a Client,
+    checkpoint: &'a Checkpoint,
+) -> Removals<'a, impl AsyncFn(&str) -> Result<Bytes, ClientError>> {
+    Removals::new(checkpoint, async move |path: &str| within_rate_limit(|| client.get_bytes(path)).await)
+}
 
 pub(super) async fn verify<W: Write>(
     client: &Client,
@@ -25,32 +65,26 @@ pub(super) async fn verify<W: Write>(
     let mut visitor = Visitor::begin(client, url, &args.key, args.state.as_deref(), patience).await?;
     let looked = async {
         let visit = visitor.visit().await?;
-        let erased = if args.all { all::check(client, visit.checkpoint()).await? } else { 0 };
-        let samples = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
-        let skipped = check_samples(client, &visit, &samples).await?;
+        let whole = if args.all { Some(all::check(client, visit.checkpoint()).await?) } else { None };
+        let chosen = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
+        let mut lacking = samples::check(client, &visit, &chosen).await?;
+        let samples = chosen.len() as u64 - lacking.excused.erased_records - lacking.excused.expired_records;
+        if let Some(mut whole) = whole {
+            whole.excused.doubt = whole.excused.doubt.or(lacking.excused.doubt);
+            lacking = whole;
+        }
         let cosigned = match quorum {
             Some(quorum) => Some(look_for_cosigned(client, &visit, quorum, None, patience).await?),
             None => None,
         };
         visitor.remember(&visit).await?;
-        if erased + skipped > 0 {
-            let what = format!(
-                "the server says that retention has removed {} of the records that were asked for",
-                erased + skipped
-            );
-            if args.expected.accept_removals.is_none() {
-                let size = visit.checkpoint().size();
-                return Err(Failure::Undecided(format!(
-                    "cannot tell: {what}. Its history is unchanged. Check the removals in an archive or a backup, or take the \
-                     server's word with --accept-removals {size}"
-                )).into());
-            }
-            bar::say(&format!("warning: {what}; whether that was lawful is not checked"));
-        }
-        Ok((visit, samples.len() as u64 - skipped, cosigned))
+        Ok((visit, samples, lacking, cosigned))
     };
     let looked = looked.await;
-    let (visit, samples, cosigned) = looked.map_err(|trouble| visitor.verdict(trouble, Json::Null))?;
+    let (visit, samples, Lacking { excused, on_trust }, cosigned) =
+        looked.map_err(|trouble| visitor.verdict(trouble, Json::Null))?;
+    let problem = excused.problem(args.expected.accept_removals).map(|why| format!("cannot tell: {why}"));
+    let removed = excused.erased_records + excused.expired_records;
     let visited = Visited {
         server: url.to_owned(),
         origin: visit.checkpoint().origin().to_owned(),
@@ -60,28 +94,14 @@ pub(super) async fn verify<W: Write>(
         earlier: visit.earlier().map(|earlier| earlier.size()),
         keys_given: !args.key.is_empty(),
         samples,
-        unread: if args.all { 0 } else { visit.checkpoint().size() - samples },
+        unread: if args.all { removed } else { visit.checkpoint().size() - samples },
+        is_all: args.all,
+        excused,
+        on_trust,
+        problem: problem.clone(),
         cosigned,
         state: visitor.path,
     };
-    Ok(printer.visited(&visited)?)
-}
-
-/// Gives the number of samples that the server says are removed.
-async fn check_samples(client: &Client, visit: &Visit, samples: &[u64]) -> Result<u64, Trouble> {
-    let (size, mut removed) = (visit.checkpoint().size(), 0);
-    for seq in samples {
-        let answers = async {
-            let proof = get(client, &format!("/api/v1/proofs/inclusion/{seq}?size={size}")).await?;
-            get(client, &format!("/api/v1/records/{seq}")).await.map(|record| (proof, record))
-        };
-        match answers.await {
-            Ok((proof, record)) => {
-                visit.check_sample(*seq, &InclusionAnswer::read(proof)?, &RecordAnswer::read(record)?)?
-            }
-            Err(error) if error.is_removed() => removed += 1,
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(removed)
+    printer.visited(&visited)?;
+    problem.map_or(Ok(()), |problem| Err(Failure::Doubted(problem)))
 }

@@ -46,7 +46,7 @@ pub use self::{
     key_proofs::{KeyProofs, PendingKeyProof},
     lineage::{Lineage, RangeAt},
     live_keys::LiveKeys,
-    proofs::{Consistency as ConsistencyProof, Inclusion, Proofs},
+    proofs::{Consistency as ConsistencyProof, Inclusion, Proofs, Remnant},
     retry::retry_after_repair,
     scoped::{ScopedReader, range_prefix},
     streams::StreamSummary,

@@ -16,6 +16,7 @@ use proof::{
         bundle::push_entry,
         checkpoint::Checkpoint,
         consistency::consistency_proof,
+        frontier::Frontier,
         inclusion::{inclusion_proof, verify_inclusion},
         key::{Signer, VerifierKey},
         leaf::Leaf,
@@ -23,6 +24,7 @@ use proof::{
         receipt::Receipt,
         tile::{TILE_WIDTH, Tile, encode_tile},
         tiled::TileSource,
+        tree::frontier,
     },
     retention::Removed,
     types::{NodeId, Op, Record, SegmentId, Seq},
@@ -71,6 +73,31 @@ pub struct Consistency {
     pub to_root: Hash,
     /// The proof.
     pub hashes: Vec<Hash>,
+}
+
+/// What is left of some positions of the tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remnant {
+    /// A kept record.
+    Leaf(Leaf),
+    /// Expired events.
+    Gap {
+        /// They are 2 to this power.
+        level: u8,
+        /// The root of their subtree.
+        root: Hash,
+    },
+}
+
+impl Remnant {
+    /// How many positions it stands for.
+    #[must_use]
+    pub const fn positions(&self) -> u64 {
+        match self {
+            Self::Leaf(_) => 1,
+            Self::Gap { level, .. } => 1 << *level,
+        }
+    }
 }
 
 impl Proofs {
@@ -279,6 +306,49 @@ impl Proofs {
             push_entry(&mut bundle, &leaf.encode())?;
         }
         Ok(bundle)
+    }
+
+    /// The frontier of the first `from` records, in a tree that has `size`.
+    ///
+    /// # Errors
+    /// As [`Proofs::consistency`].
+    pub fn frontier(&self, from: Seq, size: Seq) -> Result<Frontier> {
+        frontier(&self.tree.at(size), from.0)
+    }
+
+    /// What is left of the first of some proven positions: `items_max` items at most, with no more leaves than a tile has.
+    ///
+    /// # Errors
+    /// As [`Proofs::tile`]; that of an expired event if the positions begin or end within a gap.
+    pub fn remnants(&self, mut left: Range<Seq>, items_max: usize, meter: Meter<'_>) -> Result<Vec<Remnant>> {
+        let (mut items, mut leaves_left) = (Vec::new(), u64::from(TILE_WIDTH));
+        while !left.is_empty() && items.len() < items_max && leaves_left > 0 {
+            let (at, segment) = (left.start, self.state.sealed().open_at(left.start)?);
+            let is_expired = |seq: Seq| {
+                let removed = segment.as_ref().map(|segment| segment.removed(seq)).transpose()?.flatten();
+                Ok::<_, Error>(removed == Some(Removed::Expired))
+            };
+            if let Some(segment) = &segment
+                && is_expired(at)?
+            {
+                let (level, root) = segment.gap_at(at)?;
+                left.start = at.plus(1 << level);
+                if left.end < left.start {
+                    return Err(Removed::Expired.error(left.end).for_verifiers());
+                }
+                items.push(Remnant::Gap { level, root });
+                continue;
+            }
+            let room = leaves_left.min((items_max - items.len()) as u64);
+            let end = left.end.min(at.plus(room)).min(self.state.segment_around(at).end);
+            left.start = at.plus(1);
+            while left.start < end && !is_expired(left.start)? {
+                left.start = left.start.plus(1);
+            }
+            leaves_left -= left.start.0 - at.0;
+            items.extend(self.leaves(at..left.start, meter)?.into_iter().map(Remnant::Leaf));
+        }
+        Ok(items)
     }
 
     fn check_tile(&self, tile: Tile) -> Result<()> {

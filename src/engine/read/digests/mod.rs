@@ -8,6 +8,7 @@
 //! All state is in the digest records themselves, so every member computes the same, also after a restore. This module does
 //! not own when digests are written.
 
+mod expired;
 mod fold;
 mod lookup;
 mod pieces;
@@ -32,6 +33,7 @@ use store::{
 };
 
 pub use self::{
+    expired::{ExpiredStream, LinkedPiece},
     fold::Chain,
     proof::{ProofRequest, event_before, prove_stream, witnessed_key},
     round::{Idle, Pass},

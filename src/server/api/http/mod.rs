@@ -7,6 +7,7 @@ pub mod backups;
 pub mod batch;
 pub mod cluster;
 pub mod compat;
+pub mod expired;
 pub mod history;
 mod json_body;
 pub mod key_proofs;

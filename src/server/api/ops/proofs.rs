@@ -57,7 +57,7 @@ pub(crate) async fn prove_consistency(
 }
 
 /// The newest checkpoint, which covers `size` records.
-async fn covering(app: &App, proofs: &Proofs, size: Seq) -> Result<Arc<Signed>, Problem> {
+pub(crate) async fn covering(app: &App, proofs: &Proofs, size: Seq) -> Result<Arc<Signed>, Problem> {
     let written = app.backend.next_seq();
     if size > written {
         let detail = format!("the ledger has {written} records, not {size}: ask for less, or later");

@@ -33,9 +33,9 @@ use crate::api::{
     grpc,
     guard::refusal,
     http::{
-        access, administer, audit, backups, batch, cluster, compat, history, key_proofs, kv, proofs, records,
-        reload, retention, scan, seal, segment_file, segments, status, stream_proofs, stream_settings, tiles,
-        ui, verify, watch,
+        access, administer, audit, backups, batch, cluster, compat, expired, history, key_proofs, kv, proofs,
+        records, reload, retention, scan, seal, segment_file, segments, status, stream_proofs,
+        stream_settings, tiles, ui, verify, watch,
     },
     loki,
     response::problem::Problem,
@@ -115,6 +115,8 @@ pub(crate) fn table() -> Vec<Row> {
         row("/api/v1/proofs/consistency").get(Evidence, proofs::consistency),
         row("/api/v1/proofs/key/{hash}").get(Proofs, key_proofs::key),
         row("/api/v1/proofs/heads").get(Proofs, key_proofs::heads),
+        row("/api/v1/proofs/leaves").get(Proofs, expired::leaves),
+        row("/api/v1/proofs/expired").get(Everything, expired::streams),
         row("/api/v1/proofs/streams/{stream}")
             .get(Evidence, stream_proofs::get)
             .post(Evidence, stream_proofs::post),

@@ -122,6 +122,12 @@ impl Segment {
         Subtrees::new(self, Caching::Fill)?.exactly(level, index << level)
     }
 
+    /// The level and root of the smallest known subtree that begins at an expired position.
+    #[doc(hidden)]
+    pub fn gap_at(&self, seq: Seq) -> Result<(u8, Hash)> {
+        Subtrees::new(self, Caching::Fill)?.at_least(0, seq.0)
+    }
+
     /// The root of the tree at a size within this segment or at one of its ends.
     #[doc(hidden)]
     pub fn root_at(&self, size: u64) -> Result<Hash> {
