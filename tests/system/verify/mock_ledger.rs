@@ -195,11 +195,15 @@ impl Ledger {
         });
         digest.link = self.pieces(&self.events_below(size)).pop().map(|(link, _)| link);
         self.put(ms, &digest.key(), digest.encode().as_bytes());
+        self.digests.push(Written { digest, receipt: self.receipt(witnessed_ms) });
+    }
+
+    /// The receipt of the newest record.
+    pub fn receipt(&self, witnessed_ms: Option<u64>) -> Receipt {
         let index = self.size() - 1;
         let hashes = inclusion_proof(&self.tree(), index, self.size()).unwrap();
         let leaf = self.leaves[index as usize].encode();
-        let receipt = Receipt { leaf, index, hashes, checkpoint: self.checkpoint(witnessed_ms) };
-        self.digests.push(Written { digest, receipt });
+        Receipt { leaf, index, hashes, checkpoint: self.checkpoint(witnessed_ms) }
     }
 
     fn events_below(&self, size: u64) -> Vec<Event> {
@@ -304,11 +308,14 @@ impl Ledger {
         sizes.push(self.size());
         sizes.dedup();
         let pairs = kept_sizes.iter().flat_map(|kept_size| sizes.iter().map(|size| (*size, *kept_size)));
-        let proofs = pairs.filter(|(size, kept_size)| size != kept_size).map(|(size, kept_size)| {
-            let (from, to) = (size.min(kept_size), size.max(kept_size));
-            json!({ "from": from, "to": to, "hashes": consistency_proof(&self.tree(), from, to).unwrap() })
-        });
+        let proofs = pairs
+            .filter(|(size, kept_size)| size != kept_size)
+            .map(|(size, kept_size)| self.consistency_proof(size.min(kept_size), size.max(kept_size)));
         json!({ "proofs": proofs.collect::<Json>() }).to_string().into()
+    }
+
+    pub fn consistency_proof(&self, from: u64, to: u64) -> Json {
+        json!({ "from": from, "to": to, "hashes": consistency_proof(&self.tree(), from, to).unwrap() })
     }
 }
 

@@ -1,7 +1,9 @@
 //! The bundles and their expected verdicts. Six days of March 2025 have two events each, and a digest at each midnight.
 
 mod digests;
+mod excuses;
 mod promises;
+mod retaining;
 mod retention;
 
 use scribe_ledger::wire::time::Iso;
@@ -140,6 +142,7 @@ pub fn generate() -> Files {
     for version in [1, 2] {
         in_both_versions(&mut vectors, version);
     }
+    before_the_ledger(&mut vectors);
     digests::honest_bundles(&mut vectors);
     digests::changed_on_the_way(&mut vectors);
     digests::changed_by_the_operator(&mut vectors);
@@ -149,8 +152,36 @@ pub fn generate() -> Files {
     promises::who_is_trusted(&mut vectors);
     retention::erasures(&mut vectors);
     retention::expiries(&mut vectors);
+    excuses::honest(&mut vectors);
+    excuses::unsigned_or_misdated(&mut vectors);
+    excuses::of_another_history(&mut vectors);
+    excuses::for_something_else(&mut vectors);
+    excuses::only_claimed(&mut vectors);
+    excuses::malformed(&mut vectors);
     vectors.files.insert("index.json".into(), pretty(&json!({ "cases": vectors.cases })));
     vectors.files
+}
+
+/// Such a range is empty, but the events that an auditor looks for may have been imported later.
+fn before_the_ledger(vectors: &mut Vectors) {
+    let (ledger, since, until) = (honest(1), Bound::Time(at(0)), Bound::Time(at(8)));
+    let range = format!("K --since {} --until {}", iso(0), iso(8));
+    for (name, files) in [
+        ("v1-before-ledger", ledger.by_leaves(since, until, None)),
+        ("v2-before-ledger", ledger.by_digests(since, until, &[0])),
+    ] {
+        vectors.bundle(name, files).open("as claimed", "K", "this ledger began at").open(
+            "as asked for",
+            &range,
+            "this ledger began at",
+        );
+    }
+    let exceptions = ["events that arrived at another time, such as imported ones, whatever their own times"];
+    vectors.bundle("v2-no-arrivals", ledger.by_digests(Bound::Time(at(9)), Bound::Time(at(10)), &[0])).holds(
+        "an empty range of time",
+        "K",
+        json!({ "records": 0, "exceptions": exceptions }),
+    );
 }
 
 fn in_both_versions(vectors: &mut Vectors, version: u32) {

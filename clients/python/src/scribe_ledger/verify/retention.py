@@ -73,7 +73,7 @@ class Policy(NamedTuple):
         """Whether it forbids all that ``other`` forbids."""
         ages = ((self.keep_secs(each), other.keep_secs(each)) for each in self.patterns() + other.patterns())
         return (
-            all(own is None or (theirs is not None and own >= theirs) for own, theirs in ages)
+            all((own or _NUMBER_MAX) >= (theirs or _NUMBER_MAX) for own, theirs in ages)
             and self.origin.notice_secs >= other.origin.notice_secs
             and all(self.is_holding(pattern) for _, pattern in other.holds)
         )

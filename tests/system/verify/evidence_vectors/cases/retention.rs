@@ -1,127 +1,14 @@
-//! The cases of retention: expired events before a range, and erased ones within it.
-//!
-//! The stream has two events in a sealed segment, then a policy that keeps events for a day, then two more events. Every
-//! notice is an hour.
+//! The cases of retention as release 0.1.2 exports it: expired events before a range, and erased ones within it.
 
-use scribe_ledger::{
-    proof::{Hash, leaf::Leaf, receipt::Receipt, stream::ProvenDigest},
-    retention::{
-        Change, Hold, Horizon, Horizons, Origin, Policy, RETENTION_KEY, Request, Retention, Rule, Version,
-    },
-    types::{Op, Seq},
-};
+use scribe_ledger::{proof::Hash, retention::Change};
 use serde_json::{Value as Json, json};
 
-use super::{Vectors, at, iso, with_json, with_text};
-use crate::verify::mock_ledger::{Bound, Files, Ledger, STREAM, member, witness};
-
-const DAY_SECS: u64 = 86_400;
-
-/// Positions.
-const EXPIRED_BEFORE: u64 = 2;
-const POLICY: u64 = 2;
-const SECRET: u64 = 3;
-const REQUEST: u64 = 5;
-
-/// A ledger with retention. A dishonest operator edits its state.
-#[derive(Clone)]
-struct Retaining {
-    ledger: Ledger,
-    state: Retention,
-    /// The versions that an export gives, each under the checkpoint that ends with it.
-    versions: Vec<(String, Receipt)>,
-    /// How long the witness takes to cosign a version.
-    witness_ms: u64,
-}
-
-fn origin(reason: &str) -> Origin {
-    Origin { by: Some("ops".to_owned()), reason: reason.to_owned(), notice_secs: 3_600 }
-}
-
-fn policy(keep_secs: u64, holds: Vec<Hold>) -> Change {
-    let rules = vec![Rule { streams: "aud*".to_owned(), keep_secs: Some(keep_secs) }];
-    Change::Policy(Policy { rules, holds, origin: origin("a day is enough") })
-}
-
-fn hold() -> Change {
-    policy(DAY_SECS, vec![Hold { name: "case-17".to_owned(), streams: STREAM.to_owned() }])
-}
-
-fn expire() -> Change {
-    Change::Expire(Horizons([("aud*".to_owned(), Horizon { before: EXPIRED_BEFORE, time_ms: at(2) })].into()))
-}
-
-impl Retaining {
-    /// The ledger at hour 3, whose second event has this time.
-    fn with_policy(second_ms: u64) -> Self {
-        let mut ledger = Ledger::new();
-        ledger.append(at(1), "ann", "old");
-        ledger.append(second_ms, "ann", "old");
-        ledger.seal();
-        let mut new = Self { ledger, state: Retention::default(), versions: Vec::new(), witness_ms: 2_000 };
-        new.write(at(3), policy(DAY_SECS, Vec::new()));
-        new.ledger.append(at(3), "ann", "secret");
-        new.ledger.append(at(3), "bob", "kept");
-        new
-    }
-
-    /// The ledger at hour 6, with a request for this position.
-    fn with_request(seq: u64) -> Self {
-        let mut new = Self::with_policy(at(2));
-        new.versions.clear();
-        let (seqs, streams) = ([seq].into(), [STREAM.to_owned()].into());
-        new.write(at(6), Change::Request(Request { seqs, streams, origin: origin("a password") }));
-        new
-    }
-
-    fn write(&mut self, ms: u64, change: Change) {
-        let (index, version) = (self.ledger.size(), Version { before: self.state.clone(), change });
-        let value = version.encode();
-        self.ledger.put(ms, RETENTION_KEY, &value);
-        self.state = version.apply(index, ms);
-        let all = self.ledger.by_leaves(Bound::Open, Bound::Open, None);
-        let manifest: Json = serde_json::from_slice(&all["evidence.json"]).unwrap();
-        let receipt = Receipt {
-            leaf: Leaf::of(Op::Put, Seq(index), ms, RETENTION_KEY, &value).encode(),
-            index,
-            hashes: serde_json::from_value(manifest["last_proof"].clone()).unwrap(),
-            checkpoint: self.ledger.checkpoint(Some(ms + self.witness_ms)),
-        };
-        self.versions.push((String::from_utf8(value).unwrap(), receipt));
-    }
-
-    /// Makes a change that is judged at this time. An export leaves out the tick before it.
-    fn change(mut self, ms: u64, change: Change) -> Self {
-        self.write(ms, Change::Tick);
-        self.versions.pop();
-        self.write(ms, change);
-        self
-    }
-
-    fn edited(mut self, edit: impl FnOnce(&mut Self)) -> Self {
-        edit(&mut self);
-        self
-    }
-
-    /// The bundle of the last two events.
-    fn export(mut self) -> Files {
-        self.ledger.round(at(30), Some(at(30) + 2_000));
-        let files = self.ledger.by_digests(Bound::Seq(EXPIRED_BEFORE), Bound::Open, &[0]);
-        let proven = |(value, receipt): (String, Receipt)| ProvenDigest::new(value, receipt.to_string());
-        let versions: Vec<_> = self.versions.into_iter().map(proven).collect();
-        with_json(&files, "proof.json", |proof| proof["retention"] = json!(versions))
-    }
-
-    /// The same, with a mark for the secret.
-    fn export_erased(self) -> Files {
-        let mark = format!(r#"{{"request":{REQUEST},"value_sha256":"{}"}}"#, Hash::of(b"secret"));
-        let marked = format!(r#"null,"value_b64":null,"sender":"ann","erased":{mark}"#);
-        let files = with_text(&self.export(), "records.ndjson", |text| {
-            text.replace(r#""secret","value_b64":null,"sender":"ann""#, &marked)
-        });
-        with_json(&files, "evidence.json", |manifest| manifest["version"] = 3.into())
-    }
-}
+use super::{
+    HOUR, Vectors, at, iso,
+    retaining::{EXPIRED_BEFORE, POLICY, REQUEST, Retaining, SECRET, expire, hold, policy},
+    with_json, with_text,
+};
+use crate::verify::mock_ledger::{member, witness};
 
 fn removal(seq: u64, kind: &str, hours: u64, reason: &str) -> Json {
     json!([{ "seq": seq, "kind": kind, "time": iso(hours), "by": "ops", "reason": reason }])
@@ -191,7 +78,7 @@ pub fn erasures(vectors: &mut Vectors) {
         .bundle("v2-marked", with_json(&files, "evidence.json", |manifest| manifest["version"] = 2.into()))
         .wrong("version 2 has no marks", accepted, "formatting");
 
-    let late = erase(asked.clone().edited(|asked| asked.witness_ms = at(49) - at(0)));
+    let late = erase(asked.clone().edited(|asked| asked.witnessed = |ms| Some(ms + 49 * HOUR)));
     vectors
         .bundle("v3-witnessed-late", late.export_erased())
         .open("the erasure may be backdated", &witnessed, "did not cosign retention record")

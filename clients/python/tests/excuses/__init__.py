@@ -1,0 +1,1 @@
+"""Signed bundles whose retention records are drawn from a seed, for ``test_agreement.py``."""
