@@ -10,7 +10,7 @@ from journeys.machine import FAKETIME
 
 from histories import bundles
 from histories.forged import Forger, expect_no_pass, expect_pass
-from histories.history import SLOW, VAULT, WATCHED, History
+from histories.history import SLOW, VAULT, History
 from histories.ledger import ACCEPT, Ledger, trusting
 
 
@@ -108,7 +108,7 @@ class Forks:
         for what, copy in [("backup", [backup]), *files_of(fork).items()]:
             outcome = shop.scribe("verify", *copy, *keys, "--checkpoint", backup / "checkpoint", *ACCEPT)
             shop.report.check(outcome.code == 3, f"the {what} of {fork.name}", outcome)
-        for command in (["verify", "--all", *ACCEPT], ["monitor", "--watch", WATCHED]):
+        for command in (["verify", "--all", *ACCEPT], ["monitor", *ACCEPT]):
             outcome = fork.scribe(*command, "--state", shop.path("state"))
             shop.report.check(outcome.code == 3, f"{command[0]} at {fork.name}", outcome)
         if fork.name.startswith("restored"):

@@ -52,6 +52,11 @@ class Auditor:
         self._expect(codes, " ".join(map(str, [command, *flags])), outcome)
         return outcome
 
+    def _follow(self) -> None:
+        """These two keep their state from one look to the next, until a restore."""
+        for command in ("verify", "monitor"):
+            self._visit(NOT_ACCUSED, command, state=self._shop.home / f"{command}-{self._history.cluster_id}.json")
+
     def look_meanwhile(self) -> None:
         """Verify while records are being removed. An export may be refused then."""
         asked = [(LOGS, CUSTOMER), (LOGS, "admin"), ("app-web", "admin")]
@@ -59,7 +64,7 @@ class Auditor:
         self._copy(NOT_ACCUSED, self._ledger.data, "--checkpoint", self._history.checkpoint)
         self._copy(NOT_ACCUSED, "--archive", self._ledger.archive)
         self._visit(NOT_ACCUSED, "verify", "--all", *ACCEPT)
-        self._visit(NOT_ACCUSED, "monitor", "--watch", WATCHED)
+        self._follow()
         for bundle, done in (export.result() for export in exports):
             if done.code == 0:
                 self._bundle(NOT_ACCUSED, bundle, "--since", 0, *ACCEPT)
@@ -126,11 +131,11 @@ class Auditor:
         self._visit(NOT_ACCUSED, "verify", "--samples", 50)
         self._visit(VERIFIED, "verify", "--samples", 50, *ACCEPT)
         self._visit(UNDECIDED, "verify", "--all")
-        self._visit(NOT_ACCUSED, "verify", "--all", *ACCEPT)
-        state = self._shop.path("state")
-        seen = hits(self._visit(NOT_ACCUSED, "monitor", "--watch", WATCHED, state=state))
-        seen += hits(self._visit(NOT_ACCUSED, "monitor", "--watch", WATCHED, state=state))
-        missed = sorted(set(self._history.writes) - set(seen))
+        self._visit(VERIFIED, "verify", "--all", *ACCEPT)
+        self._visit(VERIFIED, "monitor", *ACCEPT)
+        self._follow()
+        fresh = hits(self._visit(UNDECIDED, "monitor", "--watch", WATCHED))
+        missed = sorted(set(self._history.writes) - set(fresh))
         self._shop.report.check(not missed, "a monitor prints every write of a key", f"it misses {missed or 'none'}")
 
     def compare_with(self, old: Ledger) -> None:

@@ -9,6 +9,7 @@ import sys
 from contextlib import closing
 from hashlib import sha256
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -18,6 +19,8 @@ from histories.forged import expect_no_pass, expect_pass
 from histories.history import VAULT, WATCHED, History
 from histories.honest import hits
 from histories.ledger import ACCEPT, PATIENCE_SECS, Ledger, Outcome, trusting
+from scribe_ledger.proof.leaf import Leaf
+from scribe_ledger.proof.tree import leaf_hash
 
 TILE_WIDTH = 256
 
@@ -58,6 +61,14 @@ class Relay(ThreadingHTTPServer):
                 record |= {"value": None, "erased": mark}
         return records
 
+    def with_gap(self, leaves: list[Any]) -> list[Any]:
+        """Return a range of leaves, with only the hash of the withheld one, like an expired event's."""
+        for index, leaf in enumerate(leaves):
+            if self.excuse == "expired" and isinstance(leaf, str) and Leaf.decode(bytes.fromhex(leaf)).seq == self.seq:
+                self.lies += 1
+                leaves[index] = {"level": 0, "root": leaf_hash(bytes.fromhex(leaf)).hex()}
+        return leaves
+
 
 class Handler(BaseHTTPRequestHandler):
     """One connection to the relay."""
@@ -97,6 +108,9 @@ class Handler(BaseHTTPRequestHandler):
             else:
                 page = json.loads(body)
                 body = json.dumps(page | {"records": relay.altered(page["records"])}).encode()
+        if path == "/api/v1/proofs/leaves" and answer.status == 200:
+            page = json.loads(body)
+            body = json.dumps(page | {"leaves": relay.with_gap(page["leaves"])}).encode()
         self._answer(answer.status, headers, body, is_whole)
 
     do_POST = do_GET
@@ -118,32 +132,30 @@ class Handler(BaseHTTPRequestHandler):
 def offer_lies(history: History, when: str) -> None:
     shop, ledger, relay = history.shop, history.ledger, Relay(history.ledger)
     keys, write = trusting(ledger.signing_keys()), history.writes[-2]
+    erasures = [row["id"] for row in ledger.call("GET", "/api/v1/erasures")["erasures"] if row["state"] == "done"]
 
-    def visit(*arguments: object) -> Outcome:
-        return shop.scribe(f"--server={relay.url}", *arguments, *keys)
+    def visit(state: Path, *arguments: object) -> Outcome:
+        return shop.scribe(f"--server={relay.url}", *arguments, *keys, "--state", state)
+
+    def monitor(state: Path) -> Outcome:
+        return visit(state, "monitor", "--watch", WATCHED, *(ACCEPT if erasures else ()))
 
     def verify_all() -> Outcome:
-        return visit("verify", "--all", "--state", shop.path("state"), *ACCEPT)
+        return visit(shop.path("state"), "verify", "--all", *ACCEPT)
 
-    honest = visit("monitor", "--watch", WATCHED, "--state", shop.path("state"))
-    shop.report.check(write in hits(honest), f"{when}, a monitor sees a write through a true relay", honest.code)
-    if not (requests := ledger.call("GET", "/api/v1/erasures")["erasures"]):
-        expect_pass(shop, "all records through a true relay", verify_all())
+    expect_pass(shop, "a monitor behind a true relay", monitor(shop.path("state")))
+    expect_pass(shop, "all records through a true relay", verify_all())
 
     relay.withhold("expired", write)
     state = shop.path("state")
-    runs = [visit("monitor", "--watch", WATCHED, "--state", state) for _ in range(2)]
-    is_printed = any(write in hits(run) for run in runs)
-    expect_no_pass(shop, f"{when}, a monitor is told that a write has expired", runs[0])
-    if not is_printed:
-        expect_no_pass(shop, "and in its next run", runs[1])
-        relay.withhold("", -1)
-        later = visit("monitor", "--watch", WATCHED, "--state", state)
-        shop.report.check(later.code == 1 or write in hits(later), "and it has not passed that write", later.code)
+    expect_no_pass(shop, f"{when}, a monitor is told that a write has expired", monitor(state))
+    expect_no_pass(shop, "and again in its next run", monitor(state))
+    relay.withhold("", -1)
+    later = monitor(state)
+    shop.report.check(write in hits(later), "it prints that write once the relay is true", later)
 
-    request = next((row["id"] for row in requests if row["state"] == "done"), write + 1)
     for excuse in ("erased", "expired"):
-        relay.withhold(excuse, history.events[VAULT][0], request)
+        relay.withhold(excuse, history.events[VAULT][0], erasures[0] if erasures else write)
         expect_no_pass(shop, f"{when}, verify --all is told that an event is {excuse}", verify_all())
         if not relay.lies:
-            shop.report.note("it has ended before it met that event")
+            shop.report.fail("expected that verify --all asks for that event")
