@@ -71,9 +71,10 @@ class Branch:
         self.signer = Ed25519PrivateKey.from_private_bytes(seed)
         # Those that the bundle is to show, by position.
         self.versions: dict[int, tuple[Leaf, str]] = {}
-        self.state: dict[str, Any] = {"time_ms": 0, "paused_until_ms": 0, "policies": []}
+        # A version has one spelling, so the order of the fields counts.
+        self.state: dict[str, Any] = {"seq": None, "time_ms": 0, "paused_until_ms": 0, "policies": []}
         self.state |= {field: {} for field in ("requests", "expired", "expired_by")}
-        self.state |= dict.fromkeys(("seq", "last_erasure", "last_removal", "pending_since_ms", "done"))
+        self.state |= dict.fromkeys(("last_erasure", "last_removal", "pending_since_ms", "done"))
 
     @property
     def next_seq(self) -> int:
@@ -81,7 +82,7 @@ class Branch:
 
     def append(self, change: object) -> int:
         """Return the version's position. The caller applies the change to the state."""
-        seq, value = self.next_seq, json.dumps({"before": self.state, "change": change})
+        seq, value = self.next_seq, json.dumps({"before": self.state, "change": change}, separators=(",", ":"))
         self.versions[seq] = Leaf.of(seq, self.time_ms, RETENTION_KEY, value.encode()), value
         self._tree.append(self.versions[seq][0])
         self.state |= {"seq": seq, "time_ms": self.time_ms}

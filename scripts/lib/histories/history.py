@@ -35,7 +35,7 @@ RESTORES = [[], ["the archive"], ["an older backup"], ["a backup", "the archive"
 class History:
     """An odd seed has a witness, and one in four has a `ledger.origin`, which a restore does not change."""
 
-    def __init__(self, shop: Workshop, seed: int) -> None:
+    def __init__(self, shop: Workshop, seed: int, programs: Path = PROGRAMS) -> None:
         self.shop, self._seed, self._draw = shop, seed, random.Random(seed)
         self.began = rfc3339(int(time.time() * 1000))
         # The positions of each stream's events, of the writes of WATCHED, and of all that an erasure has named.
@@ -55,7 +55,7 @@ class History:
         if seed % 2:
             self.witness = shop.succeed("witness", "--dir=witness", "--name=example.com/w1", "--print-key").strip()
             settings["ledger.witnesses"] = [f"{self.witness} http://{self._witness_address}"]
-        self.ledger = Ledger(shop, "ledger", settings)
+        self.ledger = Ledger(shop, "ledger", settings, programs)
         self.start()
         for stream in (VAULT, SLOW, AUDIT, LOGS):
             self._send(stream, 10)

@@ -6,9 +6,11 @@ import json
 from collections import Counter
 from pathlib import Path
 
+from journeys.cluster import PROGRAMS
+
 from histories import bundles
 from histories.history import AUDIT, CUSTOMER, FRESH, HELD, LOGS, STREAMS, VAULT, WATCHED, History
-from histories.ledger import ACCEPT, Ledger, Outcome, exported, trusting
+from histories.ledger import ACCEPT, Outcome, exported, trusting
 
 VERIFIED, NOT_ACCUSED, UNDECIDED = (0,), (0, 3), (3,)
 REFUSED = 5
@@ -138,21 +140,27 @@ class Auditor:
         missed = sorted(set(self._history.writes) - set(fresh))
         self._shop.report.check(not missed, "a monitor prints every write of a key", f"it misses {missed or 'none'}")
 
-    def compare_with(self, old: Ledger) -> None:
-        """`old` is the last release on a copy of the files. Its verifiers find our bundles no worse than its own."""
-        history, shop = self._history, self._shop
-        keys, count = trusting(history.keys), 0
+    def upgrade(self) -> None:
+        """The last release has run so far. Its verifiers find our bundles no worse than its own, and so do ours."""
+        history, shop, old = self._history, self._shop, self._ledger.programs
         asked = [*((stream, "admin") for stream in [*STREAMS, HELD, VAULT]), (LOGS, CUSTOMER)]
-        pairs = [
-            [each.export(name, "--since", 0, grants=grants) for each in (self._ledger, old)] for name, grants in asked
-        ]
-        for ours, theirs in (map(exported, pair) for pair in pairs):
-            for flags in [(), ("--since", 0), ("--since", 0, *ACCEPT)]:
-                before = shop.scribe("verify", theirs, *keys, *flags, programs=old.programs)
+        keys, since = trusting(history.keys), ("--since", history.began)
+        options: list[tuple[object, ...]] = [(), since, (*since, *ACCEPT)]
+        options += [(*since, *ACCEPT, "--witness", history.witness)] * bool(history.witness)
+
+        def export_all() -> list[Path]:
+            return list(map(exported, [self._ledger.export(name, *since, grants=grants) for name, grants in asked]))
+
+        earlier = export_all()
+        self._ledger.kill()
+        self._ledger.programs = PROGRAMS
+        history.start()
+        for theirs, ours in zip(earlier, export_all()):
+            for flags in options:
+                before = shop.scribe("verify", theirs, *keys, *flags, programs=old)
                 no_worse = tuple(RANKS[: RANKS.index(before.code) + 1])
-                for program in (["scribe", "verify"], ["scribe-verify"]):
-                    outcome = shop.run(old.programs / program[0], *program[1:], ours, *keys, *flags)
-                    self._expect(no_worse, f"{ours.name} with {flags} in the old {program[0]}", outcome)
+                for program, *command in (["scribe", "verify"], ["scribe-verify"]):
+                    outcome = shop.run(old / program, *command, ours, *keys, *flags)
+                    self._expect(no_worse, f"{ours.name} with {flags} in the old {program}", outcome)
                 self._bundle(no_worse, theirs, *flags)
-                count += 1
-        shop.report.check(count > 0, "bundles are compared with those of the last release", count)
+        shop.report.note(f"{len(asked)} bundles are compared with those of the last release")

@@ -211,13 +211,13 @@ class Ledger:
         expect(done.code == 0, f"that {source} is restored", done)
         return int(done.verdict["link_seq"])
 
-    def twin(self, name: str, programs: Path = PROGRAMS) -> Ledger:
+    def twin(self, name: str) -> Ledger:
         """Return a node with the same settings, but no witness, no data and no archive."""
-        return Ledger(self.shop, name, self.settings | {"ledger.witnesses": None}, programs)
+        return Ledger(self.shop, name, self.settings | {"ledger.witnesses": None})
 
-    def copy_files(self, name: str, programs: Path = PROGRAMS) -> Ledger:
+    def copy_files(self, name: str) -> Ledger:
         """Copy a node that does not run, with its signing key and its archive."""
-        twin = self.twin(name, programs)
+        twin = self.twin(name)
         subprocess.run(["cp", "-a", "--sparse=always", self.data, self.archive, twin.node.dir], check=True)
         # Or the copy would take the original's archive for a former one of its own.
         for advisory in ("archive.known", "archive.places"):
