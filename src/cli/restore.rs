@@ -9,14 +9,23 @@ use std::{
 
 use base::{
     config::{LedgerConfig, TieringConfig, WalConfig, environment::process_environment, value::parse_size},
-    data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
+    data_dir::{
+        SmallFile,
+        files::{IDENTITY_FILE, REMOVALS_CHECKPOINT_FILE, SEGMENTS_DIR},
+    },
     env::{Env, real::real_env},
 };
 use clap::Args;
 use engine::node::{Origin, Restore, Restored};
 use proof::{
     error::{Code, Error},
-    proof::key::{VerifierKey, check_key_name},
+    evidence::CHECKPOINT_FILE,
+    proof::{
+        checkpoint::Checkpoint,
+        key::{VerifierKey, check_key_name},
+        note::Note,
+    },
+    retention::Excused,
     types::NodeId,
 };
 use replication::transfer::{from_archive, room::KeyedShare};
@@ -41,6 +50,8 @@ use super::{
 const LATELY_MS: u64 = 10 * 60 * 1_000;
 
 const KEYED_LOSS: &str = "Keyed records may be among the lost ones, so a key may show an older value";
+
+const REMOVALS_UNCHECKED: &str = "that the removed records were removed lawfully: a restore does not judge that; scribe verify of its source does";
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArgs {
@@ -86,6 +97,8 @@ struct Done {
     /// How many segments are stubs.
     stubs: usize,
     losses: Vec<Loss>,
+    /// The newest checkpoints of the source, whoever has signed them.
+    signed: Vec<Vec<u8>>,
 }
 
 pub(super) fn run<W: Write>(
@@ -94,10 +107,11 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
-    let Done { restored, report, named, stubs, losses } = match is_copy(Path::new(&args.from)) {
+    let Done { restored, report, named, stubs, losses, signed } = match is_copy(Path::new(&args.from)) {
         true => from_copy(args, &ledger)?,
         false => from_archive(args, &ledger, timeout)?,
     };
+    let excused = carry_removals(&args.data_dir, &signed);
     let Restored { identity, link, key } = restored;
     let (dir, id, cluster, epoch) =
         (args.data_dir.display().to_string(), identity.node_id, &identity.cluster_id, link.epoch);
@@ -119,13 +133,23 @@ pub(super) fn run<W: Write>(
             "open_end": report.open_end,
             "left_behind": left_behind_json(&report),
             "lost": lost::to_json(&losses),
+            "unchecked": excused.unchecked,
         }))?,
         Format::Table => {
             let is_held = report.epoch.is_none() && !report.checkpoints.is_empty();
             if losses.is_empty() {
                 printer.report(
                     &report,
-                    &Terms { named: &named, is_held, doubt: None, archive: None, heads: None, digests: None },
+                    &Terms {
+                        named: &named,
+                        is_held,
+                        doubt: None,
+                        archive: None,
+                        heads: None,
+                        digests: None,
+                        excused: &excused,
+                        accepted: None,
+                    },
                 )?;
             } else {
                 let (segments, lost) = (report.segments, lost::to_text(&losses));
@@ -163,6 +187,21 @@ pub(super) fn run<W: Write>(
         }
     }
     lost::check("the restored ledger", &losses)
+}
+
+/// Says that a restored ledger's removals were not judged, if it has any, and keeps the largest of the `signed` checkpoints for whoever
+/// verifies its directory.
+fn carry_removals(dir: &Path, signed: &[Vec<u8>]) -> Excused {
+    let io = real_env().io;
+    if Plan::open(io.clone(), dir).is_ok_and(|plan| !plan.has_editions()) {
+        return Excused::default();
+    }
+    let size = |bytes: &[u8]| Some(Note::parse(bytes).ok()?.text().parse::<Checkpoint>().ok()?.size());
+    if let Some(largest) = signed.iter().max_by_key(|bytes| size(bytes)) {
+        // The node signs anew when it starts.
+        let _ = SmallFile::new(&*io, dir, REMOVALS_CHECKPOINT_FILE).replace(largest);
+    }
+    Excused { is_in_use: true, unchecked: [REMOVALS_UNCHECKED.to_owned()].into(), ..Excused::default() }
 }
 
 /// Refuses to end a restore with a loss that the command line has not accepted.
@@ -235,7 +274,8 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
     let (report, losses) = bar::beside(archived.records(), check).map_err(|error| damaged(args, error))?;
     accept(args, &losses)?;
     let stubs = restore.stubs().map_err(failed)?;
-    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs, losses })
+    let signed = archived.notes().iter().map(|(_, bytes)| bytes.to_vec()).collect();
+    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs, losses, signed })
 }
 
 /// Says how much disk the segments need, and refuses a disk that has less.
@@ -284,7 +324,16 @@ fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure>
     if !report.ahead.is_empty() {
         return Err(Failure::Undecided(cannot_tell(&report)));
     }
-    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs: 0, losses })
+    let read = |name| SmallFile::new(&*env.io, Path::new(&args.from), name).read().ok()?;
+    let signed = [REMOVALS_CHECKPOINT_FILE, CHECKPOINT_FILE].into_iter().filter_map(read).collect();
+    Ok(Done {
+        restored: finish(&runtime, &restore, &report, ledger)?,
+        report,
+        named,
+        stubs: 0,
+        losses,
+        signed,
+    })
 }
 
 fn begin(env: &Env, args: &RestoreArgs, origin: Origin) -> Result<Restore, Failure> {

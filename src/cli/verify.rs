@@ -6,6 +6,7 @@ mod all;
 mod archive;
 mod directory;
 mod heads;
+mod removals;
 mod samples;
 mod server;
 
@@ -17,23 +18,23 @@ use std::{
 
 use clap::Args;
 use proof::{
-    evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
+    evidence::{Directory, Rejection, cosigned, is_bundle},
     proof::{
+        checkpoint::Checkpoint,
         cosignature::{Quorum, WitnessKey},
         key::VerifierKey,
         note::Note,
     },
-    retention::Removal,
 };
 use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of};
-use verify::removals::Removed;
 
+use self::removals::Witnessed;
 pub(super) use self::{
     archive::notes_within,
     directory::{cannot_tell, failure, keys_named_by, note},
 };
 use super::{
-    Asking, Failure, bar, place,
+    Asking, Failure, place,
     print::{Format, Printer},
 };
 
@@ -48,7 +49,8 @@ where perhaps none is; or a restore into DIR has not ended; or an earlier epoch 
 server, or the disk, did not answer; or --key-map needs records that are only in the archive; or cosignatures are missing; or \
 evidence is checked without keys or with those from before a restore, is signed by retired keys only, does not reach its end, \
 was witnessed too late, needs --since as a time for --witness, has no proof or no closing digest for \
---checkpoint, has wrong times, has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not cover that";
+--checkpoint, has wrong times, has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not cover that, or no checkpoint of a trusted key does, or the removal is dated ahead; \
+or retention in a later epoch has replaced objects of --epoch";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -132,22 +134,16 @@ pub(super) fn run<W: Write>(
         heads::check_place(files)?;
     }
     let trust = trust_of(&args.key, args.keys.as_deref(), quorum.clone())?;
-    if !is_receipt && !is_evidence && (args.dir.is_some() || args.archive.is_some()) {
-        check_cosigned(&args.checkpoint, quorum.as_ref())?;
-    }
+    let is_of_files = !is_receipt && !is_evidence && (args.dir.is_some() || args.archive.is_some());
+    let witnessed = check_cosigned(&args.checkpoint, quorum.as_ref().filter(|_| is_of_files))?;
     let outcome = match (&args.dir, &args.archive) {
         (Some(path), _) if is_receipt || is_evidence => {
             let request =
                 Request { path, trust: &trust, expected: &args.expected, checkpoints: &args.checkpoint };
             verify_offline(&request, printer)
         }
-        (Some(dir), _) => {
-            if dir.join(RECORDS_FILE).exists() {
-                bar::say(&format!("warning: {RECORDS_FILE} is not verified: there is no evidence beside it"));
-            }
-            directory::verify(dir, args, printer)
-        }
-        (None, Some(place)) => archive::verify(place, args, asking.timeout, printer),
+        (Some(dir), _) => directory::verify(dir, args, &witnessed, printer),
+        (None, Some(place)) => archive::verify(place, args, &witnessed, asking.timeout, printer),
         (None, None) => {
             let url = args.url.as_deref().unwrap_or(&asking.server);
             super::runtime()?.block_on(server::verify(
@@ -184,15 +180,11 @@ fn verify_offline<W: Write>(request: &Request<'_>, printer: &mut Printer<W>) -> 
     }
 }
 
-/// Why removed records leave the verdict on a directory or an archive open.
-fn doubt_of_removals(removed: &Removed, args: &VerifyArgs) -> Option<String> {
-    removed.doubt.clone().or_else(|| Removal::doubt(&removed.removals, args.expected.accept_removals))
-}
-
 /// That witnesses have cosigned the checkpoints that files are held against.
-fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<(), Failure> {
+fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<Vec<Witnessed>, Failure> {
+    let mut witnessed = Vec::new();
     if quorum.is_none() {
-        return Ok(());
+        return Ok(witnessed);
     }
     if checkpoints.is_empty() {
         return Err(Failure::Usage(
@@ -204,8 +196,12 @@ fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<()
             .map_err(|error| Failure::Usage(format!("reading the checkpoint {}: {error}", path.display())))?;
         let note =
             Note::parse(&bytes).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
-        let checked = cosigned(&note, quorum).and_then(|cosigned| cosigned.require(quorum));
-        checked.map_err(|why| Failure::from(why).and(&format!("the checkpoint is {}", path.display())))?;
+        let checked =
+            cosigned(&note, quorum).and_then(|cosigned| cosigned.require(quorum).map(|()| cosigned.at_ms));
+        let at_ms = checked
+            .map_err(|why| Failure::from(why).and(&format!("the checkpoint is {}", path.display())))?;
+        let size = note.text().parse().ok().as_ref().map(Checkpoint::size);
+        witnessed.extend(size.zip(at_ms).map(|(size, at_ms)| Witnessed { size, at_ms }));
     }
-    Ok(())
+    Ok(witnessed)
 }

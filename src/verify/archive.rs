@@ -205,9 +205,11 @@ impl Archived {
             if skips_damage { remains::cut_lost_end(&*store, &mut entries).await? } else { Vec::new() };
         tip.end_seq = entries.last().map_or(Seq(0), |last| last.end_seq);
         let boundary = match entries.last() {
-            Some(last) => {
-                Cold::open(store.clone(), &last.object, &last.digest).await?.summary().boundary.clone()
-            }
+            Some(last) => match Cold::open(store.clone(), &last.object, &last.digest).await {
+                Ok(last) => last.summary().boundary.clone(),
+                Err(error) if purpose != Purpose::Verify => return Err(error),
+                Err(error) => return Err(editions::explain(&store, last, newest, error).await),
+            },
             None => Vec::new(),
         };
         let notes = manifest.checkpoints(tip.end_seq).await?;

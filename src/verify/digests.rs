@@ -29,7 +29,7 @@ use self::{
 };
 use super::{
     Keeper,
-    removals::{self, RemovalCheck, Removed},
+    removals::{self, Missing, Removed},
 };
 
 /// The digests that a check has passed.
@@ -55,7 +55,7 @@ pub struct DigestCheck(Mutex<Queue>);
 struct Queue {
     next: u64,
     waiting: BTreeMap<u64, (Found, removals::Found)>,
-    removals: RemovalCheck,
+    removals: Missing,
     ledger: Ledger,
     /// The first false digest.
     fault: Option<Error>,
@@ -70,10 +70,7 @@ impl DigestCheck {
         while let Some((found, removed)) = waiting.remove(next) {
             *next += 1;
             if fault.is_none() {
-                *fault = removals
-                    .follow(removed, found.digests.iter().filter_map(|record| decode(record).ok()))
-                    .and_then(|()| ledger.follow(found))
-                    .err();
+                *fault = removals.follow(removed).and_then(|()| ledger.follow(found, removals)).err();
             }
         }
         Ok(())
@@ -140,11 +137,13 @@ struct Ledger {
     first_piece: Option<u64>,
     /// Where all chains were last lost. Nothing is known of a stream that has no chain since.
     lost_at: Option<u64>,
+    /// The last event that is in no piece.
+    last_keyed_event: Option<u64>,
     tally: DigestTally,
 }
 
 impl Ledger {
-    fn follow(&mut self, mut found: Found) -> Result<()> {
+    fn follow(&mut self, mut found: Found, missing: &mut Missing) -> Result<()> {
         let first = found.positions.start;
         self.note_segment(&found);
         for (seq, stream, time_ms) in mem::take(&mut found.marks) {
@@ -185,7 +184,12 @@ impl Ledger {
             let seq = record.seq.0;
             let (stream, digest) = decoded.as_ref().map_err(|why| false_digest(record, why))?;
             let is_checked = self.judge(seq, stream, digest).map_err(|why| false_digest(record, &why))?;
-            if is_checked && trusted.get(stream) != Some(&digest.size) {
+            let is_checked = is_checked && trusted.get(stream) != Some(&digest.size);
+            // An event that links count, moved out of its piece, would make room there for another record.
+            let has_all_events = is_checked && self.last_keyed_event < Some(digest.start);
+            let computed_from = self.chain(stream).0.computed_from.max(digest.start);
+            missing.add_digest(record, (stream, digest), has_all_events.then_some(computed_from));
+            if is_checked {
                 self.tally.checked += 1;
             } else {
                 self.tally.unchecked += 1;
@@ -204,6 +208,7 @@ impl Ledger {
         if start == 0 {
             self.starts.insert(0, found.first_ms);
         }
+        self.last_keyed_event = self.last_keyed_event.max(found.last_keyed_event);
         if found.may_have_pieces {
             self.first_piece.get_or_insert(start);
         }

@@ -294,6 +294,12 @@ impl Plan {
         &self.losses
     }
 
+    /// Whether retention has removed records from a segment.
+    #[doc(hidden)]
+    pub fn has_editions(&self) -> bool {
+        self.parts.iter().any(|part| part.edition > 0)
+    }
+
     /// How many segments there are.
     #[must_use]
     pub const fn segments(&self) -> u64 {
@@ -328,13 +334,14 @@ impl Plan {
     }
 
     /// Verifies every record on `threads` threads, this one among them, and that every note agrees that covers no more
-    /// than these.
+    /// than these. Retention records have to cover each record that is missing. Whether they are signed and accepted is not judged
+    /// here: `scribe verify` does that.
     ///
     /// # Errors
     /// [`Code::Corrupt`] with the first file that is damaged, and where, or the first note that does not agree;
     /// [`Code::Unavailable`] where nothing is wrong but that a backup or a restore has left damaged records out; [`Code::Io`].
     pub fn verify(&self, notes: &[Note], threads: usize, progress: &Progress) -> Result<Report> {
-        if self.parts.iter().all(|part| part.edition == 0) {
+        if !self.has_editions() {
             return whole(self.verify_remains(notes, threads, progress)?);
         }
         let check = DigestCheck::default();

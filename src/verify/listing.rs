@@ -11,7 +11,10 @@ use std::{
 };
 
 use base::{
-    data_dir::files::{CATALOG_FILE, IDENTITY_FILE, LOCK_FILE, RESTORING_FILE, SEGMENTS_DIR, WAL_DIR},
+    data_dir::files::{
+        CATALOG_FILE, IDENTITY_FILE, LOCK_FILE, REMOVALS_CHECKPOINT_FILE, RESTORING_FILE, SEGMENTS_DIR,
+        WAL_DIR,
+    },
     env::{Io, OpenMode},
 };
 use proof::{
@@ -118,7 +121,8 @@ impl Listing {
                 // Names come sorted, and numbers have one width.
                 Some(_) => return Err(missing(&segments_dir, SegmentId(segments), &name)),
                 None if is_unfinished(&name) => unfinished.push(name),
-                None if [COPY_LOCK_FILE, COPY_VERSION_FILE, CATALOG_FILE].contains(&name.as_str()) => {}
+                None if [COPY_LOCK_FILE, COPY_VERSION_FILE, CATALOG_FILE, REMOVALS_CHECKPOINT_FILE]
+                    .contains(&name.as_str()) => {}
                 None if name == CHECKPOINT_FILE => checkpoint = Some(segments_dir.join(name)),
                 None => stray.push(name),
             }

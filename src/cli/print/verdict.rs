@@ -64,7 +64,7 @@ pub(in crate::cli) struct Terms<'a> {
     /// Whether a checkpoint was there to hold the end against: one that lies in an archive may be taken away with the
     /// records, and counts not.
     pub(in crate::cli) is_held: bool,
-    /// Why it is not verified, although all that is there is whole.
+    /// Why it is not verified, although all that is there is whole; but for removals.
     pub(in crate::cli) doubt: Option<&'a str>,
     /// An archive that lies in the directory and was not looked at.
     pub(in crate::cli) archive: Option<&'a Path>,
@@ -72,19 +72,30 @@ pub(in crate::cli) struct Terms<'a> {
     pub(in crate::cli) heads: Option<&'a Tally>,
     /// The digests of streams, where they were checked.
     pub(in crate::cli) digests: Option<&'a DigestTally>,
+    /// What retention has removed, and what is taken on trust.
+    pub(in crate::cli) excused: &'a Excused,
+    /// The position up to which the user accepts policies and requests.
+    pub(in crate::cli) accepted: Option<u64>,
+}
+
+impl Terms<'_> {
+    /// All reasons why it is not verified.
+    pub(in crate::cli) fn problem(&self) -> Option<String> {
+        let all = self.doubt.map(str::to_owned).into_iter().chain(self.excused.problem(self.accepted));
+        all.reduce(|first, second| format!("{first}. Also, {second}"))
+    }
 }
 
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
-        let Terms { named, is_held, doubt, archive, heads, digests } = terms;
-        let removed = digests.map(|digests| &digests.removed).filter(|removed| removed.is_in_use);
+        let Terms { named, is_held, doubt, archive, heads, digests, excused, .. } = terms;
         let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
             let mut document = report_json(report, named);
-            if let Some(doubt) = doubt {
+            if let Some(problem) = terms.problem() {
                 document["verified"] = Json::Null;
-                document["problem"] = (*doubt).into();
+                document["problem"] = problem.into();
             }
             if let Some(archive) = archive {
                 document["not_covered"]["archive"] = archive.display().to_string().into();
@@ -92,19 +103,20 @@ impl<W: Write> Printer<W> {
             if let Some(heads) = heads {
                 document["key_map"] = heads_json(heads);
             }
-            if let Some(removed) = removed {
-                document["expired_records"] = removed.expired_records.into();
-                document["erased_records"] = removed.erased_records.into();
-                document["removals"] = json!(removed.removals);
+            if excused.is_in_use {
+                excused.write_fields(&mut document);
+            } else if !excused.unchecked.is_empty() {
+                document["unchecked"] = json!(excused.unchecked);
             }
             if let Some(DigestTally { checked, unchecked, unchecked_between, .. }) = digests {
                 document["digests"] = json!({"checked": checked, "unchecked": unchecked, "unchecked_between": unchecked_between});
             }
             return self.line(&document);
         }
-        let Report { records, segments, root, .. } = report;
-        let plural = if *segments == 1 { "" } else { "s" };
-        writeln!(self.out, "verified {records} records in {segments} segment{plural}, root {root}")?;
+        writeln!(self.out, "{}", headline(report, terms))?;
+        for why in doubt.iter().copied().chain(excused.doubt.as_deref()) {
+            writeln!(self.out, "  {}", escaped(why))?;
+        }
         if let Some(last) = report.last_log {
             let (index, term) = (last.index, last.term);
             let (raw, file) = (report.raw_bytes, report.file_bytes);
@@ -134,14 +146,7 @@ impl<W: Write> Printer<W> {
         if let Some(heads) = heads {
             self.heads(heads)?;
         }
-        if let Some(removed) = removed {
-            writeln!(
-                self.out,
-                "  retention has removed {} expired events and {} erased values",
-                removed.expired_records, removed.erased_records
-            )?;
-            removed.removals.iter().try_for_each(|removal| writeln!(self.out, "  under {removal}"))?;
-        }
+        excused.lines().try_for_each(|line| writeln!(self.out, "  {line}"))?;
         if let Some(DigestTally { checked, unchecked, unchecked_between, .. }) = digests {
             writeln!(self.out, "  digests of streams: {checked} checked")?;
             if let Some((first, last)) = unchecked_between {
@@ -256,6 +261,38 @@ impl<W: Write> Printer<W> {
     /// Prints text unchanged.
     pub(in crate::cli) fn text(&mut self, text: &str) -> io::Result<()> {
         self.out.write_all(text.as_bytes())
+    }
+}
+
+/// The first line of a verdict. It has to be true for a reader who reads no other.
+fn headline(report: &Report, terms: &Terms<'_>) -> String {
+    let (Report { records, segments, root, cold, .. }, excused) = (report, terms.excused);
+    let counted = |count: u64, one: &str, many: &str| match count {
+        0 => None,
+        1 => Some(format!("1 {one}")),
+        _ => Some(format!("{count} {many}")),
+    };
+    let plural = if *segments == 1 { "" } else { "s" };
+    let all = format!("{records} records in {segments} segment{plural}, root {root}");
+    let (expired, erased) = (excused.expired_records, excused.erased_records);
+    if excused.doubt.is_some() {
+        let missing = [counted(expired, "event", "events"), counted(erased, "value", "values")];
+        let missing = Vec::from_iter(missing.into_iter().flatten()).join(" and ");
+        return format!("not verified: {all}, lack {missing} whose removal is not shown to be lawful");
+    }
+    let is_unjudged = excused.is_in_use && terms.digests.is_none();
+    let exceptions = [
+        counted(expired, "event has expired", "events have expired"),
+        counted(erased, "value is erased", "values are erased"),
+        counted(cold.len() as u64, "segment is only in the archive", "segments are only in the archive"),
+        is_unjudged.then(|| "some are removed, which was not checked".to_owned()),
+        excused.problem(terms.accepted).map(|_| "the removals are not accepted".to_owned()),
+        terms.doubt.map(|_| "the verdict is inconclusive".to_owned()),
+    ];
+    match Vec::from_iter(exceptions.into_iter().flatten()).split_last() {
+        None => format!("verified {all}"),
+        Some((only, [])) => format!("verified {all}, but {only}"),
+        Some((last, others)) => format!("verified {all}, but {} and {last}", others.join(", ")),
     }
 }
 

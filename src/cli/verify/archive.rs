@@ -11,6 +11,7 @@ use super::{
     VerifyArgs,
     directory::{cannot_tell, failure, keys_named_by, note},
     heads,
+    removals::{self, Witnessed},
 };
 use crate::cli::{
     Failure, bar, place,
@@ -21,6 +22,7 @@ use crate::cli::{
 pub(super) fn verify<W: Write>(
     place: &str,
     args: &VerifyArgs,
+    witnessed: &[Witnessed],
     timeout: Duration,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
@@ -67,19 +69,20 @@ pub(super) fn verify<W: Write>(
     if let Some(damaged) = report.damaged_earlier.first() {
         return Err(Failure::Failed(damaged.clone()));
     }
-    let doubt = doubt(&report, &signers).or_else(|| super::doubt_of_removals(&digests.removed, args));
-    printer.report(
-        &report,
-        &Terms {
-            named: &named,
-            is_held: !args.checkpoint.is_empty(),
-            doubt: doubt.as_deref(),
-            archive: None,
-            heads: heads.as_ref(),
-            digests: Some(&digests),
-        },
-    )?;
-    doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))
+    let doubt = doubt(&report, &signers);
+    let excused = removals::judge(&digests.removed, &report, args, witnessed);
+    let terms = Terms {
+        named: &named,
+        is_held: !args.checkpoint.is_empty(),
+        doubt: doubt.as_deref(),
+        archive: None,
+        heads: heads.as_ref(),
+        digests: Some(&digests),
+        excused: &excused,
+        accepted: args.expected.accept_removals,
+    };
+    printer.report(&report, &terms)?;
+    terms.problem().map_or(Ok(()), |problem| Err(Failure::Doubted(problem)))
 }
 
 /// Why an archive in which all is whole is not called verified. Its last segment names the `signers`.

@@ -3,6 +3,7 @@
 use std::{
     fs,
     io::{Read, Write},
+    iter,
     path::Path,
     sync::Arc,
 };
@@ -10,13 +11,16 @@ use std::{
 use base::{data_dir::files::ARCHIVE_DIR, env::real::RealIo};
 use proof::{
     error::Error,
-    evidence::Rejection,
+    evidence::{RECORDS_FILE, Rejection},
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
 };
 use store::state::boundary::Boundary;
 use verify::{Note, Plan, Progress, Report, digests::DigestCheck};
 
-use super::{VerifyArgs, heads};
+use super::{
+    VerifyArgs, heads,
+    removals::{self, Witnessed},
+};
 use crate::cli::{
     Failure, bar,
     print::{Printer, Terms},
@@ -25,6 +29,7 @@ use crate::cli::{
 pub(super) fn verify<W: Write>(
     dir: &Path,
     args: &VerifyArgs,
+    witnessed: &[Witnessed],
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     if !dir.is_dir() {
@@ -36,7 +41,11 @@ pub(super) fn verify<W: Write>(
     };
     let given = if args.key.is_empty() { None } else { Some(read(&args.key)?) };
     let plan = Plan::open(Arc::new(RealIo::new()), dir).map_err(failure)?;
-    if !args.key.is_empty() && args.checkpoint.is_empty() && plan.checkpoint().is_none() {
+    if !args.key.is_empty()
+        && args.checkpoint.is_empty()
+        && plan.checkpoint().is_none()
+        && !plan.has_editions()
+    {
         let what = "--key is for --checkpoint, for a copy with a checkpoint in it, or for a server: give one of them";
         return Err(Failure::Usage(what.to_owned()));
     }
@@ -54,17 +63,17 @@ pub(super) fn verify<W: Write>(
             (read(&named)?, named)
         }
     };
-    if let Some(path) = plan.checkpoint() {
-        let keys = if args.key.is_empty() { keys_named_by(plan.boundary()) } else { args.key.clone() };
-        // A ledger whose members are not named yet has nothing to hold it against.
-        if !keys.is_empty() {
-            notes.push(note(path, &keys)?);
-        }
+    let keys = if args.key.is_empty() { &named } else { &args.key };
+    // A ledger whose members are not named yet has nothing to hold it against.
+    if let Some(path) = plan.checkpoint().filter(|_| !keys.is_empty()) {
+        notes.push(note(path, keys)?);
     }
+    // A running node may sign later segments meanwhile, or rewrite these. So this is read before and after them.
+    let left = removals::note_left_in(dir, keys);
     let digests = DigestCheck::default();
     let check = |threads, progress: &Progress| plan.verify_with(&notes, threads, progress, &digests);
     let verified = bar::beside(plan.records(), check);
-    let (report, digests) = digests.finish(verified).map_err(failure)?;
+    let (mut report, digests) = digests.finish(verified).map_err(failure)?;
     // A stub has leaf hashes, which do not show whose keys they are of.
     let heads = (args.key_map && report.cold.is_empty())
         .then(|| heads::check(args, &report, |number| plan.segment(number)));
@@ -88,8 +97,18 @@ pub(super) fn verify<W: Write>(
             )
         })
     });
-    let doubt = doubt.or_else(|| super::doubt_of_removals(&digests.removed, args));
     let is_held = !report.checkpoints.is_empty();
+    if removals::signed_size(&report) < digests.removed.size_needed() {
+        let archived = iter::once_with(|| removals::notes_archived_in(dir, args, keys)).flatten().flatten();
+        let mut others = left.into_iter().chain(removals::note_left_in(dir, keys)).chain(archived);
+        report.checkpoints.extend(others.find_map(|note| digests.removed.covered_by(&note)));
+    }
+    let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
+    if dir.join(RECORDS_FILE).exists() {
+        excused.unchecked.insert(format!(
+            "that {RECORDS_FILE} is true; it is not verified: there is no evidence beside it"
+        ));
+    }
     // A node's own, where it is not told of another place.
     let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());
     let terms = Terms {
@@ -99,9 +118,11 @@ pub(super) fn verify<W: Write>(
         archive: archive.as_deref(),
         heads: heads.as_ref(),
         digests: Some(&digests),
+        excused: &excused,
+        accepted: args.expected.accept_removals,
     };
     printer.report(&report, &terms)?;
-    doubt.map_or(Ok(()), |doubt| Err(Failure::Doubted(doubt)))
+    terms.problem().map_or(Ok(()), |problem| Err(Failure::Doubted(problem)))
 }
 
 /// The keys that members of the ledger sign with, by its own word.

@@ -21,7 +21,10 @@ use std::{
 };
 
 use base::{
-    data_dir::{SmallFile, files::IDENTITY_FILE},
+    data_dir::{
+        SmallFile,
+        files::{IDENTITY_FILE, REMOVALS_CHECKPOINT_FILE},
+    },
     env::{File, Io, OpenMode},
 };
 use proof::{
@@ -39,8 +42,6 @@ use store::{
     tree::HighWater,
 };
 use verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing};
-
-const CHECKPOINT_DRAFT: &str = "checkpoint.tmp";
 
 /// What a copy has now.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -89,8 +90,9 @@ impl Backup {
         let is_ours = |name: &String| {
             parse_name(name).is_some()
                 || is_unfinished(name)
-                || [CHECKPOINT_FILE, CHECKPOINT_DRAFT, COPY_LOCK_FILE, COPY_VERSION_FILE]
-                    .contains(&name.as_str())
+                || [COPY_LOCK_FILE, COPY_VERSION_FILE].contains(&name.as_str())
+                || [CHECKPOINT_FILE, REMOVALS_CHECKPOINT_FILE]
+                    .contains(&name.strip_suffix(".tmp").unwrap_or(name))
         };
         if let Some(other) = names.iter().find(|name| !is_ours(name)) {
             return Err(refused(&format!(
@@ -350,11 +352,14 @@ pub fn backup_remains(
             take(&mut copy, open(id)?)?;
         }
     }
-    // A segment may have been rewritten after the listing, under a record that was sealed since.
     if !editions.is_empty() {
+        // Read after the editions, it covers them. Without it the copy is as good, but its verifier needs a checkpoint.
+        let signed = SmallFile::new(&**io, data_dir, REMOVALS_CHECKPOINT_FILE).read().ok().flatten();
+        // A segment may have been rewritten after the listing, under a record that was sealed since.
         for id in (from.segments..Listing::of(&**io, data_dir)?.segments).map(SegmentId) {
             take(&mut copy, open(id)?)?;
         }
+        signed.map_or(Ok(()), |note| SmallFile::new(&**io, to, REMOVALS_CHECKPOINT_FILE).replace(&note))?;
     }
     Ok((copy.done(data_dir.display())?, copy.losses))
 }

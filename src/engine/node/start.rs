@@ -681,7 +681,7 @@ impl Start<'_> {
         let attest = attest_what_is_sealed(consensus(), state(), network(), info.disputes.clone());
         tasks.push(watch.spawn("attest", attest));
         tasks.push(watch.spawn("expire-leases", expire_leases(leases.clone(), info.ingest.clone())));
-        if let Some(signer) = signer {
+        if let Some(signer) = &signer {
             let Identity { node_id, incarnation, .. } = self.identity;
             let key = signer.verifier_key().clone();
             let enrol = enrol_own_key(consensus(), state(), network(), node_id, incarnation, key);
@@ -717,7 +717,8 @@ impl Start<'_> {
         tasks.push(watch.spawn("writes", writes::log_changes(info.clone())));
         let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
         node.start_scrubs(archiver.reread);
-        node.start_retention(archiver.editions, former, Room::new(self.env.io.clone(), self.config));
+        let room = Room::new(self.env.io.clone(), self.config);
+        node.start_retention(archiver.editions, former, room, signer, &self.config.node.data_dir);
     }
 }
 

@@ -22,6 +22,7 @@ mod places;
 mod records;
 mod reserve;
 mod segment;
+mod signature;
 mod status;
 mod warnings;
 
@@ -40,6 +41,7 @@ use base::{
 use parking_lot::Mutex;
 use proof::{
     error::Result,
+    proof::key::VerifierKey,
     retention::Retention,
     types::{NodeId, TimestampMs},
 };
@@ -51,6 +53,7 @@ use replication::{
 };
 use store::{archive::Progress, state::State, wal::Wal};
 
+pub(crate) use self::signature::Signature;
 pub use self::{
     coverage::{Amount, Coverage, Covered},
     due::Next,
@@ -153,13 +156,16 @@ impl Retainer {
         archive: Option<Arc<ArchivedEditions>>,
         former: FormerPlaces,
         room: Room,
+        signature: Signature,
     ) {
-        member::Member::new(segment::Rewriter { retainer: self, archive, former, room }).run().await;
+        member::Member::new(segment::Rewriter { retainer: self, archive, former, room }, signature)
+            .run()
+            .await;
     }
 
-    /// The task that records what is due while this member leads.
-    pub(crate) async fn run_leader(self, archive: Option<Arc<ArchivedEditions>>) {
-        leader::run(self, archive).await;
+    /// The task that records what is due while this member leads. The member signs with `key`.
+    pub(crate) async fn run_leader(self, archive: Option<Arc<ArchivedEditions>>, key: VerifierKey) {
+        leader::run(self, archive, key).await;
     }
 
     fn shared(&self) -> &Shared {

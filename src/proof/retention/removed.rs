@@ -93,17 +93,6 @@ impl Removal {
             reason: origin.reason.clone(),
         }
     }
-
-    /// Why a verdict stays open: some of `all` lie behind the position that the verifier's user has `accepted`.
-    #[doc(hidden)]
-    pub fn doubt<'a>(all: impl IntoIterator<Item = &'a Self>, accepted: Option<u64>) -> Option<String> {
-        let open: Vec<_> = all.into_iter().filter(|removal| Some(removal.seq) > accepted).collect();
-        let last = open.iter().map(|removal| removal.seq).max()?;
-        let names = Vec::from_iter(open.iter().map(ToString::to_string)).join("; ");
-        Some(format!(
-            "records were removed under {names}. If that is as intended, give --accept-removals {last}"
-        ))
-    }
 }
 
 impl fmt::Display for Removal {

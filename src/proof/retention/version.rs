@@ -156,14 +156,6 @@ impl Retention {
             .collect()
     }
 
-    /// The binding policies, as a verdict names them.
-    pub fn removals(&self) -> impl Iterator<Item = Removal> {
-        let named = |binding: &Binding| {
-            Some(Removal::new("policy", binding.seq?, binding.time_ms, &binding.policy.origin))
-        };
-        self.policies.iter().filter_map(named)
-    }
-
     /// Whether nothing may be removed, because the clock may have jumped.
     #[must_use]
     pub const fn is_paused(&self) -> bool {

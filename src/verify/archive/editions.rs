@@ -7,9 +7,11 @@
 //! The record that allows a removal is archived before any object changes, but perhaps after the entries were read. So a walk
 //! that has met a later edition goes on to the archive's new end. A restore cannot do that, because its end is fixed.
 
+use std::sync::Arc;
+
 use proof::error::{Code, Error, Result};
 use store::{
-    archive::{Entry, Manifest},
+    archive::{Entry, Epoch, Manifest, Store, Trouble},
     segment::Segment,
 };
 use tokio::runtime::Handle;
@@ -19,6 +21,9 @@ use crate::{
     digests::DigestCheck,
     directory::{Note, Progress, Report, whole},
 };
+
+/// The epochs that are searched for the edition of an object that is gone.
+const LATER_EPOCHS_MAX: usize = 1_024;
 
 impl Archived {
     /// As [`Archived::verify`], from where `walked` has come to, and with later editions in the place of objects that are gone. None
@@ -73,7 +78,10 @@ impl Archived {
         loop {
             match self.fetch(runtime, &entry) {
                 Ok(segment) => return Ok((entry, segment)),
-                Err(error) => entry = runtime.block_on(self.replacement(&entry)).ok_or(error)?,
+                Err(error) => {
+                    let explained = || runtime.block_on(explain(&self.store, &entry, self.newest, error));
+                    entry = runtime.block_on(self.replacement(&entry)).ok_or_else(explained)?;
+                }
             }
         }
     }
@@ -84,6 +92,30 @@ impl Archived {
         let now = manifest.entry(entry.object.segment).await.ok()??;
         (now.object != entry.object && is_of_same_segment(entry, &now)).then_some(now)
     }
+}
+
+/// The `error` of reading an entry's object, unless that object is gone because retention in a later epoch has replaced it. The
+/// record of that removal is in the later epoch, so the earlier one cannot be judged by itself.
+pub(super) async fn explain(store: &Arc<dyn Store>, entry: &Entry, newest: Epoch, error: Error) -> Error {
+    let (id, own) = (entry.object.segment, entry.epoch.0);
+    if newest.0 <= own
+        || !store.head(&entry.object.name()).await.is_err_and(|error| error.trouble() == Trouble::NotFound)
+    {
+        return error;
+    }
+    for later in (own + 1..=newest.0).rev().take(LATER_EPOCHS_MAX) {
+        let manifest = Manifest::new(store.clone(), entry.ledger, Epoch(later));
+        if let Ok(now) = manifest.entry_with(id, &entry.digest).await
+            && manifest.edition_of(&now.object.name()).await.is_ok_and(|edition| edition > Some(0))
+        {
+            let what = format!(
+                "cannot tell whether epoch {own} was whole: epoch {later} has replaced its segment {id} by an edition without the \
+                 records that retention has removed. Verify that epoch, which has the record of the removal: --epoch {later}"
+            );
+            return Error::new(Code::Unavailable, what);
+        }
+    }
+    error
 }
 
 /// A rewrite changes nothing of an entry but its object.

@@ -21,7 +21,7 @@ use proof::{
 };
 use store::archive::{Cold, Epoch, Manifest, Store, layout, name::Name};
 
-use super::{Archived, Note};
+use super::{Archived, Note, editions};
 
 /// The most checkpoints that are looked at; a quarter of a kilobyte each.
 const CHECKPOINTS_MAX: usize = 1 << 16;
@@ -138,7 +138,9 @@ impl Archived {
             let segment = match Cold::open(self.store.clone(), &entry.object, &entry.digest).await {
                 Ok(segment) => segment,
                 Err(error) => {
-                    let now = self.replacement(entry).await.ok_or(error)?;
+                    let Some(now) = self.replacement(entry).await else {
+                        return Err(editions::explain(&self.store, entry, self.newest, error).await);
+                    };
                     Cold::open(self.store.clone(), &now.object, &now.digest).await?
                 }
             };

@@ -37,6 +37,8 @@ pub(super) struct Chain {
     hashes: Vec<(u64, Option<Hash>)>,
     /// Its `start`, if that lies behind the ledger's first piece, and the size from which its links have that start.
     pub later_start: (Option<u64>, u64),
+    /// The pieces of the segments that begin here or later are in its links. What it has of earlier ones is taken on trust.
+    pub computed_from: u64,
     /// All pieces of the segments that begin at `recent_from` or later.
     recent: VecDeque<Cut>,
     recent_from: u64,
@@ -50,6 +52,7 @@ impl Chain {
             count: 0,
             hashes: vec![(0, lost_at.is_none().then(|| link_hash(None)))],
             later_start: (None, 0),
+            computed_from: 0,
             recent: VecDeque::new(),
             recent_from: lost_at.map_or(0, |lost| lost + 1),
         }
@@ -59,7 +62,7 @@ impl Chain {
     pub(super) fn restart(&mut self, start: Option<u64>, first: u64, rounds: &Marks) {
         self.later_start = (start, first);
         let (start, mut link) = (start.unwrap_or(0), None);
-        self.count = 0;
+        (self.count, self.computed_from) = (0, 0);
         for piece in self.recent.iter().filter(|piece| start <= piece.last_seq) {
             self.count += piece.events;
             link = Some(StreamLink::new(
@@ -99,6 +102,8 @@ impl Chain {
             _ => (link.map_or(0, |link| link.count), link_hash(link)),
         };
         self.count = count;
+        // A link within this segment has given the count before its piece, so any count of that piece would fit.
+        self.computed_from = first + u64::from(link.is_some_and(|link| first <= link.last_seq));
         self.push(first, Some(hash), rounds);
     }
 

@@ -12,7 +12,7 @@ use proof::{
         link::Link,
         stream::{Pages, root_of},
     },
-    stream_name::{StreamName, own_prefix},
+    stream_name::{StreamName, is_event, own_prefix, seq_in_key},
     types::{ASKED_KEY, DIGEST_KEY_PREFIX, Op, ROUND_KEY, Record, Seq, TimestampMs},
 };
 use store::segment::{Caching, LentRecord, RecordWalk, Segment};
@@ -45,6 +45,8 @@ pub(super) struct Found {
     pub last_ms: TimestampMs,
     pub contents: Contents,
     pub may_have_pieces: bool,
+    /// The last event of a segment without pieces.
+    pub last_keyed_event: Option<u64>,
     /// Position, stream and time. A round's mark has no stream.
     pub marks: Vec<(u64, Option<StreamName>, TimestampMs)>,
     /// The times of restores, by position.
@@ -72,6 +74,7 @@ impl Found {
         } else {
             found.read_records(segment)?;
             found.read_pieces(segment)?;
+            found.last_keyed_event = if segment.has_streams() { None } else { last_event(segment)? };
         }
         Ok(found)
     }
@@ -191,6 +194,21 @@ impl Hashing {
         self.cut();
         self.cuts
     }
+}
+
+/// The position of the last event in a segment's key table.
+fn last_event(segment: &Segment) -> Result<Option<u64>> {
+    let (first, mut last) = (segment.summary().head.first_seq, None);
+    for entry in segment.keys_from_with(b"", Caching::Bypass)? {
+        let entry = entry?;
+        let is_later = |seq: &Seq| (first..=entry.newest.seq).contains(seq) && last < Some(seq.0);
+        let Some(seq) = seq_in_key(&entry.key).filter(is_later) else { continue };
+        let own = segment.versions(&entry.key, seq.plus(1)).next().transpose()?;
+        if own.is_some_and(|own| is_event(own.op, &entry.key, own.seq)) {
+            last = Some(seq.0);
+        }
+    }
+    Ok(last)
 }
 
 /// All records whose keys begin with `prefix`, by position.

@@ -18,7 +18,7 @@ use support::{
 const HOUR_MS: u64 = 3_600_000;
 
 /// Where the system has libfaketime, if it has.
-fn faketime() -> Option<PathBuf> {
+pub fn faketime() -> Option<PathBuf> {
     let libraries = ["/usr/lib", "/usr/lib64", "/usr/local/lib"].into_iter().map(PathBuf::from);
     let of_the_machine = fs::read_dir("/usr/lib").into_iter().flatten().flatten().map(|entry| entry.path());
     let mut files = libraries.chain(of_the_machine).map(|dir| dir.join("faketime/libfaketimeMT.so.1"));
@@ -30,7 +30,7 @@ fn faketime() -> Option<PathBuf> {
 }
 
 /// With a wall clock that is as far off as `file` says.
-fn with_clock(spec: &Spec, faketime: &Path, file: &Path) -> Spec {
+pub fn with_clock(spec: &Spec, faketime: &Path, file: &Path) -> Spec {
     fs::write(file, "+0").unwrap();
     spec.clone().with_environment(&[
         ("LD_PRELOAD", faketime.to_str().unwrap()),

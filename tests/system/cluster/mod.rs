@@ -7,7 +7,7 @@ mod addresses;
 mod alone;
 mod behind;
 mod called_twice;
-mod clocks;
+pub mod clocks;
 mod command_line;
 mod compression;
 mod cosigned;

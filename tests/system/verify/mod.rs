@@ -18,6 +18,7 @@ mod proof_oracles;
 mod prove;
 mod recomputed_digests;
 mod reindex;
+mod removals;
 mod senders;
 mod server;
 mod tile_log;

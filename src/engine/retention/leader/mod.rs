@@ -8,10 +8,14 @@ use std::{sync::Arc, time::Duration};
 use base::planted::is_planted;
 use proof::{
     error::{Code, Error, Result},
+    proof::key::VerifierKey,
     retention::{Change, DAY_MS, Retention},
     time::Iso,
 };
-use store::archive::progress::Failure;
+use store::{
+    archive::progress::Failure,
+    state::signers::{SIGNERS_MAX, is_enrolled},
+};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::decide::restore_notice_until_ms;
@@ -30,6 +34,8 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 struct Leader {
     retainer: Retainer,
     archive: Option<Arc<ArchivedEditions>>,
+    /// What this member signs with.
+    key: VerifierKey,
     check_at: Instant,
     removed_at: Instant,
     /// The positions of the policy and the last erasure at the last check, and whether a restore's notice ran.
@@ -41,11 +47,11 @@ struct Leader {
 }
 
 /// Goes on until its task is ended.
-pub(super) async fn run(retainer: Retainer, archive: Option<Arc<ArchivedEditions>>) {
+pub(super) async fn run(retainer: Retainer, archive: Option<Arc<ArchivedEditions>>, key: VerifierKey) {
     let now = Instant::now();
     let (checked, gauged) = (Default::default(), (now, None));
     let mut leader =
-        Leader { retainer, archive, check_at: now, removed_at: now, checked, gauged, has_warned: false };
+        Leader { retainer, archive, key, check_at: now, removed_at: now, checked, gauged, has_warned: false };
     loop {
         sleep(leader.retainer.pause()).await;
         leader.refresh_gauge().await;
@@ -98,13 +104,22 @@ impl Leader {
         }
         let changes = (state.policy().and_then(|policy| policy.seq), state.last_erasure, is_restored);
         let is_busy = state.pending_since_ms.is_some() && self.removed_at.elapsed() < DONE_TIMEOUT;
-        if !is_busy && (self.check_at <= Instant::now() || self.checked != changes) {
+        if !is_busy
+            && !self.awaits_enrolment()
+            && (self.check_at <= Instant::now() || self.checked != changes)
+        {
             self.remove_due().await?;
             let is_blocked = retainer.shared().report.lock().blocked.is_some();
             let pause = retainer.check_interval().min(if is_blocked { LOOK_EVERY } else { Duration::MAX });
             (self.check_at, self.checked) = (Instant::now() + pause, changes);
         }
         Ok(())
+    }
+
+    /// The archive gets a checkpoint of a segment only if that names the leader's key, and a removal needs that checkpoint.
+    fn awaits_enrolment(&self) -> bool {
+        let (node, signers) = (&self.retainer.node, self.retainer.node.state.signers());
+        signers.len() < SIGNERS_MAX && !is_enrolled(&signers, node.consensus.id(), &self.key)
     }
 
     async fn seal(&self, records: &Records) -> Result<()> {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use self::decide::{Knowledge, Seen, Step, decide};
 use super::{
-    Retainer,
+    Retainer, Signature,
     log::{LogClearing, out_of_room, purge_retired_log},
     records::Records,
     segment::Rewriter,
@@ -26,6 +26,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct Member {
     retainer: Retainer,
     rewriter: Rewriter,
+    signature: Signature,
     known: Knowledge,
     /// What the files are brought in line with, and newer records that are not safely stored yet.
     goal: Records,
@@ -39,10 +40,10 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn new(rewriter: Rewriter) -> Self {
+    pub fn new(rewriter: Rewriter, signature: Signature) -> Self {
         let (known, goal, next, has_history, log, trouble) = Default::default();
         let (retainer, reported_at) = (rewriter.retainer.clone(), Instant::now());
-        Self { retainer, rewriter, known, goal, next, has_history, log, trouble, reported_at }
+        Self { retainer, rewriter, signature, known, goal, next, has_history, log, trouble, reported_at }
     }
 
     /// Goes on until its task is ended.
@@ -96,6 +97,10 @@ impl Member {
         let logged = self.log.step(&node.wal, &newest.state).await;
         purge_retired_log(&node);
         self.follow_records(&newest)?;
+        // Nor must this, so it is only tried again at the next look.
+        if let Err(error) = self.signature.cover(&retainer, self.goal.state.last_removal).await {
+            base::debug!(%error, "the checkpoint of a removal was not written");
+        }
         if !self.known.leads() && node.consensus.is_leader() && self.goal.state.seq.is_some() {
             self.begin_to_lead(&newest.state).await?;
         }

@@ -1,0 +1,263 @@
+//! `verify DIR` and `verify --archive` on ledgers that lack records: honest ones, and those of a forger without the signing key.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use scribe_ledger::{
+    env::real::RealIo,
+    proof::note::Note,
+    segment::{BlockCache, Segment, ToRemove},
+};
+use serde_json::{Value, json};
+use support::{
+    process::{Node, Spec},
+    programs::{exits_with, scribe},
+    wait::wait_until,
+};
+use tempfile::TempDir;
+
+use super::mock_ledger::witness;
+use crate::cluster::clocks::{faketime, with_clock};
+
+const ACCEPT: &str = "--accept-removals 9999";
+
+struct Site(TempDir);
+
+impl Site {
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
+    }
+
+    fn home(&self) -> &Path {
+        self.0.path()
+    }
+
+    fn spec(&self, dir: &str) -> Spec {
+        Spec { dir: self.home().join(dir), ..Spec::new(self.home(), 1) }.with(&[
+            ("LEDGER_RETENTION", "true"),
+            ("LEDGER_RETENTION_CHECK_SECS", "1"),
+            ("LEDGER_RETENTION_NOTICE_SECS", "0"),
+            ("LEDGER_DIGEST_SECS", "1"),
+        ])
+    }
+
+    #[track_caller]
+    fn run(&self, arguments: &str, code: i32) -> String {
+        exits_with(&scribe().current_dir(self.home()).args(arguments.split(' ')).output().unwrap(), code)
+    }
+
+    #[track_caller]
+    fn ask(&self, node: &Node, arguments: &str) -> String {
+        self.run(&format!("--server {} {arguments}", node.url()), 0)
+    }
+
+    #[track_caller]
+    fn json(&self, arguments: &str, code: i32) -> Value {
+        let said = self.run(&format!("--format json {arguments}"), code);
+        serde_json::Deserializer::from_str(&said).into_iter().next().unwrap().unwrap()
+    }
+
+    /// Makes a backup with a checkpoint, and gives the key that has signed it.
+    fn back_up(&self, node: &Node, to: &str) -> String {
+        wait_until("a segment names the signer", || {
+            node.put("key", "value");
+            self.ask(node, &format!("backup --to {to}"));
+            self.home().join(to).join("checkpoint").exists()
+        });
+        let keys = node.get("/api/v1/keys").is(200).json();
+        keys["keys"].as_array().unwrap().last().unwrap().as_str().unwrap().to_owned()
+    }
+
+    fn copy(&self, from: &str, to: &str) {
+        fs::copy(self.home().join(from), self.home().join(to)).unwrap();
+    }
+}
+
+fn send(node: &Node, stream: &str, count: usize) -> u64 {
+    let answer =
+        node.call("POST", &format!("/api/v1/events/{stream}"), &[], "event\n".repeat(count).as_bytes());
+    answer.is(200).json()["first_seq"].as_u64().unwrap()
+}
+
+fn erase(node: &Node, seq: u64) {
+    let request = json!({ "seqs": [seq], "reason": "test" });
+    wait_until("the request is taken", || node.post("/api/v1/erasures", &request).status == 202);
+    wait_until_gone(node, seq);
+}
+
+fn wait_until_gone(node: &Node, seq: u64) {
+    wait_until("the record has left", || {
+        node.get(&format!("/api/v1/records/{seq}")).status == 403
+            && node.get("/api/v1/retention").is(200).json()["state"] == "done"
+    });
+}
+
+#[track_caller]
+fn says(said: &str, part: &str) {
+    assert!(said.contains(part), "{said}");
+}
+
+/// The auditor has the key and a checkpoint, and has accepted an age of one day. The forger runs a copy with a clock 30 hours ahead.
+#[test]
+fn fresh_events_do_not_expire_without_the_key_or_before_their_time() {
+    let Some(faketime) = faketime() else { return };
+    let site = Site::new();
+    let node = site.spec("honest").start_ready();
+    site.ask(&node, "retention set logs 1d --reason test");
+    let first = send(&node, "logs", 300);
+    let key = site.back_up(&node, "backup");
+    node.stop();
+
+    site.run("restore --from backup --data-dir copy", 0);
+    let clock = site.home().join("clock");
+    let ahead = with_clock(&site.spec("copy"), &faketime, &clock);
+    fs::write(&clock, "+30h").unwrap();
+    let node = ahead.start_ready();
+    wait_until_gone(&node, first);
+    let own_key = site.back_up(&node, "forged");
+    node.stop();
+
+    // Even the ledger's own key does not make them a day old.
+    for what in ["forged", "copy", "--archive copy/archive"] {
+        says(&site.run(&format!("verify {what} --key {key} --key {own_key} {ACCEPT}"), 3), "dated ahead");
+    }
+    site.copy("backup/checkpoint", "forged/checkpoint");
+    for what in ["forged", "copy"] {
+        let said = site.run(&format!("verify {what} --key {key} --checkpoint backup/checkpoint {ACCEPT}"), 3);
+        assert!(
+            said.starts_with("not verified") && said.lines().next().unwrap().contains("300 events"),
+            "{said}"
+        );
+        says(&said, "no checkpoint of a trusted key");
+    }
+    site.run(&format!("restore --from forged --key {key} --data-dir again"), 0);
+}
+
+#[test]
+fn a_value_is_not_erased_without_the_key() {
+    let site = Site::new();
+    let node = site.spec("honest").start_ready();
+    let seq = send(&node, "audit", 3);
+    let key = site.back_up(&node, "backup");
+    node.stop();
+
+    site.run("restore --from backup --data-dir copy", 0);
+    let node = site.spec("copy").start_ready();
+    erase(&node, seq);
+    site.back_up(&node, "forged");
+    node.stop();
+    // Without --key the forger's own key counts, and the verdict says so.
+    says(&site.json(&format!("verify forged {ACCEPT}"), 0)["unchecked"].to_string(), "--key pins them");
+
+    site.copy("backup/checkpoint", "forged/checkpoint");
+    site.run("backup --data-dir copy --to beside", 0);
+    for what in ["forged", "copy", "beside"] {
+        let verdict =
+            site.json(&format!("verify {what} --key {key} --checkpoint backup/checkpoint {ACCEPT}"), 3);
+        assert_eq!((&verdict["verified"], &verdict["erased_records"]), (&Value::Null, &json!(1)));
+        says(verdict["problem"].as_str().unwrap(), "no checkpoint of a trusted key");
+    }
+    let restored = site.json("restore --from forged --data-dir again", 0);
+    says(&restored["unchecked"].to_string(), "a restore does not judge");
+}
+
+#[test]
+fn every_honest_copy_has_a_signature_over_its_removals() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let [free, held, secret] = ["app-web", "app-held", "audit"].map(|stream| send(&node, stream, 2));
+    let key = site.back_up(&node, "old");
+    site.ask(&node, "retention hold case app-held --reason test");
+    site.ask(&node, "retention set app-* 1s --reason test");
+    wait_until_gone(&node, free);
+    site.ask(&node, "retention release case --reason test");
+    wait_until_gone(&node, held);
+    erase(&node, secret);
+    site.back_up(&node, "backup");
+    let trust = format!("--key {key} --checkpoint old/checkpoint {ACCEPT}");
+    site.run(&format!("verify node {trust}"), 0);
+    node.stop();
+
+    site.run("backup --data-dir node --to beside", 0);
+    site.run("restore --from beside --data-dir restored", 0);
+    site.run("restore --from node/archive --data-dir from-archive", 0);
+    for what in ["node", "backup", "beside", "restored", "from-archive", "--archive node/archive"] {
+        let said = site.run(&format!("verify {what} {trust}"), 0);
+        let headline = said.lines().next().unwrap();
+        assert!(headline.ends_with("but 4 events have expired and 1 value is erased"), "{said}");
+        says(&said, "keeps app-* for 1 second, with a hold on app-held and no notice");
+        assert_eq!(site.json(&format!("verify {what}"), 3)["policies"][0]["rules"][0]["keep_secs"], 1);
+    }
+
+    // A node of 0.1.2 leaves only the checkpoints in its archive.
+    fs::remove_file(site.home().join("node/removals.checkpoint")).unwrap();
+    site.run(&format!("verify node {trust}"), 0);
+    fs::remove_dir_all(site.home().join("node/archive")).unwrap();
+    says(&site.run(&format!("verify node {trust}"), 3), "Give --checkpoint");
+    site.run(&format!("verify node {trust} --checkpoint backup/checkpoint"), 0);
+
+    let now_secs =
+        site.json(&format!("verify backup {ACCEPT}"), 0)["last_timestamp_ms"].as_u64().unwrap() / 1_000;
+    for (copy, secs, code) in [("backup", now_secs, 0), ("old", now_secs, 3), ("backup", now_secs - 3_600, 3)]
+    {
+        let mut note = Note::parse(&fs::read(site.home().join(copy).join("checkpoint")).unwrap()).unwrap();
+        note.add(witness(1).cosign(note.text(), secs));
+        fs::write(site.home().join("cosigned"), note.to_string()).unwrap();
+        site.run(
+            &format!("verify backup --checkpoint cosigned --witness {} {ACCEPT}", witness(1).key()),
+            code,
+        );
+    }
+}
+
+#[test]
+fn a_true_expiry_covers_no_later_event() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let old = send(&node, "logs", 2);
+    site.back_up(&node, "backup");
+    site.ask(&node, "retention set logs 1s --reason test");
+    wait_until_gone(&node, old);
+    site.ask(&node, "retention set logs 1d --reason test");
+    let fresh = send(&node, "logs", 2);
+    site.back_up(&node, "backup");
+    node.stop();
+    site.run(&format!("verify backup {ACCEPT}"), 0);
+
+    let files = fs::read_dir(site.home().join("backup")).unwrap().map(|file| file.unwrap().path());
+    let segment = files
+        .filter_map(|path| Segment::open(&RealIo::new(), &path, BlockCache::scratch()).ok())
+        .find(|segment| (segment.summary().head.first_seq.0..segment.summary().end_seq.0).contains(&fresh))
+        .unwrap();
+    let (mut forged, logs) =
+        (Vec::new(), ToRemove { expired: ["logs".parse().unwrap()].into(), ..ToRemove::default() });
+    segment.write_edition(&logs, &BTreeSet::new(), &mut forged).unwrap();
+    fs::write(segment.path(), forged).unwrap();
+    says(&site.run(&format!("verify backup {ACCEPT}"), 1), "no retention policy covers that");
+}
+
+#[test]
+fn an_epoch_whose_objects_a_later_removal_has_replaced_is_not_called_damaged() {
+    let site = Site::new();
+    let archive = site.home().join("archive");
+    let spec = |dir| site.spec(dir).with(&[("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())]);
+    let node = spec("first").start_ready();
+    let seqs = ["backup", "newer"].map(|to| {
+        let seq = send(&node, "audit", 1);
+        site.back_up(&node, to);
+        seq
+    });
+    wait_until("all is archived", || {
+        node.status().is_some_and(|status| status["records"]["archived"].as_u64() > Some(seqs[1]))
+    });
+    node.stop();
+    site.run("restore --from archive --data-dir second", 0);
+
+    // The walk meets the first object; the last one is read before it.
+    let node = spec("second").start_ready();
+    for seq in seqs {
+        erase(&node, seq);
+        says(&site.run("verify --archive archive --epoch 1", 3), "epoch 2 has replaced");
+    }
+    node.stop();
+    site.run(&format!("verify --archive archive {ACCEPT}"), 0);
+}
