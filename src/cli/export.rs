@@ -126,6 +126,15 @@ pub(super) struct ExportArgs {
     proof: EvidenceArgs,
 }
 
+/// The first few names, for a warning.
+fn listed<'a>(names: impl ExactSizeIterator<Item = &'a str>) -> String {
+    const SHOWN_MAX: usize = 10;
+    let more =
+        names.len().checked_sub(SHOWN_MAX).filter(|more| *more > 0).map(|more| format!(" and {more} more"));
+    let shown = names.take(SHOWN_MAX).map(|name| terminal::printable(name.as_bytes(), 200));
+    Vec::from_iter(shown).join(", ") + &more.unwrap_or_default()
+}
+
 fn split_size(text: &str) -> Result<u64, &'static str> {
     parse_size(text)
         .filter(|bytes| *bytes >= 1_000)

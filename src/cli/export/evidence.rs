@@ -2,10 +2,12 @@
 //!
 //! Version 1 (`leaves`) proves a range by the leaves of all its positions, version 2 (`digests`) by the stream's digests.
 
+mod arrival;
 mod bundle;
 mod continuity;
 mod digests;
 mod leaves;
+mod retention;
 mod witnesses;
 
 use std::{
@@ -28,7 +30,8 @@ use verify::keys;
 use self::{
     bundle::Bundle,
     continuity::Earlier,
-    witnesses::{Witnesses, cosigners},
+    retention::Retention,
+    witnesses::{Witnesses, cosigners, least_cosigned},
 };
 use super::ExportArgs;
 use crate::cli::{
@@ -71,6 +74,25 @@ struct Fetched {
     manifest: Manifest,
     /// The signed checkpoints in the bundle, each with its content. The last one is the bundle's own.
     checkpoints: Vec<(Note, Checkpoint)>,
+    removed: Removed,
+}
+
+/// What a bundle has to do with retention.
+#[derive(Default)]
+struct Removed {
+    retention: Retention,
+    /// How many of its events are erased, and the newest request among those that did it.
+    erased: u64,
+    last_request: Option<u64>,
+}
+
+/// What is known of a bundle once it is written.
+struct Written {
+    /// The witnesses that have cosigned it.
+    cosigners: Vec<String>,
+    /// How the ledger contradicts an earlier checkpoint, if it does.
+    contradiction: Option<String>,
+    removed: Removed,
 }
 
 /// What the finished bundle was found to prove.
@@ -100,7 +122,7 @@ pub(super) fn run<W: Write>(
     let mut bundle = Bundle::new(dir)?;
     let earlier = args.proof.checkpoint.iter().map(|path| Earlier::read(path)).collect::<Result<_, _>>()?;
     let export = Export { args, client, earlier, done: AtomicU64::new(0) };
-    let (cosigners, contradiction) = bar::watched(None, "records", &export.done, || {
+    let Written { cosigners, contradiction, removed } = bar::watched(None, "records", &export.done, || {
         runtime()?.block_on(export.write(&mut bundle, clock_warning))
     })
     .map_err(|failure| match &failure {
@@ -112,6 +134,7 @@ pub(super) fn run<W: Write>(
         }
         _ => failure,
     })?;
+    removed.retention.warning().inspect(|warning| bar::say(&format!("warning: {warning}")));
     let checked =
         check(dir, args).map_err(|error| failure(error).and("the exported evidence does not verify"))?;
     if let Some(why) = contradiction {
@@ -141,6 +164,10 @@ pub(super) fn run<W: Write>(
             "warning: this evidence is not known to be complete for its range of time, and scribe verify will say so",
         );
     }
+    runtime()?.block_on(arrival::warn(args, client, checked.records));
+    if removed.erased > 0 {
+        bar::say(&format!("warning: erased values: {}; the evidence has only their hashes", removed.erased));
+    }
     match printer.format() {
         Format::Json => printer.document(&json!({
             "records": checked.records,
@@ -151,33 +178,31 @@ pub(super) fn run<W: Write>(
             "begins": checked.begins,
             "ends": checked.ends,
             "clock_warning": clock_warning,
+            "erased_records": removed.erased,
+            "retention_records": removed.retention.records,
         })),
-        Format::Table => printer.text(&summary(dir, &args.proof.checkpoint, &checked, &cosigners)),
+        Format::Table => printer.text(&summary(dir, &args.proof.checkpoint, &checked, &cosigners, &removed)),
     }?;
     Ok(checked.records)
 }
 
 impl Export<'_> {
-    /// Returns the witnesses that have cosigned the bundle, and how the ledger contradicts an earlier checkpoint, if it does.
-    async fn write(
-        &self,
-        bundle: &mut Bundle<'_>,
-        clock_warning: Option<&str>,
-    ) -> Result<(Vec<String>, Option<String>), Failure> {
+    async fn write(&self, bundle: &mut Bundle<'_>, clock_warning: Option<&str>) -> Result<Written, Failure> {
         let witnesses = Witnesses::ask(self.client).await?;
-        let Fetched { manifest, checkpoints } =
+        let Fetched { manifest, checkpoints, removed } =
             match self.args.stream.as_ref().filter(|_| self.args.proof.digests) {
                 Some(stream) => digests::fetch(self, stream, &witnesses, bundle).await?,
                 None => leaves::fetch(self, &witnesses, bundle).await?,
             };
         let (note, _) = checkpoints.last().ok_or_else(|| invalid("a proof without a digest"))?;
-        witnesses.warn_of_missing(note);
+        witnesses.warn_of_missing(least_cosigned(&checkpoints).unwrap_or(note));
         bundle.add_json(MANIFEST_FILE, &manifest)?;
         bundle.add(CHECKPOINT_FILE, note.to_string().as_bytes())?;
 
         let contradiction = continuity::add_proofs(self, &checkpoints, bundle).await?;
+        bundle.add_readme(removed.retention.records > 0)?;
         bundle.finish(clock_warning)?;
-        Ok((cosigners(note).into_iter().collect(), contradiction))
+        Ok(Written { cosigners: cosigners(note).into_iter().collect(), contradiction, removed })
     }
 
     /// The manifest without the proofs of version 1.
@@ -221,7 +246,13 @@ fn check(dir: &Path, args: &ExportArgs) -> proof::error::Result<Checked> {
 }
 
 /// Where the evidence is, and the command that checks it.
-fn summary(dir: &Path, earlier: &[PathBuf], checked: &Checked, cosigners: &[String]) -> String {
+fn summary(
+    dir: &Path,
+    earlier: &[PathBuf],
+    checked: &Checked,
+    cosigners: &[String],
+    removed: &Removed,
+) -> String {
     let Checked { manifest, records, .. } = checked;
     let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
     let options = (checked.signers.iter().map(|key| ("key", key.clone())))
@@ -236,6 +267,11 @@ fn summary(dir: &Path, earlier: &[PathBuf], checked: &Checked, cosigners: &[Stri
         shell_word(&name),
         options.join(" ")
     );
+    if let Some(request) = removed.last_request {
+        text += &format!(
+            "that names the erasures and exits with 3: if they are as intended, add --accept-removals {request}\n"
+        );
+    }
     if !cosigners.is_empty() {
         let names = printable(cosigners.join(", ").as_bytes(), usize::MAX);
         let needs_time = checked.closing.is_some() && !matches!(manifest.since, Some(Bound::TimeMs(_)));

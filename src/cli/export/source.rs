@@ -4,15 +4,15 @@ use std::{ffi::OsString, ops::Range, os::unix::ffi::OsStringExt, sync::mpsc, thr
 
 use base::sender::SenderRuns;
 use bytes::Bytes;
-use client::{Client, ScanQuery};
+use client::{Client, RecordFilter, ScanQuery};
 use proof::{
     evidence::Bound,
     types::{Op, RESERVED_KEY_PREFIX, Record},
 };
 use serde::de::DeserializeOwned;
 
-use super::{ExportArgs, format::Layout, matches::fetch_matches, parse::parse_records};
-use crate::cli::{Failure, bar, patience::until_answered, runtime};
+use super::{ExportArgs, format::Layout, listed, matches::fetch_matches, parse::parse_records};
+use crate::cli::{Failure, bar, patience::until_answered, runtime, streams};
 
 /// The server's own maximum.
 const PAGE_KEYS_MAX: usize = 10_000;
@@ -105,9 +105,11 @@ async fn fetch_records(
         Some(cursor) => (read_cursor(args, &cursor)?, None),
         None => positions_and_expiry(args, client).await?,
     };
-    expired.inspect(|end| warn_of_expiry(*end));
     let filter = args.filter();
-    let (mut transfer, mut erased) = (client.record_lines(&filter, range).accepting_removed(), 0);
+    if let Some(end) = expired {
+        warn_of_expired_streams(client, &filter, &range, end).await;
+    }
+    let (mut transfer, mut erased) = (client.record_lines(&filter, range.clone()).accepting_removed(), 0);
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         erased += memchr::memmem::find_iter(&lines, b"}}\n").count();
         let batch = match layout {
@@ -119,18 +121,37 @@ async fn fetch_records(
         }
     }
     // Events may have expired meanwhile, or since the run that this one resumes.
-    transfer.expired_before().filter(|end| Some(*end) > expired).inspect(|end| warn_of_expiry(*end));
+    if let Some(end) = transfer.expired_before().filter(|end| Some(*end) > expired) {
+        warn_of_expired_streams(client, &filter, &range, end).await;
+    }
     if erased > 0 {
-        bar::say(&format!(
-            "warning: erased values: {erased}; they are empty here, and only NDJSON has their marks"
-        ));
+        let how = match layout {
+            Layout::Ndjson => "their lines have the field erased instead",
+            _ => "they are empty here, and only NDJSON has their marks",
+        };
+        bar::say(&format!("warning: erased values: {erased}; {how}"));
     }
     Ok(())
 }
 
-pub(super) fn warn_of_expiry(end: u64) {
+/// Without `--stream`, `end` is the furthest horizon of any stream, so the warning says which streams it is about.
+async fn warn_of_expired_streams(client: &Client, filter: &RecordFilter, range: &Range<u64>, end: u64) {
+    let known = if filter.stream.is_none() { streams::known(client).await } else { None };
+    let Some(mut known) = known else { return warn_of_expiry("events", end) };
+    known.retain(|info| {
+        let prefix = info.stream.prefix();
+        info.first_seq.0.max(range.start) < info.expired_before.0.min(range.end)
+            && range.start <= info.last_seq.0
+            && (prefix.starts_with(&filter.prefix) || filter.prefix.starts_with(prefix))
+    });
+    if let Some(end) = known.iter().map(|info| info.expired_before.0).max() {
+        warn_of_expiry(&format!("events of {}", listed(known.iter().map(|info| info.stream.as_str()))), end);
+    }
+}
+
+pub(super) fn warn_of_expiry(events: &str, end: u64) {
     bar::say(&format!(
-        "warning: events before position {end} have expired under the retention policy, and are left out"
+        "warning: {events} before position {end} have expired under the retention policy, and are left out"
     ));
 }
 

@@ -6,6 +6,7 @@ mod grants;
 mod ledger_keys;
 mod limits;
 mod reload;
+mod removals;
 mod tokens;
 mod tools;
 

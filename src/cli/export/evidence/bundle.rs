@@ -14,6 +14,8 @@ use crate::cli::{
 };
 
 const README_FILE: &str = "README.txt";
+const README: &str = include_str!("README.txt");
+const README_RETENTION: &str = include_str!("README-retention.txt");
 
 pub(super) struct Bundle<'a> {
     dir: &'a Path,
@@ -57,12 +59,20 @@ impl<'a> Bundle<'a> {
         self.add(name, &serde_json::to_vec_pretty(content).map_err(io::Error::from)?)
     }
 
+    /// Keeps a file of this name, which may be the user's own. In that of an older bundle, only the part on retention changes.
+    pub(super) fn add_readme(&mut self, has_retention: bool) -> Result<(), Failure> {
+        let path = self.dir.join(README_FILE);
+        let text =
+            if path.exists() { fs::read_to_string(path).unwrap_or_default() } else { README.to_owned() };
+        if text.lines().next() != README.lines().next() {
+            return Ok(());
+        }
+        let text = text.replace(README_RETENTION, "") + if has_retention { README_RETENTION } else { "" };
+        self.add(README_FILE, text.as_bytes())
+    }
+
     /// Replaces an older bundle. The warning comes first and goes last, so that a bundle that needs it is never without it.
     pub(super) fn finish(&mut self, clock_warning: Option<&str>) -> Result<(), Failure> {
-        // A file of this name may be the user's own.
-        if !self.dir.join(README_FILE).exists() {
-            self.add(README_FILE, include_bytes!("README.txt"))?;
-        }
         if let Some(warning) = clock_warning {
             self.add(CLOCK_WARNING_FILE, format!("{warning}\n").as_bytes())?;
         }

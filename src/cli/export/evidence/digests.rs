@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use base::sender::Sender;
+use base::{sender::Sender, wire::EXPIRED};
 use bytes::Bytes;
 use client::{Client, ClientError, ProofQuery};
 use proof::{
@@ -20,7 +20,13 @@ use proof::{
     stream_name::StreamName,
 };
 
-use super::{Export, Fetched, bundle::Bundle, invalid, open_checkpoint, witnesses::Witnesses};
+use super::{
+    Export, Fetched, Removed,
+    bundle::Bundle,
+    invalid, open_checkpoint,
+    retention::Retention,
+    witnesses::{Witnesses, least_cosigned},
+};
 use crate::cli::{
     Failure,
     export::{
@@ -30,24 +36,39 @@ use crate::cli::{
     patience::{until_answered, within_rate_limit},
 };
 
+/// How often an export begins, if retention removes events of its range meanwhile.
+const ATTEMPTS_MAX: usize = 5;
+
 /// An answer of the server.
 struct Proof {
     json: Bytes,
     last: Digest,
     /// Those of all receipts; the last digest's is the last.
     checkpoints: Vec<(Note, Checkpoint)>,
+    retention: Retention,
+    has_earlier_events: bool,
+    /// The last position of the first piece, which expires before the others.
+    first_piece_seq: Option<u64>,
 }
 
 impl Proof {
-    fn read(json: Bytes) -> Result<Self, Failure> {
-        let StreamProof { digests, retention, .. } = serde_json::from_slice(&json).map_err(invalid)?;
+    fn read(json: Bytes, stream: &StreamName) -> Result<Self, Failure> {
+        let StreamProof { base, pieces, before, digests, retention, .. } =
+            serde_json::from_slice(&json).map_err(invalid)?;
         let last = digests.last().ok_or_else(|| invalid("a proof without a digest"))?;
         let last = Digest::decode(last.value.as_bytes()).map_err(invalid)?;
         let checkpoints = retention
             .iter()
             .chain(&digests)
             .map(|record| open_checkpoint(record.receipt.parse::<Receipt>()?.checkpoint));
-        Ok(Self { json, last, checkpoints: checkpoints.collect::<Result<_, _>>().map_err(invalid)? })
+        Ok(Self {
+            json,
+            last,
+            checkpoints: checkpoints.collect::<Result<_, _>>().map_err(invalid)?,
+            retention: Retention::read(&retention, stream)?,
+            has_earlier_events: base.is_some() || !before.is_empty(),
+            first_piece_seq: pieces.first().map(|piece| piece.last_seq),
+        })
     }
 }
 
@@ -61,10 +82,34 @@ pub(super) async fn fetch(
     witnesses: &Witnesses,
     bundle: &mut Bundle<'_>,
 ) -> Result<Fetched, Failure> {
+    let mut until = export.args.until().map(Bound::from);
+    for _ in 0..ATTEMPTS_MAX {
+        match attempt(export, stream, witnesses, &mut until, bundle).await {
+            Ok(Some(fetched)) => return Ok(fetched),
+            Ok(None) => {}
+            Err(Failure::Call(error)) if error.slug() == EXPIRED => {}
+            Err(failure) => return Err(failure),
+        }
+        export.done.store(0, Ordering::Relaxed);
+    }
+    Err(Failure::Undecided(format!(
+        "retention removed events of {stream} during each of {ATTEMPTS_MAX} attempts: give a later --since, or a shorter range"
+    )))
+}
+
+/// None if retention has removed events since the proof was made. An open range keeps its `until` for the next attempt, which
+/// then waits for no digest and no witness.
+async fn attempt(
+    export: &Export<'_>,
+    stream: &StreamName,
+    witnesses: &Witnesses,
+    until: &mut Option<Bound>,
+    bundle: &mut Bundle<'_>,
+) -> Result<Option<Fetched>, Failure> {
     let Export { args, client, .. } = export;
     let mut query = ProofQuery {
         since: args.since().map(Bound::from),
-        until: args.until().map(Bound::from),
+        until: *until,
         every_secs: args.proof.every.map(|every| every.as_secs()),
         under: export.earlier.iter().map(|earlier| earlier.checkpoint.size()).max(),
     };
@@ -76,8 +121,10 @@ pub(super) async fn fetch(
                 "the whole range has expired: {stream} is kept from position {end} on"
             )));
         }
-        warn_of_expiry(end);
         query.since = Some(Bound::Seq(end));
+        if matches!(query.until, Some(Bound::Seq(seq)) if seq < end) {
+            query.until = args.until().map(Bound::from);
+        }
     }
     let is_closed = |proof: &Proof| query.until.is_some_and(|until| closes(&proof.last, until));
     let existing = ask(client, stream, query).await?.filter(is_closed);
@@ -86,6 +133,7 @@ pub(super) async fn fetch(
         let digest = written.map_err(|error| refusal(client, error))?;
         // An open range ends with this digest, whatever is written while witnesses cosign it.
         query.until = query.until.filter(|until| closes(&digest, *until)).or(Some(Bound::Seq(digest.size)));
+        *until = query.until;
     }
     let closed = async || {
         let proof = ask(client, stream, query).await?;
@@ -96,17 +144,27 @@ pub(super) async fn fetch(
         Some(proof) => proof,
         None => closed().await?,
     };
-    let Proof { json, last, checkpoints } =
-        witnesses.wait(first, closed, |proof| proof.checkpoints.last().map(|(note, _)| note)).await?;
-    bundle.add(PROOF_FILE, &json)?;
-    let version = write_events(export, expired.unwrap_or(0)..last.size, bundle).await?;
-    Ok(Fetched { manifest: Manifest { since: query.since, ..export.manifest(version).await? }, checkpoints })
+    let proof = witnesses.wait(first, closed, |proof| least_cosigned(&proof.checkpoints)).await?;
+    let Some(removed) = write_events(export, &proof, expired.unwrap_or(0), bundle).await? else {
+        return Ok(None);
+    };
+    bundle.add(PROOF_FILE, &proof.json)?;
+    // A wider pattern's horizon also counts for a stream that began later.
+    if let Some(end) = expired.filter(|_| proof.has_earlier_events) {
+        warn_of_expiry("events", end);
+    }
+    let version = if removed.erased > 0 { VERSION_ERASED } else { VERSION_DIGESTS };
+    Ok(Some(Fetched {
+        manifest: Manifest { since: query.since, ..export.manifest(version).await? },
+        checkpoints: proof.checkpoints,
+        removed: Removed { retention: proof.retention, ..removed },
+    }))
 }
 
 /// None if the stream has no digest yet.
 async fn ask(client: &Client, stream: &StreamName, query: ProofQuery) -> Result<Option<Proof>, Failure> {
     match until_answered(async || client.stream_proof(stream, query).await).await {
-        Ok(json) => Proof::read(json).map(Some),
+        Ok(json) => Proof::read(json, stream).map(Some),
         Err(error) if error.slug() == Code::NotFound.slug() => Ok(None),
         Err(error) => Err(refusal(client, error)),
     }
@@ -123,18 +181,20 @@ fn refusal(client: &Client, error: ClientError) -> Failure {
     }
 }
 
-/// Writes the events of the range that lie `within` these positions. Gives the version that the bundle needs.
+/// Writes the events of the range that the proof covers, from position `start` on. None if the proof does not account for a removal.
 async fn write_events(
     export: &Export<'_>,
-    within: std::ops::Range<u64>,
+    proof: &Proof,
+    start: u64,
     bundle: &mut Bundle<'_>,
-) -> Result<u32, Failure> {
+) -> Result<Option<Removed>, Failure> {
+    let within = start..proof.last.size;
     let (filter, range) = (export.args.filter(), positions(export.args, export.client).await?);
     let mut transfer = export
         .client
         .record_lines(&filter, range.start.max(within.start).min(within.end)..range.end.min(within.end))
         .accepting_removed();
-    let mut version = VERSION_DIGESTS;
+    let mut removed = Removed::default();
     let (mut file, mut text) = (bundle.open(RECORDS_FILE)?, Vec::new());
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         let (events, senders) = parse_records(&lines)?;
@@ -152,8 +212,12 @@ async fn write_events(
                 }
             };
             if let Some(mark) = mark_of_line(line) {
+                if !proof.retention.erasures.contains(&mark.request) {
+                    return Ok(None);
+                }
                 write_erased_line(event, sender, &mark, &mut text);
-                version = VERSION_ERASED;
+                removed.erased += 1;
+                removed.last_request = removed.last_request.max(Some(mark.request));
             } else {
                 write_line_with_sender(event, sender, &mut text);
             }
@@ -161,6 +225,9 @@ async fn write_events(
         file.write(&text)?;
         export.done.fetch_add(events.len() as u64, Ordering::Relaxed);
     }
+    if proof.first_piece_seq.zip(transfer.expired_before()).is_some_and(|(seq, end)| seq < end) {
+        return Ok(None);
+    }
     bundle.keep(RECORDS_FILE, file);
-    Ok(version)
+    Ok(Some(removed))
 }

@@ -6,7 +6,7 @@ use base64::{Engine, prelude::BASE64_STANDARD};
 use client::{Client, ClientError, error::TIMED_OUT};
 use futures_util::{StreamExt, stream};
 use proof::{
-    evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, write_line},
+    evidence::{INTERNAL_FILE, LEAVES_FILE, Manifest, RECORDS_FILE, VERSION, mark_of_line, write_line},
     proof::{
         Hash,
         bundle::decode_entries,
@@ -15,6 +15,7 @@ use proof::{
         note::Note,
         tile::{TILE_WIDTH, Tile, TilePath},
     },
+    retention::Removed,
 };
 use verify::{InclusionAnswer, RecordAnswer};
 
@@ -26,7 +27,11 @@ use super::{
 };
 use crate::cli::{
     Failure, bar,
-    export::{parse::parse_records, part::Part, source::positions},
+    export::{
+        parse::{parse_records, split_lines},
+        part::Part,
+        source::positions,
+    },
     patience::until_answered,
 };
 
@@ -61,7 +66,7 @@ pub(super) async fn fetch(
     write_leaves(client, leaves, size, &mut file).await?;
     bundle.keep(LEAVES_FILE, file);
     write_records(export, range, bundle).await?;
-    Ok(Fetched { manifest, checkpoints: vec![(note, checkpoint)] })
+    Ok(Fetched { manifest, checkpoints: vec![(note, checkpoint)], removed: super::Removed::default() })
 }
 
 fn size_notice(leaves: u64, is_of_stream: bool) -> String {
@@ -136,12 +141,19 @@ async fn write_records(
     let (client, filter) = (export.client, export.args.filter());
     let mut file = bundle.open(RECORDS_FILE)?;
     let mut internal = filter.stream.is_none().then(|| bundle.open(INTERNAL_FILE)).transpose()?;
-    let mut transfer = client.record_lines(&filter, range.clone());
+    let mut transfer = client.record_lines(&filter, range.clone()).with_marks();
     let (mut next, mut text) = (range.start, Vec::new());
     while let Some(lines) = until_answered(async || transfer.next().await).await? {
         text.clear();
         // The lines of version 1 have no sender.
-        for record in parse_records(&lines)?.0 {
+        for (record, line) in parse_records(&lines)?.0.into_iter().zip(split_lines(&lines)) {
+            if let Some(mark) = mark_of_line(line) {
+                let erased = Removed::Erased(mark).error(record.seq);
+                return Err(Failure::Undecided(format!(
+                    "{}; export a --stream with --digests",
+                    erased.message()
+                )));
+            }
             write_internal_keys(client, next..record.seq.0, &mut internal).await?;
             next = record.seq.0.saturating_add(1);
             write_line(&record, &mut text);

@@ -33,6 +33,13 @@ pub(super) fn cosigners(note: &Note) -> BTreeSet<String> {
         .collect()
 }
 
+/// Of a bundle's own checkpoint, which is the last, and those of later retention records, the one with the fewest cosignatures.
+pub(super) fn least_cosigned(checkpoints: &[(Note, Checkpoint)]) -> Option<&Note> {
+    let size = checkpoints.last()?.1.size();
+    let newest = checkpoints.iter().filter(|(_, checkpoint)| checkpoint.size() >= size);
+    newest.map(|(note, _)| note).min_by_key(|note| cosigners(note).len())
+}
+
 fn strings(list: &Json) -> impl Iterator<Item = &str> {
     list.as_array().into_iter().flatten().filter_map(Json::as_str)
 }

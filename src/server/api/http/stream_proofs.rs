@@ -45,8 +45,8 @@ pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Par
 /// `GET /api/v1/proofs/streams/{stream}`
 ///
 /// # Errors
-/// 400 for a proof that is too large; 403 for a stream that the caller may not read, or for an erased event without `proofs` or
-/// `erased=mark`; 404 without a digest; 409 for a range that begins before digests do; 410 for expired events.
+/// 400 for a proof that is too large; 403 for a stream that the caller may not read, for expired events, and for an erased
+/// one without `proofs` or `erased=mark`; 404 without a digest; 409 for a range that begins before digests do.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let query = Query::parse(
