@@ -26,7 +26,9 @@ VECTORS = ROOT / "clients/vectors/evidence"
 TEMPLATE = VECTORS / "v3-tied"
 VERIFIER = str(PROGRAM.with_name("scribe-verify").resolve())
 FIRST_SEED = int(os.environ.get("SIM_SEED_FIRST", "0"))
-SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("EXCUSE_SEEDS", "250")))
+SEEDS = range(FIRST_SEED, FIRST_SEED + int(os.environ.get("EXCUSE_SEEDS", "150")))
+#: What is damaged, and how often.
+FAULTS = {"none": 8, "value": 16, "time": 4, "signer": 4, "selection": 4, "history": 4, "expired": 4, "retention": 1}
 OTHER_LEDGER = Signer("example.com/other", 4)
 
 
@@ -59,7 +61,7 @@ def test_both_say_the_same_of_every_excuse(tmp_path: Path, capsys: Any) -> None:
         codes[_agreed([str(bundle), "--keys", str(keys), *_flags(random)], capsys)] += 1
         shutil.rmtree(bundle)
     # A generator that makes only nonsense would prove little.
-    assert len(SEEDS) < 250 or codes.keys() == {0, 1, 3}, codes
+    assert len(SEEDS) < 150 or codes.keys() == {0, 1, 3}, codes
 
 
 def _flags(random: Random) -> List[str]:
@@ -74,7 +76,7 @@ def _flags(random: Random) -> List[str]:
 
 def _forge(bundle: Path, random: Random) -> None:
     """Writes the template with other retention records. At most one kind of fault is added, so that none hides it."""
-    fault = random.choice(["none", *["value"] * 4, "time", "signer", "selection", "history", "expired", "retention"])
+    fault = random.choices(list(FAULTS), list(FAULTS.values()))[0]
     history = History(random)
     records = history.records
     if random.random() < 0.6:

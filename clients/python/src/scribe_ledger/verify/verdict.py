@@ -372,7 +372,7 @@ class _Verdict:
             yield f"whether the records were written, backdated, as late as {_time(self.witnessed_ms[-1])}"
         if proven.internal_records:
             yield f"the values of {proven.internal_records} internal records (API keys, audit)"
-        checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, bundle.CLOCK_WARNING, *proven.files}
+        checked = {bundle.MANIFEST, bundle.CHECKPOINT, bundle.RECORDS, *proven.files}
         if self.asked.checkpoints:
             checked.add(bundle.CONSISTENCY)
         for name in sorted({path.name for path in self.directory.iterdir()} - checked):
