@@ -113,7 +113,7 @@ impl<W: Write> Printer<W> {
             }
             return self.line(&document);
         }
-        writeln!(self.out, "{}", headline(report, terms))?;
+        writeln!(self.out, "{}", headline_of_files(report, terms))?;
         for why in doubt.iter().copied().chain(excused.doubt.as_deref()) {
             writeln!(self.out, "  {}", escaped(why))?;
         }
@@ -265,7 +265,7 @@ impl<W: Write> Printer<W> {
 }
 
 /// The first line of a verdict. It has to be true for a reader who reads no other.
-fn headline(report: &Report, terms: &Terms<'_>) -> String {
+fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
     let (Report { records, segments, root, cold, .. }, excused) = (report, terms.excused);
     let counted = |count: u64, one: &str, many: &str| match count {
         0 => None,
