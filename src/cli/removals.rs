@@ -14,7 +14,7 @@ use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
 use proof::{
     proof::{ProofError, checkpoint::Checkpoint, stream::check::Place},
-    retention::{Excused, Excuses, RemovalCheck, best_match},
+    retention::{Change, Excused, Excuses, Horizons, RemovalCheck},
     stream_name::{NAME_BYTES_MAX, StreamName},
     types::Seq,
 };
@@ -22,6 +22,7 @@ use serde::de::DeserializeOwned;
 use verify::Distrust;
 
 pub(super) use self::spans::SPAN_POSITIONS;
+use self::versions::Found;
 
 /// Why missing records have no excuse.
 #[derive(Debug)]
@@ -135,13 +136,22 @@ impl<'a, G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'a, G> {
         check: RemovalCheck,
         streams: impl Iterator<Item = &StreamName>,
     ) -> Result<Excused, Unexcused> {
-        let state = self.newest_state().await?;
-        let expiries = streams.filter_map(|stream| best_match(&state.expired_by, stream.as_str()).copied());
-        let mut wanted = BTreeSet::from_iter(expiries);
-        for expiry in wanted.clone() {
-            let policies = self.version_at(expiry).await?.version.before.policies;
-            wanted.extend(policies.iter().filter_map(|binding| binding.seq));
+        let (state, mut expiries) = (self.newest_state().await?, Vec::<Found>::new());
+        // The state's `expired_by` will not do: after a hold it may name a version that did not cover the stream.
+        for stream in streams.map(StreamName::as_str) {
+            let before = state.expired.of(stream).before;
+            let has_reached = |horizons: &Horizons| before <= horizons.of(stream).before;
+            let moves = |Found { version, .. }: &Found| {
+                matches!(&version.change, Change::Expire(after) if has_reached(after))
+                    && !has_reached(&version.before.expired)
+            };
+            if !expiries.iter().any(moves) {
+                expiries.extend(self.first_version(|state| has_reached(&state.expired)).await?);
+            }
         }
+        let policies = expiries.iter().flat_map(|expiry| &expiry.version.before.policies);
+        let expiries = expiries.iter().map(|expiry| expiry.record.seq);
+        let wanted = policies.filter_map(|binding| binding.seq).chain(expiries).collect();
         self.excuse(check, wanted).await
     }
 

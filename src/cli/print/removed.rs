@@ -14,7 +14,12 @@ pub(super) fn headline(excused: &Excused, on_trust: u64, is_open: bool) -> (&'st
         (counts, 0) => format!(", except {counts}"),
         (counts, _) => format!(", except {counts}, {on_trust} of them taken on trust"),
     };
-    (if is_open { "verified only in part:" } else { "verified" }, except)
+    let verb = match excused.doubt {
+        Some(_) => "not verified:",
+        None if is_open => "verified only in part:",
+        None => "verified",
+    };
+    (verb, except)
 }
 
 /// Adds the fields on removals to a verdict, if anything was missing.

@@ -261,6 +261,25 @@ fn expired_samples_are_counted_by_digests_or_named_as_taken_on_trust() {
 }
 
 #[test]
+fn a_stream_that_expires_after_its_hold_is_excused() {
+    let home = tempfile::tempdir().unwrap();
+    let (node, home) = (start_without_notice(home.path()), home.path());
+    send(&node, "logs-a", &lines(3));
+    send(&node, "logs-held", &lines(4));
+    node.post("/api/v1/seal", &json!({})).is(200);
+    let holds = json!([{ "name": "case", "streams": "logs-held" }]);
+    put_policy(&node, json!([rule("logs*", 1)]), holds, &[]).is(200);
+    wait_until_done(&node);
+    let released = expire(&node);
+    for command in
+        ["monitor --state m.json", "verify --state v.json --all", "verify --state v.json --samples 999"]
+    {
+        let said = ask(home, &node.url(), &format!("{command} --accept-removals {released}"), 0);
+        assert!(said.contains("except 7 expired"), "{said}");
+    }
+}
+
+#[test]
 fn an_erased_value_needs_a_request_that_names_it() {
     let home = tempfile::tempdir().unwrap();
     let (node, home) = (start_without_notice(home.path()), home.path());
