@@ -16,7 +16,7 @@ use verify::heads::Tally;
 use super::{
     Format, Printer,
     heads::heads_json,
-    removed::{headline, write_removals},
+    removed::{first_line, write_removals},
     verdict::{escaped, utc},
 };
 
@@ -89,7 +89,7 @@ impl<W: Write> Printer<W> {
             write_removals(&mut document, excused, *problem);
             return self.line(&document);
         }
-        let (verb, except) = headline(excused, 0, problem.is_some());
+        let (verb, except) = first_line(excused, 0, problem.is_some());
         writeln!(
             self.out,
             "{verb} {size} entries of {}, {new} of them new, root {root}{except}",

@@ -18,7 +18,7 @@ use super::{
     Format, Printer,
     heads::heads_json,
     printable,
-    removed::{headline, write_removals},
+    removed::{first_line, write_removals},
 };
 
 /// A visit to a server in which everything held.
@@ -218,7 +218,7 @@ impl<W: Write> Printer<W> {
         }
         let Visited { server, size, root, samples, .. } = visited;
         let (origin, state) = (escaped(&visited.origin), escaped(&visited.state.display().to_string()));
-        let (verb, except) = headline(&visited.excused, visited.on_trust, visited.problem.is_some());
+        let (verb, except) = first_line(&visited.excused, visited.on_trust, visited.problem.is_some());
         writeln!(self.out, "{verb} {size} records of {origin} at {server}, root {root}{except}")?;
         writeln!(self.out, "  signed by {}", escaped(&visited.signers.join(", ")))?;
         if let Some(CosignedCheckpoint { by, .. }) = &visited.cosigned {
