@@ -85,7 +85,8 @@ test('removed records show as removed, and only a reader of everything sees the 
     await customer.getByRole('button', { name: 'Verify' }).click();
     await says(customer, `#record-verdict [data-state=${state}]`, text);
   };
-  const { seq: fresh } = await ledger.append('audit', ['no digest has this yet']);
+  await call('PUT', 'retention', { rules: [{ streams: 'logs', keep_secs: 86_400 }], holds: [], reason: 'the next event has to stay' });
+  const { seq: fresh } = await ledger.append('logs', ['behind the expired events']);
   await verify(fresh, 'well', /^Verified in this browserRecord.*recorded ann as its sender.*Taken on trust/);
   await verify(kept, 'well', 'of the same history as the one that this browser saved');
   await verify(kept + 1, 'warned', /^Verified only in part: the value is missing.*could be withholding it/);

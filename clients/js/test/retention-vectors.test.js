@@ -19,7 +19,7 @@ const hasVersions = (bundle) => existsSync(place(`${bundle}/proof.json`)) && rea
 const cases = JSON.parse(read('index.json')).cases.filter(({ args }) => hasVersions(args[0]));
 
 /** What `scribe` says of a bundle whose versions break the rule. */
-const BROKEN = /is invalid|cannot be read|not spelled|does not continue the one|given twice|is not over|is not open|do not let|no erasure request covers/;
+const BROKEN = /is invalid|cannot be read|not spelled|a pattern is|does not continue the one|given twice|is not over|is not open|do not let|no erasure request covers/;
 
 /** The excuses for the marks of a bundle, and for the events before its range. */
 function judge(bundle) {
@@ -52,7 +52,7 @@ test('what verifiers accept is excused', () => {
 
 test('versions that break the rule excuse nothing', () => {
   const broken = cases.filter(({ exit, says }) => exit === 1 && BROKEN.test(says));
-  assert.ok(broken.length >= 5);
+  assert.ok(broken.length >= 12);
   for (const { name, args: [bundle] } of broken) assert.ok(isBroken(bundle), name);
 });
 
