@@ -73,11 +73,12 @@ class Forks:
         whose = {self._restored: "a restored copy", self._copied: "a copy of the files", self._other: "another ledger"}
         for fork, what in whose.items():
             keys = [key for key in fork.signing_keys() if key not in self._history.keys]
+            is_same_log = fork is self._copied or "ledger.origin" in fork.settings
             for bundle in self._bundles[fork]:
                 own = bundles.verify(self._shop, bundle, *trusting(self._history.keys + keys), "--since", 0, *ACCEPT)
                 expect_pass(self._shop, f"the own bundle of {what}", own)
-                # Evidence of 0.1.2 has no proofs of history. Only who has the signing key can make use of that.
-                forger.offer_versions(what, bundle, keys, "history" if fork is self._copied else None)
+                # Evidence of 0.1.2 has no proofs of history. That is of use only with a trusted key of the same origin.
+                forger.offer_versions(what, bundle, keys, "history" if is_same_log else None)
         self._offer_unsigned()
         for fork in self._ahead:
             self._offer_ahead(fork)
