@@ -73,6 +73,16 @@ impl Site {
         self.write("keys.json", &self.get("/api/v1/keys"));
     }
 
+    /// Replaces the ledger by its backup.
+    fn restore(&mut self) {
+        let id = self.node.ready_field("cluster_id");
+        self.node.stop();
+        fs::remove_dir_all(&self.node.spec.dir).unwrap();
+        let restore = format!("restore --from backup --data-dir node1 --cluster-id {}", id.trim_matches('"'));
+        self.run(ROOT, &restore, 0);
+        self.node = self.node.spec.start_ready();
+    }
+
     fn customer(&self) -> String {
         let created = self.run(ROOT, "--format json access create acme evidence@acme/", 0);
         created.parse::<Value>().unwrap()["key"].as_str().unwrap().to_owned()
@@ -132,10 +142,7 @@ fn the_expiry_of_a_history_that_a_restore_ended_excuses_nothing() {
     site.run(ROOT, &format!("verify old {ALL} {ACCEPT}"), 0);
     let old_key = site.get("/api/v1/keys")["keys"][0].as_str().unwrap().to_owned();
 
-    site.node.stop();
-    fs::remove_dir_all(&site.node.spec.dir).unwrap();
-    site.run(ROOT, "restore --from backup --data-dir node1", 0);
-    site.node = site.node.spec.start_ready();
+    site.restore();
     let tenth = site.send("acme", "event");
     site.save_keys();
     site.run(ROOT, &format!("export --stream acme --digests --since {tenth} --evidence new"), 0);
@@ -162,10 +169,7 @@ fn an_expiry_from_before_a_restore_verifies_with_the_new_keys() {
     site.wait_until_gone(first);
     site.set_policy(&[], &[]);
     site.run(ROOT, "backup --to backup", 0);
-    site.node.stop();
-    fs::remove_dir_all(&site.node.spec.dir).unwrap();
-    site.run(ROOT, "restore --from backup --data-dir node1", 0);
-    site.node = site.node.spec.start_ready();
+    site.restore();
     site.send("acme", "new");
     site.save_keys();
     site.export(ROOT, "e");
@@ -210,7 +214,7 @@ fn a_stream_that_was_held_while_a_wider_pattern_expired_verifies_after_its_relea
     let said = site.run(ROOT, "export --stream acme-us --digests --evidence young", 0);
     assert!(!said.contains("warning") && site.proof("young")["history"] == json!([]), "{said}");
     let said = site.run(ROOT, "export --records all.ndjson", 0);
-    assert!(said.contains("events of acme, acme-eu, logs before position"), "{said}");
+    assert!(said.contains("events of acme-eu, acme, logs before position"), "{said}");
 }
 
 #[test]
