@@ -75,10 +75,10 @@ impl Site {
 
     /// Replaces the ledger by its backup.
     fn restore(&mut self) {
-        let id = self.node.ready_field("cluster_id");
+        let id = self.get("/api/v1/status")["cluster_id"].as_str().unwrap().to_owned();
         self.node.stop();
         fs::remove_dir_all(&self.node.spec.dir).unwrap();
-        let restore = format!("restore --from backup --data-dir node1 --cluster-id {}", id.trim_matches('"'));
+        let restore = format!("restore --from backup --data-dir node1 --cluster-id {id}");
         self.run(ROOT, &restore, 0);
         self.node = self.node.spec.start_ready();
     }
