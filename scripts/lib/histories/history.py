@@ -174,6 +174,8 @@ class History:
         self.ledger.kill()
         (self.ledger.data / "signing.key").unlink()
         self.start()
+        # Segments name a new key only with the next record. Until then, a backup gets no checkpoint.
+        self._write()
 
     def _restore(self, what: str) -> None:
         ledger = self.ledger

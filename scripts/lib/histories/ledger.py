@@ -197,9 +197,8 @@ class Ledger:
         wait_for(PATIENCE_SECS, f"{self.name} has archived all", lambda: archived() >= sealed, archived)
 
     def back_up(self, to: Path | None = None) -> Path:
-        """Without --key, a backup directly after a change of the signing key would have no checkpoint."""
         to = to or self.shop.path("backup")
-        done = self.scribe("backup", "--to", to, *trusting(self.signing_keys()))
+        done = self.scribe("backup", "--to", to)
         expect(done.code == 0, f"a backup of {self.name}", done)
         return to
 
