@@ -7,6 +7,7 @@
 import { checkEvents, checkGaps } from './completeness.js';
 import { readCounts, readSeries } from './counts.js';
 import { readByDigest } from './digest-reads.js';
+import { refuseClaim } from './erasures.js';
 import { Erased, NoAnswer, PreconditionFailed, REMOVALS, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
 import { ProvenKeys } from './key-proofs.js';
 import { inBrowser, UnreadableState } from './memory.js';
@@ -44,6 +45,8 @@ export { Record } from './records.js';
  *   than with `verify` alone.
  * @property {boolean} [digests] With `verify`, `events` proves a range by the stream's digest instead of the leaves of all
  *   records in it. That also proves each `sender`. The client asks the ledger to write a digest if none closes the range.
+ * @property {boolean} [trustErasures] With `verify`, yield an erased record even if the server shows no proof of its erasure, as
+ *   it shows none to an API key without `proofs`. Its mark has `isProven` false, and the value may be withheld.
  * @property {string[]} [keys] Whose signatures are believed, as `GET /api/v1/keys` writes them. Without them the first
  *   contact believes the server, and later ones what was believed then.
  * @property {string[]} [witnesses] Who has to have cosigned what is believed, as `scribe witness --print-key` writes their keys.
@@ -101,7 +104,6 @@ export class Client {
   #digests;
   #maxAgeMs;
   #hasWarned = false;
-  #hasWarnedOfClaim = false;
 
   /**
    * @param {string | string[]} [servers] Where its nodes are, `http://HOST:PORT` or `https://…`: one, several with commas
@@ -110,7 +112,7 @@ export class Client {
    * @param {Storage} [storage] Where this kind of program remembers.
    */
   constructor(servers = 'http://127.0.0.1:8001', options = {}, storage = inBrowser) {
-    const { verify = false, complete = false, digests = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
+    const { verify = false, complete = false, digests = false, trustErasures = false, keys = [], witnesses = [], quorum, maxAgeMs, state, timeoutMs = 30_000, apiKey, ...unknown } = options;
     refuse(unknown);
     this.#servers = (typeof servers === 'string' ? servers.split(',') : servers).map(readUrl);
     if (this.#servers.length === 0) throw new TypeError('name at least one server');
@@ -121,6 +123,7 @@ export class Client {
     }
     if (complete && !verify) throw new TypeError('complete: true needs verify: true');
     if (digests && !verify) throw new TypeError('digests: true needs verify: true');
+    if (trustErasures && !verify) throw new TypeError('trustErasures: true needs verify: true');
     if (maxAgeMs !== undefined && !(witnesses.length > 0 && maxAgeMs > 0)) {
       throw new TypeError('maxAgeMs is more than 0, and needs witnesses');
     }
@@ -132,7 +135,7 @@ export class Client {
     if (verify) {
       const get = async (/** @type {string} */ path, headers = {}) => (await this.#call({ method: 'GET', path, headers })).body;
       const policy = witnesses.length > 0 ? new Quorum(witnesses.map(WitnessKey.parse), quorum) : undefined;
-      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, onClaim: (record, why) => this.#reportClaim(record, why) });
+      this.#verifier = new Verifier({ get, pause: (ms) => this.#turn(ms), keys, quorum: policy, storage, state, onClaim: trustErasures ? () => {} : refuseClaim });
       if (complete) this.#proven = new ProvenKeys(get, this.#verifier, maxAgeMs);
       if (policy) this.#receipt = `witnesses=${policy.count}`;
     }
@@ -344,16 +347,6 @@ export class Client {
     if (closed === false || this.#hasWarned) return;
     this.#hasWarned = true;
     console.warn(`scribe-ledger: ${why}. Pass closed: true to make this an error, or closed: false to accept it.`);
-  }
-
-  /**
-   * @param {Record} record
-   * @param {string} why
-   */
-  #reportClaim({ seq }, why) {
-    if (this.#hasWarnedOfClaim) return;
-    this.#hasWarnedOfClaim = true;
-    console.warn(`scribe-ledger: only the server says that the value of record ${seq} was erased: ${why}. Such records have erased.isProven === false.`);
   }
 
   /**

@@ -18,6 +18,11 @@ import { streamOf } from './streams.js';
 
 const REQUESTS_KEPT = 16;
 
+/** @type {OnClaim} */
+export function refuseClaim({ seq }, why) {
+  throw new Erased(410, 'erased', `only the server says that the value at position ${seq} was erased: ${why}. To take its word, pass trustErasures: true`);
+}
+
 /** The erasures that one verifier meets. */
 export class Erasures {
   #verifier;

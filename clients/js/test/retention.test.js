@@ -127,7 +127,6 @@ test('reads beside removed records', { timeout: 120_000 }, async (t) => {
 
 test('a customer reads an expiring stream, and is told what is only claimed', { timeout: 120_000 }, async (t) => {
   const { url, connect, call, erase } = await startLedger(t);
-  const warn = t.mock.method(console, 'warn', () => {});
   const admin = connect({});
   const keep = (secs) => call('PUT', 'retention', { rules: [{ streams: 'acme', keep_secs: secs }], holds: [], reason: 'a contract' });
   const { seq: first } = await admin.append('acme', ['old', 'old']);
@@ -148,9 +147,8 @@ test('a customer reads an expiring stream, and is told what is only claimed', { 
       const expired = await all(connect({ verify: true, digests: true, apiKey, state }).events('acme')).catch((error) => error);
       assert.deepEqual([expired.name, expired.isProven, expired.message.startsWith('only the server says')], ['Expired', isProven, !isProven]);
       assert.ok(first < expired.before && expired.before <= seq);
-      const read = await all(connect({ verify: true, digests: true, apiKey, state }).events('acme', { start: expired.before }));
+      const read = await all(connect({ verify: true, digests: true, trustErasures: !isProven, apiKey, state }).events('acme', { start: expired.before }));
       assert.deepEqual([await shown(read), read[1].erased.isProven, read[0].sender], [events, isProven, 'ops']);
-      assert.equal(warn.mock.callCount(), isProven ? 0 : 1);
     });
   }
 
@@ -169,9 +167,8 @@ test('a customer reads an expiring stream, and is told what is only claimed', { 
   await t.test('an erasure that is dated ahead is only claimed', async (t) => {
     const now = Date.now();
     t.mock.method(Date, 'now', () => now - 3_600_000);
-    const [{ erased }] = await all(connect({ verify: true, digests: true }).events('acme', { start: seq + 1, end: seq + 2 }));
-    assert.equal(erased.isProven, false);
-    assert.match(warn.mock.calls.at(-1).arguments[0], /dated ahead/);
+    const read = all(connect({ verify: true, digests: true }).events('acme', { start: seq + 1, end: seq + 2 }));
+    await assert.rejects(read, { name: 'Erased', isProven: false, message: /dated ahead/ });
   });
 });
 

@@ -16,7 +16,6 @@ from nodes import PROGRAM, Node, wait_for
 
 from scribe_ledger import (
     AsyncClient,
-    ClaimedErasureWarning,
     Client,
     Erased,
     Erasure,
@@ -251,18 +250,17 @@ def acme(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ledger]:
 
 @pytest.mark.parametrize(("api_key", "is_proven"), [(ADMIN, True), (CUSTOMER, False)], ids=["admin", "customer"])
 def test_an_expiring_stream_is_read_and_claims_are_named(
-    acme: Ledger, api_key: str, is_proven: bool, tmp_path: Path, recwarn: pytest.WarningsRecorder
+    acme: Ledger, api_key: str, is_proven: bool, tmp_path: Path
 ) -> None:
     options: Dict[str, Any] = {"api_key": api_key, "verify": True, "digests": True, "state": tmp_path / "state.json"}
     with Client(acme.node.url, **options) as client, pytest.raises(Expired) as raised:
         list(client.events("acme"))
     assert (raised.value.is_proven, "only the server says" in str(raised.value)) == (is_proven, not is_proven)
     # Another client has to tie the digest to the checkpoint that the first has saved.
-    with Client(acme.node.url, **options) as client:
+    with Client(acme.node.url, trust_erasures=not is_proven, **options) as client:
         events = list(client.events("acme", start=raised.value.before or 0))
     assert (shown(events), {event.sender for event in events}) == (acme.audit_events(), {"ops"})
     assert [event.erased.is_proven for event in events if event.erased] == [is_proven]
-    assert any(each.category is ClaimedErasureWarning for each in recwarn) != is_proven
 
 
 def test_a_true_expiry_does_not_excuse_later_events(acme: Ledger, tmp_path: Path) -> None:
@@ -279,9 +277,8 @@ def test_an_erasure_that_is_dated_ahead_is_only_claimed(
     ledger: Ledger, connect: Connect, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("scribe_ledger.erasures.time", lambda: time.time() - 3_600)
-    with pytest.warns(ClaimedErasureWarning, match="dated ahead"):
-        versions = list(connect(ledger.node.url, api_key=ADMIN, verify=True).history("password"))
-    assert [version.erased.is_proven for version in versions if version.erased] == [False]
+    with pytest.raises(Erased, match="dated ahead"):
+        list(connect(ledger.node.url, api_key=ADMIN, verify=True).history("password"))
 
 
 def test_a_complete_history_has_its_erased_versions(tmp_path: Path) -> None:

@@ -11,7 +11,6 @@ from .asynchronous import AsyncClient
 from .client import Client
 from .counts import Count, Series
 from .errors import (
-    ClaimedErasureWarning,
     Erased,
     Expired,
     NoAnswer,
@@ -32,7 +31,6 @@ __all__ = [
     "AsyncClient",
     "AsyncSearch",
     "Checkpoint",
-    "ClaimedErasureWarning",
     "Client",
     "Count",
     "Erased",

@@ -88,6 +88,8 @@ class AsyncClient:
         no more complete than with ``verify`` alone.
     :param digests: with ``verify``, :meth:`events` proves a range by the stream's digests instead of every leaf of the
         ledger, and proves each event's ``sender``. It has a digest written if none closes the range.
+    :param trust_erasures: with ``verify``, yield an erased record even if the server shows no proof of its erasure, as
+        it shows none to an API key without ``proofs``. Its mark has ``is_proven`` False, and the value may be withheld.
     :param keys: whose signatures are believed, as ``GET /api/v1/keys`` writes them. Without them the first contact
         believes the server, and later ones what was believed then.
     :param witnesses: who has to have cosigned what is believed, as ``scribe witness --print-key`` writes their keys.
@@ -111,6 +113,7 @@ class AsyncClient:
         verify: bool = False,
         complete: bool = False,
         digests: bool = False,
+        trust_erasures: bool = False,
         keys: Sequence[str] = (),
         witnesses: Sequence[str] = (),
         quorum: Optional[int] = None,
@@ -137,6 +140,8 @@ class AsyncClient:
             raise ValueError("complete=True needs verify=True")
         if digests and not verify:
             raise ValueError("digests=True needs verify=True")
+        if trust_erasures and not verify:
+            raise ValueError("trust_erasures=True needs verify=True")
         if max_age is not None and not (witnesses and max_age > 0):
             raise ValueError("max_age is more than 0 seconds, and needs witnesses")
         if quorum is not None and not witnesses:
@@ -158,7 +163,9 @@ class AsyncClient:
             believed = [VerifierKey.parse(key) for key in keys]
             path = None if state is None else Path(state)
             policy = Quorum([WitnessKey.parse(key) for key in witnesses], quorum) if witnesses else None
-            self._verifier = Verifier(self._get, self._turn, self._transport.work, believed, policy, path)
+            self._verifier = Verifier(
+                self._get, self._turn, self._transport.work, believed, policy, path, trust_erasures
+            )
             self._receipt = f"witnesses={policy.count}" if policy else "true"
         self._proven = ProvenKeys(self._get, self._verifier, max_age) if self._verifier and complete else None
 

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import warnings
 from dataclasses import replace
 from time import time
 from typing import TYPE_CHECKING, Dict, Mapping, NamedTuple, Optional, Sequence, Tuple, Union
 
-from .errors import ClaimedErasureWarning, Erased, ServerError, VerificationError
+from .errors import Erased, ServerError, VerificationError
 from .records import Record, key_path, read_record, with_query
 from .removals import RETENTION_KEY
 from .streams import stream_of
@@ -43,15 +42,16 @@ _NO_VERSIONS = ProvenVersions(RemovalCheck([]), None)
 class Erasures:
     """The erasures that one verifier meets."""
 
-    def __init__(self, verifier: Verifier) -> None:
+    def __init__(self, verifier: Verifier, is_trusting: bool) -> None:
         self._verifier = verifier
+        self._is_trusting = is_trusting
         # By the id of a request: its own record and the one that ended it, both proven.
         self._requests: Dict[int, ProvenVersions] = {}
         # Of the stream proof that was met last: the record that ends each request.
         self._ends: Tuple[Given, Dict[int, Record]] = ({}, {})
 
     async def check(self, record: Record, given: Optional[Given]) -> None:
-        """Sets ``is_proven`` in the record's mark, warns that the mark is a claim, or raises."""
+        """Sets ``is_proven`` in the record's mark, or raises. Only a trusting client accepts a mere claim."""
         if not (mark := record.erased):
             return
         at = mark.request
@@ -61,12 +61,11 @@ class Erasures:
                 found.rule.erasure(stream_of(record), record.seq, at)
             except VerificationError as error:
                 await self._verifier.reject_records(error.why, {}, [record])
-        if doubt := found if isinstance(found, str) else found.doubt():
-            # The text has no position, so that Python shows it once.
-            why = f"only the server says that a value was erased: {doubt}. Such records have erased.is_proven False"
-            warnings.warn(why, ClaimedErasureWarning, 2)
-        else:
+        if not (doubt := found if isinstance(found, str) else found.doubt()):
             record.__dict__["_erased"] = replace(mark, is_proven=True)
+        elif not self._is_trusting:
+            why = f"only the server says that the value at position {record.seq} was erased: {doubt}"
+            raise Erased(410, "erased", f"{why}. To take its word, pass trust_erasures=True")
 
     async def _prove(self, erased: Record, at: int, given: Optional[Given]) -> Union[ProvenVersions, str]:
         """The versions that opened and ended request ``at``, or why they cannot be had."""

@@ -86,7 +86,3 @@ class Undecided(VerificationError):
 
 class OpenRangeWarning(UserWarning):
     """Nothing closes the range of a verified read: more events of it may come, or may be withheld."""
-
-
-class ClaimedErasureWarning(UserWarning):
-    """A verified read has met an erased value without proof of its erasure: the value may be withheld."""

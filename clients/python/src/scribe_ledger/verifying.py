@@ -75,6 +75,7 @@ class Verifier:
         keys: Sequence[VerifierKey],
         quorum: Optional[Quorum],
         state: Optional[Path],
+        trusts_erasures: bool = False,
     ) -> None:
         self._get = get
         self._pause = pause
@@ -93,7 +94,7 @@ class Verifier:
         self._keys: Tuple[VerifierKey, ...] = ()
         self._newest: Optional[Checkpoint] = None
         self._tiles: Dict[int, List[bytes]] = {}
-        self._erasures = Erasures(self)
+        self._erasures = Erasures(self, trusts_erasures)
         #: Whether the API key lacks the grant ``proofs``. With ``evidence`` it still gets digests, and proofs between
         #: their checkpoints.
         self.lacks_proofs = False

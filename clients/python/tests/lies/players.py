@@ -14,7 +14,7 @@ from unittest.mock import patch
 from conftest import Looped
 from nodes import PROGRAM, ROOT
 
-from scribe_ledger import Checkpoint, ClaimedErasureWarning, Client, OpenRangeWarning, ScribeError, Written
+from scribe_ledger import Checkpoint, Client, OpenRangeWarning, ScribeError, Written
 
 from .relay import WATCHED
 
@@ -30,7 +30,7 @@ class Outcome:
     #: Of each item of a loop.
     senders: List[Optional[str]] = field(default_factory=list)
     claimed_senders: List[Optional[str]] = field(default_factory=list)
-    #: Whether the user was warned that nothing closes the range, or that an erasure is only claimed.
+    #: Whether the user was warned that nothing closes the range.
     warned: bool = False
     #: Whether a mark or the error calls a removal proven.
     is_proven: bool = False
@@ -74,7 +74,7 @@ def python(call: Call, kind: Any = Client) -> Outcome:
             outcome.is_proven = getattr(error, "is_proven", False)
             outcome.evidence = getattr(error, "evidence", None)
             outcome.idempotency_key = getattr(error, "idempotency_key", None)
-        outcome.warned = any(each.category in (OpenRangeWarning, ClaimedErasureWarning) for each in caught)
+        outcome.warned = any(each.category is OpenRangeWarning for each in caught)
     return outcome
 
 
