@@ -43,7 +43,7 @@ use super::{
     Failure, bar, lost, place,
     print::{Format, Printer, Terms, left_behind_json},
     runtime_beside,
-    verify::{cannot_tell, failure, keys_named_by, note, notes_within},
+    verify::{cannot_tell, failure, keys_named_by, note, notes_within, unnamed_signer},
 };
 
 /// A ledger that was written to within this time may be alive.
@@ -313,6 +313,9 @@ fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure>
     let named = if args.key.is_empty() { keys_named_by(copy.boundary()) } else { Vec::new() };
     let keys = if args.key.is_empty() { &named } else { &args.key };
     let checkpoint = copy.checkpoint().filter(|_| !keys.is_empty());
+    if let Some(why) = checkpoint.and_then(|path| unnamed_signer(path, &named)) {
+        return Err(Failure::Undecided(why));
+    }
     let notes: Vec<_> = checkpoint.map(|path| note(path, keys)).transpose()?.into_iter().collect();
     accept(args, copy.losses())?;
     let restore = begin(&env, args, origin)?.skipping_damage(args.skip_damaged);

@@ -31,7 +31,7 @@ use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of,
 use self::removals::Witnessed;
 pub(super) use self::{
     archive::notes_within,
-    directory::{cannot_tell, failure, keys_named_by, note},
+    directory::{cannot_tell, failure, keys_named_by, note, unnamed_signer},
 };
 use super::{
     Asking, Failure, place,

@@ -12,7 +12,10 @@ use base::{data_dir::files::ARCHIVE_DIR, env::real::RealIo};
 use proof::{
     error::Error,
     evidence::{RECORDS_FILE, Rejection},
-    proof::{key::VerifierKey, note::NOTE_BYTES_MAX},
+    proof::{
+        key::VerifierKey,
+        note::{NOTE_BYTES_MAX, Note as SignedNote},
+    },
 };
 use store::state::boundary::Boundary;
 use verify::{Note, Plan, Progress, Report, digests::DigestCheck};
@@ -65,7 +68,8 @@ pub(super) fn verify<W: Write>(
     };
     let keys = if args.key.is_empty() { &named } else { &args.key };
     // A ledger whose members are not named yet has nothing to hold it against.
-    if let Some(path) = plan.checkpoint().filter(|_| !keys.is_empty()) {
+    let unnamed = plan.checkpoint().and_then(|path| unnamed_signer(path, &named));
+    if let Some(path) = plan.checkpoint().filter(|_| !keys.is_empty() && unnamed.is_none()) {
         notes.push(note(path, keys)?);
     }
     // A running node may sign later segments meanwhile, or rewrite these. So this is read before and after them.
@@ -88,7 +92,7 @@ pub(super) fn verify<W: Write>(
             dir.display()
         )
     });
-    let doubt = doubt.or_else(|| {
+    let doubt = doubt.or(unnamed).or_else(|| {
         (args.key_map && heads.is_none()).then(|| {
             format!(
                 "cannot tell whether the key map's heads are true: the records of {} segments are only in the archive. Run \
@@ -131,6 +135,19 @@ pub(in crate::cli) fn keys_named_by(boundary: &[u8]) -> Vec<VerifierKey> {
     boundary.signers.into_iter().map(|signer| signer.key).collect()
 }
 
+/// Says so if a copy's checkpoint is by a key of its log that the copy has not `named`. Segments name a new key only with the next record.
+pub(in crate::cli) fn unnamed_signer(path: &Path, named: &[VerifierKey]) -> Option<String> {
+    let note = SignedNote::parse(&read_note(path).ok()?).ok()?;
+    let of_log = note.signatures().iter().filter(|line| named.iter().any(|key| key.name() == line.name()));
+    let ids = Vec::from_iter(of_log.map(|line| line.key_id()));
+    (!ids.is_empty() && named.iter().all(|key| !ids.contains(&key.id()))).then(|| {
+        format!(
+            "cannot tell who signed {}: the segments do not name that key, which may be newer than their last record. Give it with --key",
+            path.display()
+        )
+    })
+}
+
 /// Why the checkpoints that cover more than is here prove nothing, and what to do.
 pub(in crate::cli) fn cannot_tell(report: &Report) -> String {
     let ahead = report.ahead.iter().map(|note| format!("{} in {}", note.size, note.name));
@@ -154,14 +171,18 @@ fn nothing_sealed(dir: &Path) -> String {
     )
 }
 
-pub(in crate::cli) fn note(path: &Path, keys: &[VerifierKey]) -> Result<Note, Failure> {
+fn read_note(path: &Path) -> Result<Vec<u8>, Failure> {
     let reading = |error| Failure::Usage(format!("reading {}: {error}", path.display()));
     let mut bytes = Vec::new();
     fs::File::open(path)
         .and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
         .map_err(reading)?;
+    Ok(bytes)
+}
+
+pub(in crate::cli) fn note(path: &Path, keys: &[VerifierKey]) -> Result<Note, Failure> {
     let name = path.display().to_string();
-    Note::read(&name, &bytes, keys).map_err(|error| Failure::Failed(format!("{name}: {error}")))
+    Note::read(&name, &read_note(path)?, keys).map_err(|error| Failure::Failed(format!("{name}: {error}")))
 }
 
 pub(in crate::cli) fn failure(error: Error) -> Failure {

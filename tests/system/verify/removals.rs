@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use scribe_ledger::{
     env::real::RealIo,
-    proof::note::Note,
+    proof::{key::Signer, note::Note},
     segment::{BlockCache, Segment, ToRemove},
 };
 use serde_json::{Value, json};
@@ -260,4 +260,21 @@ fn an_epoch_whose_objects_a_later_removal_has_replaced_is_not_called_damaged() {
     }
     node.stop();
     site.run(&format!("verify --archive archive {ACCEPT}"), 0);
+}
+
+/// `backup --key` takes such a checkpoint from a member that has got a new key since the last record.
+#[test]
+fn a_backup_under_a_key_that_is_newer_than_its_segments_is_not_accused() {
+    let site = Site::new();
+    let node = site.spec("honest").start_ready();
+    site.back_up(&node, "backup");
+    node.stop();
+    let path = site.home().join("backup/checkpoint");
+    let note = Note::parse(&fs::read(&path).unwrap()).unwrap();
+    let signer = Signer::from_seed(note.signatures()[0].name(), &[9; 32]).unwrap();
+    fs::write(&path, Note::sign(note.text(), &signer).unwrap().to_string()).unwrap();
+    for command in ["verify backup", "restore --from backup --data-dir copy"] {
+        says(&site.run(command, 3), "Give it with --key");
+        site.run(&format!("{command} --key {}", signer.verifier_key()), 0);
+    }
 }
