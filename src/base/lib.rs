@@ -15,6 +15,7 @@ pub mod memory;
 pub mod options;
 pub mod planted;
 pub mod progress;
+pub mod quota;
 pub mod runtime;
 pub mod sender;
 #[cfg(feature = "simulation")]

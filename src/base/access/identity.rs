@@ -1,12 +1,15 @@
 //! An authenticated client: its name, its grants, and the credentials that they come from.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use proof::types::TimestampMs;
 
 use super::{
-    grant::Grants,
+    grant::{Grants, Need},
     key::{KeyHash, KeyId},
     usage::Usage,
 };
+use crate::quota::Holder;
 
 /// Longest name of a key: it stands in log lines.
 const NAME_BYTES_MAX: usize = 64;
@@ -37,13 +40,35 @@ pub struct Identity {
     pub expires_ms: Option<TimestampMs>,
     /// What it has read and written since the audit log last looked.
     pub usage: Usage,
+    /// Whose part of shared resources it takes, unless it is alone.
+    pub(super) holder: Holder,
+    pub(super) is_alone: AtomicBool,
 }
 
 impl Identity {
     /// An identity that does not expire.
     #[must_use]
     pub fn new(name: impl Into<String>, grants: Grants, source: Source) -> Self {
-        Self { name: name.into(), grants, source, expires_ms: None, usage: Usage::default() }
+        let (name, usage) = (name.into(), Usage::default());
+        let holder = if grants.fulfil(Need::Administer) { Holder::UNLIMITED } else { Holder::named(&name) };
+        Self { name, grants, source, expires_ms: None, usage, holder, is_alone: AtomicBool::new(false) }
+    }
+
+    /// Whose part of shared resources its requests take.
+    #[must_use]
+    pub fn holder(&self) -> Holder {
+        if self.is_alone.load(Relaxed) { Holder::UNLIMITED } else { self.holder }
+    }
+
+    /// Notes whether the node knows no key of another name, so that nothing has to be left for others. Admins are not asked.
+    pub fn note_alone(&self, is_alone: impl FnOnce() -> bool) {
+        // Written only when it changes: all of a key's requests read this.
+        if self.holder.is_limited()
+            && let is_alone = is_alone()
+            && is_alone != self.is_alone.load(Relaxed)
+        {
+            self.is_alone.store(is_alone, Relaxed);
+        }
     }
 
     /// Another member of the cluster, which has proven to know the secret.

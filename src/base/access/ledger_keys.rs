@@ -93,11 +93,20 @@ struct Version {
 pub struct LedgerKeys {
     shards: Box<[ArcSwap<BTreeMap<KeyId, Version>>]>,
     revoked_below: AtomicU64,
+    /// How many records were fed.
+    changes: AtomicU64,
+    /// Up to two names that keys had after so many changes.
+    names: ArcSwap<(u64, Vec<String>)>,
 }
 
 impl Default for LedgerKeys {
     fn default() -> Self {
-        Self { shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(), revoked_below: AtomicU64::new(0) }
+        Self {
+            shards: (0..SHARDS).map(|_| ArcSwap::default()).collect(),
+            revoked_below: AtomicU64::new(0),
+            changes: AtomicU64::new(0),
+            names: ArcSwap::default(),
+        }
     }
 }
 
@@ -106,6 +115,7 @@ impl LedgerKeys {
     pub fn feed(&self, seq: Seq, ledger_key: &[u8], value: &[u8]) {
         if ledger_key == REVOKE_ALL_KEY {
             self.revoked_below.fetch_max(seq.0, SeqCst);
+            self.changes.fetch_add(1, SeqCst);
         }
         let Some(id) = ledger_key.strip_prefix(ACCESS_KEY_PREFIX).and_then(KeyId::parse) else { return };
         let key = serde_json::from_slice(value).ok().and_then(|record: KeyRecord| {
@@ -118,6 +128,21 @@ impl LedgerKeys {
             }
             versions
         });
+        self.changes.fetch_add(1, SeqCst);
+    }
+
+    /// Whether a key that is not revoked has another name than this.
+    #[must_use]
+    pub fn has_other_than(&self, name: &str) -> bool {
+        let (changes, known) = (self.changes.load(SeqCst), self.names.load());
+        if known.0 == changes {
+            return known.1.iter().any(|other| other != name);
+        }
+        let keys = self.list();
+        let mut names: Vec<&String> = keys.iter().map(|key| &key.record.name).collect();
+        names.dedup();
+        self.names.store(Arc::new((changes, names.iter().take(2).copied().cloned().collect())));
+        names.iter().any(|other| *other != name)
     }
 
     /// Who has the key with this id and hash.
@@ -180,6 +205,7 @@ mod tests {
             }
             let ids: Vec<String> = table.list().iter().map(|key| key.id.to_string()).collect();
             prop_assert_eq!(ids, ["standing"]);
+            prop_assert!(table.has_other_than("ops") && !table.has_other_than("ci"));
             let finds = |id: &[u8; 8], key: &[u8]| table.find(KeyId(*id), &key::hash(key)).is_some();
             prop_assert!(finds(b"standing", b"abc") && !finds(b"standing", b"abd"));
             prop_assert!(!finds(b"restored", b"abc") && !finds(b"revoked0", b"abc"));

@@ -15,6 +15,7 @@ use super::{
     Counts, Identity, PendingWrite, Purpose, ReadKind,
     grant::{Act, Need},
 };
+use crate::quota::Holder;
 
 /// What is shown to everybody although keys are asked for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -145,6 +146,16 @@ impl Scope {
         match self {
             Self::Of(identity) if !identity.grants.fulfil(Need::Administer) => Some(&identity.name),
             _ => None,
+        }
+    }
+
+    /// Whose part of [shared resources](crate::quota) the request takes.
+    #[must_use]
+    pub fn holder(&self) -> Holder {
+        match self {
+            Self::Open => Holder::UNLIMITED,
+            Self::Of(identity) => identity.holder(),
+            Self::Stranger { .. } | Self::Unverified(_) => Holder::STRANGERS,
         }
     }
 

@@ -6,7 +6,7 @@ use base::access::{
     Identity, Scope, Source, TokenVerifier,
     key::{self, KeyHash, KeyId},
 };
-use engine::node::Reason;
+use engine::node::{KeyStore, Reason};
 use hyper::HeaderMap;
 
 use super::{Guard, Policy, credentials::credentials};
@@ -56,8 +56,23 @@ impl Guard {
         let policy = self.0.policy.load();
         match self.authenticate(&policy, shown) {
             Scope::Unverified(_) => policy.stranger(Some(NOT_KNOWN)),
-            scope => scope,
+            scope => {
+                self.note_alone(&policy, &scope);
+                scope
+            }
         }
+    }
+
+    /// Lifts the limits of a key's part if the node has no other key to leave anything to, and puts them back once it has.
+    pub(super) fn note_alone(&self, policy: &Policy, scope: &Scope) {
+        let Scope::Of(identity) = scope else { return };
+        identity.note_alone(|| {
+            let has_others =
+                |store: &Arc<KeyStore>| store.table().is_some_and(|keys| keys.has_other_than(&identity.name));
+            !policy.has_many_names
+                && policy.keys.identities().next().is_none_or(|other| other.name == identity.name)
+                && !self.0.key_store.load().as_ref().is_some_and(has_others)
+        });
     }
 
     /// Settles a scope that is [`Scope::Unverified`], if the leader can be reached.
@@ -96,6 +111,7 @@ impl Guard {
             }
             None => policy.stranger(Some(NOT_KNOWN)),
         };
+        self.note_alone(&policy, scope);
     }
 
     fn find_in_ledger(&self, id: KeyId, hash: &KeyHash) -> Option<Arc<Identity>> {

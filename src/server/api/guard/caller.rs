@@ -82,6 +82,7 @@ impl Guard {
             Some(Ok(None)) => by_channel(&policy, vouched),
             Some(Err(why)) => policy.stranger(Some(why)),
         };
+        self.note_alone(&policy, &scope);
         let address = client_of(peer, headers, &policy.proxies);
         Caller {
             scope,

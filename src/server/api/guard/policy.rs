@@ -19,6 +19,8 @@ pub struct Policy {
     pub(super) asks: bool,
     pub(super) keys: Table,
     pub(super) tokens: Option<TokenVerifier>,
+    /// Whether the configuration alone admits more than one name.
+    pub(super) has_many_names: bool,
     pub(super) public: Public,
     pub(super) needs_first_admin: bool,
     pub(super) members: MemberPass,
@@ -40,7 +42,9 @@ impl Policy {
                        remove the setting and reload";
             return Err(Error::new(Code::InvalidConfig, why));
         }
+        let first_name = keys.identities().next().map(|identity| &identity.name);
         Ok(Self {
+            has_many_names: tokens.is_some() || keys.identities().any(|key| Some(&key.name) != first_name),
             asks: auth.enabled,
             needs_first_admin: auth.enabled && keys.is_empty() && tokens.is_none(),
             keys,
