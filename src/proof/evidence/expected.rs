@@ -141,8 +141,10 @@ impl Expected {
     /// Fails if the range reaches beyond what the evidence can speak of.
     pub(super) fn check_covered(&self, found: &Findings) -> Result<(), Rejection> {
         if let Some(after) = self.after_expired(found) {
+            let is_shown = found.removals.expiry.as_ref().is_some_and(|expiry| !expiry.is_only_claimed());
+            let state = if is_shown { "have" } else { "are said to have" };
             return Err(Rejection::Undecided(format!(
-                "cannot tell whether the evidence continues {after}: events in between have expired"
+                "cannot tell whether the evidence continues {after}: events in between {state} expired"
             )));
         }
         let claimed = found.manifest.until.filter(|_| found.chained.is_some());

@@ -122,7 +122,10 @@ impl RemovalCheck {
     }
 
     fn expire(&mut self, record: Place, before: &Retention, horizons: &Horizons) {
-        let is_shown = |binding| !self.is_selection || self.has_policy(binding, before);
+        // A policy without a position could not be accepted, nor refused.
+        let is_shown = |binding: &Binding| {
+            binding.seq.is_some() && (!self.is_selection || self.has_policy(binding, before))
+        };
         if before.is_paused() || !before.policies.iter().all(is_shown) {
             return;
         }

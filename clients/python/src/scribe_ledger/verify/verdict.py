@@ -187,7 +187,8 @@ class _Verdict:
                 "from a source you trust, and pass them with --key or --keys"
             )
         if self._is_after_expired():
-            yield f"whether the evidence continues {asked.after}: events in between have expired"
+            state = "have" if self.expiry and self.expiry.policies else "are said to have"
+            yield f"whether the evidence continues {asked.after}: events in between {state} expired"
         for until in (asked.until, proven.manifest.until if digest else None, asked.since):
             if until and not proven.covers_until(until):
                 yield f"whether the evidence is complete until {until}: nothing closes the range. Export it again later"
