@@ -52,6 +52,7 @@ pub use self::{
         KeyMapStatus, LogPositions, MemberView, NodeView, RaftIds, RecordPositions, StageStatus, Status,
         TreeStatus,
     },
+    router::in_process::InProcess,
 };
 
 #[cfg(test)]

@@ -11,3 +11,4 @@ mod leases;
 mod replication;
 mod single_node;
 mod storms;
+mod tenants;

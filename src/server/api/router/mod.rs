@@ -3,6 +3,7 @@
 pub mod call;
 pub mod dispatch;
 mod guarded;
+pub mod in_process;
 mod lost;
 pub mod methods;
 pub mod route;

@@ -184,10 +184,15 @@ fn without_key() -> Vec<Row> {
     ]
 }
 
+/// All rows of the router.
+pub(super) fn rows() -> impl Iterator<Item = Row> {
+    table().into_iter().chain(without_key()).chain(methods::rows())
+}
+
 /// The router over [`table`].
 pub(crate) fn router(app: Arc<App>) -> Router {
     let mut router = Router::new();
-    for row in table().into_iter().chain(without_key()).chain(methods::rows()) {
+    for row in rows() {
         router = router.route(row.path, row.handler);
     }
     router.fallback(unknown).method_not_allowed_fallback(wrong_method).with_state(app)
