@@ -17,7 +17,7 @@ pub use ::base::sim;
 #[doc(inline)]
 pub use ::base::{access, audit, config, env, tls};
 #[doc(hidden)]
-pub use ::base::{data_dir, logging, memory, planted, runtime, steps, threads, trace, wire};
+pub use ::base::{data_dir, logging, memory, planted, quota, runtime, steps, threads, trace, wire};
 #[doc(hidden)]
 pub use ::cli::cli;
 #[doc(inline)]

@@ -87,7 +87,7 @@ async fn warn_of_unreadable_time(client: &Client, stream: &str, settings: &Strea
     let event = client.search(query).next(1).await.ok()??.pop()?;
     let mut unreadable = search::query::Unreadable::default();
     if field.read(&event.value).is_none() {
-        unreadable.note_example(event.seq.0, &field);
+        unreadable.merge(search::query::Unreadable::of(event.seq.0, &field));
     }
     bar::say(&format!("warning: {}", unreadable.warning(false)?));
     Some(())

@@ -169,6 +169,23 @@ impl Scope {
         }
     }
 
+    /// Whether every key may be read. Otherwise no answer may depend on the other keys.
+    #[must_use]
+    pub fn reads_all(&self) -> bool {
+        self.allows(Act::Read, b"")
+    }
+
+    /// Whether a pattern of settings or of retention, a stream's name or a prefix and `*`, covers a stream that may be read.
+    #[must_use]
+    pub fn reads_some_of(&self, pattern: &str) -> bool {
+        match (pattern.strip_suffix('*'), self) {
+            (Some(prefix), Self::Of(identity)) => {
+                identity.grants.allow_some_below(Act::Read, prefix.as_bytes())
+            }
+            _ => self.allows(Act::Read, format!("{pattern}/").as_bytes()),
+        }
+    }
+
     /// The name of an authenticated client.
     #[must_use]
     pub fn name(&self) -> Option<&str> {

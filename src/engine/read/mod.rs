@@ -47,7 +47,7 @@ pub use self::{
     lineage::{Lineage, RangeAt},
     live_keys::LiveKeys,
     proofs::{Consistency as ConsistencyProof, Inclusion, Proofs, Remnant},
-    retry::retry_after_repair,
+    retry::{retry_after_repair, retry_for},
     scoped::{ScopedReader, range_prefix},
     streams::StreamSummary,
     walk::Wanted,

@@ -4,6 +4,7 @@
 
 use std::future::Future;
 
+use base::quota::Holder;
 use proof::{
     error::{Error, Result},
     types::SegmentId,
@@ -21,13 +22,31 @@ const FETCHES_MAX: usize = 2_048;
 ///
 /// # Errors
 /// The read's own; why a segment cannot be repaired.
-pub async fn retry_after_repair<T, F>(repairs: Option<&Repairs>, mut read: impl FnMut() -> F) -> Result<T>
+pub async fn retry_after_repair<T, F>(repairs: Option<&Repairs>, read: impl FnMut() -> F) -> Result<T>
+where
+    F: Future<Output = Result<T>>,
+{
+    retry_for(Holder::UNLIMITED, repairs, read).await
+}
+
+/// As [`retry_after_repair`], within one holder's part of the downloads.
+///
+/// # Errors
+/// As [`retry_after_repair`].
+#[doc(hidden)]
+pub async fn retry_for<T, F>(
+    holder: Holder,
+    repairs: Option<&Repairs>,
+    mut read: impl FnMut() -> F,
+) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
     match (read().await, repairs) {
         // Boxed, so that the future of an ordinary read stays small.
-        (Err(error), Some(repairs)) if is_repairable(&error) => Box::pin(retry(repairs, read, error)).await,
+        (Err(error), Some(repairs)) if is_repairable(&error) => {
+            Box::pin(retry(repairs.clone().held_by(holder), read, error)).await
+        }
         (result, _) => result,
     }
 }
@@ -84,7 +103,7 @@ impl Retries {
     }
 }
 
-async fn retry<T, F>(repairs: &Repairs, mut read: impl FnMut() -> F, mut error: Error) -> Result<T>
+async fn retry<T, F>(repairs: Repairs, mut read: impl FnMut() -> F, mut error: Error) -> Result<T>
 where
     F: Future<Output = Result<T>>,
 {
@@ -92,7 +111,7 @@ where
     let mut pins = PinnedBlocks::default();
     let mut retries = Retries::default();
     loop {
-        retries.recover(repairs, &mut pins, error).await?;
+        retries.recover(&repairs, &mut pins, error).await?;
         match read().await {
             Err(next) => error = next,
             done => return done,

@@ -45,6 +45,28 @@ pub fn range_prefix<'a>(start: &'a [u8], end: Option<&[u8]>) -> &'a [u8] {
     &start[..len]
 }
 
+impl Reader {
+    /// As [`Reader::record_with`], within a caller's grants. Another's record is refused alike whether it is there or removed,
+    /// and a keyless event also where it is cold or lost.
+    #[doc(hidden)]
+    pub fn record_for(&self, scope: &Scope, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
+        let read = self.record_with(seq, meter);
+        match &read {
+            Ok(record) => record.iter().try_for_each(|record| scope.allow(Act::Read, &record.key))?,
+            Err(_) if scope.reads_all() => {}
+            Err(error) => {
+                let Some(segment) = self.state.sealed().open_at(seq)? else { return read };
+                if let Some(key) = segment.key_of_keyless(seq)? {
+                    scope.allow(Act::Read, &key)?;
+                } else if error.removal().is_some() {
+                    scope.allow(Act::Read, &segment.key_of_removed(seq)?)?;
+                }
+            }
+        }
+        read
+    }
+}
+
 impl ScopedReader {
     pub fn new(reader: Reader, scope: Scope) -> Self {
         Self { reader, scope, values: Values::Read }
@@ -98,9 +120,7 @@ impl ScopedReader {
     }
 
     pub fn record(&self, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
-        let record = self.reader.record_with(seq, meter)?;
-        record.iter().try_for_each(|record| self.scope.allow(Act::Read, &record.key))?;
-        Ok(record)
+        self.reader.record_for(&self.scope, seq, meter)
     }
 
     pub fn sender_of(&self, record: &Record) -> Result<SenderRuns> {

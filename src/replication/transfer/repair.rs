@@ -26,6 +26,7 @@ use std::{
 
 use base::{
     env::File,
+    quota::Holder,
     runtime::{HEAVY_BYTES, Tasks, without_blocking_others},
 };
 use futures_util::future::BoxFuture;
@@ -162,6 +163,21 @@ impl Repairs {
     #[must_use]
     pub fn with_remote_blocks(self, remote_blocks: RemoteBlocks) -> Self {
         Self { remote_blocks: Some(remote_blocks), ..self }
+    }
+
+    /// Fetches blocks and filters within one holder's part of the downloads.
+    #[must_use]
+    pub fn held_by(self, holder: Holder) -> Self {
+        Self { remote_blocks: self.remote_blocks.map(|blocks| blocks.held_by(holder)), ..self }
+    }
+
+    /// Whether a read of a segment's blocks is likely to fail: the segment is known to be damaged, or is in a failing archive.
+    #[must_use]
+    pub fn may_fail(&self, segment: &ListedSegment) -> bool {
+        let id = segment.summary().id();
+        let is_failing =
+            || self.damaged.has(id) || self.remote_blocks.as_ref().is_none_or(RemoteBlocks::is_failing);
+        (segment.stub().is_some() && is_failing()) || self.inner.state.lock().unrepaired.contains(&id)
     }
 
     /// Reports the objects in which reads find damage.

@@ -14,11 +14,16 @@ pub struct Unreadable {
 }
 
 impl Unreadable {
-    /// Keeps an example, if there is no better one.
-    pub fn note_example(&mut self, seq: u64, field: &TimeField) {
-        if self.example.as_ref().is_none_or(|(_, value)| value.is_empty()) {
-            self.example = Some((seq, field.last_value()));
-        }
+    /// The event that `field` has just failed to read.
+    #[must_use]
+    pub fn of(seq: u64, field: &TimeField) -> Self {
+        Self { example: Some((seq, field.last_value())) }
+    }
+
+    /// Keeps the better example: one that has the field, and then the older. So the order of a scan does not show.
+    pub fn merge(&mut self, other: Self) {
+        let both = self.example.take().into_iter().chain(other.example);
+        self.example = both.min_by_key(|(seq, value)| (value.is_empty(), *seq));
     }
 
     /// A warning that shows one of them.
@@ -101,9 +106,15 @@ impl Clock {
         time.ok_or((!self.leaves_out).then_some(arrival_ns))
     }
 
-    /// Notes that the last event matters to the result, and had no readable time.
-    pub fn note_unreadable(&mut self, seq: u64) {
-        self.last.1.iter().for_each(|field| self.unreadable.note_example(seq, field));
+    /// The last event, which had no readable time.
+    #[must_use]
+    pub fn last_unreadable(&self, seq: u64) -> Unreadable {
+        self.last.1.as_ref().map(|field| Unreadable::of(seq, field)).unwrap_or_default()
+    }
+
+    /// Notes that such an event matters to the result.
+    pub fn note_unreadable(&mut self, unreadable: Unreadable) {
+        self.unreadable.merge(unreadable);
     }
 
     /// See [`Unreadable::warning`].

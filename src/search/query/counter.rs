@@ -177,6 +177,13 @@ impl Counter {
         self.budget.spent()
     }
 
+    /// How many events are counted, and the bytes of their lines if it [needs those](Self::needs_lines).
+    #[must_use]
+    pub fn totals(&self) -> (u64, u64) {
+        let (events, bytes) = self.cells.values().fold((0, 0), |sum, cell| (sum.0 + cell.0, sum.1 + cell.1));
+        (events, if self.needs_lines() { bytes } else { 0 })
+    }
+
     /// Counts an event, if it matches and a sample covers its time.
     ///
     /// # Errors

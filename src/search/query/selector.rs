@@ -31,6 +31,12 @@ impl Selector {
         Self(Vec::new())
     }
 
+    /// All events of the same streams.
+    #[must_use]
+    pub fn of_streams(&self) -> Self {
+        Self(self.0.iter().filter(|(name, _)| name == STREAM).cloned().collect())
+    }
+
     /// Whether the stream is chosen. Other labels may still rule its events out.
     ///
     /// # Errors

@@ -65,6 +65,12 @@ impl DamagedObjects {
         was_confirmed
     }
 
+    /// Whether a segment's object is suspected or confirmed.
+    #[must_use]
+    pub fn has(&self, id: SegmentId) -> bool {
+        self.segments.lock().contains_key(&id)
+    }
+
     /// All that are suspected or confirmed.
     #[must_use]
     pub fn all(&self) -> Vec<SegmentId> {

@@ -12,7 +12,7 @@ use proof::{
 };
 use search::{
     piece_filter::Zone,
-    query::{Clock, Matcher},
+    query::{Clock, Matcher, Unreadable},
 };
 
 use super::{
@@ -22,6 +22,7 @@ use super::{
     filter::HitMaker,
     hits::HITS_BYTES_MAX,
     scan::{Candidate, Scan, Sink},
+    shared::SharedZones,
     zones::joined,
 };
 
@@ -59,11 +60,26 @@ struct Ranking {
     before: Option<Rank>,
     hits: BTreeMap<Rank, Hit>,
     bytes: usize,
+    shared: SharedZones,
+    /// The first event of those zones that has no readable time, by its arrival. It is warned of if the page reaches it.
+    first_unreadable: Option<(Rank, Unreadable)>,
 }
 
 impl Ranking {
     fn may_want(&self, (best, worst): (Rank, Rank)) -> bool {
         self.after < Some(worst) && self.before.is_none_or(|before| best < before)
+    }
+
+    fn note_unreadable(&mut self, seq: Seq, arrival_ns: i64) {
+        let (rank, unreadable) = (self.order.rank((arrival_ns, seq)), self.clock.last_unreadable(seq.0));
+        if !self.shared.has(seq) {
+            self.clock.note_unreadable(unreadable);
+        } else if self.times.contains(&arrival_ns)
+            && self.after < Some(rank)
+            && self.first_unreadable.as_ref().is_none_or(|(first, _)| rank < *first)
+        {
+            self.first_unreadable = Some((rank, unreadable));
+        }
     }
 }
 
@@ -72,7 +88,7 @@ impl Sink for Ranking {
         let event = &candidate.event;
         let time = self.clock.time_ns(event, candidate.time_ns);
         if time.is_err() && self.maker.matcher.matches(event) == Ok(true) {
-            self.clock.note_unreadable(event.seq);
+            self.note_unreadable(Seq(event.seq), candidate.time_ns);
         }
         let (Ok(time_ns) | Err(Some(time_ns))) = time else { return Ok(()) };
         let rank = self.order.rank((time_ns, Seq(event.seq)));
@@ -133,6 +149,8 @@ impl ByTime {
             before: None,
             hits: BTreeMap::new(),
             bytes: 0,
+            shared: SharedZones::default(),
+            first_unreadable: None,
         };
         Self { scan: Arc::new(Mutex::new(Scan::new(searcher, wants, prefilter, sink))), zones: None, cursor }
     }
@@ -157,9 +175,9 @@ impl ByTime {
             (wants.source.clone(), sink.clock.clone(), sink.times.clone(), sink.order)
         };
         if self.zones.is_none() {
-            self.zones
-                .insert(searcher.zones(&source, &clock, positions.clone(), times).await?)
-                .sort_by_key(|zone| order.ranks(zone));
+            let (zones, shared) = searcher.zones(&source, &clock, positions.clone(), times).await?;
+            self.zones.insert(zones).sort_by_key(|zone| order.ranks(zone));
+            self.scan.lock().sink.shared = shared;
         }
         let mut memory = searcher.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         match self.rank(searcher, order, limit, &mut memory).await {
@@ -172,6 +190,11 @@ impl ByTime {
             ranked => ranked?,
         }
         let sink = &mut self.scan.lock().sink;
+        if let Some((rank, unreadable)) = sink.first_unreadable.take()
+            && sink.before.is_none_or(|before| rank <= before)
+        {
+            sink.clock.note_unreadable(unreadable);
+        }
         Ok((std::mem::take(&mut sink.hits).into_values().collect(), sink.before.is_none()))
     }
 
@@ -185,7 +208,7 @@ impl ByTime {
         {
             let sink = &mut self.scan.lock().sink;
             (sink.limit, sink.after) = (limit, self.cursor.map(|cursor| order.rank(cursor)));
-            (sink.before, sink.hits, sink.bytes) = Default::default();
+            (sink.before, sink.hits, sink.bytes, sink.first_unreadable) = Default::default();
         }
         let mut left = self.zones.as_deref().unwrap_or_default().iter();
         // More zones each time, so that a long search reads long ranges.

@@ -20,6 +20,7 @@ use super::{
     filter::Skips,
     plan::{Planner, Wants},
     scan::{Candidate, Scan, Sink},
+    shared::SharedZones,
     zones::joined,
 };
 
@@ -37,11 +38,12 @@ fn reserved_bytes(result_bytes: usize) -> usize {
 pub struct Estimate {
     /// The streams that have events in the range.
     pub streams: u64,
-    /// The segments, stripes or parts of memtables that those events lie in.
+    /// The segments, stripes or parts of memtables that those events lie in. The streams again, for a caller who may not read
+    /// everything.
     pub chunks: u64,
     /// The events.
     pub entries: u64,
-    /// Their size, from the mean size of each segment's records.
+    /// Their size, from the mean size of each segment's records; for such a caller, from that of the newest events.
     pub bytes: u64,
 }
 
@@ -67,6 +69,7 @@ struct Samples {
     /// The time of all events of the stretch, if they need not be read.
     time_ns: Option<i64>,
     clock: Option<Clock>,
+    shared: SharedZones,
 }
 
 impl Sink for Samples {
@@ -75,11 +78,13 @@ impl Sink for Samples {
         let arrival_ns = self.time_ns.unwrap_or(candidate.time_ns);
         let Some(clock) = &mut self.clock else { return counter.add(arrival_ns, event) };
         let time = clock.time_ns(event, arrival_ns);
+        let is_wanted = matches!(counter.edges(), [first, .., last] if (*first..*last).contains(&arrival_ns));
         if time.is_err()
+            && (is_wanted || !self.shared.has(Seq(event.seq)))
             && let Some(matcher) = counter.matcher()
             && matcher.matches(event) == Ok(true)
         {
-            clock.note_unreadable(event.seq);
+            clock.note_unreadable(clock.last_unreadable(event.seq));
         }
         time.map_or_else(|instead| instead, Some).map_or(Ok(()), |time_ns| counter.add(time_ns, event))
     }
@@ -189,9 +194,11 @@ impl Searcher {
             return Ok(Counted { series: counter.finish()?, ..Counted::default() });
         };
         let (source, Skips { pieces, prefilter }) = (Source::of(log.selector(), &self.scope), Skips::of(log));
+        let mut shared = SharedZones::default();
         let stretches = match (clock, counter.edges()) {
             (Some(clock), [first, .., last]) => {
-                let zones = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
+                let zones;
+                (zones, shared) = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
                 joined(&zones).into_iter().map(|positions| Stretch { positions, time_ns: None }).collect()
             }
             _ => self.stretches(&source, &wanted_times(&counter), counter.needs_lines()).await?,
@@ -200,7 +207,7 @@ impl Searcher {
         let of_labelled = Plan::new(&LabelSet::needs()).filter(|_| reads_labelled).map(Arc::new);
         let labels = log.selector().has_labels().then(|| log.selector().clone());
         let wants = Wants { senders, reads_labelled, labels, ..Wants::of(source) };
-        let sink = Samples { counter: Some(counter), time_ns: None, clock: clock.cloned() };
+        let sink = Samples { counter: Some(counter), time_ns: None, clock: clock.cloned(), shared };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, sink)));
         let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         for Stretch { positions, time_ns } in stretches {
@@ -220,7 +227,9 @@ impl Searcher {
             (scan.sink.counter.take(), scan.stats, scan.sink.clock.as_ref().and_then(Clock::warning))
         };
         let counter = counter.ok_or_else(|| Error::new(Code::Internal, "a count has lost its result"))?;
-        Ok(Counted { series: self.caller.run(|| counter.finish()).await??, stats, warning })
+        let ((lines, bytes), series) = self.caller.run(|| (counter.totals(), counter.finish())).await?;
+        let stats = if self.scope.reads_all() { stats } else { Stats { bytes, lines } };
+        Ok(Counted { series: series?, stats, warning })
     }
 
     /// Counts the events of some streams without reading those that are sealed.
@@ -232,8 +241,16 @@ impl Searcher {
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, None, Sizes::default())));
         let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         self.tally(&scan, positions.start..positions.end.min(self.end), &mut memory).await?;
-        let sizes = &scan.lock().sink;
-        Ok(Estimate { streams: sizes.streams.len() as u64, ..sizes.estimate })
+        let Sizes { mut estimate, streams, .. } = std::mem::take(&mut scan.lock().sink);
+        estimate.streams = streams.len() as u64;
+        drop((streams, memory));
+        // A segment's stripes and its mean size tell of other streams' events.
+        if !self.scope.reads_all() && estimate.entries > 0 {
+            let Stats { bytes, lines } = self.newest_sizes(selector, positions).await?;
+            estimate.chunks = estimate.streams;
+            estimate.bytes = bytes.saturating_mul(estimate.entries).checked_div(lines).unwrap_or(0);
+        }
+        Ok(estimate)
     }
 
     pub(super) async fn tally<S: Tally>(

@@ -13,7 +13,7 @@ use super::{
     Searcher,
     scan::{Progress, Scan, Sink},
 };
-use crate::read::retry::{Retries, retry_after_repair};
+use crate::read::retry::{Retries, retry_for};
 
 /// The cold blocks that a search has downloaded by the time it has read this much stay in the disk cache, for its next page
 /// or the next search. A longer scan would only push out what others need.
@@ -43,7 +43,7 @@ impl Searcher {
         &self,
         read: impl Fn(Meter<'_>) -> Result<T> + Clone + Send + Sync + 'static,
     ) -> Result<T> {
-        retry_after_repair(Some(&self.repairs), || self.metered(read.clone())).await
+        retry_for(self.scope.holder(), Some(&self.repairs), || self.metered(read.clone())).await
     }
 
     async fn metered<T: Send + 'static>(

@@ -138,19 +138,12 @@ pub(super) struct HitMaker {
     /// Shared by the hits that follow each other.
     last_sender: Bytes,
     /// The events that match, but lack the time field.
-    pub without_time: Vec<Seq>,
-    pub unreadable: Unreadable,
+    pub without_time: Vec<(Seq, Unreadable)>,
 }
 
 impl HitMaker {
     pub fn new(filter: Filter) -> Self {
-        Self {
-            matcher: filter.query.matcher(),
-            filter,
-            last_sender: Bytes::new(),
-            without_time: Vec::new(),
-            unreadable: Unreadable::default(),
-        }
+        Self { matcher: filter.query.matcher(), filter, last_sender: Bytes::new(), without_time: Vec::new() }
     }
 
     pub fn hit(&mut self, candidate: &Candidate<'_>) -> Result<Option<Hit>> {
@@ -173,8 +166,7 @@ impl HitMaker {
         if let Some((field, times)) = time_field {
             let time = field.time_ns(event.line);
             if time.is_none() {
-                self.without_time.push(seq);
-                self.unreadable.note_example(seq.0, field);
+                self.without_time.push((seq, Unreadable::of(seq.0, field)));
             }
             if !time.is_some_and(|time| times.contains(&time)) {
                 return Ok(None);

@@ -10,7 +10,7 @@ use std::{
 use base::memory::{LARGE_VALUE_BYTES, Share, attach};
 use parking_lot::Mutex;
 use proof::{error::Result, types::Seq};
-use search::query::{Clock, Matcher};
+use search::query::{Clock, Matcher, Unreadable};
 use tokio::time::Instant;
 
 use super::{
@@ -41,6 +41,7 @@ struct Collector {
     closed: usize,
     bytes: usize,
     without_time: u64,
+    unreadable: Unreadable,
 }
 
 impl Collector {
@@ -100,8 +101,10 @@ impl Sink for Collector {
     fn close(&mut self, window: &Range<Seq>) -> ControlFlow<()> {
         self.sort();
         self.closed = self.hits.len();
-        self.without_time +=
-            self.maker.without_time.drain(..).filter(|seq| window.contains(seq)).count() as u64;
+        for (_, unreadable) in self.maker.without_time.drain(..).filter(|(seq, _)| window.contains(seq)) {
+            self.without_time += 1;
+            self.unreadable.merge(unreadable);
+        }
         if self.is_full() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }
@@ -116,6 +119,8 @@ pub struct Hits {
     /// Whether the scan is where `left` says. It is not after a call that failed or was dropped.
     is_in_step: bool,
     had_many: bool,
+    /// The hits that the caller has got.
+    found: Stats,
     /// Takes the place of `scan`. All positions are then left until the last hit.
     by_time: Option<Box<ByTime>>,
 }
@@ -139,6 +144,7 @@ impl Searcher {
             closed: 0,
             bytes: 0,
             without_time: 0,
+            unreadable: Unreadable::default(),
         };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, collector)));
         let end = positions.end.min(self.end);
@@ -149,6 +155,7 @@ impl Searcher {
             without_time: 0,
             is_in_step: false,
             had_many: false,
+            found: Stats::default(),
             by_time: None,
         }
     }
@@ -191,6 +198,13 @@ impl Hits {
     /// [`Malformed`](proof::error::Code::Malformed) for an event that costs the query too much;
     /// [`Corrupt`](proof::error::Code::Corrupt) for lost records; [`Overloaded`](proof::error::Code::Overloaded).
     pub async fn next(&mut self, limit: usize) -> Result<Vec<Hit>> {
+        let hits = self.find(limit).await?;
+        self.found.lines += hits.len() as u64;
+        self.found.bytes += hits.iter().map(|hit| hit.record.value.len() as u64).sum::<u64>();
+        Ok(hits)
+    }
+
+    async fn find(&mut self, limit: usize) -> Result<Vec<Hit>> {
         if self.is_done() || limit == 0 {
             return Ok(Vec::new());
         }
@@ -246,8 +260,15 @@ impl Hits {
         drop(fetched);
         let (mut hits, left, without_time) = {
             let mut scan = scan.lock();
+            let left = match scan.sink.hits.last().map(|last| last.record.seq) {
+                // The plan may be further on, past segments whose filters lack a word in all streams.
+                Some(last) if scan.sink.is_full() && !searcher.scope.reads_all() => {
+                    scan.sink.order.after(&self.left, &(last..last.plus(1)))
+                }
+                _ => scan.left(),
+            };
             (scan.sink.closed, scan.sink.bytes) = (0, 0);
-            (take(&mut scan.sink.hits), scan.left(), scan.sink.without_time)
+            (take(&mut scan.sink.hits), left, scan.sink.without_time)
         };
         searcher.hold(&mut hits).await?;
         (self.left, self.is_in_step) = (left, true);
@@ -276,7 +297,11 @@ impl Hits {
     /// How much was read so far.
     #[must_use]
     pub fn stats(&self) -> Stats {
-        self.by_time.as_ref().map_or_else(|| self.scan.lock().stats, |by_time| by_time.stats())
+        match &self.by_time {
+            _ if !self.searcher.scope.reads_all() => self.found,
+            Some(by_time) => by_time.stats(),
+            None => self.scan.lock().stats,
+        }
     }
 
     /// Where a search by time goes on.
@@ -290,7 +315,7 @@ impl Hits {
     pub fn warning(&self) -> Option<String> {
         match &self.by_time {
             Some(by_time) => by_time.warning(),
-            None => self.scan.lock().sink.maker.unreadable.warning(true).filter(|_| self.without_time > 0),
+            None => self.scan.lock().sink.unreadable.warning(true).filter(|_| self.without_time > 0),
         }
     }
 

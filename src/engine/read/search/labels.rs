@@ -22,6 +22,7 @@ use super::{
     count::{SCAN_BYTES, Tally},
     plan::Wants,
     scan::{Candidate, Scan, Sink},
+    stream_name,
     zones::STEP_SEGMENTS,
 };
 
@@ -100,6 +101,24 @@ impl LabelSets {
         }
         Ok(())
     }
+
+    /// Adds the empty set of a segment's streams that its outline has not `labelled`, as a scan of the segment would.
+    fn add_plain(
+        &mut self,
+        source: &Source,
+        listed: &Arc<ListedSegment>,
+        labelled: &[StreamLabels],
+    ) -> Result<()> {
+        let parts = source.parts(&*listed.open()?);
+        source.end_step();
+        for part in parts? {
+            let name = stream_name(&part.prefix);
+            if labelled.binary_search_by(|stream| stream.name.as_str().cmp(name)).is_err() {
+                self.add(name, LabelSet::default())?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Sink for LabelSets {
@@ -115,8 +134,8 @@ impl Tally for LabelSets {
 }
 
 impl Searcher {
-    /// The label sets of the selector's streams, in the segments that end at `since_ns` or later. Downloads nothing: of a cold
-    /// segment, only what its outline has is listed.
+    /// The label sets of the selector's streams, in the segments that end at `since_ns` or later. Of a cold segment, only what
+    /// its outline has is listed. But other streams may have taken the room there, so a caller who may not read those gets all sets.
     ///
     /// # Errors
     /// [`Code::Malformed`] for too many sets; else as [`Hits::next`](super::Hits::next).
@@ -133,6 +152,7 @@ impl Searcher {
         for some in segments.chunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
             let (sealed, source, shared) =
                 (Arc::clone(self.reader.state.sealed()), source.clone(), Arc::clone(&scan));
+            let is_exact = !self.scope.reads_all();
             let incomplete = self.read(move |_| {
                 let (sets, mut incomplete) = (&mut shared.lock().sink, Vec::new());
                 for listed in &some {
@@ -141,9 +161,14 @@ impl Searcher {
                     streams.iter().try_for_each(|stream| {
                         stream.sets().try_for_each(|set| sets.add(&stream.name, set))
                     })?;
-                    let can_scan =
-                        listed.stub().is_none() && listed.flags().has_streams && !listed.flags().is_salvaged;
-                    if can_scan && !(is_all && streams.iter().all(|stream| stream.is_complete)) {
+                    let has_outline =
+                        || sealed.search_filters().head(listed).and_then(|head| head.outline()).is_some();
+                    let is_whole = listed.flags().has_streams && !listed.flags().is_salvaged;
+                    if is_all && streams.iter().all(|stream| stream.is_complete) {
+                        if is_exact && is_whole {
+                            sets.add_plain(&source, listed, &streams)?;
+                        }
+                    } else if is_whole && (listed.stub().is_none() || is_exact && has_outline()) {
                         incomplete.push(listed.summary().head.first_seq..listed.summary().end_seq);
                     }
                 }

@@ -23,6 +23,7 @@ mod pool;
 mod sample;
 mod scan;
 mod segment_plan;
+mod shared;
 mod times;
 mod zones;
 
@@ -107,7 +108,8 @@ fn overlap(a: &Range<Seq>, b: &Range<Seq>) -> Range<Seq> {
     start..a.end.min(b.end).max(start)
 }
 
-/// How much a search has read.
+/// How much a search has read. That depends on the filters, which all streams share, so a caller who may not read everything is
+/// told how much it has found instead.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
@@ -212,8 +214,8 @@ impl Searcher {
             end: reader.next_seq(),
             caller: Caller::new(&scope, budget),
             reader: reader.on_removed(OnRemoved::SEARCH),
+            repairs: repairs.held_by(scope.holder()),
             scope,
-            repairs,
             purpose: None,
         }
     }

@@ -20,7 +20,9 @@ use store::{
     segment::BlockRuns,
 };
 
-use super::{Order, Source, expired::Expired, labels, overlap, segment_plan::SegmentPlan};
+use super::{
+    Order, Source, expired::Expired, labels, overlap, segment_plan::SegmentPlan, shared::Unfiltered,
+};
 
 /// The positions of a window that is read by position: at first, and at most.
 const WALK_POSITIONS: (u64, u64) = (256, 4_096);
@@ -67,6 +69,7 @@ pub(super) struct Wants {
     pub order: Order,
     /// What the filters are asked; none if they cannot skip.
     pub pieces: Option<Arc<Plan>>,
+    pub unfiltered: Unfiltered,
     /// Whether the number of events in each stream suffices.
     pub counts_only: bool,
     /// Whether that is so only for plain events. `pieces` then asks for the others.
@@ -84,6 +87,7 @@ impl Wants {
             source,
             order: Order::Ascending,
             pieces: None,
+            unfiltered: Unfiltered::NONE,
             counts_only: false,
             reads_labelled: false,
             labels: None,
@@ -206,6 +210,7 @@ impl Planner {
             .pieces
             .as_ref()
             .filter(|_| events_only && !flags.is_salvaged && has_labels.is_none())
+            .filter(|_| !wants.unfiltered.has(listed))
         {
             None => None,
             Some(pieces) => match self.fetched.get(&listed.summary().id()) {

@@ -1,22 +1,45 @@
 //! Looks at a few events to learn their fields, and gives advice on a query from them.
 
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 use base::memory::Share;
 use proof::{
-    error::{Error, Result},
+    error::{Code, Error, Result},
     types::Seq,
 };
-use search::query::{FieldSample, LogQuery, Query};
+use search::query::{FieldSample, LogQuery, Query, Selector};
 use tokio::time::timeout;
 
-use super::{Filter, Hit, Hits, Order, Searcher};
+use super::{Filter, Hit, Hits, Order, Searcher, Stats};
 
 /// Advice looks at this many of the newest events, and is not worth a longer wait.
 const ADVICE_EVENTS: usize = 200;
 const ADVICE_TIME_MAX: Duration = Duration::from_secs(5);
 
+/// A mean size is taken from this many of the newest events, or from those that have this many bytes.
+const SIZE_EVENTS: u64 = 200;
+const SIZE_BYTES: u64 = 1 << 20;
+
 impl Searcher {
+    /// The number and the size of the newest few events of a selector's streams, as far as they can be read now.
+    pub(super) async fn newest_sizes(&self, selector: &Selector, positions: Range<Seq>) -> Result<Stats> {
+        let filter = Filter::query(LogQuery::new(selector.of_streams()));
+        let (mut hits, mut sum) = (self.hits(filter, positions, Order::Descending), Stats::default());
+        while !hits.is_done() {
+            let found = match hits.next((SIZE_EVENTS - sum.lines) as usize).await {
+                Err(error) if matches!(error.code(), Code::Unavailable | Code::Corrupt) => break,
+                found => found?,
+            };
+            for hit in found {
+                sum = Stats { bytes: sum.bytes + hit.record.value.len() as u64, lines: sum.lines + 1 };
+                if sum.lines == SIZE_EVENTS || sum.bytes >= SIZE_BYTES {
+                    return Ok(sum);
+                }
+            }
+        }
+        Ok(sum)
+    }
+
     /// Adds up to `left` hits to a sample.
     ///
     /// # Errors

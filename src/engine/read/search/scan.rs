@@ -33,6 +33,7 @@ use super::{
     overlap,
     plan::{Planned, Planner, StreamPrefixes, Unit, Wants, Window},
     segment_plan::open_at,
+    shared::Unfiltered,
     stream_name,
     times::{Milliseconds, time_ns},
 };
@@ -178,7 +179,7 @@ impl<S: Sink> Scan<S> {
         Self {
             sink,
             stats: Stats::default(),
-            wants,
+            wants: Wants { unfiltered: Unfiltered::of(searcher), ..wants },
             planner: Planner::new(Expired::of(&searcher.reader)),
             work_bytes: 0,
             scratch: searcher.caller.portion(Share::Fields),

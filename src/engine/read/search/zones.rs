@@ -2,6 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
+use base::access::Scope;
 use proof::{error::Result, types::Seq};
 use search::{
     piece_filter::Zone,
@@ -9,7 +10,7 @@ use search::{
 };
 use store::sealed::{ListedSegment, Sealed};
 
-use super::{Searcher, Source, overlap};
+use super::{Searcher, Source, overlap, shared::SharedZones};
 
 /// Segments whose outlines are read in one step.
 pub(super) const STEP_SEGMENTS: usize = 32;
@@ -18,13 +19,14 @@ pub(super) const STEP_SEGMENTS: usize = 32;
 const ZONES_MAX: usize = 16 << 10;
 
 impl Searcher {
-    /// The settings of all streams, and the position of their record.
+    /// The settings that can count for a stream which the caller may read, and the position of their record.
     ///
     /// # Errors
     /// As [`Hits::next`](super::Hits::next).
     pub async fn settings(&self) -> Result<(Arc<SettingsTable>, Option<Seq>)> {
         let state = Arc::clone(&self.reader.state);
-        self.read(move |_| state.stream_settings()).await
+        let (settings, seq) = self.read(move |_| state.stream_settings()).await?;
+        Ok((readable(settings, &self.scope), seq))
     }
 
     /// The clock of the streams' settings; none if all streams of the query go by arrival.
@@ -33,9 +35,9 @@ impl Searcher {
     /// As [`Searcher::settings`].
     pub async fn clock_for(&self, query: &Query) -> Result<Option<Clock>> {
         let selectors: Vec<_> = query.logs().into_iter().map(|log| log.selector().clone()).collect();
-        let state = Arc::clone(&self.reader.state);
+        let (state, scope) = (Arc::clone(&self.reader.state), self.scope.clone());
         self.read(move |_| {
-            let (settings, _) = state.stream_settings()?;
+            let settings = readable(state.stream_settings()?.0, &scope);
             let has_times = selectors.iter().any(|selector| settings.has_times_for(selector));
             selectors.iter().for_each(|selector| selector.end_step());
             Ok(has_times.then(|| Clock::new(settings)))
@@ -50,10 +52,11 @@ impl Searcher {
         clock: &Clock,
         positions: Range<Seq>,
         times: Range<i64>,
-    ) -> Result<Vec<Zone>> {
+    ) -> Result<(Vec<Zone>, SharedZones)> {
         let (segments, unsealed) = self.segments_within(&positions);
         let segments = self.unexpired(source, segments).await?;
         let mut zones = vec![Zone { positions: unsealed, times: times.clone() }];
+        let mut shared = SharedZones::default();
         for some in segments.rchunks(STEP_SEGMENTS).map(<[_]>::to_vec) {
             let (sealed, settings) = (Arc::clone(self.reader.state.sealed()), Arc::clone(clock.settings()));
             let (source, wanted) = (source.clone(), times.clone());
@@ -66,7 +69,8 @@ impl Searcher {
                 source.end_step();
                 zones
             });
-            for of_segment in read.await? {
+            for (of_segment, outlined) in read.await? {
+                shared.0.extend(outlined.filter(|_| !self.scope.reads_all()));
                 match &of_segment[..] {
                     [first, .., last] if zones.len() > ZONES_MAX => zones.extend(Zone::within(
                         first.positions.start..last.positions.end,
@@ -79,7 +83,7 @@ impl Searcher {
         }
         zones.iter_mut().for_each(|zone| zone.positions = overlap(&zone.positions, &positions));
         zones.retain(|zone| !zone.positions.is_empty() && !zone.times.is_empty());
-        Ok(zones)
+        Ok((zones, shared))
     }
 
     /// The segments that have some of these positions, and the positions that are in none.
@@ -94,28 +98,37 @@ impl Searcher {
     }
 }
 
+fn readable(settings: Arc<SettingsTable>, scope: &Scope) -> Arc<SettingsTable> {
+    if scope.reads_all() {
+        return settings;
+    }
+    let own = settings.0.iter().filter(|(pattern, _)| scope.reads_some_of(pattern));
+    Arc::new(SettingsTable(own.map(|(pattern, settings)| (pattern.clone(), settings.clone())).collect()))
+}
+
+/// The zones of a segment, and its positions if those zones are from its outline.
 fn zones_of(
     sealed: &Sealed,
     listed: &Arc<ListedSegment>,
     source: &Source,
     settings: &SettingsTable,
     wanted: &Range<i64>,
-) -> Result<Vec<Zone>> {
+) -> Result<(Vec<Zone>, Option<Range<Seq>>)> {
     let summary = listed.summary();
-    let whole =
-        |times| Ok(Vec::from_iter(Zone::within(summary.head.first_seq..summary.end_seq, [times], wanted)));
+    let positions = || summary.head.first_seq..summary.end_seq;
+    let whole = |times| Ok((Vec::from_iter(Zone::within(positions(), [times], wanted)), None));
     if !listed.flags().has_streams {
         return whole(wanted.clone());
     }
     if let Source::Stream(stream) = source
         && sealed.skip_to_stream(stream, summary.head.first_seq)? >= summary.end_seq
     {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), None));
     }
     let names = source.names_in(listed)?;
     let outline = sealed.search_filters().head(listed).and_then(|head| head.outline());
     match outline.and_then(|outline| outline.zones(names.iter().map(String::as_str), settings, wanted)) {
-        Some(zones) => Ok(zones),
+        Some(zones) => Ok((zones, Some(positions()))),
         None if names
             .iter()
             .filter_map(|name| settings.of(name))

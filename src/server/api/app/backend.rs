@@ -251,8 +251,7 @@ impl Backend for Live {
     }
 
     fn record(&self, scope: &Scope, seq: Seq, meter: Meter<'_>) -> Result<Option<Record>> {
-        let record = self.reader.record_with(seq, meter)?;
-        record.iter().try_for_each(|record| scope.allow(Act::Read, &record.key))?;
+        let record = self.reader.record_for(scope, seq, meter)?;
         scope.count_records(ReadKind::Record, Purpose::Get, record.as_slice());
         Ok(record)
     }

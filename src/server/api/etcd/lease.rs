@@ -91,10 +91,14 @@ async fn plan_revoke(call: &Call, id: i64) -> Result<Txn> {
 
 /// Refuses a caller that may not write all keys of a lease. A foreign key on a lease would keep its holder from renewing it.
 pub(crate) async fn allow_use(call: &Call, id: i64) -> Result<()> {
+    allow_all_keys(call, Act::Write, id).await
+}
+
+async fn allow_all_keys(call: &Call, act: Act, id: i64) -> Result<()> {
     // One grant usually covers them all, and then their number costs nothing.
     let prefix = call.app.backend.live()?.with_leases(|leases| leases.common_prefix(id));
-    if prefix.is_some_and(|prefix| !call.scope.allows(Act::Write, &prefix)) {
-        allowed_keys(call, Act::Write, id).await?;
+    if prefix.is_some_and(|prefix| !call.scope.allows(act, &prefix)) {
+        allowed_keys(call, act, id).await?;
     }
     Ok(())
 }
@@ -168,6 +172,9 @@ pub(in crate::api) async fn time_to_live(
         backend.barrier(Consistency::Linearizable).await?;
         keys = allowed_keys(call, Act::Read, id).await?;
         call.scope.count_read(ReadKind::Scan);
+    } else if !call.scope.reads_all() {
+        backend.barrier(Consistency::Linearizable).await?;
+        allow_all_keys(call, Act::Read, id).await?;
     }
     let (time, header) = (backend.live()?.leases.time_to_live(id, false).await?, current_header(&call.app));
     Ok(match time {

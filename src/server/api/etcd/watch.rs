@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, future::ready, pin::pin, sync::Arc, time::Duration};
 
 use base::{
-    access::{Need, ReadKind, Scope},
+    access::{Act, Need, ReadKind, Scope},
     memory::{Reservation, Share},
     wire::{ERASED, EXPIRED},
 };
@@ -297,11 +297,12 @@ impl WatchStream {
             watcher.next = boundaries(&self.call, watcher.next).await?.start;
             watcher.is_aligned = true;
         }
-        let behind = self.watchers.values().filter(|watcher| is_behind(watcher)).map(|watcher| watcher.next);
-        let Some(from) = behind.min_by_key(|next| (*next <= self.turn, *next)) else { return Ok(()) };
-        let prefixes = self.watchers.values().map(|watcher| watcher.keys.prefix());
-        let prefix = prefixes.reduce(|a, b| a.slice(..common_len(&a, &b))).unwrap_or_default();
-        // The watchers may be under different grants, so each is checked by itself below.
+        let behind = self.watchers.values().filter(|watcher| is_behind(watcher));
+        let Some(first) = behind.min_by_key(|watcher| (watcher.next <= self.turn, watcher.next)) else {
+            return Ok(());
+        };
+        let (from, prefix) = (first.next, self.shared_prefix(first));
+        // A grant may have been lost since, so each watcher is checked by itself below.
         let Some(Stretch { mut records, mut next, .. }) = self.stretch(from, &prefix).await? else {
             return Ok(());
         };
@@ -322,7 +323,9 @@ impl WatchStream {
         self.call.renew();
         let served = from..self.turn;
         // A watcher that may start within a transaction waits for a turn of its own.
-        let is_served = |watcher: &Watcher| watcher.is_aligned && served.contains(&watcher.next);
+        let is_served = |watcher: &Watcher| {
+            watcher.is_aligned && served.contains(&watcher.next) && watcher.keys.prefix().starts_with(&prefix)
+        };
         for (id, watcher) in &self.watchers {
             if is_served(watcher) {
                 self.send_events(*id, watcher, watcher.select(&records)).await?;
@@ -332,6 +335,15 @@ impl WatchStream {
             watcher.next = served.end;
         }
         Ok(())
+    }
+
+    /// What the keys of `first` and of as many other watchers as possible begin with. Watchers under another grant wait for their
+    /// own turn: a removed record between the two grants would cancel them all.
+    fn shared_prefix(&self, first: &Watcher) -> Bytes {
+        self.watchers.values().fold(first.keys.prefix(), |prefix, watcher| {
+            let common = prefix.slice(..common_len(&prefix, &watcher.keys.prefix()));
+            if self.call.scope.allows(Act::Read, &common) { common } else { prefix }
+        })
     }
 
     /// False if there is no such watcher.
@@ -346,14 +358,14 @@ impl WatchStream {
     async fn stretch(&mut self, from: Seq, prefix: &Bytes) -> Result<Option<Stretch>> {
         let kept = match stretch(&self.call.app, &Scope::Open, from, prefix).await {
             Err(problem) if problem.slug() == EXPIRED => {
-                expired_before(&self.call.app, None).await.max(from.plus(1))
+                expired_before(&self.call.app, &self.call.scope, None).await.max(from.plus(1))
             }
             Err(problem) if problem.slug() == ERASED => from.plus(1),
             read => return Ok(Some(read?)),
         };
-        let behind = Vec::from_iter(
-            self.watchers.iter().filter(|(_, watcher)| watcher.next <= from).map(|(id, _)| *id),
-        );
+        let is_behind = |watcher: &Watcher| watcher.next <= from && watcher.keys.prefix().starts_with(prefix);
+        let behind =
+            Vec::from_iter(self.watchers.iter().filter(|(_, watcher)| is_behind(watcher)).map(|(id, _)| *id));
         for id in behind {
             self.remove(id);
             let answer = self.answer(id, kept);

@@ -74,7 +74,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let (stream, erased) = (query.stream("stream")?, query.on_erased()?);
     let source = if has_any(&search::PARAMETERS) {
         let purpose = claimed.unwrap_or(if page_limit.is_some() { Purpose::Search } else { Purpose::Export });
-        Source::Search(Box::new(Search::open(app, scope, &query, purpose).await?))
+        Source::Search(Box::new(Search::open(app, scope.clone(), &query, purpose).await?))
     } else {
         let selection = Selection {
             from: query.number("from")?.map(Seq),
@@ -86,12 +86,12 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
             newest: page_limit.filter(|_| !is_range),
             ..Selection::default()
         };
-        let mut cursor = Cursor::open(app, scope, selection, query.consistency()?).await?;
+        let mut cursor = Cursor::open(app, scope.clone(), selection, query.consistency()?).await?;
         cursor.on_removed.erased = erased;
         cursor.purpose = claimed.unwrap_or(Purpose::Export);
         Source::Cursor(cursor)
     };
-    let expired_before = expired_before(app, stream.as_ref()).await;
+    let expired_before = expired_before(app, &scope, stream.as_ref()).await;
 
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {

@@ -13,7 +13,7 @@ use super::administer::read;
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
-    ops::stream_settings::{change, may_read, not_found, readable},
+    ops::stream_settings::{change, not_found, readable},
     request::{
         admin_body::Object,
         query::{Query, form_decode, no_query},
@@ -33,7 +33,7 @@ pub async fn list(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Par
 /// `GET /api/v1/streams/{pattern}`. A name gets the settings that count for that stream.
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let pattern = pattern_in_path(&parts)?;
-    if !may_read(&scope, &pattern) {
+    if !scope.reads_some_of(&pattern) {
         scope.allow(Act::Read, format!("{pattern}/").as_bytes())?;
     }
     let table =

@@ -3,6 +3,7 @@
 use std::{
     ops::{ControlFlow, Range},
     sync::Arc,
+    time::Duration,
 };
 
 use base::{
@@ -22,6 +23,7 @@ use proof::{
     stream_name::StreamName,
     types::{Seq, TimestampMs},
 };
+use tokio::time::Instant;
 
 use super::{
     blocking::blocking,
@@ -36,6 +38,10 @@ use crate::api::{
 
 /// Most stretches that a page looks at: with a filter, few records may be wanted.
 const STRETCHES_MAX: usize = 64;
+
+/// Where a stretch ends tells the sizes of other keys' records, and whether they are removed. So the page of a caller who may not
+/// read those ends behind its own last record, or after this long.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Which records are wanted. `from` and `since` are inclusive, `to` and `until` exclusive.
 #[derive(Default)]
@@ -77,6 +83,15 @@ pub fn check_start(start: Seq, end: Seq) -> Result<Seq, Problem> {
     Ok(start)
 }
 
+/// The record that fills a page which has room for `count` records and `bytes` more.
+fn last_of_page(records: &[Record], count: usize, bytes: usize) -> Option<usize> {
+    let mut sum = 0;
+    records.iter().enumerate().position(|(at, record)| {
+        sum += record.key.len() + record.value.len();
+        at + 1 == count || sum >= bytes
+    })
+}
+
 impl Cursor {
     /// Checks the caller's grants, passes the barrier, and turns times into positions.
     pub async fn open(
@@ -98,7 +113,8 @@ impl Cursor {
         let left = start..to.unwrap_or(end).clamp(start, end);
         // Whoever follows a stream from a position must learn that events are missing.
         let follows = stream.is_some() && from > Some(Seq(0));
-        let expired_before = if follows { Seq(0) } else { expired_before(app, stream.as_ref()).await };
+        let expired_before =
+            if follows { Seq(0) } else { expired_before(app, &scope, stream.as_ref()).await };
         let mut cursor = Self {
             app: Arc::clone(app),
             scope,
@@ -218,18 +234,32 @@ impl Cursor {
         bytes_max: usize,
     ) -> Result<(Vec<Record>, SenderRuns), Problem> {
         let (start, mut reservation) = (self.left.start, self.app.memory().reservation(Share::Records));
+        let reads_all = self.scope.reads_all();
         'again: loop {
             let (mut records, mut bytes, mut memory) = (Vec::new(), 0, 0);
-            let mut senders = SenderRuns::default();
-            for _ in 0..STRETCHES_MAX {
+            let (mut senders, began) = (SenderRuns::default(), Instant::now());
+            for stretches in 0.. {
                 if self.left.is_empty() || records.len() >= limit || bytes >= bytes_max {
                     break;
+                }
+                if stretches >= STRETCHES_MAX {
+                    if reads_all || began.elapsed() >= PAGE_TIME_MAX {
+                        break;
+                    }
+                    // Unsealed records are read on this thread.
+                    tokio::task::yield_now().await;
                 }
                 let (mut more, of_more) = match self.read().await {
                     // The records before a removed one are served first.
                     Err(problem) if problem.status() == StatusCode::GONE && !records.is_empty() => break,
                     read => read.inspect_err(|_| self.left.start = start)?,
                 };
+                if !reads_all
+                    && let Some(last) = last_of_page(&more, limit - records.len(), bytes_max - bytes)
+                {
+                    self.left.start = more[last].seq.plus(1);
+                    more.truncate(last + 1);
+                }
                 if let Some(beyond) = more.get(limit - records.len()) {
                     self.left.start = beyond.seq;
                     more.truncate(limit - records.len());

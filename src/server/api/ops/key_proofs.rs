@@ -29,7 +29,7 @@ pub(crate) async fn prove_key(
     consistency: Consistency,
 ) -> Result<(KeyProof, Reservation), Problem> {
     let proofs = &app.backend.live()?.key_proofs;
-    if super::retention::expired_before(app, None).await > Seq(0) {
+    if super::retention::expired_before(app, &base::access::Scope::Open, None).await > Seq(0) {
         return Err(Problem::new(
             Code::Conflict,
             "this ledger gives no key proofs: events have expired, so no monitor can check its key map",

@@ -34,10 +34,14 @@ pub async fn state(app: &App) -> Option<Arc<Retention>> {
     app.backend.live().ok().filter(|_| is_in_use(app))?.retainer.state().await.ok()
 }
 
-/// The position behind the expired events of one stream, or of all.
-pub async fn expired_before(app: &App, stream: Option<&StreamName>) -> Seq {
+/// The position behind the expired events of one stream, or of all that the caller may read.
+pub async fn expired_before(app: &App, scope: &Scope, stream: Option<&StreamName>) -> Seq {
     let Some(state) = state(app).await else { return Seq(0) };
-    Seq(stream.map_or_else(|| state.expired.end(), |stream| state.expired.of(stream.as_str()).before))
+    if let Some(stream) = stream {
+        return Seq(state.expired.of(stream.as_str()).before);
+    }
+    let own = state.expired.0.iter().filter(|(pattern, _)| scope.reads_some_of(pattern));
+    Seq(own.map(|(_, horizon)| horizon.before).max().unwrap_or(0))
 }
 
 /// The marks for records that were read in this way.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use base::{
-    access::{Act, Scope},
+    access::Scope,
     audit::{AuditEvent, Event},
 };
 use engine::read::Consistency;
@@ -24,19 +24,10 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The settings that can count for a stream which the caller may read.
 pub async fn readable(app: &App, scope: &Scope, consistency: Consistency) -> Result<SettingsTable> {
-    let mut table = Arc::unwrap_or_clone(all(app, scope, consistency).await?.0);
-    table.0.retain(|pattern, _| may_read(scope, pattern));
-    Ok(table)
+    Ok(Arc::unwrap_or_clone(with_position(app, scope, consistency).await?.0))
 }
 
-pub fn may_read(scope: &Scope, pattern: &str) -> bool {
-    match (pattern.strip_suffix('*'), scope) {
-        (Some(prefix), Scope::Of(identity)) => identity.grants.allow_some_below(Act::Read, prefix.as_bytes()),
-        _ => scope.allows(Act::Read, format!("{pattern}/").as_bytes()),
-    }
-}
-
-async fn all(
+async fn with_position(
     app: &App,
     scope: &Scope,
     consistency: Consistency,
@@ -87,7 +78,8 @@ async fn try_change(
     pattern: &str,
     settings: Option<StreamSettings>,
 ) -> Result<Seq> {
-    let (table, before) = all(app, scope, Consistency::Linearizable).await?;
+    // Only an admin of the whole ledger comes here, and so gets the whole table.
+    let (table, before) = with_position(app, scope, Consistency::Linearizable).await?;
     let (mut table, live) = (Arc::unwrap_or_clone(table), app.backend.live()?);
     if !live.has_level(LEVEL_STREAM_SETTINGS) {
         let why = format!(

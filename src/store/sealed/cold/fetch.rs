@@ -14,7 +14,7 @@
 //! A request that stands still is made once more beside it, because a store that has lost track of one answers the next.
 //! Downloads go on when the reader who wanted them has gone. Bounded are their number, the memory of all that is on its
 //! way or pinned (`pins`), and how long a reader waits; while the archive is away (`breaker`), readers are told so at
-//! once, also where another request than theirs found it out.
+//! once, also where another request than theirs found it out. One key gets only a part of the slots and of that memory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,10 +29,15 @@ use std::{
 
 use base::{
     memory::Limit,
+    quota::{Claim, Holder, Quota, Resource},
     runtime::{Tasks, without_blocking_others},
 };
 use bytes::Bytes;
-use futures_util::future::{Either, select};
+use futures_util::{
+    StreamExt,
+    future::{Either, select},
+    stream::FuturesUnordered,
+};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Lost, Result},
@@ -40,7 +45,7 @@ use proof::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, watch},
+    sync::watch,
     task::JoinSet,
     time::{Instant, timeout},
 };
@@ -88,15 +93,15 @@ pub type ColdStore = Result<Arc<dyn Store>, StoreError>;
 
 /// Downloads blocks that are only in the archive. Cheap to clone.
 #[derive(Clone)]
-pub struct RemoteBlocks(Arc<Inner>);
+pub struct RemoteBlocks(Arc<Inner>, Holder);
 
 struct Inner {
     sealed: Arc<Sealed>,
     store: ColdStore,
     runtime: Handle,
-    slots: Semaphore,
+    slots: Quota,
     /// For [`RemoteBlocks::fetch_range`], so that many searches do not keep blocks waiting.
-    range_slots: Semaphore,
+    range_slots: Quota,
     range_timed_out_at: Mutex<Option<Instant>>,
     memory: Memory,
     state: Mutex<State>,
@@ -108,10 +113,27 @@ struct Inner {
 
 #[derive(Default)]
 struct State {
-    under_way: BTreeMap<ColdBlock, watch::Receiver<Outcome>>,
+    under_way: BTreeMap<ColdBlock, UnderWay>,
     tasks: JoinSet<Option<()>>,
     watch: Tasks,
     is_stopped: bool,
+}
+
+/// A download that runs, or waits for a slot.
+#[derive(Clone)]
+struct UnderWay {
+    outcome: watch::Receiver<Outcome>,
+    /// Who waits for it. It takes the first slot that any of them gets, so nobody waits in another key's queue.
+    wanted_by: watch::Sender<Vec<Holder>>,
+}
+
+impl UnderWay {
+    fn join(&self, holder: Holder) -> watch::Receiver<Outcome> {
+        if !self.wanted_by.borrow().contains(&holder) {
+            self.wanted_by.send_modify(|holders| holders.push(holder));
+        }
+        self.outcome.clone()
+    }
 }
 
 /// What a download has come to; none while it runs.
@@ -152,12 +174,12 @@ impl RemoteBlocks {
     #[must_use]
     pub fn within(limit: Limit, sealed: Arc<Sealed>, store: ColdStore) -> Self {
         let (downloads, downloaded_bytes, errors) = Default::default();
-        Self(Arc::new(Inner {
+        let inner = Arc::new(Inner {
             sealed,
             store,
             runtime: Handle::current(),
-            slots: Semaphore::new(limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
-            range_slots: Semaphore::new(2 * limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
+            slots: Quota::new(Resource::Downloads, limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
+            range_slots: Quota::new(Resource::Downloads, 2 * limit.scale(DOWNLOADS_MAX, DOWNLOADS_MIN)),
             range_timed_out_at: Mutex::default(),
             memory: Memory::new(limit.scale(MEMORY_BYTES_MAX, 2 * FETCH_BYTES_MAX)),
             state: Mutex::default(),
@@ -165,7 +187,14 @@ impl RemoteBlocks {
             downloaded_bytes,
             errors,
             breaker: Mutex::default(),
-        }))
+        });
+        Self(inner, Holder::UNLIMITED)
+    }
+
+    /// The same downloads, within one holder's part.
+    #[must_use]
+    pub fn held_by(self, holder: Holder) -> Self {
+        Self(self.0, holder)
     }
 
     /// Reports a download that panics to `tasks`.
@@ -190,6 +219,12 @@ impl RemoteBlocks {
     pub fn trouble(&self) -> Option<(Instant, Failure, String)> {
         let breaker = self.0.breaker.lock();
         breaker.last().map(|Failed { at, failure, describe, .. }| (*at, *failure, describe.clone()))
+    }
+
+    /// Whether the archive is away, or the last download has failed.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.0.away().is_some() || self.0.breaker.lock().last().is_some()
     }
 
     /// Ends what is under way.
@@ -231,9 +266,10 @@ impl RemoteBlocks {
             );
             error.retry_after(REST)
         };
-        let (wanted, room) = timeout(patience, self.0.make_room(pins, blocks)).await.map_err(|_| {
-            late(Code::Overloaded, "other reads use the node's memory for blocks from the archive: retry")
-        })??;
+        let (wanted, room) =
+            timeout(patience, self.0.make_room(self.1, pins, blocks)).await.map_err(|_| {
+                late(Code::Overloaded, "other reads use the node's memory for blocks from the archive: retry")
+            })??;
         let waiting = self.start_downloads(wanted, room, pins)?;
         let all = async {
             for (wanted, mut outcome) in waiting {
@@ -260,7 +296,7 @@ impl RemoteBlocks {
     pub async fn fetch_range(&self, name: &Name, range: Range<u64>) -> Option<Bytes> {
         let queued_at = Instant::now();
         // A wait for a slot has no deadline, since a scan would cost more. One request that times out ends all waits.
-        let _slot = self.0.range_slots.acquire().await.ok()?;
+        let _slot = self.0.range_slots.take(self.1, 1).await;
         let is_away = self.0.away().is_some() || *self.0.range_timed_out_at.lock() > Some(queued_at);
         let store = self.0.store.as_ref().ok().filter(|_| !is_away)?;
         let read = timeout(PATIENCE, read_soon(&**store, name, &range)).await;
@@ -288,9 +324,10 @@ impl RemoteBlocks {
         for block in wanted {
             if let Some(block) = sealed.cold().held(block) {
                 pins.blocks.push(block);
-            } else if let Some(outcome) = state.under_way.get(&block).filter(|outcome| is_under_way(outcome))
+            } else if let Some(download) =
+                state.under_way.get(&block).filter(|download| is_under_way(&download.outcome))
             {
-                waiting.push((vec![block], outcome.clone()));
+                waiting.push((vec![block], download.join(self.1)));
             } else {
                 extend(&mut runs, sealed, block, !pins.bypasses_cache);
             }
@@ -298,14 +335,18 @@ impl RemoteBlocks {
         for run in runs {
             let store = store.as_ref().map_err(|error| self.0.cannot(&run, error.clone().into(), false))?;
             let (tell, outcome) = watch::channel(None);
+            let (wanted_by, holders) = watch::channel(vec![self.1]);
+            let under_way = UnderWay { outcome, wanted_by };
             for block in &run.blocks {
-                state.under_way.insert(*block, outcome.clone());
+                state.under_way.insert(*block, under_way.clone());
             }
-            waiting.push((run.blocks.clone(), outcome));
+            waiting.push((run.blocks.clone(), under_way.outcome));
             let memory = room.split(run.blocks.iter().map(|block| self.0.memory_of(*block)).sum());
             let (inner, store) = (self.0.clone(), store.clone());
             let download = async move {
+                let slot = inner.slot(holders).await;
                 let result = inner.download(&*store, &run, memory).await;
+                drop(slot);
                 let mut state = inner.state.lock();
                 run.blocks.iter().for_each(|block| drop(state.under_way.remove(block)));
                 drop(state);
@@ -386,6 +427,7 @@ impl Inner {
     /// Chooses the blocks of one fetch, and waits for their memory.
     async fn make_room(
         &self,
+        holder: Holder,
         pins: &mut PinnedBlocks,
         blocks: &[ColdBlock],
     ) -> Result<(BTreeSet<ColdBlock>, Room)> {
@@ -404,16 +446,30 @@ impl Inner {
             bytes += more;
             new_bytes += if cache.held(block).is_some() { 0 } else { more };
         }
-        if let Some(room) = self.memory.try_reserve(pins, new_bytes)? {
+        if let Some(room) = self.memory.try_reserve(holder, pins, new_bytes)? {
             return Ok((wanted, room));
         }
         let released = pins.release();
         bytes += released.iter().map(|block| self.memory_of(*block)).sum::<usize>();
-        let room = self.memory.reserve(pins, bytes).await;
+        let room = self.memory.reserve(holder, pins, bytes).await;
         // Other readers may have fetched some meanwhile.
         wanted.retain(|block| !cache.has(*block));
         wanted.extend(released);
         Ok((wanted, room))
+    }
+
+    /// Waits for a slot of any of the holders, who may become more meanwhile.
+    async fn slot(&self, mut holders: watch::Receiver<Vec<Holder>>) -> Claim {
+        let mut claims = FuturesUnordered::new();
+        loop {
+            let new = holders.borrow_and_update()[claims.len()..].to_vec();
+            claims.extend(new.into_iter().map(|holder| self.slots.take(holder, 1)));
+            tokio::select! {
+                biased;
+                Some(claim) = claims.next() => return claim,
+                Ok(()) = holders.changed() => {}
+            }
+        }
     }
 
     async fn download(
@@ -422,7 +478,6 @@ impl Inner {
         run: &Run,
         memory: Arc<dyn Send + Sync>,
     ) -> Result<Downloaded> {
-        let _slot = self.slots.acquire().await.map_err(|_| given_up())?;
         let refused = self.breaker.lock().refuse(Instant::now());
         if let Some(why) = refused {
             return Err(Error::new(Code::Unavailable, self.describe(run, &why)).retry_after(REST));

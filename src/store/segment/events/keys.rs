@@ -30,6 +30,16 @@ impl Segment {
         let part = self.stream_numbered(run.stream)?.ok_or_else(|| self.no_block())?;
         Ok((part.prefix == key[..key.len() - SEQ_DIGITS]).then_some(seq))
     }
+
+    /// The key of the record at a position, if that is a keyless event. A stub knows it without the archive.
+    ///
+    /// # Errors
+    /// As [`Segment::subtrees`].
+    pub fn key_of_keyless(&self, seq: Seq) -> Result<Option<Vec<u8>>> {
+        let (number, mut kept) = (self.number_of(seq)?, KeptBlocks::default());
+        let run = kept.first_run(self, &(number..number + 1))?;
+        Ok(if run.is_keyed() { None } else { Some(key_of(kept.prefix(self, run.stream)?, seq)) })
+    }
 }
 
 /// The keys of a segment's keyless events, in order. Ends after its first error.
