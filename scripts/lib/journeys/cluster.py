@@ -51,6 +51,8 @@ class Run:
     bounds: Bounds
     samples: Sequence[str]
     is_short: bool
+    # Matches the names of the floods to play.
+    floods: re.Pattern[str]
 
 
 @dataclass(frozen=True)
@@ -135,6 +137,11 @@ class Member:
                 self._peak_mib = max(self._peak_mib, int(kib) >> 10)
         return self._peak_mib
 
+    def reset_peak(self) -> None:
+        """Have `peak_mib` begin again at what is resident now."""
+        Path(f"/proc/{self.process.pid}/clear_refs").write_text("5")
+        self._peak_mib = 0
+
     def cores_used(self, secs: float) -> float:
         """Measure its CPU time over the next seconds."""
 
@@ -184,14 +191,15 @@ class Cluster:
         disk_mib: int | None = None,
         has_slow_disks: bool = False,
         has_wrong_clocks: bool = False,
+        is_on_loopback: bool = False,
     ) -> None:
-        """The last two give each member a `slow_disk` and a `clock`, which are sound until they are set.
+        """Two flags give each member a `slow_disk` and a `clock`, which are sound until they are set.
 
         The archive is in the bucket, unless the settings have `storage.archive_dir`.
         """
         self.run, home = run, run.home
         self.has_slow_disks, self.has_wrong_clocks = has_slow_disks, has_wrong_clocks
-        self.network, self.processes = Network(run.stack), Processes(home)
+        self.network, self.processes = Network(run.stack, is_on_loopback), Processes(home)
         self.bucket = Bucket(run.stack, self.network.own_address)
         self.ca, self.keys_file = home / "certs/ca.pem", home / "keys.json"
         self._prepare("certs", "init", "certs", "--host", ",".join(f"{CLIENTS}.{n + 1}" for n in range(MEMBERS_MAX)))
@@ -254,10 +262,10 @@ class Cluster:
                 return subprocess.CompletedProcess(command, -1, "", f"no end within {patience:g} s")
         return subprocess.CompletedProcess(command, process.returncode, printed.decode(), said.decode())
 
-    def create_key(self, tenant: str) -> Key:
+    def create_key(self, tenant: str, grants: str = "") -> Key:
         """Make a key for the streams whose names begin with the tenant's. `ann` is a customer, without `proofs`."""
         reads = f"evidence@{tenant}-" if tenant == "ann" else f"read-only@{tenant}-+proofs"
-        request = json.dumps({"name": tenant, "grants": f"append@{tenant}-+{reads}"}).encode()
+        request = json.dumps({"name": tenant, "grants": grants or f"append@{tenant}-+{reads}"}).encode()
         made = self.leader().door().call("/api/v1/access/keys", request, {"Content-Type": "application/json"}).json()
         key = Key(made["key"], f"{tenant}#{made['id']}")
         doors = [member.door(key) for member in self.members]

@@ -64,17 +64,18 @@ def token_bucket(bytes_per_sec: int) -> str:
 class Network:
     """One bridge between this process and the members, and another among them. Without namespaces, loopback."""
 
-    def __init__(self, stack: ExitStack) -> None:
-        self._stack, self.own_address = stack, f"{CLIENTS}.254" if IS_ISOLATED else "127.0.0.1"
+    def __init__(self, stack: ExitStack, is_loopback: bool = False) -> None:
+        self._has_bridges = IS_ISOLATED and not is_loopback
+        self._stack, self.own_address = stack, f"{CLIENTS}.254" if self._has_bridges else "127.0.0.1"
         self._launchers: dict[int, tuple[str, ...]] = {}
-        if IS_ISOLATED:
+        if self._has_bridges:
             # A bridge without an address of its own takes that of a port, and changes it as ports come.
             ip("link add name clients address 02:00:00:00:00:01 up type bridge", "link add name members up type bridge")
             stack.callback(ip, "link del clients", "link del members")
             ip(f"addr add {self.own_address}/24 dev clients")
 
     def add_host(self, number: int) -> Host:
-        if not IS_ISOLATED:
+        if not self._has_bridges:
             return Host()
         # The namespace lasts until the input of this process is closed.
         command = ["unshare", "-n", "sh", "-c", "echo && exec cat"]

@@ -11,6 +11,7 @@ from journeys.scenes import (
     archive,
     bulk,
     cut_off,
+    floods,
     losses,
     queries,
     removal_faults,
@@ -18,6 +19,7 @@ from journeys.scenes import (
     retention,
     scrub,
     slow,
+    tenants,
     volume,
 )
 
@@ -45,6 +47,10 @@ SCENES = {
     "C2": Scene(losses.stay_local, "a lost block or object costs no other stream anything", is_in_short=True),
     "C3": Scene(scrub.cannot_tell, "a store that refuses, throttles or hides an object is not called damaged"),
     "C7": Scene(losses.idle_streams, "thousands of idle streams delay no other stream's digests"),
+    "E1": Scene(tenants.learns_nothing, "statistics, times and erasures tell nothing of others", is_in_short=True),
+    "E2": Scene(tenants.many_counts, "400 counts of 11,000 steps stay within the memory limit", is_in_short=True),
+    "E3": Scene(tenants.slow_downloads, "two slow downloads block nobody else's reads"),
+    "E4": Scene(tenants.invented_names, "invented names of streams do not switch the audit off", is_in_short=True),
     "R1": Scene(retention.remove_and_prove, "expiry, a hold and an erasure, with a member away", is_in_short=True),
     "R2": Scene(retention.kill_at_each_step, "an erasure is completed after kill -9 at each step", is_in_short=True),
     "R3": Scene(removal_faults.hold_outlives_volume, "a hold outlives the loss of the volume", is_in_short=True),
@@ -63,5 +69,6 @@ SCENES = {
     "S3": Scene(partial(slow.overload, size=3), "so do the slow disks of three members", has_slow_parts=True),
     "S4": Scene(slow.ready_means_answering, "a member far behind is not ready, nor relied on", has_slow_parts=True),
     "bulk": Scene(bulk.survive_faults, "bulk loads outlive a full disk and a kill of all", needs_namespaces=True),
+    "floods": Scene(floods.each_route, "one key floods each route, and another is served", is_in_short=True),
     "costs": Scene(archive.costs, "the requests to the bucket for an id, a histogram and a new member"),
 }
