@@ -9,6 +9,7 @@
 
 mod expired;
 mod heads;
+mod last_entry;
 mod source;
 mod state;
 
@@ -34,6 +35,7 @@ use proof::proof::{
     key::VerifierKey,
     leaf::Leaf,
     note::Note,
+    stream::check::Place,
     tile::{TILE_WIDTH, Tile, TilePath},
 };
 use proof::retention::Excused;
@@ -320,16 +322,19 @@ impl Monitor<'_> {
             true => Some(Heads::open(self, held.take(), &path, now).await?),
             false => None,
         };
+        let mut last = last_entry::load(&self.env, &path, &edge);
         while has_entries && edge.size() < now.size() {
             let (entries, hits) = match self.check_stretch(now, &mut tiles, &mut edge).await {
                 // A key map needs every leaf.
                 Err(trouble) if is_removed(&trouble) && !self.args.key_map => {
-                    let (hits, excused) = Box::pin(self.pass_expired(now, &mut edge)).await?;
+                    let (hits, excused) = Box::pin(self.pass_expired(now, &mut edge, &mut last)).await?;
                     seen.excused.merge(excused);
                     (Vec::new(), hits)
                 }
                 entries => {
                     let entries = entries?;
+                    let leaf = entries.last().and_then(|(_, entry)| Leaf::decode(entry).ok());
+                    last = leaf.as_ref().map(Place::of);
                     let hits = entries.iter().flat_map(|(index, entry)| self.hits(*index, entry)).collect();
                     (entries, hits)
                 }
@@ -342,6 +347,7 @@ impl Monitor<'_> {
                 &*self.env.rng,
                 &path,
             )?;
+            last.map_or(Ok(()), |last| last_entry::store(&self.env, &path, &edge, last))?;
             if let Some(heads) = &mut heads {
                 heads.follow(self, now, &mut tiles, &entries, edge.size()).await?;
             }

@@ -19,7 +19,7 @@ use proof::{
     types::Seq,
 };
 use serde::de::DeserializeOwned;
-use verify::Distrust;
+use verify::{Distrust, expired::Mismatch};
 
 pub(super) use self::spans::SPAN_POSITIONS;
 use self::versions::Found;
@@ -33,6 +33,17 @@ pub(super) enum Unexcused {
     Refused(ClientError),
     /// What the server gives does not cover them. An honest one may have removed them after it signed the checkpoint.
     Uncovered(String),
+    /// What the ledger has signed rules an excuse out, also for later runs.
+    Uncountable(String),
+}
+
+impl From<Mismatch> for Unexcused {
+    fn from(mismatch: Mismatch) -> Self {
+        match mismatch {
+            Mismatch::Count(why) => Self::Uncovered(why),
+            Mismatch::Lasting(why) => Self::Uncountable(why),
+        }
+    }
 }
 
 impl From<Distrust> for Unexcused {
@@ -66,6 +77,7 @@ impl fmt::Display for Unexcused {
                     _ => Ok(()),
                 }
             }
+            Self::Uncountable(why) => f.write_str(why),
             Self::Uncovered(why) => {
                 write!(f, "{why}. If retention was at work meanwhile, the next run will tell")
             }

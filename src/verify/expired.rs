@@ -7,10 +7,11 @@
 //! ```
 //!
 //! Every counted event is either shown or missing. So if the missing positions are no more than the counted events that are not shown,
-//! none of them is anything else. Whether those events could expire is for [`RemovalCheck`] to say.
+//! none of them is anything else. Whether those events could expire is for [`RemovalCheck`] to say. It goes by the time in their last
+//! link, so no record before that may be later.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::{Range, RangeInclusive},
 };
 
@@ -25,11 +26,16 @@ use proof::{
     },
     retention::RemovalCheck,
     stream_name::{StreamName, seq_digits},
-    types::Op,
+    time::Iso,
+    types::{Op, TimestampMs},
 };
 use serde::{Deserialize, Deserializer, de};
 
 use super::{Distrust, answers::leaf};
+
+/// What every verdict takes on trust if it counts missing records as expired events.
+pub const DIGESTS_ARE_TRUE: &str =
+    "that the operator's digests are true; with a false one, another record can pass for an expired event";
 
 /// `GET /api/v1/proofs/leaves?from=&to=`
 #[derive(Debug, Deserialize)]
@@ -142,12 +148,21 @@ impl LinkedPiece {
 /// A stream's events in a span, up to its last expired one.
 #[derive(Debug)]
 struct Counted {
-    /// Where the digests count them.
+    /// Where the digests count them. It begins behind the piece before, which may end before the span.
     positions: RangeInclusive<u64>,
     last: Place,
     /// The newer of the two digests.
     digest: Place,
     not_shown: u64,
+}
+
+/// Why the missing positions of a span may be something else than expired events.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// The numbers differ, as they also do if events expire meanwhile.
+    Count(String),
+    /// What the ledger has signed rules a count out.
+    Lasting(String),
 }
 
 /// Compares the missing positions of a span with the events that digests count there.
@@ -158,13 +173,31 @@ pub struct Span {
     positions: Range<u64>,
     streams: BTreeMap<StreamName, Counted>,
     missing: u64,
+    /// The time and position of each stream's last counted event, until a later record is shown.
+    ends: BTreeSet<(TimestampMs, u64)>,
+    /// The last record that was shown, here or before.
+    last_shown: Option<Place>,
+    /// The position of each stream's last event that was shown with its key, here or before.
+    last_events: BTreeMap<StreamName, u64>,
+    /// A stream whose digests begin anew in the span, and where.
+    restarted: Option<(StreamName, u64)>,
+    contradiction: Option<String>,
 }
 
 impl Span {
-    /// The caller proves that a segment begins at the first position. Otherwise a piece could bring events from before the span.
+    /// A segment has to begin at the first position, or a piece could bring events from before the span. [`Span::follow`] checks that.
     #[must_use]
     pub const fn new(positions: Range<u64>) -> Self {
-        Self { positions, streams: BTreeMap::new(), missing: 0 }
+        Self {
+            positions,
+            streams: BTreeMap::new(),
+            missing: 0,
+            ends: BTreeSet::new(),
+            last_shown: None,
+            last_events: BTreeMap::new(),
+            restarted: None,
+            contradiction: None,
+        }
     }
 
     /// Its positions.
@@ -197,9 +230,13 @@ impl Span {
         };
         let ((first_link, start), (last_link, last_start)) = (open(first)?, open(last)?);
         let is_within = |link: &StreamLink| self.positions.contains(&link.last_seq);
-        if start == last_start && is_within(&first_link) && is_within(&last_link) {
+        if start != last_start {
+            self.restarted = Some((stream.clone(), last_start));
+        } else if is_within(&first_link) && is_within(&last_link) {
+            let behind = first.before.map_or(0, |link| link.last_seq.saturating_add(1));
+            self.ends.insert((last_link.last_ms, last_link.last_seq));
             let counted = Counted {
-                positions: start..=last_link.last_seq,
+                positions: start.max(behind.min(self.positions.start))..=last_link.last_seq,
                 last: Place { seq: last_link.last_seq, ms: last_link.last_ms },
                 digest: Place::of(if first.leaf.seq < last.leaf.seq { &last.leaf } else { &first.leaf }),
                 not_shown: last_link.count.saturating_sub(first.before.map_or(0, |link| link.count)),
@@ -207,6 +244,44 @@ impl Span {
             self.streams.insert(stream.clone(), counted);
         }
         Ok(())
+    }
+
+    /// Goes on from the span before, all of whose records were [added with their keys](Self::add_record).
+    pub fn follow(&mut self, earlier: Self) {
+        let overlap = self.streams.iter().find_map(|(stream, counted)| {
+            let seq = earlier.last_events.get(stream).filter(|seq| counted.positions.contains(seq))?;
+            Some(format!(
+                "a horizon lies at position {}, where no segment ends: the event of {stream} at {seq} is counted behind it",
+                self.positions.start
+            ))
+        });
+        self.contradiction = self.contradiction.take().or(overlap);
+        self.last_events = earlier.last_events;
+        if let Some(last) = earlier.last_shown {
+            self.add_earlier(last);
+        }
+    }
+
+    /// Adds the time of a record that the caller has seen before. It may be in the span, and missing by now.
+    pub fn add_earlier(&mut self, Place { seq, ms }: Place) {
+        if let Some((last_ms, last)) = self.ends.range(..(ms, 0)).find(|(_, last)| seq <= *last) {
+            self.contradiction.get_or_insert_with(|| {
+                format!(
+                    "a digest dates the event at position {last} at {}, although record {seq} is of {}",
+                    Iso(*last_ms),
+                    Iso(ms)
+                )
+            });
+        }
+        self.last_shown = Some(Place { seq, ms });
+    }
+
+    fn add_time(&mut self, leaf: &Leaf) {
+        self.add_earlier(Place::of(leaf));
+        // Those lie behind, or have been objected to.
+        while self.ends.first().is_some_and(|(ms, _)| *ms < leaf.timestamp_ms) {
+            self.ends.pop_first();
+        }
     }
 
     /// Tells `check` which events need a policy. Their number is known only at the end: see [`Span::missing`].
@@ -226,16 +301,20 @@ impl Span {
     pub fn add_record(&mut self, leaf: &Leaf, key: &[u8]) {
         let stream =
             StreamName::of_key(key).filter(|stream| leaf.op == Op::Put && stream.has_event(key, leaf.seq));
-        if let Some(counted) = stream.and_then(|stream| self.streams.get_mut(&stream))
+        self.add_time(leaf);
+        let Some(stream) = stream else { return };
+        if let Some(counted) = self.streams.get_mut(&stream)
             && counted.positions.contains(&leaf.seq.0)
         {
             counted.not_shown = counted.not_shown.saturating_sub(1);
         }
+        self.last_events.insert(stream, leaf.seq.0);
     }
 
     /// Adds a record by its leaf alone. That takes a hash for each stream: a server that has kept an expired event could otherwise
     /// show that, and hide another record in its place.
     pub fn add_leaf(&mut self, leaf: &Leaf) {
+        self.add_time(leaf);
         let (digits, mut key) = (seq_digits(leaf.seq), Vec::new());
         let is_of = |(stream, counted): &(&StreamName, &mut Counted)| {
             key.clear();
@@ -250,13 +329,21 @@ impl Span {
 
     /// Why the missing positions may be something else than the counted events.
     #[must_use]
-    pub fn mismatch(&self) -> Option<String> {
+    pub fn mismatch(&self) -> Option<Mismatch> {
         let expected = self.streams.values().fold(0u64, |sum, counted| sum.saturating_add(counted.not_shown));
         let (Range { start, end }, missing) = (&self.positions, self.missing);
-        (missing != expected).then(|| {
-            format!(
-                "{missing} records from position {start} to {end} are missing, and digests account for {expected} expired events there"
-            )
+        if missing == expected {
+            return self.contradiction.clone().filter(|_| missing > 0).map(Mismatch::Lasting);
+        }
+        let counts = format!(
+            "{missing} records from position {start} to {end} are missing, and digests account for {expected} expired events there"
+        );
+        Some(match &self.restarted {
+            None => Mismatch::Count(counts),
+            Some((stream, at)) => Mismatch::Lasting(format!(
+                "{counts}. The digests of {stream} begin anew at position {at}, as they do behind lost events, so no run can count its \
+                 events there. Only a backup from before they expired shows what they were"
+            )),
         })
     }
 }
@@ -360,6 +447,76 @@ mod tests {
             forge(&mut forged);
             assert!(log.accounts(5..10, [forged, log.piece(1)], &[7]).is_err(), "forgery {number}");
         }
+    }
+
+    impl Log {
+        /// A span with the events of this piece alone.
+        fn span(&self, positions: Range<u64>, number: usize) -> Span {
+            let checkpoint = Checkpoint::new("log", 11, root(&self.tree, 11).unwrap()).unwrap();
+            let expired =
+                ExpiredStream { stream: logs(), first: self.piece(number), last: self.piece(number) };
+            let mut span = Span::new(positions);
+            span.add_stream(&expired, &checkpoint).unwrap();
+            span
+        }
+    }
+
+    #[track_caller]
+    fn assert_lasting(span: &Span, part: &str) {
+        let found = span.mismatch();
+        assert!(matches!(&found, Some(Mismatch::Lasting(why)) if why.contains(part)), "{found:?}");
+    }
+
+    #[test]
+    fn no_expired_event_is_older_than_a_record_before_it() {
+        let log = Log::new();
+        let judge = |seen: Place, shown_ms| {
+            let mut span = log.span(5..10, 1);
+            span.add_earlier(seen);
+            span.add_leaf(&Leaf { timestamp_ms: shown_ms, ..log.leaves[7] });
+            span.add_gap(4);
+            span
+        };
+        assert_eq!(judge(Place { seq: 4, ms: 9 }, 9).mismatch(), None);
+        assert_eq!(judge(Place { seq: 10, ms: 10 }, 7).mismatch(), None);
+        assert_lasting(&judge(Place { seq: 4, ms: 4 }, 10), "although record 7");
+        assert_lasting(&judge(Place { seq: 4, ms: 10 }, 7), "although record 4");
+    }
+
+    #[test]
+    fn an_event_before_a_horizon_does_not_pay_for_a_record_behind_it() {
+        let log = Log::new();
+        let behind = |horizon: u64| {
+            let (mut earlier, mut span) = (Span::new(0..horizon), log.span(horizon..10, 1));
+            earlier.add_record(&log.leaves[horizon as usize - 1], &logs().key(Seq(horizon - 1)));
+            span.follow(earlier);
+            span.add_gap(4);
+            span
+        };
+        assert_eq!(behind(5).mismatch(), None);
+        assert_lasting(&behind(6), "where no segment ends");
+    }
+
+    #[test]
+    fn digests_that_begin_anew_are_named_as_the_reason() {
+        let mut log = Log::new();
+        let mut digest = Digest::decode(log.digest.as_bytes()).unwrap();
+        digest.start = 5;
+        log.leaves.push(Leaf::of(Op::Put, Seq(11), 11, &digest.key(), digest.encode().as_bytes()));
+        log.tree = log.leaves.iter().map(Leaf::hash).collect();
+        let siblings = |seq| inclusion_proof(&log.tree, seq, 12).unwrap();
+        let first = LinkedPiece { siblings: siblings(10), ..log.piece(0) };
+        let last = LinkedPiece {
+            digest: digest.encode(),
+            leaf: log.leaves[11],
+            siblings: siblings(11),
+            ..log.piece(1)
+        };
+        let checkpoint = Checkpoint::new("log", 12, root(&log.tree, 12).unwrap()).unwrap();
+        let mut span = Span::new(0..10);
+        span.add_stream(&ExpiredStream { stream: logs(), first, last }, &checkpoint).unwrap();
+        span.add_gap(8);
+        assert_lasting(&span, "begin anew at position 5");
     }
 
     #[test]

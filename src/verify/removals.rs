@@ -21,7 +21,7 @@ use proof::{
 use store::segment::Segment;
 
 use self::pieces::{Piece, Pieces};
-use super::{CheckedNote, Note, digests::found::records_below};
+use super::{CheckedNote, Note, digests::found::records_below, expired::DIGESTS_ARE_TRUE};
 
 const ONLY_IN_ARCHIVE: &str = "cannot tell whether all removals were lawful: their records are only in the archive. Run scribe verify --archive";
 
@@ -71,6 +71,7 @@ impl Removed {
         };
         let unproven = |why| format!("cannot tell whether the removals were lawful: {why}. {advice}");
         excused.doubt = self.doubt.clone().or_else(|| excused.doubt.as_ref().map(unproven));
+        excused.unchecked.extend((excused.expired_records > 0).then(|| DIGESTS_ARE_TRUE.to_owned()));
         excused
     }
 }

@@ -24,7 +24,7 @@ use tokio::time::sleep;
 use verify::Plan;
 
 use super::{BackupArgs, failed};
-use crate::cli::{Failure, lost, patience::within_rate_limit, verify::keys_named_by};
+use crate::cli::{Failure, bar, lost, patience::within_rate_limit, verify::keys_named_by};
 
 /// Bytes that one request brings.
 const PART_BYTES: u64 = 4 << 20;
@@ -125,6 +125,12 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
         Some(last) => cover(client, &copy, last.id, args, io).await?,
         None => None,
     };
+    if covered.is_none() && rows.iter().any(|row| row.edition > 0) {
+        bar::say(
+            "warning: retention has removed records, and the segments do not name the key of the server's checkpoint. Without \
+             that checkpoint, scribe verify may not accept the removals. Run the backup again with --key",
+        );
+    }
     // What an older version cannot note, or this key may not tell, does not make the copy worse.
     let _ = client.note_backup(done.end_seq).await;
     let lacks = match sealed {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use client::ClientError;
 use proof::proof::{
     Hash, checkpoint::Checkpoint, consistency::verify_consistency, frontier::Frontier,
-    inclusion::verify_inclusion, leaf::Leaf, tile::TILE_WIDTH,
+    inclusion::verify_inclusion, leaf::Leaf, stream::check::Place, tile::TILE_WIDTH,
 };
 use proof::retention::Excused;
 use serde_json::Value as Json;
@@ -94,24 +94,27 @@ impl Monitor<'_> {
     }
 
     /// Moves `edge` from a refused position behind the span around that, if nothing is missing there but lawfully expired events.
-    /// Gives what was watched for among the new entries, and the excuse for the others.
+    /// Gives what was watched for among the new entries, and the excuse for the others. `last` is the last entry that was seen, and moves too.
     pub(super) async fn pass_expired(
         &self,
         now: &Checkpoint,
         edge: &mut Frontier,
+        last: &mut Option<Place>,
     ) -> Result<(Vec<Hit>, Excused), Trouble> {
         let removals = Removals::new(now, async |path: &str| self.source.get(path).await);
         let (from, mut hits, mut kept) = (edge.size(), Vec::new(), 0);
+        let seen = *last;
         // A span may begin before the edge. Its earlier entries count again, but were printed then.
         let look_at = |leaf: &Leaf| {
             if from <= leaf.seq.0 {
                 kept += 1;
+                *last = Some(Place::of(leaf));
                 hits.extend(self.hits(leaf.seq.0, &leaf.encode()));
             }
         };
         let accounted = async {
             let positions = removals.span_around(from, SPAN_POSITIONS).await?;
-            removals.account(positions, &mut { u64::MAX }, look_at).await
+            removals.account(positions, seen, &mut { u64::MAX }, look_at).await
         };
         let accounted = accounted.await.map_err(|why| match why {
             Unexcused::False(why) => why.into(),

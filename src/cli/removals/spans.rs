@@ -5,19 +5,23 @@ use std::ops::Range;
 use bytes::Bytes;
 use client::{ClientError, error::BAD_ANSWER};
 use proof::{
-    proof::{consistency::verify_consistency, frontier::Frontier, leaf::Leaf},
+    proof::{consistency::verify_consistency, frontier::Frontier, leaf::Leaf, stream::check::Place},
     retention::{Excused, RemovalCheck, Retention},
     stream_name::StreamName,
 };
 use verify::{
     ConsistencyAnswer, Distrust,
-    expired::{ExpiredAnswer, LeavesAnswer, Remnant, Span},
+    expired::{DIGESTS_ARE_TRUE, ExpiredAnswer, LeavesAnswer, Remnant, Span},
 };
 
 use super::{Removals, Unexcused, no_expiry};
 
 /// The length that a reader of the whole log wants of a span. Each one costs some requests, and a monitor saves its state only behind one.
 pub(in crate::cli) const SPAN_POSITIONS: u64 = 1 << 20;
+
+/// To check it takes the keys of all earlier events: see [`Span::follow`].
+const HORIZONS_END_SEGMENTS: &str =
+    "that the operator's horizons lie at the ends of segments; scribe verify --url --all checks that";
 
 /// A span in which nothing is missing but expired events.
 pub(in crate::cli) struct Accounted {
@@ -81,14 +85,18 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
     }
 
     /// Reads all leaves at positions that [`Removals::span_around`] gave, and checks that digests and policies cover the rest. What
-    /// `kept` is shown is proven only if this succeeds. It asks for `pages` at most.
+    /// `kept` is shown is proven only if this succeeds. It asks for `pages` at most. `seen` is the last record that the caller knows.
     pub async fn account(
         &self,
         positions: Range<u64>,
+        seen: Option<Place>,
         pages: &mut u64,
         mut kept: impl FnMut(&Leaf),
     ) -> Result<Accounted, Unexcused> {
         let (mut span, end) = (self.open_span(positions.clone(), pages).await?, positions.end);
+        if let Some(seen) = seen {
+            span.add_earlier(seen);
+        }
         let (mut at, mut tree) = (positions.start, None);
         while at < end {
             spend(pages)?;
@@ -123,14 +131,16 @@ impl<G: AsyncFn(&str) -> Result<Bytes, ClientError>> Removals<'_, G> {
             },
         )?;
         if let Some(why) = span.mismatch() {
-            return Err(Unexcused::Uncovered(why));
+            return Err(why.into());
         }
         if span.missing() == 0 {
             return Ok(Accounted { edge, excused: Excused::default() });
         }
         let mut check = RemovalCheck::of_selection();
         span.demand(&mut check);
-        let excused = self.excuse_expired(check, span.streams()).await?;
+        let mut excused = self.excuse_expired(check, span.streams()).await?;
+        excused.unchecked.insert(DIGESTS_ARE_TRUE.to_owned());
+        excused.unchecked.extend((positions.start > 0).then(|| HORIZONS_END_SEGMENTS.to_owned()));
         Ok(Accounted { edge, excused: Excused { expired_records: span.missing(), ..excused } })
     }
 }

@@ -13,7 +13,7 @@ use proof::{
 };
 use verify::{
     Distrust, RecordAnswer,
-    expired::{Remnant, Span},
+    expired::{DIGESTS_ARE_TRUE, Mismatch, Remnant, Span},
 };
 
 use super::server::{Lacking, removals_of};
@@ -69,11 +69,13 @@ struct Reading<'a> {
     expired_before: u64,
     /// The span of the next position, where events have expired.
     span: Option<Span>,
+    /// The span that has ended, until the next one is entered.
+    left: Option<Span>,
     /// The leaves and gaps that were fetched ahead, each with its position.
     remnants: VecDeque<(u64, Remnant)>,
     /// Of the spans that are over: their gaps, and the first that digests do not account for.
     expired: u64,
-    mismatch: Option<String>,
+    mismatch: Option<Mismatch>,
 }
 
 impl<'a> Reading<'a> {
@@ -89,6 +91,7 @@ impl<'a> Reading<'a> {
             erased: 0,
             expired_before: 0,
             span,
+            left: None,
             remnants,
             expired: 0,
             mismatch,
@@ -115,6 +118,7 @@ impl<'a> Reading<'a> {
         if let Some(span) = self.span.take_if(|span| span.positions().end <= self.tree.size()) {
             self.expired += span.missing();
             self.mismatch = self.mismatch.take().or_else(|| span.mismatch());
+            self.left = Some(span);
         }
     }
 
@@ -132,7 +136,10 @@ impl<'a> Reading<'a> {
                 "no retention record shows that a segment begins at {at}"
             ))));
         }
-        let span = Box::pin(removals.open_span(positions, &mut { u64::MAX })).await.map_err(unproven)?;
+        let mut span = Box::pin(removals.open_span(positions, &mut { u64::MAX })).await.map_err(unproven)?;
+        if let Some(left) = self.left.take() {
+            span.follow(left);
+        }
         span.demand(&mut self.removals);
         self.span = Some(span);
         Ok(())
@@ -194,8 +201,11 @@ impl<'a> Reading<'a> {
         let excused = match (self.invalid, self.mismatch) {
             _ if self.erased + self.expired == 0 => Ok(Excused::default()),
             (Some(invalid), _) => Err(Distrust(invalid.message().to_owned()).into()),
-            (None, Some(why)) => Err(Unexcused::Uncovered(why)),
-            (None, None) => judge(self.removals, self.checkpoint),
+            (None, Some(why)) => Err(why.into()),
+            (None, None) => judge(self.removals, self.checkpoint).map(|mut excused| {
+                excused.unchecked.extend((self.expired > 0).then(|| DIGESTS_ARE_TRUE.to_owned()));
+                excused
+            }),
         };
         Lacking::new(excused, self.erased, self.expired)
     }

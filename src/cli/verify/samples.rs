@@ -96,7 +96,7 @@ async fn excuse(
         }
         let mut kept = None;
         let note = |leaf: &Leaf| kept = kept.or(expired.get(&leaf.seq.0).copied());
-        match removals.account(positions.clone(), &mut pages, note).await {
+        match removals.account(positions.clone(), None, &mut pages, note).await {
             Err(Unexcused::Refused(_)) => break,
             accounted => excused.merge(accounted?.excused),
         }

@@ -199,3 +199,16 @@ fn an_excuse_counts_only_if_it_is_signed_not_dated_ahead_and_accepted() {
     assert!(problem(113_000, 413_000, u64::MAX).contains("no checkpoint of a trusted key"));
     assert!(problem(113_001, 412_999, u64::MAX).contains("dated ahead"));
 }
+
+#[test]
+fn a_policy_without_a_position_excuses_nothing_behind_a_gap() {
+    let is_excused = |seq| {
+        let (mut check, (record, mut version)) = (RemovalCheck::of_ledger(), history().swap_remove(3));
+        version.before.policies[0].seq = seq;
+        check.add_expired(&"a".parse().unwrap(), OLD, 3);
+        check.skip_versions();
+        check.add_version(record, &version).unwrap();
+        check.finish().is_ok()
+    };
+    assert!(is_excused(Some(100_000)) && !is_excused(None));
+}

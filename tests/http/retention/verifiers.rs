@@ -176,13 +176,17 @@ fn a_write_among_expired_events_is_found_and_cannot_be_hidden() {
     let said = ask(home, &honest.url(), &monitor("m.json"), 0);
     assert_eq!(hits(&said), doors);
     assert!(
-        said.contains(&format!("except {expired} expired")) && said.contains("keeps logs* for 1 second"),
+        said.contains(&format!("except {expired} expired"))
+            && said.contains("keeps logs* for 1 second")
+            && said.contains("digests are true"),
         "{said}"
     );
     assert!(honest.paths.lock().unwrap().len() < 400, "not a request for each event");
     let said = ask(home, &node.url(), &all, 0);
     assert!(
-        said.contains(&format!("except {expired} expired")) && !said.contains("taken on trust"),
+        said.contains(&format!("except {expired} expired"))
+            && said.matches("taken on trust").count() == 1
+            && said.contains("digests are true"),
         "{said}"
     );
     ask(home, &node.url(), "verify --state v.json --all --accept-removals 0", 3);
@@ -203,6 +207,15 @@ fn a_write_among_expired_events_is_found_and_cannot_be_hidden() {
     node.post("/api/v1/seal", &json!({})).is(200);
     wait_until_done(&node);
     ask(home, &hiding(&node, unseen).url(), &monitor("m.json"), 3);
+    // Had its last entry been later than those events are said to be, it would not pass them.
+    let path = home.join("m.json.last");
+    let honest = std::fs::read(&path).unwrap();
+    let mut later: Value = serde_json::from_slice(&honest).unwrap();
+    later[2] = (later[2].as_u64().unwrap() + 86_400_000).into();
+    std::fs::write(&path, later.to_string()).unwrap();
+    let said = ask(home, &node.url(), &monitor("m.json"), 3);
+    assert!(said.contains("a digest dates the event"), "{said}");
+    std::fs::write(&path, honest).unwrap();
     let said = ask(home, &node.url(), &monitor("m.json"), 0);
     assert!(hits(&said) == [unseen] && said.contains("except 9 expired"), "{said}");
 }

@@ -185,6 +185,7 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
         let headline = said.lines().next().unwrap();
         assert!(headline.ends_with("but 4 events have expired and 1 value is erased"), "{said}");
         says(&said, "keeps app-* for 1 second, with a hold on app-held and no notice");
+        says(&said, "taken on trust: that the operator's digests are true");
         assert_eq!(site.json(&format!("verify {what}"), 3)["policies"][0]["rules"][0]["keep_secs"], 1);
     }
 
@@ -277,4 +278,33 @@ fn a_backup_under_a_key_that_is_newer_than_its_segments_is_not_accused() {
         says(&site.run(command, 3), "Give it with --key");
         site.run(&format!("{command} --key {}", signer.verifier_key()), 0);
     }
+}
+
+#[test]
+fn a_new_signing_key_leaves_the_removals_covered() {
+    let site = Site::new();
+    let node = site.spec("node").start_ready();
+    let seq = send(&node, "audit", 1);
+    site.back_up(&node, "old");
+    erase(&node, seq);
+    node.stop();
+    let signed = || fs::read(site.home().join("node/removals.checkpoint")).unwrap();
+    let before = signed();
+    fs::remove_file(site.home().join("node/signing.key")).unwrap();
+
+    let node = site.spec("node").with(&[("LEDGER_DIGEST_SECS", "3600")]).start_ready();
+    wait_until_gone(&node, seq);
+    let said = site.ask(&node, "backup --no-seal --to unsigned");
+    assert_eq!(
+        said.contains("again with --key"),
+        !site.home().join("unsigned/checkpoint").exists(),
+        "{said}"
+    );
+    site.run("backup --data-dir node --to beside", 0);
+    site.run(&format!("verify beside {ACCEPT}"), 0);
+
+    site.back_up(&node, "new");
+    wait_until("the new key has signed", || signed() != before);
+    node.stop();
+    site.run(&format!("verify node {ACCEPT}"), 0);
 }

@@ -27,6 +27,8 @@ pub(super) struct Member {
     retainer: Retainer,
     rewriter: Rewriter,
     signature: Signature,
+    /// Whether the last try to write it has failed.
+    is_unsigned: bool,
     known: Knowledge,
     /// What the files are brought in line with, and newer records that are not safely stored yet.
     goal: Records,
@@ -43,7 +45,19 @@ impl Member {
     pub fn new(rewriter: Rewriter, signature: Signature) -> Self {
         let (known, goal, next, has_history, log, trouble) = Default::default();
         let (retainer, reported_at) = (rewriter.retainer.clone(), Instant::now());
-        Self { retainer, rewriter, signature, known, goal, next, has_history, log, trouble, reported_at }
+        Self {
+            retainer,
+            rewriter,
+            signature,
+            is_unsigned: false,
+            known,
+            goal,
+            next,
+            has_history,
+            log,
+            trouble,
+            reported_at,
+        }
     }
 
     /// Goes on until its task is ended.
@@ -98,9 +112,11 @@ impl Member {
         purge_retired_log(&node);
         self.follow_records(&newest)?;
         // Nor must this, so it is only tried again at the next look.
-        if let Err(error) = self.signature.cover(&retainer, self.goal.state.last_removal).await {
-            base::debug!(%error, "the checkpoint of a removal was not written");
+        let failure = self.signature.cover(&retainer, self.goal.state.last_removal).await.err();
+        if let Some(error) = failure.as_ref().filter(|_| !self.is_unsigned) {
+            base::warn!(%error, "removals.checkpoint was not written: until it is, scribe verify may need --checkpoint for this directory");
         }
+        self.is_unsigned = failure.is_some();
         if !self.known.leads() && node.consensus.is_leader() && self.goal.state.seq.is_some() {
             self.begin_to_lead(&newest.state).await?;
         }
