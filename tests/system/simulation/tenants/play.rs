@@ -240,6 +240,8 @@ impl Player {
             wrong.extend(
                 made.iter().any(|(_, answer)| !answer.lacks_a_grant()).then(|| "is not refused".to_owned()),
             );
+        } else if call.says("fails") {
+            wrong.extend(made.iter().any(|(_, answer)| answer.is_success()).then(|| "succeeds".to_owned()));
         } else if !call.says("may-fail") {
             wrong.extend(
                 made.iter().all(|(_, answer)| !answer.is_success()).then(|| "never succeeds".to_owned()),

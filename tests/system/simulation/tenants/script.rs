@@ -22,6 +22,7 @@
 //!   > TEXT                   a line of the body; `20> TEXT` is 20 lines, numbered in ${i}
 //!   finds TEXT, lacks TEXT   some answer has this; none has
 //!   refused                  it must be refused to every caller for lack of a grant
+//!   fails                    it must fail for every caller, for any reason
 //!   may-fail                 it need not succeed, and does not count as its route's case
 //!   differs                  the two ledgers must answer differently
 //!   keep NAME POINTER        sets a variable to a header, or to a field of the body
@@ -133,7 +134,8 @@ impl Call {
             } else if let Some(name) = word.strip_suffix(':') {
                 call.headers.push((name.into(), rest.into()));
             } else {
-                let known = ["finds", "lacks", "refused", "may-fail", "differs", "keep", "stays", "takes"];
+                let known =
+                    ["finds", "lacks", "refused", "fails", "may-fail", "differs", "keep", "stays", "takes"];
                 assert!(known.contains(&word), "{word} means nothing in {statement}");
                 call.notes.push((word.into(), rest.into()));
             }
