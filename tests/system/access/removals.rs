@@ -2,12 +2,13 @@
 
 use std::{
     fs,
+    io::BufRead,
     process::{Child, Stdio},
 };
 
 use serde_json::{Value, json};
 use support::{
-    client::Answer,
+    client::{Answer, Client},
     process::{Node, Spec, free_port},
     programs::{self, exits_with},
     wait::wait_until,
@@ -331,4 +332,48 @@ fn with_a_witness_the_evidence_of_a_wholly_expired_stream_has_the_digests_of_its
     // The range is decades longer than `--within`.
     let since = "--keys keys.json --stream acme --since 2001-01-01T00:00Z";
     site.run(ROOT, &format!("verify e {since} --witness {key} --within 1h {ACCEPT}"), 0);
+}
+
+#[test]
+fn a_customer_cannot_tell_that_the_records_of_others_are_removed() {
+    let site = Site::start(&[]);
+    let created = site.run(ROOT, "--format json access create acme read-only@acme/+read-only@zeta/", 0);
+    let key = created.parse::<Value>().unwrap()["key"].as_str().unwrap().to_owned();
+    let large = "x".repeat(100 << 10);
+    let [kept, erased, keyed] = ["kept", "erased", &large].map(|line| site.send("other", line));
+    let expired = site.send("old", "expired");
+    let [own, _] = ["acme", "zeta"].map(|stream| site.send(stream, "own"));
+    site.seal();
+    site.set_policy(&["old"], &[]);
+    let _requests = [erased, keyed].map(|seq| site.erase(seq));
+    [erased, keyed, expired].into_iter().for_each(|seq| site.wait_until_gone(seq));
+
+    let record = |seq: u64| site.call(&key, "GET", &format!("/api/v1/records/{seq}"), "");
+    let refusal = record(kept).is_problem(403, "forbidden");
+    for seq in [erased, keyed, expired] {
+        assert_eq!(record(seq).is_problem(403, "forbidden")["detail"], refusal["detail"]);
+    }
+    for path in ["/api/v1/records?prefix=acme/&from=0", "/api/v1/records?query=%7Bstream=%22acme%22%7D"] {
+        let tells = |key| site.call(key, "GET", path, "").is(200).header("scribe-expired-before").is_some();
+        assert_eq!([key.as_str(), ROOT].map(tells), [false, true], "{path}");
+    }
+
+    // `acme/` to `acme0`, and `zeta/` to `zeta0`. The removed records lie between them.
+    let watchers = [("YWNtZS8=", "YWNtZTA="), ("emV0YS8=", "emV0YTA=")].map(|(key, end)| {
+        json!({ "create_request": { "key": key, "range_end": end, "start_revision": 1 } }).to_string()
+    });
+    let (body, mut client) = (watchers.join("\n"), Client::connect(site.node.spec.http));
+    let head = format!(
+        "POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nX-API-Key: {key}\r\nContent-Length: {}",
+        body.len()
+    );
+    client.send(format!("{head}\r\n\r\n{body}").as_bytes()).unwrap();
+    let lines = client.stream.lines().map(Result::unwrap);
+    for line in lines.filter(|line| line.starts_with('{') && !line.contains("\"created\"")).take(2) {
+        assert!(line.contains("\"events\""), "{line}");
+    }
+
+    site.erase(own);
+    site.wait_until_gone(own);
+    record(own).is_problem(403, "erased");
 }

@@ -205,6 +205,7 @@ async fn no_lease_or_transaction_touches_keys_beyond_the_callers_grants() {
     for refusal in [
         app.refusal(REVOKE, LeaseRevokeRequest { id: 1 }).await,
         app.refusal(TIME_TO_LIVE, LeaseTimeToLiveRequest { id: 1, keys: true }).await,
+        app.refusal(TIME_TO_LIVE, LeaseTimeToLiveRequest { id: 1, keys: false }).await,
         keep_alive(&app, 1).await.unwrap_err(),
         app.refusal("/etcdserverpb.Lease/LeaseLeases", ()).await,
         app.refusal(DELETE, delete("app/", "\0")).await,

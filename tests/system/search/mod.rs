@@ -10,3 +10,4 @@ mod own_times;
 mod pushes;
 mod records;
 mod tail;
+mod tenants;

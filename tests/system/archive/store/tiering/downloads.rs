@@ -13,10 +13,11 @@ use scribe_ledger::{
         store::{Body, Object, Page, Put, Result as StoreResult, Swap, Version},
     },
     memory::Limit,
+    quota::Holder,
     sealed::cold::pins::PinnedBlocks,
     types::ColdBlock,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::{super::ledger::ledger_with, *};
 
@@ -329,6 +330,51 @@ fn readers_that_need_more_memory_than_there_is_wait_neither_for_themselves_nor_f
         }))
         .await;
         assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
+    });
+}
+
+/// A segment of 24 MB that has left a node with the lowest memory limit: its store, its blocks, and the downloads of two keys.
+async fn for_two_keys() -> (Arc<Spoiling>, Vec<ColdBlock>, [RemoteBlocks; 2]) {
+    let ledger = ledger_with(&[1_500, 10], |_, _| Some((b"key".into(), vec![7; 16 << 10])));
+    let archived = archive(ledger, Packing::Lz4).await;
+    let sealed = open(&archived.node(1), 0).unwrap();
+    archived.evict(&sealed, 0).await.unwrap();
+    let mut blocks =
+        Vec::from_iter((0..1_500).map(|seq| sealed.record(Seq(seq)).unwrap_err().cold_blocks()[0]));
+    blocks.dedup();
+    let store = Spoiling::of(&archived);
+    let remote = RemoteBlocks::within(Limit(1), sealed, Ok(store.clone()));
+    (store, blocks, ["flood", "other"].map(|name| remote.clone().held_by(Holder::named(name))))
+}
+
+#[test]
+fn a_key_whose_downloads_stand_still_holds_up_no_other_even_for_the_same_block() {
+    sim::runtime(12).block_on(async {
+        let (store, blocks, [flood, other]) = for_two_keys().await;
+        store.hangs.store(u64::MAX, Relaxed);
+        let mut flooding = Box::pin(join_all(blocks[..32].chunks(1).map(|block| flood.fetch_blocks(block))));
+        assert!(timeout(Duration::from_secs(1), &mut flooding).await.is_err());
+        assert_eq!(store.asked.load(Relaxed), 4, "half of the slots");
+        store.hangs.store(0, Relaxed);
+        for block in [blocks[40], blocks[31]] {
+            timeout(Duration::from_millis(100), other.fetch_blocks(&[block])).await.unwrap().unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_key_that_pins_all_it_can_leaves_memory_to_another() {
+    sim::runtime(13).block_on(async {
+        let (_store, blocks, [flood, other]) = for_two_keys().await;
+        let (mut pinned, (first, last)) = (Vec::new(), blocks.split_at(blocks.len() - 8));
+        let refusal = loop {
+            match flood.fetch_blocks(&first[pinned.len()..=pinned.len()]).await {
+                Ok(pins) => pinned.push(pins),
+                Err(error) => break error,
+            }
+        };
+        assert_eq!(refusal.code(), Code::Overloaded);
+        timeout(Duration::from_millis(100), other.fetch_blocks(last)).await.unwrap().unwrap();
     });
 }
 
