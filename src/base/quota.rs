@@ -25,8 +25,16 @@ pub enum Resource {
     WriteBytes,
     /// What writes hold while they wait to be admitted.
     WaitingRoom,
-    /// Open connections.
+    /// Turns in which one such write may grow beyond the waiting room.
+    Overdrafts,
+    /// Rows of the tables of idempotency keys, leases and leased keys. All members must count alike, so the replicated state
+    /// does it (`state::shares`): a key takes another row while it has fewer than are free.
+    TableRows,
+    /// Open connections. They bound the watches of HTTP; other watches and tails also take [`Resource::StreamMemory`] or
+    /// [`Resource::Memory`].
     Connections,
+    /// Connections of HTTP/1.1 with large buffers.
+    WideConnections,
     /// Threads of reads.
     ReadThreads,
     /// Pages of many records, and proofs of streams, that are read at a time.
@@ -39,7 +47,7 @@ pub enum Resource {
     AdmittedSearches,
     /// Events that wait for the audit log.
     AuditQueue,
-    /// Names that the audit log tells apart.
+    /// Refusals that the audit log tells apart. Each key has a table of its own for the streams that it reads.
     AuditNames,
     /// Downloads from the archive.
     Downloads,
@@ -67,9 +75,12 @@ impl Resource {
             Self::Memory => (50, 75, 100),
             Self::RecordMemory => (100, 100, 150),
             Self::StreamMemory => (50, 50, 100),
-            Self::WriteBytes => (50, 90, 100),
-            Self::WaitingRoom => (50, 75, 100),
+            Self::WriteBytes => (75, 90, 100),
+            Self::WaitingRoom => (75, 75, 100),
+            Self::Overdrafts => (100, 100, 200),
+            Self::TableRows => (50, 50, 100),
             Self::Connections => (50, 50, 100),
+            Self::WideConnections => (50, 50, 100),
             Self::ReadThreads => (75, 75, 100),
             Self::LongPages => (50, 50, 100),
             Self::HeavyBodies => (100, 100, 200),

@@ -10,9 +10,11 @@
 //! `server/audit.rs` calls [`Audit::tick`] and writes the records.
 
 mod event;
+mod queue;
+mod refusals;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     hash::BuildHasher,
     mem::take,
     net::IpAddr,
@@ -27,18 +29,16 @@ use parking_lot::Mutex;
 use proof::types::{AUDIT_KEY_PREFIX, NodeId, TimestampMs};
 
 pub use self::event::{AuditEvent, Event, TARGET, audit_log};
+use self::{queue::Queue, refusals::Refusals};
 use crate::{
     access::{Counts, Identity, ReadKind, Records},
     config::{AuditConfig, Config},
     env::Clock,
+    quota::Holder,
 };
 
-/// Events that wait for the ledger; beyond this the oldest are dropped.
-const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// A record ends before the event that would bring it to this size. It has to fit the smallest `pipeline.ingest_bytes_max`.
 const RECORD_BYTES: usize = 48 << 10;
-/// Different refusals that are told apart within a minute; a flood of more is counted as one of each kind.
-const REFUSALS_MAX: usize = 1_000;
 /// Pairs of identity and address that are remembered; with more, some logins are logged again within their hour.
 const LOGINS_MAX: usize = 100_000;
 const LOGIN_SLOTS: usize = 1 << 15;
@@ -64,8 +64,7 @@ pub struct Audit {
     /// A direct-mapped cache of `logins`: all that an ordinary request looks at.
     login_slots: Box<[AtomicU64]>,
     seed: RandomState,
-    /// How often each refusal was repeated since it was logged.
-    refusals: Mutex<BTreeMap<Event, u64>>,
+    refusals: Mutex<Refusals>,
     /// Identities that have made their first request since the last tick.
     newcomers: Mutex<Vec<Arc<Identity>>>,
     collector: Mutex<Collector>,
@@ -77,19 +76,6 @@ struct Collector {
     ticks: u64,
     identities: Vec<Arc<Identity>>,
     by_name: BTreeMap<String, Counts>,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    events: VecDeque<String>,
-    bytes: usize,
-    lost: u64,
-}
-
-impl Queue {
-    fn pop(&mut self) -> Option<String> {
-        self.events.pop_front().inspect(|event| self.bytes -= event.len())
-    }
 }
 
 impl Audit {
@@ -117,6 +103,11 @@ impl Audit {
         self.goes_to_ledger.store(config.ledger, Relaxed);
     }
 
+    /// Whether events are recorded at all.
+    pub fn is_on(&self) -> bool {
+        self.is_on.load(Relaxed)
+    }
+
     /// Whether events become records of the ledger.
     pub fn goes_to_ledger(&self) -> bool {
         self.goes_to_ledger.load(Relaxed)
@@ -130,31 +121,19 @@ impl Audit {
         event.log();
         if self.goes_to_ledger() {
             let json = event.for_ledger(self.clock.now_ms(), self.node_id);
-            let mut queue = self.queue.lock();
-            queue.bytes += json.len();
-            queue.events.push_back(json);
-            while queue.bytes > QUEUE_BYTES_MAX {
-                queue.pop();
-                queue.lost += 1;
-            }
+            let holder = match (&event.user, event.address) {
+                (Some(user), _) => Holder::named(user),
+                (None, Some(_)) => Holder::STRANGERS,
+                (None, None) => Holder::UNLIMITED,
+            };
+            self.queue.lock().push(holder, json);
         }
     }
 
     /// Records a refusal if it is the first of its kind, and counts it otherwise.
-    pub fn refusal(&self, mut event: Event) {
-        let mut refusals = self.refusals.lock();
-        if refusals.len() >= REFUSALS_MAX && !refusals.contains_key(&event) {
-            event = Event::new(event.event, "various")
-                .failed()
-                .saying("more clients are refused than are told apart");
-        }
-        if let Some(repeats) = refusals.get_mut(&event) {
-            *repeats += 1;
-            return;
-        }
-        refusals.insert(event.clone(), 0);
-        drop(refusals);
-        self.record(Event { count: Some(1), ..event });
+    pub fn refusal(&self, event: Event) {
+        let first = self.refusals.lock().note(event);
+        first.into_iter().for_each(|event| self.record(event));
     }
 
     /// Notes a request of an authenticated client. For a known one this is a hash and three loads.
@@ -210,15 +189,14 @@ impl Audit {
 
     /// How many records the events that wait for the ledger fill.
     pub fn waiting_records(&self) -> usize {
-        let queue = self.queue.lock();
-        (queue.bytes + queue.events.len()).div_ceil(RECORD_BYTES)
+        self.queue.lock().json_bytes().div_ceil(RECORD_BYTES)
     }
 
     /// Takes the oldest events that wait for the ledger, as a JSON array.
     pub fn next_record(&self) -> Option<String> {
         let mut queue = self.queue.lock();
         let mut record = format!("[{}", queue.pop()?);
-        while queue.events.front().is_some_and(|next| record.len() + next.len() < RECORD_BYTES)
+        while queue.oldest().is_some_and(|next| record.len() + next.len() < RECORD_BYTES)
             && let Some(event) = queue.pop()
         {
             record.push(',');
@@ -289,13 +267,7 @@ impl Audit {
                 });
             }
         }
-        let mut refusals = self.refusals.lock();
-        refusals.retain(|_, repeats| *repeats > 0);
-        let repeated: Vec<_> = refusals
-            .iter_mut()
-            .map(|(event, repeats)| Event { count: Some(take(repeats)), ..event.clone() })
-            .collect();
-        drop(refusals);
+        let repeated = self.refusals.lock().take_repeats();
         repeated.into_iter().for_each(|event| self.record(event));
     }
 }
@@ -343,7 +315,34 @@ mod tests {
         let audit = audit();
         (0..5_000).for_each(|address| audit.refusal(refusal(address)));
         let counts = counts_after(&audit, 60);
-        assert_eq!((counts.len(), counts.iter().sum::<u64>()), (REFUSALS_MAX + 2, 5_000));
+        assert_eq!((counts.len(), counts.iter().sum::<u64>()), (refusals::REFUSALS_MAX / 4 + 2, 5_000));
+    }
+
+    #[test]
+    fn a_flood_of_refusals_takes_neither_user_nor_resource_from_those_of_others() {
+        let audit = audit();
+        let refuse =
+            |user, stream| audit.refusal(Event::new(AuditEvent::AuthzFailure, "search").by(user).on(stream));
+        for user in [None, Some("flood")] {
+            (0..5_000).for_each(|stream| refuse(user, stream));
+        }
+        refuse(Some("ann"), 7);
+        let events = events_after(&audit, 60);
+        let of = |user: &'static str| events.iter().filter(move |event| event["user"] == user);
+        assert_eq!(Vec::from_iter(of("ann").map(|event| &event["resource"])), ["7"]);
+        assert_eq!(of("flood").filter_map(|event| event["count"].as_u64()).sum::<u64>(), 5_000);
+    }
+
+    #[test]
+    fn a_user_who_fills_the_queue_loses_only_its_own_events() {
+        let audit = audit();
+        let event = |user| Event::new(AuditEvent::DataRead, "scan").by(Some(user));
+        audit.record(event("ann"));
+        (0..500).for_each(|_| audit.record(event("flood").saying("x".repeat(10_000))));
+        let events = events_after(&audit, 0);
+        let lost = events.iter().find_map(|event| event["count"].as_u64()).unwrap();
+        assert_eq!((&events[0]["user"], lost + events.len() as u64 - 1), (&"ann".into(), 501));
+        assert!(lost < 100, "the part binds only when the queue is full");
     }
 
     #[test]

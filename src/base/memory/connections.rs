@@ -1,25 +1,33 @@
 //! What the streams of HTTP/2 connections hold. Their bytes arrive unasked, so they are counted and not waited for.
 //!
 //! When a share is full, new streams are refused; at one and a half times its size, streams that grow are reset. Neither
-//! happens to a connection that holds little, so probes and small writes pass.
+//! happens to a connection that holds little, so probes and small writes pass. The streams of one key are held to the same
+//! two rules within the key's part, on whichever connections they are.
+
+mod slot;
 
 use std::sync::{
-    Arc,
+    Arc, OnceLock,
     atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
 };
 
 use proof::error::Result;
 
+pub use self::slot::Slot;
+use self::slot::{KeyUse, Slots};
 use super::{Budget, Limit, Usage, overloaded};
+use crate::quota::Resource;
 
 /// Name, full size and least size: for connections that have shown no valid credentials, and for the others.
 const SHARES: [(&str, usize, usize); 2] =
     [("anonymous_streams", 16 << 20, 2 << 20), ("streams", 128 << 20, 8 << 20)];
+const AUTHENTICATED: usize = 1;
 /// What a connection may always hold.
 const GUARANTEED_BYTES_MIN: usize = 96 << 10;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Totals {
+    slots: Slots,
     sizes: [usize; 2],
     accounts: AtomicUsize,
     bytes: [AtomicUsize; 2],
@@ -28,7 +36,13 @@ pub(super) struct Totals {
 
 impl Totals {
     pub fn within(limit: Limit) -> Self {
-        Self { sizes: SHARES.map(|(_, full, least)| limit.scale(full, least)), ..Self::default() }
+        Self {
+            slots: Slots::within(limit),
+            sizes: SHARES.map(|(_, full, least)| limit.scale(full, least)),
+            accounts: 0.into(),
+            bytes: Default::default(),
+            refusals: Default::default(),
+        }
     }
 
     pub fn usage(&self) -> impl Iterator<Item = Usage> {
@@ -77,7 +91,7 @@ impl Account {
         let share = usize::from(self.is_authenticated());
         self.bytes.fetch_add(bytes, Relaxed);
         self.budget.connections.bytes[share].fetch_add(bytes, Relaxed);
-        Charge { account: Arc::clone(self), share, bytes }
+        Charge { account: Arc::clone(self), key: None, share, bytes }
     }
 
     /// Checks that the connection may have another stream.
@@ -113,10 +127,66 @@ impl Drop for Account {
     }
 }
 
+/// What one stream holds: on its connection's account, and on its key's once the request has shown one. A proxy sends
+/// the requests of several keys over one connection.
+#[derive(Debug)]
+pub struct StreamAccount {
+    connection: Arc<Account>,
+    key: OnceLock<Arc<KeyUse>>,
+}
+
+impl StreamAccount {
+    /// The account of a new stream.
+    #[must_use]
+    pub fn open(connection: &Arc<Account>) -> Self {
+        Self { connection: Arc::clone(connection), key: OnceLock::new() }
+    }
+
+    /// Whether charges go to a key, too.
+    pub fn has_key(&self) -> bool {
+        self.key.get().is_some()
+    }
+
+    /// As [`Account::charge`].
+    #[must_use]
+    pub fn charge(&self, bytes: usize) -> Charge {
+        let mut charge = self.connection.charge(bytes);
+        if let Some(key) = self.key.get() {
+            key.stream_bytes.fetch_add(bytes, Relaxed);
+            charge.key = Some(Arc::clone(key));
+        }
+        charge
+    }
+
+    /// As [`Account::is_overdrawn`].
+    pub fn is_overdrawn(&self) -> bool {
+        self.check_key(150).is_err() || self.connection.is_overdrawn()
+    }
+
+    /// Makes later charges go to `key`, and checks that the key may have another stream.
+    fn admit(&self, key: &Arc<KeyUse>) -> Result<()> {
+        self.key.get_or_init(|| Arc::clone(key));
+        self.check_key(100)
+    }
+
+    fn check_key(&self, percent_max: usize) -> Result<()> {
+        let (Some(key), totals) = (self.key.get(), &self.connection.budget.connections) else {
+            return Ok(());
+        };
+        let part = Resource::StreamMemory.part_of(totals.sizes[AUTHENTICATED], key.holder);
+        if key.stream_bytes.load(Relaxed) <= part / 100 * percent_max {
+            return Ok(());
+        }
+        totals.refusals[AUTHENTICATED].fetch_add(1, Relaxed);
+        Err(overloaded(SHARES[AUTHENTICATED].0))
+    }
+}
+
 /// Bytes on an [`Account`].
 #[derive(Debug)]
 pub struct Charge {
     account: Arc<Account>,
+    key: Option<Arc<KeyUse>>,
     share: usize,
     bytes: usize,
 }
@@ -131,6 +201,9 @@ impl Charge {
 
 impl Drop for Charge {
     fn drop(&mut self) {
+        if let Some(key) = &self.key {
+            key.stream_bytes.fetch_sub(self.bytes, Relaxed);
+        }
         self.account.bytes.fetch_sub(self.bytes, Relaxed);
         self.account.budget.connections.bytes[self.share].fetch_sub(self.bytes, Relaxed);
     }
@@ -139,6 +212,24 @@ impl Drop for Charge {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::quota::Holder;
+
+    #[test]
+    fn a_key_leaves_room_for_the_streams_of_another_on_the_same_connection() {
+        let (budget, [key, other]) = (Arc::new(Budget::default()), ["key", "other"].map(Holder::named));
+        let (slot, account) = (Slot::open(&budget, true), Account::open(&budget, true));
+        let open = |holder| {
+            let stream = StreamAccount::open(&account);
+            slot.admit(holder, Some(&stream), || 10).map(|()| stream)
+        };
+        let flood = open(key).unwrap();
+        let held = flood.charge(65 << 20);
+        assert!(open(other).is_ok() && open(key).is_err() && !flood.is_overdrawn());
+        let more = flood.charge(32 << 20);
+        assert!(flood.is_overdrawn() && account.admit().is_ok() && !open(other).unwrap().is_overdrawn());
+        drop((held, more));
+        assert!(open(key).is_ok());
+    }
 
     #[test]
     fn an_anonymous_flood_keeps_out_neither_probes_nor_clients_with_keys() {

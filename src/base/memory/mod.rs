@@ -29,7 +29,7 @@ use tokio::{
 };
 
 pub use self::{
-    connections::{Account, Charge},
+    connections::{Account, Charge, Slot, StreamAccount},
     heap::{forgo_huge_pages, release_now, release_under_pressure},
     limit::Limit,
     portion::Portion,

@@ -156,6 +156,21 @@ impl Reader {
         missing.done().map(|()| summaries)
     }
 
+    /// Whether [`Reader::streams`] would list the stream. Call it where blocking is fine.
+    pub(super) fn has_stream(&self, stream: &StreamName) -> Result<bool> {
+        let is_sealed = || self.state.sealed().has_stream(stream);
+        // Most streams are found without a look at the newest records.
+        if self.caches.streams.lock().streams.contains_key(stream) || is_sealed()? {
+            return Ok(true);
+        }
+        let (end, mut known) = (self.next_seq(), self.caches.streams.lock());
+        while known.end < end {
+            self.advance(&mut known)?;
+        }
+        // Its first events may have been sealed meanwhile.
+        Ok(known.streams.contains_key(stream) || is_sealed()?)
+    }
+
     /// Adds the next segments, or the next records in memory.
     fn advance(&self, known: &mut KnownStreams) -> Result<()> {
         let segments = self.state.sealed().segments();

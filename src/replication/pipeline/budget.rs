@@ -1,63 +1,38 @@
 //! The pipeline's byte budget: what bounds memory however slow the disk is.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::time::Duration;
 
+use base::quota::{Claim, Holder, Quota, Resource};
 use proof::error::{Code, Error, Result};
 
 /// Bytes of requests admitted and not yet answered.
 #[derive(Debug)]
-pub struct Budget {
-    used_bytes: AtomicUsize,
-    bytes_max: usize,
-}
+pub struct Budget(Quota);
 
 impl Budget {
     /// An unused budget.
     #[must_use]
-    pub fn new(bytes_max: usize) -> Arc<Self> {
-        Arc::new(Self { used_bytes: AtomicUsize::new(0), bytes_max })
+    pub fn new(bytes_max: usize) -> Self {
+        Self(Quota::new(Resource::WriteBytes, bytes_max))
     }
 
-    /// Takes room for one request.
+    /// Takes room for one request, within its holder's part.
     ///
     /// # Errors
-    /// [`Code::Overloaded`] when others use too much now, [`Code::TooLarge`] when it never fits.
-    pub fn room(self: &Arc<Self>, bytes: usize) -> Result<Reservation> {
-        self.take(bytes)?;
-        Ok(Reservation { budget: self.clone(), bytes })
-    }
-
-    fn take(&self, bytes: usize) -> Result<()> {
-        let fits = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.bytes_max);
-        match self.used_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
-            Ok(_) => Ok(()),
-            Err(_) if bytes > self.bytes_max => Err(Error::new(
-                Code::TooLarge,
-                format!("a request of {bytes} bytes never fits into pipeline.ingest_bytes_max ({})", self.bytes_max),
-            )),
-            Err(used) => Err(Error::new(
-                Code::Overloaded,
-                format!(
-                    "{used} of {} bytes of writes are under way (pipeline.ingest_bytes_max); nothing was written",
-                    self.bytes_max
-                ),
-            )
-            .retry_after(Duration::from_millis(500))),
-        }
+    /// [`Code::Overloaded`] when other requests use too much now, [`Code::TooLarge`] when it never fits.
+    pub fn room(&self, holder: Holder, bytes: usize) -> Result<Reservation> {
+        let mut room = Reservation { claim: self.0.claim(holder), bytes: 0, bytes_max: self.0.size() };
+        room.grow_to(bytes).map(|_| room)
     }
 }
 
 /// A request's part of the budget, given back when it is dropped: with its answer.
 #[derive(Debug)]
 pub struct Reservation {
-    budget: Arc<Budget>,
+    claim: Claim,
+    /// More than the claim's amount for a key's request that needs nearly all of the budget.
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl Reservation {
@@ -66,16 +41,21 @@ impl Reservation {
     /// # Errors
     /// As [`Budget::room`].
     pub fn grow_to(&mut self, bytes: usize) -> Result<usize> {
-        let more = bytes.saturating_sub(self.bytes);
-        self.budget.take(more)?;
+        let (more, bytes_max) = (bytes.saturating_sub(self.bytes), self.bytes_max);
+        if bytes > bytes_max {
+            let why =
+                format!("a request of {bytes} bytes never fits into pipeline.ingest_bytes_max ({bytes_max})");
+            return Err(Error::new(Code::TooLarge, why));
+        }
+        if !self.claim.try_grow_to(bytes) {
+            let part = if self.claim.holder().is_limited() { ", or this key's part of it" } else { "" };
+            let why = format!(
+                "other writes use pipeline.ingest_bytes_max ({bytes_max}){part}; nothing was written"
+            );
+            return Err(Error::new(Code::Overloaded, why).retry_after(Duration::from_millis(500)));
+        }
         self.bytes += more;
         Ok(more)
-    }
-}
-
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.budget.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -86,13 +66,26 @@ mod tests {
     #[test]
     fn room_is_refused_when_it_is_gone_and_comes_back_with_the_answer() {
         let budget = Budget::new(100);
-        let mut first = budget.room(60).unwrap();
-        assert_eq!(budget.room(50).unwrap_err().code(), Code::Overloaded);
-        assert_eq!(budget.room(101).unwrap_err().code(), Code::TooLarge);
+        let room = |bytes| budget.room(Holder::UNLIMITED, bytes);
+        let mut first = room(60).unwrap();
+        assert_eq!(room(50).unwrap_err().code(), Code::Overloaded);
+        assert_eq!(room(101).unwrap_err().code(), Code::TooLarge);
         assert_eq!(first.grow_to(100).unwrap(), 40);
         assert_eq!(first.grow_to(90).unwrap(), 0, "never shrinks");
-        assert!(budget.room(1).is_err());
+        assert!(room(1).is_err());
         drop(first);
-        assert!(budget.room(100).is_ok());
+        assert!(room(100).is_ok());
+    }
+
+    #[test]
+    fn a_key_leaves_room_with_many_requests_and_with_the_largest() {
+        let (budget, [key, other]) = (Budget::new(100), ["key", "other"].map(Holder::named));
+        let many = Vec::from_iter(std::iter::from_fn(|| budget.room(key, 1).ok()));
+        assert!(many.len() == 75 && budget.room(other, 25).is_ok());
+        drop(many);
+        let mut largest = budget.room(key, 1).unwrap();
+        assert_eq!(largest.grow_to(100).unwrap(), 99);
+        assert_eq!(largest.grow_to(101).unwrap_err().code(), Code::TooLarge);
+        assert!(budget.room(key, 1).is_err() && budget.room(other, 10).is_ok());
     }
 }

@@ -252,6 +252,7 @@ impl Gathering {
 
 #[cfg(test)]
 mod tests {
+    use base::quota::Holder;
     use proof::error::{Code, Result};
     use store::state::batch::Draft;
     use tokio::sync::oneshot;
@@ -279,7 +280,8 @@ mod tests {
             draft.put(b"key", value).unwrap();
         }
         let (reply, answer) = oneshot::channel();
-        let (room, stay) = (Budget::new(1).room(1).unwrap(), Gauge::new("ingest").enter(1, 1));
+        let (room, stay) =
+            (Budget::new(1).room(Holder::UNLIMITED, 1).unwrap(), Gauge::new("ingest").enter(1, 1));
         (Write { draft, reply, room, deadline: now + WAIT_MAX, stay }, answer)
     }
 

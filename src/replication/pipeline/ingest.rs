@@ -17,6 +17,7 @@ use base::{
     config::Config,
     options::Condition,
     planted::is_planted,
+    quota::Holder,
     runtime::entry_work,
     steps::{self, waiting},
 };
@@ -70,7 +71,7 @@ pub(super) struct IngestDeps {
 
 #[derive(Debug)]
 struct Admission {
-    budget: Arc<Budget>,
+    budget: Budget,
     waiting_room: WaitingRoom,
     stopping: AtomicBool,
     wal: Wal,
@@ -157,15 +158,23 @@ impl Ingest {
         self.0.check_first_record().await
     }
 
-    /// Asks for room before a body is read. `bytes` is what is known of its size, 0 if nothing is.
+    /// As [`Ingest::permit_of`], for the node itself or the program that embeds it.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn permit(&self, bytes: usize) -> Result<Permit> {
+        self.permit_of(Holder::UNLIMITED, bytes)
+    }
+
+    /// Asks for room in a holder's part before a body is read. `bytes` is what is known of its size, 0 if nothing is.
     ///
     /// # Errors
     /// [`Code::Overloaded`], [`Code::DiskFull`] or [`Code::Unavailable`], each with a
     /// delay after which to retry; nothing was written.
-    pub fn permit(&self, bytes: usize) -> Result<Permit> {
+    pub fn permit_of(&self, holder: Holder, bytes: usize) -> Result<Permit> {
         self.0.check_open()?;
         let bytes = bytes.saturating_add(REQUEST_OVERHEAD_BYTES);
-        let room = self.0.budget.room(bytes)?;
+        let room = self.0.budget.room(holder, bytes)?;
         Ok(self.permit_for(room, bytes))
     }
 
@@ -180,7 +189,7 @@ impl Ingest {
     /// [`Code::DiskFull`] or [`Code::Unavailable`]; nothing was written.
     pub fn own_permit(&self) -> Result<Permit> {
         self.0.check_open()?;
-        let room = Budget::new(Size::SMALL_BYTES_MAX).room(0)?;
+        let room = Budget::new(Size::SMALL_BYTES_MAX).room(Holder::UNLIMITED, 0)?;
         Ok(self.permit_for(room, 0))
     }
 

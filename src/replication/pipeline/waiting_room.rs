@@ -2,14 +2,13 @@
 //!
 //! Half-read bodies that all wait for more room would block each other. So together they hold only a quarter of the
 //! pipeline's budget, and one request at a time, the one that has waited longest, may grow beyond that share and finish.
+//! A sender can stall in that turn, so there is a second turn that only another key gets.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use base::quota::{Claim, Holder, Quota, Resource};
 use proof::error::{Code, Error, Result};
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::ingest::{Ingest, Permit};
 
@@ -26,19 +25,20 @@ const UNIT_BYTES: usize = 32 << 10;
 #[derive(Debug)]
 pub(super) struct WaitingRoom {
     budget_bytes: usize,
-    share: Arc<Semaphore>,
-    overdraft: Arc<Semaphore>,
+    share: Quota,
+    overdraft: Quota,
 }
 
 impl WaitingRoom {
     pub fn new(budget_bytes: usize) -> Self {
-        let share = Arc::new(Semaphore::new(share_units(budget_bytes)));
-        Self { budget_bytes, share, overdraft: Arc::new(Semaphore::new(1)) }
+        let share = Quota::new(Resource::WaitingRoom, budget_bytes / 4 / UNIT_BYTES);
+        Self { budget_bytes, share, overdraft: Quota::new(Resource::Overdrafts, 1) }
     }
-}
 
-const fn share_units(budget_bytes: usize) -> usize {
-    budget_bytes / 4 / UNIT_BYTES
+    /// Whether a request of `bytes` can do without an overdraft.
+    fn fits(&self, holder: Holder, bytes: usize) -> bool {
+        bytes / UNIT_BYTES <= Resource::WaitingRoom.part_of(self.share.size(), holder)
+    }
 }
 
 /// How long a request may still wait. The time that its sender takes is not counted.
@@ -85,17 +85,23 @@ pub struct Seat {
     /// What is left of the request's time.
     pub patience: Patience,
     ingest: Ingest,
+    holder: Holder,
     permit: Option<Permit>,
     covered_bytes: usize,
-    share: Vec<OwnedSemaphorePermit>,
-    overdraft: Option<OwnedSemaphorePermit>,
+    share: Vec<Claim>,
+    overdraft: Option<Claim>,
 }
 
 impl Seat {
     /// A request that holds nothing yet.
     #[must_use]
-    pub fn new(ingest: Ingest, patience: Patience) -> Self {
-        Self { patience, ingest, permit: None, covered_bytes: 0, share: Vec::new(), overdraft: None }
+    pub fn new(ingest: Ingest, holder: Holder, patience: Patience) -> Self {
+        Self { patience, ingest, holder, permit: None, covered_bytes: 0, share: Vec::new(), overdraft: None }
+    }
+
+    /// Goes on with the permit that the request was read under. With two, a large request would stand in its own way.
+    pub fn adopt(&mut self, permit: Permit) {
+        self.permit = Some(permit);
     }
 
     /// The most that one request can ever be given.
@@ -122,9 +128,11 @@ impl Seat {
         }
         let (more, mut units) = (bytes / UNIT_BYTES - self.covered_bytes / UNIT_BYTES, None);
         if more > 0 && self.overdraft.is_none() {
-            let share = Arc::clone(&self.ingest.waiting_room().share);
-            let Ok(taken) = share.try_acquire_many_owned(more as u32) else { return false };
-            units = Some(taken);
+            let room = self.ingest.waiting_room();
+            units = room.share.try_take(self.holder, more).filter(|_| room.fits(self.holder, bytes));
+            if units.is_none() {
+                return false;
+            }
         }
         if self.permit.as_mut().is_none_or(|permit| permit.cover(bytes).is_err()) {
             return false;
@@ -141,13 +149,13 @@ impl Seat {
     pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
         // A request that never fits is refused at once, and a node that stops does not keep senders from the others.
         if bytes > self.bytes_max() || self.ingest.is_closed() {
-            return self.ingest.permit(bytes);
+            return self.ingest.permit_of(self.holder, bytes);
         }
         self.grow_share(bytes).await?;
         self.covered_bytes = self.covered_bytes.max(bytes);
         let permit = match self.permit.take() {
             Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
-            None => self.patience.retry(|| self.ingest.permit(bytes)).await,
+            None => self.patience.retry(|| self.ingest.permit_of(self.holder, bytes)).await,
         };
         Ok(permit?.waiting_at_most(self.patience.0))
     }
@@ -157,13 +165,12 @@ impl Seat {
         if more == 0 || self.overdraft.is_some() {
             return Ok(());
         }
-        let WaitingRoom { budget_bytes, share, overdraft } = self.ingest.waiting_room();
-        let fits = bytes / UNIT_BYTES <= share_units(*budget_bytes);
+        let (room, holder) = (self.ingest.waiting_room(), self.holder);
         let granted = async {
             tokio::select! {
                 biased;
-                units = Arc::clone(share).acquire_many_owned(more as u32), if fits => self.share.extend(units),
-                turn = Arc::clone(overdraft).acquire_owned() => self.overdraft = turn.ok(),
+                units = room.share.take(holder, more), if room.fits(holder, bytes) => self.share.push(units),
+                turn = room.overdraft.take(holder, 1) => self.overdraft = Some(turn),
             }
         };
         let began = Instant::now();

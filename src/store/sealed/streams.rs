@@ -257,6 +257,16 @@ impl Sealed {
             .collect())
     }
 
+    /// Whether the stream has events in version 2 segments.
+    ///
+    /// # Errors
+    /// As [`Sealed::newest`].
+    pub fn has_stream(&self, stream: &StreamName) -> Result<bool> {
+        Ok(self
+            .with_or_without_index(|pinned| pinned.streams(stream.prefix(), 1))?
+            .contains_key(stream.prefix()))
+    }
+
     /// For each stream whose prefix begins with `start`, its events in the first segment within `positions` that has any. Opens no
     /// segment, and so covers only the positions before the one that it gives. Large events are not counted.
     ///

@@ -27,6 +27,7 @@ use scribe_ledger::{
     metrics::{Metrics, MetricsSnapshot},
     node::{NoWrites, Reason},
     pipeline::message::Written,
+    quota::Holder,
     read::{Consistency, Page, Proofs, Record, Scan, Stretch},
     state::batch::{Batch, BatchView, Condition, Draft},
     types::{Op, Seq, Versions},
@@ -149,7 +150,7 @@ struct Fake(Arc<Mutex<Ledger>>, watch::Sender<u64>);
 struct FakePermit(Fake);
 
 impl Backend for Fake {
-    fn permit(&self, _bytes: usize) -> Result<Box<dyn WritePermit>> {
+    fn permit(&self, _holder: Holder, _bytes: usize) -> Result<Box<dyn WritePermit>> {
         if self.0.lock().unwrap().overloaded {
             let error = Error::new(Code::Overloaded, "the pipeline is full");
             return Err(error.retry_after(Duration::from_millis(1_500)));

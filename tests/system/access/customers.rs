@@ -1,6 +1,6 @@
 //! What a customer with the grant `evidence` gets, and what the audit log says of it.
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use serde_json::{Value, json};
 use support::{
@@ -101,6 +101,43 @@ fn columns_are_unescaped_and_safe_for_a_spreadsheet() {
     assert_eq!(Vec::from_iter(it.read("events.csv").lines()), rows);
     let found = it.run("search hi --columns user_name,name", 0);
     assert!(found.contains("\t<b>\t-\n") && found.contains("the column name is empty"), "{found}");
+}
+
+#[test]
+fn invented_names_take_no_place_in_the_audit_log() {
+    let mut it = Customer::new();
+    let key = scribe_json(&it.node, "access create ann evidence@a")["key"].as_str().unwrap().to_owned();
+    scribe(&it.node, "seal", 0);
+    call(&it.node, ROOT, "POST", "/api/v1/events/acme-new", EVENTS).is(200);
+    let get = |path: &str| call(&it.node, &key, "GET", path, "");
+    let search = |stream: &str| {
+        let path =
+            format!("/api/loki/api/v1/query_range?query=%7Bstream%3D%22{stream}%22%7D%7C%3D%22absent%22");
+        assert_eq!(get(&path).is(200).json()["data"]["result"], json!([]));
+    };
+    for number in 0..70 {
+        search(&format!("a{number}"));
+        search(&format!("forbidden{number}"));
+        get(&format!("/api/v1/records?stream=a{number}")).is(200);
+        get(&format!("/api/v1/proofs/streams/a{number}")).is(404);
+    }
+    ["acme", "acme-new", "other"].into_iter().for_each(search);
+    get("/api/v1/records?stream=acme").is(200);
+    get("/api/v1/proofs/streams/acme");
+    it.node.stop();
+    it.node.restart();
+
+    let log = scribe(&it.node, "--format json audit --who ann", 0);
+    let events: Vec<Value> = log.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let named = |purpose| {
+        let names = events.iter().filter_map(|event| event["streams"][purpose].as_array()).flatten();
+        BTreeSet::from_iter(names.filter_map(Value::as_str))
+    };
+    assert_eq!(named("search"), ["acme", "acme-new"].into(), "{log}");
+    assert_eq!((named("export"), named("evidence")), (["acme"].into(), ["acme"].into()), "{log}");
+    let refused = events.iter().filter(|event| event["event"] == "authz_failure");
+    assert_eq!(Vec::from_iter(refused.clone().filter_map(|event| event["resource"].as_str())), ["other"]);
+    assert_eq!(refused.filter_map(|event| event["count"].as_u64()).sum::<u64>(), 71);
 }
 
 #[test]

@@ -5,6 +5,7 @@ mod customers;
 mod grants;
 mod ledger_keys;
 mod limits;
+mod parts;
 mod reload;
 mod removals;
 mod tokens;

@@ -89,3 +89,36 @@ async fn a_reload_names_the_changed_settings_or_the_mistake() {
     std::fs::write(&file, "security.audit.leger = true").unwrap();
     assert!(channel.refusal(RELOAD, ()).await.message().contains("leger"));
 }
+
+#[tokio::test]
+async fn a_key_beyond_its_part_of_the_connections_is_refused_and_a_shared_one_stays_open() {
+    let (_home, node) = start(&[WITH_KEYS[0], WITH_KEYS[1], ("LIMITS_MAX_CONNECTIONS", "16")]);
+    let connect = |key: &str| Channel::to(node.spec.http).with("x-api-key", key);
+    let held = Vec::from_iter((0..8).map(|_| connect(APP_KEY)));
+    for channel in &held {
+        channel.call::<MeResponse>(ME, ()).await.unwrap();
+    }
+    assert_eq!(connect(APP_KEY).refusal(ME, ()).await.code(), Code::Unavailable);
+
+    let shared = connect(ADMIN_KEY);
+    let accepted = || {
+        let metrics = node.call("GET", "/api/v1/metrics", &[("X-API-Key", ADMIN_KEY)], b"").json();
+        metrics["network"]["connections_accepted_total"].as_u64().unwrap()
+    };
+    shared.call::<MeResponse>(ME, ()).await.unwrap();
+    let before = accepted();
+    assert_eq!(shared.with("x-api-key", APP_KEY).refusal(ME, ()).await.code(), Code::Unavailable);
+    shared.call::<MeResponse>(ME, ()).await.unwrap();
+    assert_eq!(accepted(), before + 1, "only the metrics took a new connection");
+}
+
+#[tokio::test]
+async fn a_large_message_of_events_does_not_stand_in_its_own_way() {
+    let sizes = [("PIPELINE_INGEST_BYTES_MAX", "8MiB"), ("LIMITS_MAX_BATCH_REQUEST_BYTES", "8MiB")];
+    let (_home, node) = start(&[WITH_KEYS, sizes].concat());
+    let events = vec!["x".repeat(10_000).into(); 250];
+    let request = AppendEventsRequest { stream: "app".into(), events, ..Default::default() };
+    let channel = Channel::to(node.spec.http).with("x-api-key", APP_KEY);
+    let written: BatchResponse = channel.call("/scribe.v1.Events/Append", request).await.unwrap();
+    assert_eq!(written.count, 250);
+}

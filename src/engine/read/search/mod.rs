@@ -258,6 +258,15 @@ impl Searcher {
         Self { reader: self.reader.on_removed(OnRemoved::DIGEST), ..self }
     }
 
+    /// Whether a stream has ever had an event, or may have. This checks no grant, so it is for the audit log and not for an answer.
+    ///
+    /// # Errors
+    /// As [`Caller::run`].
+    pub async fn stream_exists(&self, stream: &StreamName) -> Result<bool> {
+        let (reader, stream) = (self.reader.clone(), stream.clone());
+        self.caller.run(move || reader.has_stream(&stream).unwrap_or(true)).await
+    }
+
     /// Waits until there is a record at `position`.
     pub async fn written_beyond(&self, position: Seq) {
         self.reader.written_beyond(position).await;

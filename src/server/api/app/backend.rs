@@ -8,6 +8,7 @@ use std::{future::ready, sync::Arc};
 use base::{
     access::{Act, Purpose, ReadKind, Scope},
     memory::{Budget, Meter},
+    quota::Holder,
     steps::waiting,
 };
 use engine::{
@@ -54,8 +55,8 @@ pub trait Backend: Send + Sync + 'static {
         Err(Error::new(Code::Unavailable, "the node does not serve yet"))
     }
 
-    /// See [`Ingest::permit`].
-    fn permit(&self, bytes: usize) -> Result<Permit>;
+    /// See [`Ingest::permit_of`].
+    fn permit(&self, holder: Holder, bytes: usize) -> Result<Permit>;
 
     /// See [`Reader::barrier`].
     fn barrier(&self, consistency: Consistency) -> BoxFuture<'_, Result<()>>;
@@ -129,6 +130,11 @@ pub trait WritePermit: Send + Sync + 'static {
     /// See [`ingest::Permit::submit`]. The request is handed over when the future is first polled: dropping it
     /// afterwards (the client went away) takes the write back only while it is in no entry.
     fn submit(self: Box<Self>, draft: Draft) -> BoxFuture<'static, Result<Written>>;
+
+    /// The running node's own permit; none of any other backend.
+    fn into_live(self: Box<Self>) -> Option<ingest::Permit> {
+        None
+    }
 }
 
 /// The running node's backend.
@@ -209,8 +215,8 @@ impl Backend for Live {
         Ok(self)
     }
 
-    fn permit(&self, bytes: usize) -> Result<Permit> {
-        Ok(Box::new(self.ingest.permit(bytes)?))
+    fn permit(&self, holder: Holder, bytes: usize) -> Result<Permit> {
+        Ok(Box::new(self.ingest.permit_of(holder, bytes)?))
     }
 
     fn barrier(&self, consistency: Consistency) -> BoxFuture<'_, Result<()>> {
@@ -304,5 +310,9 @@ impl WritePermit for ingest::Permit {
 
     fn submit(self: Box<Self>, draft: Draft) -> BoxFuture<'static, Result<Written>> {
         Box::pin(Self::submit(*self, draft))
+    }
+
+    fn into_live(self: Box<Self>) -> Option<Self> {
+        Some(*self)
     }
 }

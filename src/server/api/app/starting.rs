@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use base::{access::Scope, memory::Meter};
+use base::{access::Scope, memory::Meter, quota::Holder};
 use engine::{
     membership::admin::Admin,
     node::{NoWrites, Reason, StartNote},
@@ -59,7 +59,7 @@ impl Backend for Starting {
         Err(self.refusal())
     }
 
-    fn permit(&self, _bytes: usize) -> Result<Permit> {
+    fn permit(&self, _holder: Holder, _bytes: usize) -> Result<Permit> {
         Err(self.refusal())
     }
 

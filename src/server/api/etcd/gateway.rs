@@ -6,6 +6,7 @@ use std::{convert::Infallible, sync::LazyLock};
 
 use axum::body::Body;
 use base::{
+    access::Scope,
     memory::attach,
     runtime::without_blocking_others,
     wire::grpc::{DESCRIPTORS, PREFIX_BYTES, frame},
@@ -22,7 +23,7 @@ use serde_json::{Deserializer, json, value::RawValue};
 use self::json::{Json, WHOLE_BYTES_MAX, whole};
 use super::txn_size;
 use crate::api::{
-    app::{App, Reply},
+    app::{App, Reply, backend::Permit},
     extensions::Endless,
     grpc::{Result, etcd_status::to_status, malformed, messages::SMALL_BYTES_MAX, response::Answer},
     request::body::RequestBody,
@@ -54,16 +55,19 @@ fn describe(path: &str) -> Result<MethodDescriptor> {
 /// Reads a whole JSON body as the body of a call of the gRPC method at `path`.
 pub async fn read_request(
     app: &App,
+    scope: &Scope,
     path: &str,
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
 ) -> Result<Body> {
     let mut body = RequestBody::new(body, headers, app.limits.read_timeout());
-    let mut permit = None;
+    let mut permit: Option<Permit> = None;
     let room = |bytes| {
-        if bytes > SMALL_BYTES_MAX {
-            permit.replace(app.backend.permit(bytes)?);
+        match &mut permit {
+            Some(permit) => permit.cover(bytes)?,
+            None if bytes > SMALL_BYTES_MAX => permit = Some(app.backend.permit(scope.holder(), bytes)?),
+            None => {}
         }
         Ok(())
     };

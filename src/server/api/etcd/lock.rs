@@ -71,7 +71,7 @@ pub(crate) async fn write_if(
         success: vec![pb::RequestOp { request: Some(write) }],
         failure: Vec::new(),
     };
-    txn::txn(call, request, Room::new(&call.app, Duration::ZERO)).await
+    txn::txn(call, request, Room::new(call, Duration::ZERO)).await
 }
 
 /// The contenders for one name, as one call sees them.
@@ -141,7 +141,7 @@ impl Queue {
         require_level(&self.call).await?;
         if lease == 0 {
             let request = pb::LeaseGrantRequest { ttl: DEFAULT_TTL_SECS, id: 0 };
-            lease = lease::grant(&self.call, request, Room::new(&self.call.app, Duration::ZERO)).await?.id;
+            lease = lease::grant(&self.call, request, Room::new(&self.call, Duration::ZERO)).await?.id;
         }
         let id = format!("{}{:x}", if lease < 0 { "-" } else { "" }, lease.unsigned_abs());
         let key = Bytes::from([&self.prefix, id.as_bytes()].concat());

@@ -89,7 +89,7 @@ pub async fn otlp_export(call: Call, messages: Messages) -> Result<Answer, Probl
     scope.allow(Act::Create, stream.prefix())?;
     let options = WriteOptions::from_headers(&parts.headers)?;
     // The message is read before the call waits for the pipeline: unread, it would use up its connection's window.
-    let mut room = Room::new(app, WAIT_MAX);
+    let mut room = Room::new(&call, WAIT_MAX);
     let message = messages.only(&mut room).await?;
     let patience = parts.extensions.get().copied().unwrap_or_default();
     let mut append = Append::begin(app, scope, &stream, patience).await?;

@@ -84,7 +84,7 @@ pub(crate) fn to_response(Done { written, receipts }: Done) -> pb::BatchResponse
 
 pub(crate) async fn batch(call: Call, mut messages: Messages) -> Result<Answer> {
     messages.expect_message().await?;
-    let batch = admit(&call, &mut messages, Room::new(&call.app, Duration::ZERO)).await?;
+    let batch = admit(&call, &mut messages, Room::new(&call, Duration::ZERO)).await?;
     messages.expect_end().await?;
     Ok(Answer::one(&commit(&call, batch).await?))
 }
@@ -105,7 +105,7 @@ async fn next_batch(call: &Call, messages: &mut Messages) -> Result<Option<Admit
     if !has_more {
         return Ok(None);
     }
-    let batch = admit(call, messages, Room::new(&call.app, call.app.limits.write_timeout())).await?;
+    let batch = admit(call, messages, Room::new(call, call.app.limits.write_timeout())).await?;
     if batch.options.receipt.is_some() {
         return Err(malformed("Append gives no receipts: use Batch, or InclusionProof afterwards"));
     }

@@ -44,19 +44,21 @@ fn decode(
 }
 
 pub(crate) async fn append(call: Call, messages: Messages) -> Result<Answer> {
-    let mut room = Room::new(&call.app, Duration::ZERO);
+    let mut room = Room::new(&call, Duration::ZERO);
     let message = messages.only(&mut room).await?;
     let request = without_blocking_others(message.len(), || decode(message.clone(), |_| Ok(())))?;
     let options = kv::write_options(&call, None, request.idempotency_key, request.receipt)?;
     let mut append =
         Append::begin(&call.app, &call.scope, &request.stream.parse()?, Patience::default()).await?;
+    if let Some(permit) = room.into_permit() {
+        append.adopt(permit);
+    }
     let len = message.len();
     append
         .push_measured(len, move |emit| {
             decode(message.clone(), |event| emit(event, is_json(event))).map(drop)
         })
         .await?;
-    drop(room);
     let (done, _) = append.commit("grpc", options, Dedup::Off).await?;
     Ok(Answer::one(&done.map(bulk::to_response).unwrap_or_default()))
 }

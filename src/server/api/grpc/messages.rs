@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use axum::body::Body;
 use base::{
     memory::{Reservation, Share},
+    quota::Holder,
     wire::grpc::{Message, PREFIX_BYTES},
 };
 use bytes::{Bytes, BytesMut};
@@ -21,7 +22,7 @@ use input::decode::coding::{Coding, Decoder};
 use proof::error::Code;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Result, malformed};
+use super::{Call, Result, malformed};
 use crate::api::{
     app::{App, backend::Permit},
     request::body::{RequestBody, grown},
@@ -36,8 +37,8 @@ const ROOM_RETRY: Duration = Duration::from_millis(5);
 /// A message's share of the pipeline's byte budget.
 #[derive(Default)]
 pub struct Room {
-    /// None for a message that is small by its limit.
-    app: Option<Arc<App>>,
+    /// The node, and whose part of it the message takes. None for a message that is small by its limit.
+    app: Option<(Arc<App>, Holder)>,
     permit: Option<Permit>,
     /// How long to wait while the pipeline is full.
     patience: Duration,
@@ -47,13 +48,23 @@ pub struct Room {
 }
 
 impl Room {
-    pub fn new(app: &Arc<App>, patience: Duration) -> Self {
-        Self { app: Some(Arc::clone(app)), permit: None, patience, buffered: None }
+    pub fn new(call: &Call, patience: Duration) -> Self {
+        Self {
+            app: Some((Arc::clone(&call.app), call.scope.holder())),
+            permit: None,
+            patience,
+            buffered: None,
+        }
+    }
+
+    /// The permit that a large message was read under.
+    pub fn into_permit(self) -> Option<Permit> {
+        self.permit
     }
 
     /// Grows to `bytes` in all.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
-        let Some(app) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else { return Ok(()) };
+        let Some((app, _)) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else { return Ok(()) };
         if self.patience.is_zero() {
             self.permit = Some(self.take_permit(bytes).await?);
             return Ok(());
@@ -70,14 +81,15 @@ impl Room {
 
     /// The permit to submit a draft of `bytes` with.
     pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
-        let app = self.app.as_ref().ok_or_else(|| Problem::new(Code::Internal, "this call cannot write"))?;
+        let (app, holder) =
+            self.app.as_ref().ok_or_else(|| Problem::new(Code::Internal, "this call cannot write"))?;
         if let Some(mut permit) = self.permit.take() {
             permit.cover(bytes)?;
             return Ok(permit);
         }
         let give_up = Instant::now() + self.patience;
         loop {
-            match app.backend.permit(bytes) {
+            match app.backend.permit(*holder, bytes) {
                 Err(error) if error.code() == Code::Overloaded && Instant::now() < give_up => {
                     sleep(ROOM_RETRY).await
                 }

@@ -186,7 +186,7 @@ async fn run(app: &App, scope: &Scope, request: Request<Body>) -> Reply {
         if options.condition.is_some() {
             return Err(Problem::new(Code::Malformed, "a batch takes no If-Match or If-None-Match"));
         }
-        let mut permit = app.backend.permit(0)?;
+        let mut permit = app.backend.permit(scope.holder(), 0)?;
         let draft = decode(app, &mut body, &parts.headers, &mut permit).await?;
         Ok((options, permit, draft))
     };

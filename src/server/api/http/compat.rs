@@ -102,7 +102,7 @@ async fn write_parsed(
             query?;
             Ok((options?, parse(bytes, room)?))
         };
-        let (permit, (options, asked)) = read_json(app, &parts.headers, body, parse).await?;
+        let (permit, (options, asked)) = read_json(app, scope, &parts.headers, body, parse).await?;
         if asked.op == Op::Delete {
             operation = Operation::Delete;
         }
@@ -138,7 +138,7 @@ pub async fn read(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: R
     let (parts, body) = request.into_parts();
     let read = async {
         let parse = |bytes: &[u8], _: Reserve<'_>| only_key(parse_fields(bytes)?);
-        let (permit, key) = read_json(&app, &parts.headers, body, parse).await?;
+        let (permit, key) = read_json(&app, &scope, &parts.headers, body, parse).await?;
         drop(permit);
         let query = Query::parse(parts.uri.query(), &["consistency", "at"])?;
         let record = find(&app, &scope, &key, query.consistency()?, query.at()?).await?;

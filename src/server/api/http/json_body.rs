@@ -3,8 +3,12 @@
 //! Takes a request's headers and body, gives what the call's own `parse` makes of it, and the room it takes in the
 //! pipeline. This module does not know any one call's fields.
 
+use std::sync::LazyLock;
+
 use axum::body::Body;
 use base::{
+    access::Scope,
+    quota::{Quota, Resource},
     runtime::{HEAVY_BYTES, without_blocking_others},
     wire::text::as_utf8,
 };
@@ -12,7 +16,6 @@ use hyper::HeaderMap;
 use input::decode::fields::is_object;
 use proof::{error::Code, types::VALUE_BYTES_MAX};
 use serde::Deserialize;
-use tokio::sync::Semaphore;
 
 use crate::api::{
     app::{App, backend::Permit},
@@ -23,9 +26,9 @@ use crate::api::{
 /// Longest JSON body: a value of the largest size in base64, and room for the rest.
 const BYTES_MAX: usize = VALUE_BYTES_MAX / 3 * 4 + (64 << 10);
 
-/// Large bodies are taken apart one after another: while one is, its strings may be held twice more than
+/// A key's large bodies are taken apart one after another: while one is, its strings may be held twice more than
 /// the pipeline's budget knows, and other work needs cores too.
-static HEAVY_TURN: Semaphore = Semaphore::const_new(1);
+static HEAVY_TURNS: LazyLock<Quota> = LazyLock::new(|| Quota::new(Resource::HeavyBodies, 1));
 
 /// What a parser asks before it takes memory: room for so many bytes beside the body's own.
 pub(crate) type Reserve<'a> = &'a mut dyn FnMut(usize) -> Result<(), Problem>;
@@ -36,6 +39,7 @@ pub(crate) type Reserve<'a> = &'a mut dyn FnMut(usize) -> Result<(), Problem>;
 /// 413, 408, 415, the permit's refusals, and what `parse` says.
 pub(crate) async fn read_json<T>(
     app: &App,
+    scope: &Scope,
     headers: &HeaderMap,
     body: Body,
     parse: impl FnOnce(&[u8], Reserve<'_>) -> Result<T, Problem>,
@@ -43,10 +47,11 @@ pub(crate) async fn read_json<T>(
     let mut body = RequestBody::new(body, headers, app.limits.read_timeout());
     let read = async {
         identity_only(headers)?;
-        let mut permit = app.backend.permit(0)?;
+        let mut permit = app.backend.permit(scope.holder(), 0)?;
         let bytes = body.collect(BYTES_MAX, |held| Ok(permit.cover(held)?)).await?;
         let mut room = |more: usize| Ok(permit.cover(bytes.len() + more)?);
-        let _turn = if bytes.len() >= HEAVY_BYTES { HEAVY_TURN.acquire().await.ok() } else { None };
+        let _turn =
+            if bytes.len() >= HEAVY_BYTES { Some(HEAVY_TURNS.take(scope.holder(), 1).await) } else { None };
         let parsed = without_blocking_others(bytes.len(), || parse(&as_utf8(&bytes), &mut room))?;
         Ok((permit, parsed))
     };

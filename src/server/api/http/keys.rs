@@ -117,7 +117,7 @@ where
         let options = WriteOptions::from_headers(headers)?;
         identity_only(headers)?;
         let announced = body.announced(VALUE_BYTES_MAX)?;
-        let mut permit = app.backend.permit(announced.unwrap_or(0).min(FIRST_ROOM_BYTES))?;
+        let mut permit = app.backend.permit(scope.holder(), announced.unwrap_or(0).min(FIRST_ROOM_BYTES))?;
         let draft = read_value(&mut body, &key, announced, &mut permit).await?;
         Ok((key, options, permit, draft))
     };

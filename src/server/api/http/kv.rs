@@ -113,7 +113,7 @@ pub async fn put(State(app): State<Arc<App>>, Scoped(scope): Scoped, request: Re
             Ok((key, draft, value_bytes, options?))
         };
         let (permit, (key, draft, value_bytes, options)) =
-            read_json(&app, &parts.headers, body, parse).await?;
+            read_json(&app, &scope, &parts.headers, body, parse).await?;
         let done = write::submit(&app, &scope, permit, draft, options).await?;
         Ok(written::answer_with_size(StatusCode::OK, &key, Some(value_bytes), &done))
     };

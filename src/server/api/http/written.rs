@@ -60,7 +60,7 @@ pub fn with_seq(response: &mut Response<Body>, seq: Seq) {
 /// # Errors
 /// As [`submit`], and the refusals of the permit and the draft.
 pub async fn delete(app: &App, scope: &Scope, key: &[u8], options: WriteOptions) -> Reply {
-    let permit = app.backend.permit(key.len())?;
+    let permit = app.backend.permit(scope.holder(), key.len())?;
     let mut draft = Draft::with_capacity(1, key.len());
     draft.delete(key)?;
     let done = submit(app, scope, permit, draft, options).await?;

@@ -18,7 +18,10 @@ use std::{
 };
 
 use axum::response::IntoResponse;
-use base::tls::Stream;
+use base::{
+    memory::{Slot, StreamAccount},
+    tls::Stream,
+};
 use bytes::Bytes;
 use hyper::{
     HeaderMap, Request, StatusCode, Version,
@@ -28,7 +31,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use proof::error::Code;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf},
     sync::watch,
     time::{Instant, Interval, interval_at, timeout},
 };
@@ -40,7 +43,7 @@ use super::{
     http2,
     listeners::Accepted,
     opening::{Opened, open},
-    response_body::ResponseBody,
+    response_body::{NARROW_QUEUE_BYTES, ResponseBody},
     websocket,
 };
 use crate::api::{
@@ -49,7 +52,7 @@ use crate::api::{
     grpc::{Dialect, status::Failure},
     request::body::{Incoming, RequestBody},
     response::problem::Problem,
-    router::{call, route},
+    router::{call, carrier::Carrier, route},
     timing::watchdog::{Answering, Signs, TICKS, Verdict, Watchdog},
 };
 
@@ -59,6 +62,8 @@ pub(super) const HEAD_BYTES_MAX: usize = 32 << 10;
 const HEADERS_MAX: usize = 100;
 /// Most bytes that hyper reads ahead or gathers for one write.
 const BUFFER_BYTES_MAX: usize = 256 << 10;
+/// Most bytes of one read on a [narrow](Slot::is_narrow) connection. hyper doubles its buffer when a read gives 8 KiB.
+const NARROW_READ_BYTES: usize = (8 << 10) - 1;
 
 /// How far stopping has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -136,6 +141,7 @@ pub(super) async fn answer(
     peer: IpAddr,
     port: Port,
     channel: &Channel,
+    (slot, stream): (&Arc<Slot>, Option<&StreamAccount>),
     mut request: Request<impl Incoming>,
 ) -> io::Result<hyper::Response<ResponseBody>> {
     let answering = Answering::begin(signs);
@@ -149,10 +155,11 @@ pub(super) async fn answer(
     if admitted.is_ok() && shared.server.app.backend.is_stand_in() {
         Box::pin(shared.server.hold(&mut request, signs)).await;
     }
+    let carrier = Carrier { slot, stream };
     let mut response = match (admitted, Dialect::of(&request)) {
-        (Ok(()), None) => shared.server.answer(peer, request).await,
+        (Ok(()), None) => shared.server.answer(peer, carrier, request).await,
         (Ok(()), Some(dialect)) => {
-            Box::pin(call::answer(&shared.server, signs, peer, dialect, request)).await
+            Box::pin(call::answer(&shared.server, signs, peer, carrier, dialect, request)).await
         }
         (Err(problem), Some(dialect)) if is_http2 => {
             shared.server.app.metrics.error(problem.slug());
@@ -170,7 +177,9 @@ pub(super) async fn answer(
     }
     let endless = response.extensions().get::<Endless>().is_some();
     let stop_trailers = response.extensions_mut().remove();
-    Ok(response.map(|body| ResponseBody::new(body, answering.sending(endless), stop_trailers)))
+    // HTTP/2 counts what it queues.
+    let narrow = Some(slot).filter(|slot| !is_http2 && slot.is_narrow());
+    Ok(response.map(|body| ResponseBody::new(body, answering.sending(endless), stop_trailers, narrow)))
 }
 
 async fn run_http1(
@@ -181,14 +190,15 @@ async fn run_http1(
 ) {
     let signs = Arc::new(Signs::default());
     let tick = shared.read_timeout() / TICKS;
-    let context = (Arc::clone(&shared), Arc::clone(&signs), channel);
+    let slot = Slot::open(shared.server.app.memory(), shared.server.app.guard.asks());
+    let context = (Arc::clone(&shared), Arc::clone(&signs), channel, Arc::clone(&slot));
     let context = Arc::new(context);
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
         let context = Arc::clone(&context);
         async move {
-            let (shared, signs, channel) = &*context;
+            let (shared, signs, channel, slot) = &*context;
             signs.is_search.store(route::is_search(request.uri().path()), Relaxed);
-            answer(shared, signs, peer, port, channel, request).await
+            answer(shared, signs, peer, port, channel, (slot, None), request).await
         }
     });
     let mut builder = hyper::server::conn::http1::Builder::new();
@@ -200,7 +210,12 @@ async fn run_http1(
         .max_header_size(HEAD_BYTES_MAX)
         .max_headers(HEADERS_MAX)
         .max_buf_size(BUFFER_BYTES_MAX);
-    let watched = |stream, unread| TokioIo::new(Watched::new(stream, unread, &signs, usize::MAX));
+    let watched = |stream, unread| {
+        TokioIo::new(Watched {
+            slot: Some(Arc::clone(&slot)),
+            ..Watched::new(stream, unread, &signs, usize::MAX)
+        })
+    };
     let mut conn = builder.serve_connection(watched(stream, unread), service.clone());
     let mut ticks = interval_at(Instant::now() + tick, tick);
     let mut watchdog = Watchdog::new(shared.read_timeout());
@@ -291,6 +306,8 @@ pub(super) struct Watched {
     turn_bytes: usize,
     read_bytes: usize,
     departure: Departure,
+    /// Of HTTP/1.1, whose buffers grow with its reads.
+    slot: Option<Arc<Slot>>,
 }
 
 impl AsyncRead for Watched {
@@ -299,8 +316,9 @@ impl AsyncRead for Watched {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let bytes_max = self.read_bytes_max();
         if !self.unread.is_empty() {
-            let now = self.unread.len().min(buf.remaining());
+            let now = self.unread.len().min(buf.remaining()).min(bytes_max);
             buf.put_slice(&self.unread.split_to(now));
             self.signs.head_begun.store(true, Relaxed);
             return Poll::Ready(Ok(()));
@@ -311,7 +329,10 @@ impl AsyncRead for Watched {
             return Poll::Pending;
         }
         let before = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        ready!(Pin::new(&mut (&mut self.stream).take(bytes_max as u64)).poll_read(cx, buf))?;
+        if let Some(slot) = self.slot.as_ref().filter(|_| buf.filled().len() - before == bytes_max) {
+            slot.widen();
+        }
         if buf.filled().len() > before {
             self.read_bytes += buf.filled().len() - before;
             self.signs.has_received.store(true, Relaxed);
@@ -330,7 +351,12 @@ impl Watched {
             turn_bytes,
             read_bytes: 0,
             departure: Departure::default(),
+            slot: None,
         }
+    }
+
+    fn read_bytes_max(&self) -> usize {
+        if self.slot.as_ref().is_some_and(|slot| slot.is_narrow()) { NARROW_READ_BYTES } else { usize::MAX }
     }
 
     /// Puts back what hyper has read and not used.
@@ -377,8 +403,12 @@ impl AsyncWrite for Watched {
         if matches!(self.stream, Stream::Tls(_)) {
             self.signs.write_blocked.store(poll.is_pending(), Relaxed);
         }
+        if poll.is_ready() && self.signs.queued_bytes.swap(0, Relaxed) >= NARROW_QUEUE_BYTES {
+            // The answer's body may have waited for this.
+            cx.waker().wake_by_ref();
+        }
         // hyper flushes whenever it is polled and has nothing to write, also while a handler works.
-        if poll.is_ready() && self.signs.is_searching() {
+        if poll.is_ready() && self.signs.is_searching() && self.unread.len() < self.read_bytes_max() {
             let Self { departure, stream, unread, signs, .. } = &mut *self;
             departure.check(cx, stream, unread, signs.written_bytes.load(Relaxed))?;
         }

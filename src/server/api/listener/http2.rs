@@ -12,17 +12,20 @@ use std::{
     task::{Context, Waker},
 };
 
-use base::memory::Account;
+use base::memory::{Account, Slot};
 use bytes::Bytes;
 use h2::{Ping, PingPong, server::Builder};
 use tokio::{
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval_at, timeout},
+    time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout},
 };
 
 use super::{
     channel::Channel,
-    conn::{HEAD_BYTES_MAX, LAST_REQUEST_WITHIN, Shared, Stop, Watched, looks_while_draining, next_stop},
+    conn::{
+        HEAD_BYTES_MAX, LAST_REQUEST_WITHIN, REFUSAL_TIME_MAX, Shared, Stop, Watched, looks_while_draining,
+        next_stop,
+    },
     opening::{Opened, after_stop},
 };
 use crate::api::{
@@ -54,6 +57,7 @@ struct Connection {
     port: Port,
     channel: Channel,
     account: Arc<Account>,
+    slot: Arc<Slot>,
 }
 
 pub(super) async fn run(
@@ -80,7 +84,10 @@ pub(super) async fn run(
     };
     let Ok(Ok(mut conn)) = handshake else { return };
     let account = Account::open(app.memory(), !app.guard.asks());
-    let connection = Arc::new(Connection { shared, signs: Arc::clone(&signs), peer, port, channel, account });
+    let slot = Slot::open(app.memory(), app.guard.asks());
+    let connection =
+        Arc::new(Connection { shared, signs: Arc::clone(&signs), peer, port, channel, account, slot });
+    let (slot, mut refused_at) = (&connection.slot, None::<Instant>);
     let mut keep_alive = KeepAlive { pings: conn.ping_pong(), silent_ticks: 0 };
     let mut ticks = interval_at(Instant::now() + read_timeout / TICKS, read_timeout / TICKS);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -88,6 +95,12 @@ pub(super) async fn run(
     let (mut draining, mut said_goaway) = (false, false);
     let mut looks = looks_while_draining();
     loop {
+        let has_heard_refusal = async move {
+            match refused_at {
+                Some(at) if slot.is_unclaimed() => sleep_until(at + REFUSAL_TIME_MAX).await,
+                _ => std::future::pending().await,
+            }
+        };
         let serve = async {
             while let Some(Ok((request, respond))) = conn.accept().await {
                 tokio::spawn(stream::run(Arc::clone(&connection), request, respond));
@@ -107,6 +120,16 @@ pub(super) async fn run(
                 conn.graceful_shutdown();
             }
             _ = looks.tick(), if draining => if signs.only_streams() {
+                return;
+            },
+            // A connection that another key has, as a proxy's may, stays open for that key.
+            () = slot.refused(), if refused_at.is_none() => {
+                refused_at = Some(Instant::now());
+                if slot.is_unclaimed() {
+                    conn.graceful_shutdown();
+                }
+            }
+            () = has_heard_refusal => if slot.is_unclaimed() {
                 return;
             },
             _ = ticks.tick() => {

@@ -6,11 +6,12 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     task::{Context, Poll},
 };
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
+use base::memory::Slot;
 use bytes::Bytes;
 use hyper::body::{Frame, SizeHint};
 
@@ -18,6 +19,9 @@ use crate::api::{
     extensions::{EVENT_END, StopTrailers},
     timing::watchdog::Sending,
 };
+
+/// With so many bytes queued, a [narrow](Slot::is_narrow) connection takes no more of an answer until the socket has them.
+pub(super) const NARROW_QUEUE_BYTES: usize = 16 << 10;
 
 /// The body of an answer, which leaves a sign for as long as it is not sent. One that waits for more to say (a watch)
 /// is at a place where it may end, and does when the node stops; one that never waits, because there is so much to
@@ -30,11 +34,20 @@ pub(crate) struct ResponseBody {
     between_events: bool,
     /// Resolves when the node stops, once the body has had to wait.
     stopped: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// The connection, if it was narrow and the answer may be long.
+    narrow: Option<Arc<Slot>>,
 }
 
 impl ResponseBody {
-    pub fn new(body: Body, sending: Sending, stop_trailers: Option<StopTrailers>) -> Self {
-        Self { body, sending, stop_trailers, between_events: true, stopped: None }
+    pub fn new(
+        body: Body,
+        sending: Sending,
+        stop_trailers: Option<StopTrailers>,
+        narrow: Option<&Arc<Slot>>,
+    ) -> Self {
+        let is_long = || body.size_hint().upper().is_none_or(|bytes| bytes > NARROW_QUEUE_BYTES as u64);
+        let narrow = narrow.filter(|_| is_long()).cloned();
+        Self { body, sending, stop_trailers, between_events: true, stopped: None, narrow }
     }
 
     fn last_frame(&mut self) -> Option<Result<Frame<Bytes>, axum::Error>> {
@@ -66,6 +79,13 @@ impl hyper::body::Body for ResponseBody {
         if self.between_events && self.sending.is_endless() && self.sending.signs().is_stopping() {
             return Poll::Ready(self.last_frame());
         }
+        if let Some(slot) = &self.narrow
+            && self.sending.signs().queued_bytes.load(Relaxed) >= NARROW_QUEUE_BYTES
+            && !slot.widen()
+        {
+            // hyper flushes next, and the flush wakes this task.
+            return Poll::Pending;
+        }
         let frame = Pin::new(&mut self.body).poll_frame(cx);
         self.sending.waits(frame.is_pending());
         if frame.is_pending() {
@@ -75,6 +95,9 @@ impl hyper::body::Body for ResponseBody {
             && let Some(data) = frame.data_ref()
         {
             self.between_events = self.stop_trailers.is_some() || data.ends_with(EVENT_END);
+            if self.narrow.is_some() {
+                self.sending.signs().queued_bytes.fetch_add(data.len(), Relaxed);
+            }
         }
         frame
     }

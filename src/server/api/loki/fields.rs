@@ -18,7 +18,7 @@ use super::{
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
-    ops::search::{audit_named, open, parse, while_admitted},
+    ops::search::{audit_named, named_streams, open, parse, while_admitted},
     response::json,
 };
 
@@ -39,7 +39,7 @@ pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params
     };
     let (events, limit) = (count("line_limit")?, count("limit")?.min(count("field_limit")?));
     let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
-    audit_named(&app, &scope, Purpose::Search, [&log]);
+    audit_named(&app, &scope, &searcher, named_streams([&log])).await?;
     let (sample, filter) = (FieldSample::new(&log), Filter::query(log.clone()).with_exact_times());
     let clock = params.clock(&searcher, &Query::Log(log)).await?;
     let hits = hits(&searcher, filter, clock, range, Order::Descending).await?;

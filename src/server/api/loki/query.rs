@@ -27,7 +27,7 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::{audit_named, open, parse, while_admitted},
+        ops::search::{audit_named, named_streams, open, parse, while_admitted},
         response::json,
     },
     metrics::Operation,
@@ -136,7 +136,7 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
     let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let mut encoder = Encoder::new(&query, params.is_categorized);
     let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
-    audit_named(app, &scope, Purpose::Search, [&query]);
+    audit_named(app, &scope, &searcher, named_streams([&query])).await?;
     let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
     let clock = params.clock(&searcher, &query).await?;
     encoder.tells_arrival = clock.is_some();
@@ -168,7 +168,7 @@ async fn count(
 ) -> Reply {
     let began = Instant::now();
     let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
-    audit_named(app, &scope, Purpose::Search, query.logs());
+    audit_named(app, &scope, &searcher, named_streams(query.logs())).await?;
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;
     let Counted { series, stats, warning } =

@@ -37,7 +37,7 @@ use crate::api::{
     extensions::Scoped,
     ops::{
         cut_off::CutOff,
-        search::{audit_named, open, parse, while_admitted},
+        search::{audit_named, named_streams, open, parse, while_admitted},
     },
 };
 
@@ -64,7 +64,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
     let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Tail).await?;
-    audit_named(&app, &scope, Purpose::Tail, [&query]);
+    audit_named(&app, &scope, &searcher, named_streams([&query])).await?;
     let next =
         while_admitted(&app, scope.clone(), first_position(&searcher, &query, start_ns, limit)).await?;
     let (is_categorized, hits, unsent) = (params.is_categorized, None, Vec::new());

@@ -20,7 +20,11 @@ use tokio::time::Instant;
 
 use super::write::{self, Done};
 use crate::{
-    api::{app::App, request::headers::WriteOptions, response::problem::Problem},
+    api::{
+        app::{App, backend::Permit},
+        request::headers::WriteOptions,
+        response::problem::Problem,
+    },
     metrics::EventCounts,
 };
 
@@ -64,7 +68,7 @@ impl<'a> Append<'a> {
         patience: Patience,
     ) -> Result<Self> {
         scope.allow(Act::Create, stream.prefix())?;
-        let mut seat = Seat::new(app.backend.live()?.ingest.clone(), patience);
+        let mut seat = Seat::new(app.backend.live()?.ingest.clone(), scope.holder(), patience);
         wait_until_writable(app, &mut seat).await?;
         let body_bytes_max = app.limits.max_batch_request_bytes();
         Ok(Self {
@@ -76,6 +80,13 @@ impl<'a> Append<'a> {
             overhead_bytes: stream.prefix().len() + SEQ_DIGITS + size_of::<OpHead>(),
             bytes_max: body_bytes_max.saturating_add(body_bytes_max / 4),
         })
+    }
+
+    /// Takes over the room that the request's message was read in.
+    pub fn adopt(&mut self, permit: Permit) {
+        if let Some(permit) = permit.into_live() {
+            self.seat.adopt(permit);
+        }
     }
 
     /// The limit on a body, decompressed.

@@ -171,9 +171,13 @@ impl Cursor {
                 .before(self.left.end),
             Some(stream) => {
                 self.scope.count_read(ReadKind::Scan);
-                self.scope.note_stream(ReadKind::Scan, self.purpose, stream.as_str());
                 let (reader, left) = (self.reader()?, self.left.clone());
-                blocking(&self.app, move |meter| reader.events(&stream, left.clone(), meter)).await?
+                let stretch =
+                    blocking(&self.app, move |meter| reader.events(&stream, left.clone(), meter)).await?;
+                // Only an event shows that the name is not invented.
+                let found = self.stream.as_ref().filter(|_| !stretch.records.is_empty());
+                self.scope.note_stream(ReadKind::Scan, self.purpose, found.map_or("", StreamName::as_str));
+                stretch
             }
         };
         self.left.start = next;

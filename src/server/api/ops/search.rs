@@ -1,6 +1,6 @@
 //! Parses a caller's query, opens a search, and ends it when the caller loses the grant.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use base::{
     access::{Act, Need, Purpose, ReadKind, Scope},
@@ -64,23 +64,41 @@ pub async fn open(
     Ok(searcher)
 }
 
-/// Records the streams that a query names, even if it finds nothing. A forbidden one is empty to the query, and recorded as refused.
-pub fn audit_named<'a>(
+/// The streams that queries name.
+pub fn named_streams<'a>(logs: impl IntoIterator<Item = &'a LogQuery>) -> BTreeSet<StreamName> {
+    let names = logs.into_iter().flat_map(|log| log.selector().named_streams());
+    names.filter_map(|name| name.parse().ok()).collect()
+}
+
+/// Records the streams that a request names, even if it finds nothing. A forbidden one is empty to a query, and recorded as
+/// refused. Invented names are left out, or they would take the places of real ones.
+///
+/// # Errors
+/// As [`Searcher::stream_exists`]; never because of what a stream holds.
+pub async fn audit_named(
     app: &App,
     scope: &Scope,
-    purpose: Purpose,
-    logs: impl IntoIterator<Item = &'a LogQuery>,
-) {
-    let names = logs.into_iter().flat_map(|log| log.selector().named_streams());
-    for stream in names.filter_map(|name| name.parse::<StreamName>().ok()) {
-        if scope.allows(Act::Read, stream.prefix()) {
+    searcher: &Searcher,
+    streams: BTreeSet<StreamName>,
+) -> Result<()> {
+    let audit = app.guard.audit();
+    let Some(purpose) = searcher.purpose.filter(|_| scope.name().is_some() && audit.is_on()) else {
+        return Ok(());
+    };
+    for stream in streams {
+        let exists = searcher.stream_exists(&stream).await?;
+        if !scope.allows(Act::Read, stream.prefix()) {
+            let event = Event::new(AuditEvent::AuthzFailure, purpose.name()).by(scope.name()).failed();
+            audit.refusal(if exists {
+                event.on(stream)
+            } else {
+                event.saying("a stream that does not exist")
+            });
+        } else if exists {
             scope.note_stream(ReadKind::Scan, purpose, stream.as_str());
-        } else {
-            app.guard.audit().refusal(
-                Event::new(AuditEvent::AuthzFailure, purpose.name()).by(scope.name()).on(stream).failed(),
-            );
         }
     }
+    Ok(())
 }
 
 /// Runs a search for as long as its caller may read.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt::Display, io, sync::Arc};
 
 use base::{
-    access::{Need, Purpose, ReadKind, Scope},
+    access::{Need, Purpose, Scope},
     memory::{Share, attach},
 };
 use bytes::Bytes;
@@ -46,8 +46,9 @@ async fn open(
     stream: &StreamName,
     consistency: Consistency,
 ) -> Result<engine::read::search::Searcher> {
-    scope.note_stream(ReadKind::Scan, Purpose::Evidence, stream.as_str());
-    search::open(app, scope, consistency, Purpose::Evidence).await
+    let searcher = search::open(app, scope.clone(), consistency, Purpose::Evidence).await?;
+    search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
+    Ok(searcher)
 }
 
 /// Writes a digest of the stream as of now; gives it with its position.

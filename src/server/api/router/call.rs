@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use axum::body::Body;
 use hyper::{Request, Response};
 
-use super::dispatch::Server;
+use super::{carrier::Carrier, dispatch::Server};
 use crate::api::{
     etcd::{self, auth::Credentials},
     grpc::{Dialect, status::Failure},
@@ -19,6 +19,7 @@ pub(crate) async fn answer(
     server: &Server,
     signs: &Arc<Signs>,
     from: IpAddr,
+    carrier: Carrier<'_>,
     dialect: Dialect,
     mut request: Request<impl Incoming>,
 ) -> Response<Body> {
@@ -29,7 +30,7 @@ pub(crate) async fn answer(
         Dialect::Scribe => Credentials::Token,
         _ => Credentials::present(&mut request, dialect, server.app.limits.read_timeout()).await,
     };
-    let response = server.answer(from, request).await;
+    let response = server.answer(from, carrier, request).await;
     if response.status().is_success() {
         return response;
     }

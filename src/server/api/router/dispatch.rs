@@ -1,10 +1,17 @@
 //! Takes one request through the guard to its handler, and counts, logs and traces the answer.
 
-use std::{net::IpAddr, panic::AssertUnwindSafe, pin::pin, sync::Arc};
+use std::{
+    net::IpAddr,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use axum::{Router, body::Body, response::IntoResponse};
 use base::{
     access::{Need, Scope},
+    env::real::{descriptors_max, reserved_descriptors},
     memory::Account,
     steps::{Steps, noting},
     trace::Answered,
@@ -17,9 +24,9 @@ use hyper::{
 };
 use hyper_util::service::TowerToHyperService;
 use proof::error::Code;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use super::{lost, route};
+use super::{carrier::Carrier, lost, route};
 use crate::api::{
     app::App,
     events::{
@@ -35,6 +42,9 @@ use crate::api::{
     timing::slow::{Asked, SlowLog},
 };
 
+/// How long the body of a request is read whose key has no room for the connection, so that its client finds the refusal.
+const UNCOUNTED_TIME_MAX: Duration = Duration::from_secs(1);
+
 /// An app with its router: what each connection calls.
 pub(crate) struct Server {
     pub app: Arc<App>,
@@ -42,6 +52,8 @@ pub(crate) struct Server {
     names: route::Names,
     slow: SlowLog,
     refused_events: RefusalLog,
+    /// The connections that the process has descriptors for.
+    sockets_max: usize,
 }
 
 impl Server {
@@ -49,11 +61,25 @@ impl Server {
         let app = Arc::new(app);
         let router = TowerToHyperService::new(route::router(Arc::clone(&app)));
         let slow = SlowLog::new(app.slow_request);
-        Self { router, names: route::Names::new(), app, slow, refused_events: RefusalLog::default() }
+        let descriptors = descriptors_max();
+        let sockets_max = descriptors.saturating_sub(reserved_descriptors(descriptors)) as usize;
+        Self {
+            router,
+            names: route::Names::new(),
+            app,
+            slow,
+            refused_events: RefusalLog::default(),
+            sockets_max,
+        }
     }
 
     /// Answers one request that has come from this address. Never fails: a panic in a handler is a 500.
-    pub(crate) async fn answer<Bd>(&self, from: IpAddr, request: Request<Bd>) -> Response<Body>
+    pub(crate) async fn answer<Bd>(
+        &self,
+        from: IpAddr,
+        carrier: Carrier<'_>,
+        request: Request<Bd>,
+    ) -> Response<Body>
     where
         Bd: hyper::body::Body<Data = bytes::Bytes> + Send + Unpin + 'static,
         Bd::Error: Into<axum::BoxError>,
@@ -80,7 +106,7 @@ impl Server {
         let (answered, steps) = {
             // Pinned in place: every async wrapper that takes a future by value copies its kilobytes once more.
             let dispatch =
-                pin!(self.dispatch(&mut caller, is_probe, is_key, sender.is_some(), route, request));
+                pin!(self.dispatch(&mut caller, carrier, is_key, sender.is_some(), route, request));
             let answer = AssertUnwindSafe(dispatch).catch_unwind();
             match self.slow.is_on() || traced.is_some() {
                 true => noting(answer).await,
@@ -129,7 +155,7 @@ impl Server {
     async fn dispatch<Bd>(
         &self,
         caller: &mut Caller,
-        is_probe: bool,
+        carrier: Carrier<'_>,
         is_key: bool,
         is_sender: bool,
         route: &str,
@@ -143,9 +169,20 @@ impl Server {
             return preflight;
         }
         // The rare steps are boxed: requests that are let through do not carry them.
-        if !is_probe && !ui::is_file(request.method(), request.uri().path()) {
+        let (method, path) = (request.method(), request.uri().path());
+        if !route::is_probe(method, path) && !ui::is_file(method, path) {
             if matches!(caller.scope, Scope::Unverified(_)) {
                 Box::pin(self.app.guard.verify(&mut caller.scope, request.headers())).await;
+            }
+            let count_max = || self.app.limits.max_connections().min(self.sockets_max);
+            if let Err(error) = carrier.slot.admit(caller.scope.holder(), carrier.stream, count_max) {
+                if carrier.stream.is_none() || carrier.slot.is_unclaimed() {
+                    self.app.metrics.connections.refused.fetch_add(1, Relaxed);
+                }
+                let (parts, body) = request.into_parts();
+                let body = RequestBody::new(body, &parts.headers, self.app.limits.read_timeout());
+                let _ = Box::pin(timeout(UNCOUNTED_TIME_MAX, body.refuse(error.clone().into()))).await;
+                return Problem::from(error).closing().into_response();
             }
             let admitted = match self.app.guard.admit(caller, &request) {
                 Err(refusal) if is_sender => {

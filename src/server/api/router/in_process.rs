@@ -6,12 +6,13 @@ use std::{
 };
 
 use axum::body::Body;
+use base::memory::Slot;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::Full;
 use hyper::{Request, Response};
 
-use super::{call, dispatch::Server, route};
+use super::{call, carrier::Carrier, dispatch::Server, route};
 use crate::api::{app::App, grpc::Dialect};
 
 const CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -56,9 +57,13 @@ impl InProcess {
     #[must_use]
     pub fn answer(&self, request: Request<Full<Bytes>>) -> BoxFuture<'_, Response<Body>> {
         Box::pin(async move {
+            let slot = Slot::open(self.server.app.memory(), self.server.app.guard.asks());
+            let carrier = Carrier { slot: &slot, stream: None };
             match Dialect::of(&request) {
-                Some(dialect) => call::answer(&self.server, &Arc::default(), CLIENT, dialect, request).await,
-                None => self.server.answer(CLIENT, request).await,
+                Some(dialect) => {
+                    call::answer(&self.server, &Arc::default(), CLIENT, carrier, dialect, request).await
+                }
+                None => self.server.answer(CLIENT, carrier, request).await,
             }
         })
     }

@@ -93,7 +93,7 @@ macro_rules! writing {
     ($handler:path $(, $check:path)?) => {
         |call, messages| {
             Box::pin(async move {
-                let mut room = Room::new(&call.app, Duration::ZERO);
+                let mut room = Room::new(&call, Duration::ZERO);
                 let message = messages.only(&mut room).await?;
                 $($check(&message)?;)?
                 let request = decode(message)?;
@@ -252,7 +252,7 @@ impl Method {
         let bytes_max = self.bytes_max.unwrap_or(app.limits.max_batch_request_bytes());
         // The body of a login was read before the guard.
         if dialect == Dialect::Gateway && self.path != AUTHENTICATE {
-            body = gateway::read_request(app, self.path, &parts.headers, body, bytes_max).await?;
+            body = gateway::read_request(app, &scope, self.path, &parts.headers, body, bytes_max).await?;
         }
         let messages = Messages::new(body, &parts.headers, app.limits.read_timeout(), bytes_max);
         let deadline = deadline(&parts.headers);

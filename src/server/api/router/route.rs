@@ -368,7 +368,9 @@ mod tests {
             }
             for method in ["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE", "PURGE"] {
                 let request = Request::builder().method(method).uri(&path).body(Body::empty()).unwrap();
-                let response = server.answer([127, 0, 0, 1].into(), request).await;
+                let slot = base::memory::Slot::open(server.app.memory(), false);
+                let carrier = crate::api::router::carrier::Carrier { slot: &slot, stream: None };
+                let response = server.answer([127, 0, 0, 1].into(), carrier, request).await;
                 let refused = response.status() == StatusCode::METHOD_NOT_ALLOWED;
                 assert_eq!(refused, !served.contains(method), "{method} {path}: {}", response.status());
                 if refused {

@@ -50,6 +50,8 @@ pub(crate) struct Signs {
     pub write_blocked: AtomicBool,
     /// Bytes that the socket has taken.
     pub written_bytes: AtomicU64,
+    /// Bytes that a narrow connection of HTTP/1.1 has queued since its last flush.
+    pub queued_bytes: AtomicUsize,
     /// The last request of HTTP/1.1 is a search, which stops when its client leaves.
     pub is_search: AtomicBool,
     /// The messages of a WebSocket, from its 101 until hyper lets go of the connection.

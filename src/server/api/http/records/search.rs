@@ -157,7 +157,7 @@ impl Search {
         };
         let advised = log.clone().filter(|_| is_first_page).map(|log| query::Query::Log(log.with_view(view)));
         let is_by_time = is_by_time(query)?;
-        ops::search::audit_named(app, &scope, purpose, &log);
+        let named = ops::search::named_streams(&log);
         let mut filter = filter(query, log, view, &scope)?;
         let (from, to) = (query.number("from")?.map(Seq), query.number("to")?.map(Seq));
         let (after, end) = text(query, "cursor")?.map(parse_cursor).transpose()?.unzip();
@@ -174,6 +174,7 @@ impl Search {
         }
 
         let searcher = ops::search::open(app, scope.clone(), query.consistency()?, purpose).await?;
+        ops::search::audit_named(app, &scope, &searcher, named).await?;
         let start = check_start(from.unwrap_or_default(), searcher.end())?;
         let mut positions = start..to.unwrap_or(searcher.end()).clamp(start, searcher.end());
         if arrival != (None, None) {

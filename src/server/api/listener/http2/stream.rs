@@ -9,7 +9,7 @@ use std::{
 };
 
 use axum::response::IntoResponse;
-use base::memory::attach;
+use base::memory::{StreamAccount, attach};
 use bytes::Bytes;
 use h2::{Error, Reason, RecvStream, SendStream, server::SendResponse};
 use hyper::{
@@ -43,7 +43,7 @@ pub(super) async fn run(
     request: Request<RecvStream>,
     mut respond: SendResponse<Bytes>,
 ) {
-    let account = &connection.account;
+    let account = &StreamAccount::open(&connection.account);
     let (parts, body) = request.into_parts();
     let headers = parts.headers.iter().map(|(name, value)| ENTRY_BYTES + name.as_str().len() + value.len());
     let target_bytes = parts.uri.path_and_query().map_or(0, |target| target.as_str().len());
@@ -56,14 +56,17 @@ pub(super) async fn run(
     let (inbox, body) = Inbox::open(body, length);
     let outcome = {
         let mut exchange =
-            pin!(exchange(&connection, &inbox, Request::from_parts(parts, body), &mut respond));
+            pin!(exchange(&connection, account, &inbox, Request::from_parts(parts, body), &mut respond));
         poll_fn(|cx| {
             inbox.fill(cx);
+            let had_key = account.has_key();
             let outcome = exchange.as_mut().poll(cx);
             let (before, now) = (charge.bytes(), own_bytes + inbox.held_bytes());
-            if outcome.is_pending() && now != before {
+            // The key pays from when the request has shown it.
+            let shows_key = account.has_key() && !had_key;
+            if outcome.is_pending() && (now != before || shows_key) {
                 charge = account.charge(now);
-                if now > before && account.is_overdrawn() {
+                if (now > before || shows_key) && account.is_overdrawn() {
                     return Poll::Ready(Err(Reason::ENHANCE_YOUR_CALM.into()));
                 }
             }
@@ -78,11 +81,12 @@ pub(super) async fn run(
 
 async fn exchange(
     connection: &Connection,
+    own: &StreamAccount,
     inbox: &Inbox,
     mut request: Request<InboxBody>,
     respond: &mut SendResponse<Bytes>,
 ) -> Result<(), Error> {
-    let Connection { shared, signs, peer, port, channel, account } = connection;
+    let Connection { shared, signs, peer, port, channel, account, slot } = connection;
     let is_head = request.method() == Method::HEAD;
     if let Err(problem) = account.admit().map_err(Problem::from) {
         shared.server.app.metrics.error(problem.slug());
@@ -90,7 +94,7 @@ async fn exchange(
             Some(dialect) => Failure::from(problem).into_response(dialect, HeaderMap::new()),
             None => problem.into_response(),
         };
-        return send(connection, inbox, refusal, is_head, respond).await;
+        return send(connection, own, inbox, refusal, is_head, respond).await;
     }
     if !account.is_authenticated() {
         request.extensions_mut().insert(Arc::clone(account));
@@ -98,14 +102,15 @@ async fn exchange(
     let response = tokio::select! {
         biased;
         // Boxed, so that refused streams and long answers do not carry the handler's future.
-        response = Box::pin(answer(shared, signs, *peer, *port, channel, request)) => response,
+        response = Box::pin(answer(shared, signs, *peer, *port, channel, (slot, Some(own)), request)) => response,
         _ = poll_fn(|cx| respond.poll_reset(cx)) => return Ok(()),
     };
-    send(connection, inbox, response.map_err(|_| Reason::INTERNAL_ERROR)?, is_head, respond).await
+    send(connection, own, inbox, response.map_err(|_| Reason::INTERNAL_ERROR)?, is_head, respond).await
 }
 
 async fn send(
     connection: &Connection,
+    own: &StreamAccount,
     inbox: &Inbox,
     response: Response<impl Body<Data = Bytes, Error = axum::Error> + Unpin>,
     is_head: bool,
@@ -121,7 +126,7 @@ async fn send(
     }
     let mut is_over = is_head || body.is_end_stream();
     let stream = respond.send_response(Response::from_parts(parts, ()), is_over)?;
-    let mut outbox = Outbox { connection, stream, waited: Duration::ZERO, sent_bytes: 0 };
+    let mut outbox = Outbox { connection, account: own, stream, waited: Duration::ZERO, sent_bytes: 0 };
     while !is_over {
         let frame = poll_fn(|cx| match outbox.stream.poll_reset(cx) {
             Poll::Ready(_) => Poll::Ready(Some(Err(Reason::CANCEL))),
@@ -143,6 +148,7 @@ async fn send(
 /// Gives h2 only what the client's window has room for, so that nothing stays queued for a client that does not read.
 struct Outbox<'a> {
     connection: &'a Connection,
+    account: &'a StreamAccount,
     stream: SendStream<Bytes>,
     /// How long the client was waited for while it took `sent_bytes`.
     waited: Duration,
@@ -154,7 +160,7 @@ impl Outbox<'_> {
         if chunk.is_empty() {
             return if is_last { self.stream.send_data(chunk, true) } else { Ok(()) };
         }
-        let account = &self.connection.account;
+        let account = self.account;
         let charge = account.charge(ENTRY_BYTES + chunk.len().min(CHUNK_CHARGE_MAX));
         // A short answer, such as that of a write, is never dropped.
         if self.sent_bytes + chunk.len() as u64 > STREAM_BYTES as u64 && account.is_overdrawn() {
