@@ -73,7 +73,7 @@ impl Resource {
     pub const fn part(self) -> Part {
         let (each, alone, all) = match self {
             Self::Memory => (50, 75, 100),
-            Self::RecordMemory => (100, 100, 150),
+            Self::RecordMemory => (100, 100, 145),
             Self::StreamMemory => (50, 50, 100),
             Self::WriteBytes => (75, 90, 100),
             Self::WaitingRoom => (75, 75, 100),
@@ -85,7 +85,7 @@ impl Resource {
             Self::LongPages => (50, 50, 100),
             Self::HeavyBodies => (100, 100, 200),
             Self::RunningSearches => (50, 50, 100),
-            Self::AdmittedSearches => (50, 50, 100),
+            Self::AdmittedSearches => (25, 25, 100),
             Self::AuditQueue => (25, 25, 100),
             Self::AuditNames => (25, 25, 100),
             Self::Downloads => (50, 50, 100),
@@ -417,7 +417,7 @@ mod tests {
         let (quota, [a, b, _]) = (Quota::new(Resource::RecordMemory, 100), holders());
         for holder in [a, Holder::UNLIMITED] {
             let _all = quota.try_take(holder, usize::MAX).unwrap();
-            assert!(quota.try_take(holder, 1).is_none() && quota.try_take(b, 50).is_some());
+            assert!(quota.try_take(holder, 1).is_none() && quota.try_take(b, 45).is_some());
         }
     }
 

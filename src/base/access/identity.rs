@@ -1,6 +1,6 @@
 //! An authenticated client: its name, its grants, and the credentials that they come from.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use proof::types::TimestampMs;
 
@@ -40,34 +40,35 @@ pub struct Identity {
     pub expires_ms: Option<TimestampMs>,
     /// What it has read and written since the audit log last looked.
     pub usage: Usage,
-    /// Whose part of shared resources it takes, unless it is alone.
-    pub(super) holder: Holder,
-    pub(super) is_alone: AtomicBool,
 }
 
 impl Identity {
     /// An identity that does not expire.
     #[must_use]
     pub fn new(name: impl Into<String>, grants: Grants, source: Source) -> Self {
-        let (name, usage) = (name.into(), Usage::default());
-        let holder = if grants.fulfil(Need::Administer) { Holder::UNLIMITED } else { Holder::named(&name) };
-        Self { name, grants, source, expires_ms: None, usage, holder, is_alone: AtomicBool::new(false) }
+        Self { name: name.into(), grants, source, expires_ms: None, usage: Usage::default() }
     }
 
     /// Whose part of shared resources its requests take.
     #[must_use]
     pub fn holder(&self) -> Holder {
-        if self.is_alone.load(Relaxed) { Holder::UNLIMITED } else { self.holder }
+        if self.usage.is_alone.load(Relaxed) { Holder::UNLIMITED } else { self.holder_among_others() }
+    }
+
+    fn holder_among_others(&self) -> Holder {
+        *self.usage.holder.get_or_init(|| {
+            if self.grants.fulfil(Need::Administer) { Holder::UNLIMITED } else { Holder::named(&self.name) }
+        })
     }
 
     /// Notes whether the node knows no key of another name, so that nothing has to be left for others. Admins are not asked.
     pub fn note_alone(&self, is_alone: impl FnOnce() -> bool) {
         // Written only when it changes: all of a key's requests read this.
-        if self.holder.is_limited()
+        if self.holder_among_others().is_limited()
             && let is_alone = is_alone()
-            && is_alone != self.is_alone.load(Relaxed)
+            && is_alone != self.usage.is_alone.load(Relaxed)
         {
-            self.is_alone.store(is_alone, Relaxed);
+            self.usage.is_alone.store(is_alone, Relaxed);
         }
     }
 

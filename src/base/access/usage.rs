@@ -7,11 +7,13 @@ use std::{
     ops::Range,
     sync::{
         LazyLock, OnceLock,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
 };
 
 use parking_lot::Mutex;
+
+use crate::quota::Holder;
 
 /// Beyond so many threads some share a shard: ten thousand identities have this many each.
 const SHARDS_MAX: usize = 16;
@@ -105,17 +107,23 @@ struct Shard(Mutex<Counts>);
 
 /// The counters of one identity. Nothing is counted before [`Usage::start`].
 #[derive(Debug, Default)]
-pub struct Usage(OnceLock<Box<[Shard]>>);
+pub struct Usage {
+    shards: OnceLock<Box<[Shard]>>,
+    /// Whose part of shared resources the identity takes, unless it is alone.
+    pub(super) holder: OnceLock<Holder>,
+    pub(super) is_alone: AtomicBool,
+}
 
 impl Usage {
     /// Starts counting; true for the one call that did.
     pub fn start(&self) -> bool {
-        self.0.get().is_none() && self.0.set((0..*SHARDS).map(|_| Shard::default()).collect()).is_ok()
+        self.shards.get().is_none()
+            && self.shards.set((0..*SHARDS).map(|_| Shard::default()).collect()).is_ok()
     }
 
     /// Moves all that was counted into `sum`.
     pub fn drain_into(&self, sum: &mut Counts) {
-        for shard in self.0.get().into_iter().flatten() {
+        for shard in self.shards.get().into_iter().flatten() {
             sum.add(&std::mem::take(&mut *shard.0.lock()));
         }
     }
@@ -125,7 +133,7 @@ impl Usage {
     }
 
     pub(super) fn update(&self, change: impl FnOnce(&mut Counts)) {
-        if let Some(shards) = self.0.get() {
+        if let Some(shards) = self.shards.get() {
             change(&mut shards[SHARD.with(|shard| *shard)].0.lock());
         }
     }

@@ -2,12 +2,13 @@
 //!
 //! A request reserves in the order of [`Share`], and gives up what it has of a share before it waits for more of it, so
 //! waiting requests do not block each other. A reservation travels with its bytes ([`attach`]) until the socket has them.
-//! Under a memory limit every share is smaller ([`Limit`]).
+//! Under a memory limit every share is smaller ([`Limit`]). Each share and each kind of turn is a [`Quota`], so nothing is
+//! taken without saying for whom.
 
 mod connections;
 mod heap;
 mod limit;
-mod portion;
+
 mod values;
 
 use std::{
@@ -23,19 +24,18 @@ use proof::{
     error::{Code, Error, Result},
     types::VALUE_BYTES_MAX,
 };
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
-};
+use tokio::time::timeout;
 
 pub use self::{
     connections::{Account, Charge, Slot, StreamAccount},
     heap::{forgo_huge_pages, release_now, release_under_pressure},
     limit::Limit,
-    portion::Portion,
     values::{LARGE_VALUE_BYTES, Meter, metered, with_credit},
 };
-use crate::steps::waiting;
+use crate::{
+    quota::{Claim, Holder, Quota, Resource},
+    steps::waiting,
+};
 
 /// Up to this size nothing is reserved: the limits on connections and streams bound the sum.
 pub const FREE_BYTES: usize = 16 << 10;
@@ -103,16 +103,21 @@ const LARGE_VALUES_BYTES: usize = 32 << 20;
 /// The budget.
 #[derive(Debug)]
 pub struct Budget {
-    shares: [Arc<Semaphore>; SHARES.len()],
-    sizes: [usize; SHARES.len()],
+    shares: [Quota; SHARES.len()],
     refusals: [AtomicU64; SHARES.len()],
     connections: connections::Totals,
     values: values::InUse,
-    tenants: portion::Tenants,
+
     /// Reads at a time. Each has a thread, and up to a stripe of events that is not reserved.
-    pub read_turns: Arc<Semaphore>,
+    pub read_turns: Quota,
     /// Pages of many records that are read at a time. They are reserved only once they are read.
-    pub long_page_turns: Semaphore,
+    pub long_page_turns: Quota,
+    /// Large JSON bodies that are taken apart at a time. Meanwhile their strings may be held twice more than is reserved.
+    pub heavy_body_turns: Quota,
+    /// Searches of limited holders that run. Each has a plan and a block that are not reserved.
+    pub running_searches: Quota,
+    /// Those, and the ones that wait to run.
+    pub admitted_searches: Quota,
 }
 
 /// One share, for the metrics.
@@ -122,7 +127,7 @@ pub struct Usage {
     pub share: &'static str,
     /// Reserved now.
     pub bytes: usize,
-    /// The share's size.
+    /// The share's size, with its reserve.
     pub bytes_max: usize,
     /// Reservations that were refused since the start.
     pub refusals: u64,
@@ -142,22 +147,26 @@ impl Budget {
         if sizes[Share::Records as usize] < RECORDS_WITH_VALUES_BYTES {
             sizes[Share::LargeValues as usize] = LARGE_VALUES_BYTES;
         }
+        let is_of_records =
+            |index| [Share::Records, Share::LargeValues].iter().any(|share| *share as usize == index);
+        let resource = |index| if is_of_records(index) { Resource::RecordMemory } else { Resource::Memory };
         Self {
-            shares: sizes.map(|bytes| Arc::new(Semaphore::new(bytes))),
-            sizes,
+            shares: std::array::from_fn(|index| Quota::new(resource(index), sizes[index])),
             refusals: Default::default(),
             connections: connections::Totals::within(limit),
             values: Default::default(),
-            tenants: Default::default(),
-            read_turns: Arc::new(Semaphore::new(limit.scale(32, 4))),
-            long_page_turns: Semaphore::new(limit.scale(8, 2)),
+            read_turns: Quota::new(Resource::ReadThreads, limit.scale(32, 4)),
+            long_page_turns: Quota::new(Resource::LongPages, limit.scale(8, 2)),
+            heavy_body_turns: Quota::new(Resource::HeavyBodies, 1),
+            running_searches: Quota::new(Resource::RunningSearches, limit.scale(256, 32)),
+            admitted_searches: Quota::new(Resource::AdmittedSearches, limit.scale(8_192, 1_024)),
         }
     }
 
     /// The share that pays for the large values that a read loads.
     #[must_use]
-    pub const fn share_of_values(&self) -> Share {
-        if self.sizes[Share::LargeValues as usize] > 0 { Share::LargeValues } else { Share::Records }
+    pub fn share_of_values(&self) -> Share {
+        if self.size(Share::LargeValues) > 0 { Share::LargeValues } else { Share::Records }
     }
 
     /// What a value of `bytes` takes of that share.
@@ -170,53 +179,60 @@ impl Budget {
 
     /// The size of a share in bytes.
     #[must_use]
-    pub const fn size(&self, share: Share) -> usize {
-        self.sizes[share as usize]
+    pub fn size(&self, share: Share) -> usize {
+        self.shares[share as usize].size()
     }
 
     /// An empty reservation.
     #[must_use]
-    pub fn reservation(self: &Arc<Self>, share: Share) -> Reservation {
-        Reservation { budget: Arc::clone(self), share, permit: None }
+    pub fn reservation(self: &Arc<Self>, holder: Holder, share: Share) -> Reservation {
+        Reservation { budget: Arc::clone(self), holder, share, claim: None }
     }
 
     /// Reserves `bytes`.
     ///
     /// # Errors
     /// As [`Reservation::wait_for`].
-    pub async fn reserve(self: &Arc<Self>, share: Share, bytes: usize) -> Result<Reservation> {
-        let mut reservation = self.reservation(share);
+    pub async fn reserve(
+        self: &Arc<Self>,
+        holder: Holder,
+        share: Share,
+        bytes: usize,
+    ) -> Result<Reservation> {
+        let mut reservation = self.reservation(holder, share);
         reservation.cover(bytes).await?;
         Ok(reservation)
     }
 
     /// All shares.
     pub fn usage(&self) -> impl Iterator<Item = Usage> {
-        let shares = self.sizes.into_iter().enumerate().map(|(index, bytes_max)| Usage {
+        let shares = self.shares.iter().enumerate().map(|(index, quota)| Usage {
             share: SHARES[index].0,
-            bytes: bytes_max - self.shares[index].available_permits(),
-            bytes_max,
+            bytes: quota.used(),
+            bytes_max: quota.total(),
             refusals: self.refusals[index].load(Relaxed),
         });
         shares.filter(|usage| usage.bytes_max > 0).chain(self.connections.usage())
     }
 }
 
-/// Reserved memory, until it is dropped. What is larger than its share takes the whole share.
+/// Reserved memory, until it is dropped. What is larger than its holder may have counts as the most that it may.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Arc<Budget>,
+    holder: Holder,
     share: Share,
-    permit: Option<OwnedSemaphorePermit>,
+    /// Of `share`, or of [`Share::Small`].
+    claim: Option<Claim>,
 }
 
 impl Reservation {
     fn bytes(&self) -> usize {
-        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        self.claim.as_ref().map_or(0, Claim::amount)
     }
 
     fn capped(&self, bytes: usize) -> usize {
-        bytes.min(self.budget.sizes[self.share as usize])
+        self.budget.shares[self.share as usize].counted(self.holder, bytes)
     }
 
     /// Grows to `bytes` in all, if that takes no waiting.
@@ -230,16 +246,13 @@ impl Reservation {
     }
 
     fn try_take(&mut self, share: Share, bytes: usize) -> bool {
-        let (bytes_max, share) = (self.budget.sizes[share as usize], &self.budget.shares[share as usize]);
-        if share.available_permits() + self.bytes() < bytes + bytes_max / 2 {
+        let quota = &self.budget.shares[share as usize];
+        if quota.used() + bytes > self.bytes() + quota.size() / 2 {
             heap::note_pressure();
         }
-        let take = |bytes: usize| Arc::clone(share).try_acquire_many_owned(bytes as u32);
-        match &mut self.permit {
-            Some(held) if Arc::ptr_eq(held.semaphore(), share) => {
-                take(bytes - held.num_permits()).map(|more| held.merge(more)).is_ok()
-            }
-            other => take(bytes).map(|all| *other = Some(all)).is_ok(),
+        match &mut self.claim {
+            Some(held) if held.is_of(quota) => held.try_grow_to(bytes),
+            other => quota.try_take(self.holder, bytes).map(|all| *other = Some(all)).is_some(),
         }
     }
 
@@ -250,7 +263,7 @@ impl Reservation {
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
         match self.try_cover(bytes) {
             true => Ok(()),
-            false if self.permit.is_none() => self.wait_for(bytes).await,
+            false if self.claim.is_none() => self.wait_for(bytes).await,
             false => Err(self.refuse()),
         }
     }
@@ -260,20 +273,24 @@ impl Reservation {
     /// # Errors
     /// [`Code::Overloaded`] after a few seconds.
     pub async fn wait_for(&mut self, bytes: usize) -> Result<()> {
-        self.permit = None;
-        let share = Arc::clone(&self.budget.shares[self.share as usize]);
-        let bytes = self.capped(bytes) as u32;
+        self.release();
+        let quota = &self.budget.shares[self.share as usize];
         // Boxed, so that the futures of requests that never wait stay small.
-        let granted = Box::pin(waiting("memory", timeout(WAIT_MAX, share.acquire_many_owned(bytes)))).await;
-        self.permit = Some(granted.ok().and_then(Result::ok).ok_or_else(|| self.refuse())?);
+        let granted = Box::pin(waiting("memory", timeout(WAIT_MAX, quota.take(self.holder, bytes)))).await;
+        self.claim = Some(granted.map_err(|_| self.refuse())?);
         Ok(())
+    }
+
+    /// Gives up what is reserved.
+    pub fn release(&mut self) {
+        self.claim = None;
     }
 
     /// Moves up to `bytes` into a reservation of their own.
     #[must_use]
     pub fn split(&mut self, bytes: usize) -> Self {
-        let permit = self.permit.as_mut().and_then(|held| held.split(bytes.min(held.num_permits())));
-        Self { permit, ..self.budget.reservation(self.share) }
+        let claim = self.claim.as_mut().map(|held| held.split(bytes));
+        Self { claim, ..self.budget.reservation(self.holder, self.share) }
     }
 
     /// Counts a refusal, and returns its error.
@@ -311,25 +328,70 @@ mod tests {
     #[test]
     fn every_share_follows_the_limit_and_a_page_with_the_largest_value_still_fits() {
         let size = |budget: &Budget| budget.usage().map(|usage| usage.bytes_max >> 20).sum::<usize>();
-        assert_eq!(size(&Budget::within(Limit(512 << 20))), 235);
+        assert_eq!(size(&Budget::within(Limit(512 << 20))), 260);
         assert_eq!(size(&Budget::within(Limit(4 << 30))), size(&Budget::default()));
         for mib in (256..5_000).step_by(128) {
             let budget = Arc::new(Budget::within(Limit(mib << 20)));
             let page = [Share::Records, budget.share_of_values(), budget.share_of_values()];
-            let mut page = page.map(|share| budget.reservation(share));
+            let mut page = page.map(|share| budget.reservation(Holder::named("a"), share));
             let sizes = [16 << 20, PAGE_BYTES, budget.charge_of_value(VALUE_BYTES_MAX)];
             assert!(page.iter_mut().zip(sizes).all(|(part, bytes)| part.try_cover(bytes)), "{mib}");
         }
     }
 
+    /// Only four of the shares were divided, so one key's slow downloads had others' reads refused.
+    #[tokio::test(start_paused = true)]
+    async fn a_key_gets_all_of_no_share_however_it_asks() {
+        use Share::{
+            Batches, Decoders, Exports, Fields, LargeValues, Messages, Queries, Records, Searches, Tails,
+            WatchEvents, Watchers,
+        };
+        let (key, other) = (Holder::named("key"), Holder::named("other"));
+        let shares = [
+            Decoders,
+            Batches,
+            Tails,
+            Queries,
+            Watchers,
+            Exports,
+            Searches,
+            Fields,
+            Records,
+            LargeValues,
+            WatchEvents,
+            Messages,
+        ];
+        for (share, bytes) in
+            shares.into_iter().flat_map(|share| [20 << 10, 1 << 20, usize::MAX].map(|bytes| (share, bytes)))
+        {
+            let (budget, mut held) = (Arc::new(Budget::within(Limit(512 << 20))), Vec::new());
+            while let Ok(more) = budget.reserve(key, share, bytes).await {
+                held.push(more);
+            }
+            assert!(!held.is_empty(), "{share:?}");
+            assert!(budget.usage().all(|usage| usage.bytes <= usage.bytes_max / 4 * 3), "{share:?}");
+            assert!(budget.reservation(other, share).try_cover(budget.size(share) / 4), "{share:?}");
+        }
+    }
+
+    #[test]
+    fn tails_leave_the_reserve_of_small_requests_alone() {
+        let budget = Arc::new(Budget::default());
+        let [mut all, mut more] = [(); 2].map(|()| budget.reservation(Holder::UNLIMITED, Share::Tails));
+        assert!(all.try_cover(usize::MAX) && more.try_cover(FREE_BYTES) && !more.try_cover(FREE_BYTES + 1));
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_full_share_takes_only_small_reservations_until_its_bytes_are_sent() {
         let budget = Arc::new(Budget::default());
-        let all = budget.reserve(Share::Records, usize::MAX).await.unwrap();
+        let all = budget.reserve(Holder::UNLIMITED, Share::Records, usize::MAX).await.unwrap();
         let unsent = attach(Bytes::from_static(b"answer"), all).slice(3..);
-        let mut small = budget.reserve(Share::Records, SMALL_BYTES_MAX).await.unwrap();
+        let mut small = budget.reserve(Holder::UNLIMITED, Share::Records, SMALL_BYTES_MAX).await.unwrap();
         assert!(!small.try_cover(SMALL_BYTES_MAX + 1));
-        assert_eq!(budget.reserve(Share::Records, 1 << 20).await.unwrap_err().code(), Code::Overloaded);
+        assert_eq!(
+            budget.reserve(Holder::UNLIMITED, Share::Records, 1 << 20).await.unwrap_err().code(),
+            Code::Overloaded
+        );
         drop(unsent);
         assert!(small.try_cover(1 << 20));
         assert_eq!(budget.usage().map(|usage| usage.bytes).sum::<usize>(), 1 << 20);

@@ -16,7 +16,7 @@ use proof::{
 };
 
 use super::{Budget, Reservation, attach, overloaded};
-use crate::runtime::without_blocking_others;
+use crate::{quota::Holder, runtime::without_blocking_others};
 
 /// From this size on a value has a reservation of its own.
 pub const LARGE_VALUE_BYTES: usize = 1 << 20;
@@ -105,7 +105,11 @@ pub fn metered<T>(
 ///
 /// # Errors
 /// The read's own, and [`Code::Overloaded`].
-pub async fn with_credit<T, F>(budget: &Arc<Budget>, attempt: impl Fn(Reservation) -> F) -> Result<T>
+pub async fn with_credit<T, F>(
+    budget: &Arc<Budget>,
+    holder: Holder,
+    attempt: impl Fn(Reservation) -> F,
+) -> Result<T>
 where
     F: Future<Output = Result<Result<T>, usize>>,
 {
@@ -113,7 +117,7 @@ where
     const ATTEMPTS_MAX: usize = 10;
     let mut bytes = 0;
     for _ in 0..ATTEMPTS_MAX {
-        let credit = budget.reserve(budget.share_of_values(), bytes).await?;
+        let credit = budget.reserve(holder, budget.share_of_values(), bytes).await?;
         match attempt(credit).await {
             Ok(result) => return result,
             Err(wanted) => bytes = wanted,
@@ -130,14 +134,14 @@ mod tests {
     fn a_value_is_loaded_once_and_only_when_there_is_room() {
         let (budget, mut loads) = (Arc::new(Budget::default()), 0);
         let mut read = || {
-            metered(budget.reservation(Share::Records), |meter| {
+            metered(budget.reservation(Holder::UNLIMITED, Share::Records), |meter| {
                 meter.load_value(Seq(7), LARGE_VALUE_BYTES, || {
                     loads += 1;
                     Ok(vec![1; LARGE_VALUE_BYTES].into())
                 })
             })
         };
-        let mut all = budget.reservation(Share::Records);
+        let mut all = budget.reservation(Holder::UNLIMITED, Share::Records);
         assert!(all.try_cover(usize::MAX));
         assert_eq!(read().unwrap_err(), LARGE_VALUE_BYTES);
         drop(all);

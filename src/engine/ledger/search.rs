@@ -114,7 +114,7 @@ impl Ledger {
         };
         let time_ns = ns(time.saturating_add(1)) - 1;
         let steps = Steps { start_ns: time_ns, end_ns: time_ns, step_ns: 1 };
-        let counted = self.wait_for_search(self.searcher()?.count(&query, steps, None))?;
+        let (counted, _) = self.wait_for_search(self.searcher()?.count(&query, steps, None))?;
         let samples = counted.series.into_iter().filter_map(|series| {
             Some(Sample { value: series.samples.first()?.1, labels: series.labels.into_iter().collect() })
         });

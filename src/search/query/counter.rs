@@ -39,7 +39,11 @@ pub struct Steps {
 }
 
 impl Steps {
-    pub(super) fn times(self) -> Result<Vec<i64>> {
+    /// The number of samples.
+    ///
+    /// # Errors
+    /// [`Code::Malformed`](proof::error::Code::Malformed) for invalid steps, or more than [`STEPS_MAX`].
+    pub fn count(self) -> Result<usize> {
         let (start, step) = (i128::from(self.start_ns), i128::from(self.step_ns));
         let count = match i128::from(self.end_ns) - start {
             0 => 0,
@@ -53,7 +57,12 @@ impl Steps {
                 "the query has {count} steps, and the limit is {STEPS_MAX}: {advice}"
             )));
         }
-        Ok((0..=count).map(|index| (start + index * step) as i64).collect())
+        Ok(count as usize + 1)
+    }
+
+    pub(super) fn times(self) -> Result<Vec<i64>> {
+        let (start, step) = (i128::from(self.start_ns), i128::from(self.step_ns));
+        Ok((0..self.count()? as i128).map(|index| (start + index * step) as i64).collect())
     }
 }
 

@@ -554,9 +554,11 @@ fn every_way_to_a_sealed_large_value_charges_the_meter() {
             .visit(Seq(0)..Seq(1), |_| ControlFlow::Continue(())),
     };
     let budget = Arc::new(Budget::default());
-    let attempt = |way| metered(budget.reservation(Share::Records), |meter| read(way, meter));
+    let attempt = |way| {
+        metered(budget.reservation(base::quota::Holder::UNLIMITED, Share::Records), |meter| read(way, meter))
+    };
     for way in 0..6 {
-        let mut all = budget.reservation(Share::Records);
+        let mut all = budget.reservation(base::quota::Holder::UNLIMITED, Share::Records);
         assert!(all.try_cover(usize::MAX));
         assert_eq!(attempt(way).unwrap_err(), LARGE_VALUE_BYTES, "way {way}");
         read(way, Meter::NONE).unwrap();

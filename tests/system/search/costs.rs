@@ -1,7 +1,11 @@
 //! What one tenant's queries may cost a real node. `scripts/journey` has the times, with everything else switched on.
 
+use std::collections::BTreeSet;
+
+use support::{client::Client, process::Node, wait::wait_until};
+
 use crate::search::{
-    loki::{BLUE, RED, ask, data, entries, metric, refusal, send, start},
+    loki::{BLUE, RED, ask, data, entries, metric, path, refusal, send, start},
     tail::Tail,
 };
 
@@ -47,4 +51,69 @@ fn a_tenant_whose_tails_fill_its_half_stops_no_other_tail_and_no_search() {
     assert!(refusal(open(RED).0, 503).contains("memory budget (tails)"));
     open(BLUE).0.is(101);
     ask(&node, RED, "query_range", &[("query", &query)]).is(200);
+}
+
+fn request(client: &mut Client, key: &str, path: &str) {
+    client.send(format!("GET {path} HTTP/1.1\r\nHost: test\r\nX-API-Key: {key}\r\n\r\n").as_bytes()).unwrap();
+}
+
+fn has_answer(client: &Client) -> bool {
+    let socket = client.stream.get_ref();
+    socket.set_nonblocking(true).unwrap();
+    let has_bytes = socket.peek(&mut [0]).is_ok();
+    socket.set_nonblocking(false).unwrap();
+    has_bytes
+}
+
+/// A write, a search, a count and an export, each too large to go uncounted.
+#[track_caller]
+fn blue_is_served(node: &Node) {
+    send(node, "blue", format!("{}\n", "b".repeat(1_000)).repeat(1_000));
+    let found = data(ask(node, BLUE, "query_range", &[("query", "{stream=`blue`}"), ("limit", "1000")]));
+    assert_eq!(entries(&found["result"]).len(), 1_000);
+    ask(node, BLUE, "query", &[("query", "count_over_time({stream=`blue`}[1h])")]).is(200);
+    let export = node.call("GET", "/api/v1/records?stream=blue&format=ndjson", &[("X-API-Key", BLUE)], b"");
+    assert!(export.is(200).body.len() > 1_000_000);
+}
+
+/// Every count made its plan of megabytes before it asked for memory, on the threads that answer writes.
+#[test]
+fn a_flood_of_counts_is_planned_only_once_it_is_admitted() {
+    let (node, _home) = start(&[("NODE_MEMORY_LIMIT", "512MiB")]);
+    send(&node, "red", "1\n2\n3\n");
+    let query = ("query", "sum(count_over_time({stream=`red`}[500ms]))");
+    let count = path("query_range", &[query, ("since", "11000s"), ("step", "1s")]);
+    let before = node.resident_bytes();
+    let mut flood: Vec<_> = (0..400).map(|_| Client::connect(node.spec.http)).collect();
+    node.pause();
+    flood.iter_mut().for_each(|client| request(client, RED, &count));
+    node.go_on();
+    let mut outcomes = BTreeSet::new();
+    wait_until("one count is answered, and one is refused as too many", || {
+        assert!(node.resident_bytes() < before + (160 << 20));
+        for mut client in flood.extract_if(.., |client| has_answer(client)) {
+            let answer = client.answer(false).unwrap();
+            assert!(answer.status == 200 || answer.status == 503 && answer.header("retry-after").is_some());
+            if answer.status == 200 || answer.body.starts_with(b"too many searches") {
+                outcomes.insert(answer.status);
+            }
+        }
+        outcomes.len() == 2
+    });
+    blue_is_served(&node);
+}
+
+/// Two of the largest answers took all of `exports` for as long as their client read them.
+#[test]
+fn a_tenant_who_reads_large_answers_slowly_stops_no_other() {
+    let (node, _home) = start(&[("NODE_MEMORY_LIMIT", "512MiB"), ("LIMITS_READ_TIMEOUT", "10m")]);
+    // A control character takes six bytes in JSON, so the answer is just below half of the share.
+    send(&node, "red", format!("{}\n", "\u{1}".repeat(104_000)).repeat(13));
+    let slow = [(); 2].map(|()| {
+        let mut client = Client::connect(node.spec.http);
+        request(&mut client, RED, &path("query_range", &[("query", "{stream=`red`}")]));
+        (client.answer(true).unwrap().status, client)
+    });
+    blue_is_served(&node);
+    assert_eq!(slow.map(|(status, _)| status), [200, 503]);
 }

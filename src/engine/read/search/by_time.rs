@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use base::memory::{Portion, Share};
+use base::memory::{Reservation, Share};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Result},
@@ -203,7 +203,7 @@ impl ByTime {
         searcher: &Searcher,
         order: Order,
         limit: usize,
-        memory: &mut Portion,
+        memory: &mut Reservation,
     ) -> Result<()> {
         {
             let sink = &mut self.scan.lock().sink;

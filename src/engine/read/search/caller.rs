@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use base::{
     access::Scope,
-    memory::{Budget, Portion, Share},
+    memory::{Budget, Reservation, Share},
+    quota::Holder,
 };
 use proof::error::Result;
 
@@ -14,7 +15,7 @@ use super::pool::{self, Owner};
 #[derive(Clone, Debug)]
 pub struct Caller {
     owner: Owner,
-    is_tenant: bool,
+    pub(super) holder: Holder,
     pub(super) budget: Arc<Budget>,
 }
 
@@ -23,12 +24,12 @@ impl Caller {
     #[must_use]
     pub fn new(scope: &Scope, budget: Arc<Budget>) -> Self {
         let name = if let Scope::Of(identity) = scope { identity.name.as_str() } else { "" };
-        Self { owner: Owner::Caller(name.into()), is_tenant: scope.tenant().is_some(), budget }
+        Self { owner: Owner::Caller(name.into()), holder: scope.holder(), budget }
     }
 
     /// The node's rounds of digests, which share neither threads nor budget with searches.
     pub(super) fn digests() -> Self {
-        Self { owner: Owner::Digests, is_tenant: false, budget: Arc::default() }
+        Self { owner: Owner::Digests, holder: Holder::UNLIMITED, budget: Arc::default() }
     }
 
     /// Runs a short piece of work, after those that this caller has queued before. Work whose future is dropped does not begin.
@@ -42,19 +43,15 @@ impl Caller {
 
     /// An empty reservation.
     #[must_use]
-    pub fn portion(&self, share: Share) -> Portion {
-        match &self.owner {
-            Owner::Caller(name) if self.is_tenant => self.budget.portion(share, Some(name)),
-            _ => self.budget.portion(share, None),
-        }
+    pub fn reservation(&self, share: Share) -> Reservation {
+        self.budget.reservation(self.holder, share)
     }
 
     /// Reserves `bytes`.
     ///
     /// # Errors
-    /// As [`Portion::wait_for`].
-    pub async fn reserve(&self, share: Share, bytes: usize) -> Result<Portion> {
-        let mut portion = self.portion(share);
-        portion.cover(bytes).await.map(|()| portion)
+    /// As [`Reservation::wait_for`].
+    pub async fn reserve(&self, share: Share, bytes: usize) -> Result<Reservation> {
+        self.budget.reserve(self.holder, share, bytes).await
     }
 }

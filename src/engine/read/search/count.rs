@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
-use base::memory::{Portion, Share};
+use base::memory::{Reservation, Share};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -26,6 +26,9 @@ use super::{
 
 /// What a count reserves for its plan and the block that it reads, and for the result to begin with.
 pub(super) const SCAN_BYTES: usize = 1 << 20;
+
+/// What a plan takes for each step: its window, and their edges as times and as positions.
+const STEP_BYTES: usize = 256;
 
 /// The reservation for a result of this size. Only the first one waits for room, so a usual result must not outgrow it.
 fn reserved_bytes(result_bytes: usize) -> usize {
@@ -70,6 +73,8 @@ struct Samples {
     time_ns: Option<i64>,
     clock: Option<Clock>,
     shared: SharedZones,
+    /// The results of the earlier parts of the query.
+    held_bytes: usize,
 }
 
 impl Sink for Samples {
@@ -102,7 +107,7 @@ impl Sink for Samples {
 
 impl Tally for Samples {
     fn memory_bytes(&self) -> usize {
-        self.counter.as_ref().map_or(0, Counter::memory_bytes)
+        self.held_bytes + self.counter.as_ref().map_or(0, Counter::memory_bytes)
     }
 }
 
@@ -156,19 +161,47 @@ fn wanted_times(counter: &Counter) -> Vec<Range<i64>> {
 }
 
 impl Searcher {
-    /// The result of a metric query, by a clock or else by arrival.
+    /// The result of a metric query, by a clock or else by arrival, and its memory. Nothing is planned before there is room.
     ///
     /// # Errors
     /// [`Code::Malformed`] past a limit of steps, series, work or memory; else as [`Hits::next`](super::Hits::next).
-    pub async fn count(&self, query: &MetricQuery, steps: Steps, clock: Option<&Clock>) -> Result<Counted> {
-        let (mut counted, mut parts) = (Counted::default(), Vec::new());
-        let (mut held, memory_max) =
-            (self.caller.portion(Share::Searches), self.caller.budget.size(Share::Searches) / 2);
+    pub async fn count(
+        &self,
+        query: &MetricQuery,
+        steps: Steps,
+        clock: Option<&Clock>,
+    ) -> Result<(Counted, Reservation)> {
+        let mut memory =
+            self.caller.reserve(Share::Searches, SCAN_BYTES + STEP_BYTES * steps.count()?).await?;
+        let counted = match self.count_within(query, steps, clock, &mut memory).await {
+            // Nothing is held during the wait, and it is all counted again.
+            Err(error) if error.code() == Code::Overloaded => {
+                memory.wait_for(self.count_bytes_max()).await?;
+                self.count_within(query, steps, clock, &mut memory).await?
+            }
+            counted => counted?,
+        };
+        let memory = memory.split(counted.series.iter().map(Series::memory_bytes).sum());
+        Ok((counted, memory))
+    }
+
+    fn count_bytes_max(&self) -> usize {
+        self.caller.budget.size(Share::Searches) / 2
+    }
+
+    async fn count_within(
+        &self,
+        query: &MetricQuery,
+        steps: Steps,
+        clock: Option<&Clock>,
+        memory: &mut Reservation,
+    ) -> Result<Counted> {
+        let (mut counted, mut parts, mut held_bytes) = (Counted::default(), Vec::new(), 0);
         for part in query.parts() {
-            let held_bytes: usize = parts.iter().flatten().map(Series::memory_bytes).sum();
-            held.cover(held_bytes).await?;
-            let counter = Counter::new(part, steps, memory_max.saturating_sub(held_bytes))?;
-            let Counted { series, stats, warning } = self.count_part(part, counter, clock).await?;
+            let Counted { series, stats, warning } =
+                self.count_part(part, steps, clock, held_bytes, memory).await?;
+            held_bytes += series.iter().map(Series::memory_bytes).sum::<usize>();
+            memory.cover(held_bytes).await?;
             counted.stats.bytes += stats.bytes;
             counted.stats.lines += stats.lines;
             counted.warning = counted.warning.or(warning);
@@ -177,23 +210,35 @@ impl Searcher {
         counted.series = if let [only] = &mut parts[..] {
             std::mem::take(only)
         } else {
-            let query = query.clone();
-            held.cover(2 * parts.iter().flatten().map(Series::memory_bytes).sum::<usize>()).await?;
+            let (query, memory_max) = (query.clone(), self.count_bytes_max());
+            memory.cover(2 * held_bytes).await?;
             self.caller.run(move || query.combine(&mut parts.into_iter(), steps, memory_max)).await??
         };
         Ok(counted)
     }
 
+    /// Counts one part of a query, beside `held_bytes` of earlier results.
     async fn count_part(
         &self,
         query: &MetricQuery,
-        counter: Counter,
+        steps: Steps,
         clock: Option<&Clock>,
+        held_bytes: usize,
+        memory: &mut Reservation,
     ) -> Result<Counted> {
-        let Some(log) = query.log() else {
-            return Ok(Counted { series: counter.finish()?, ..Counted::default() });
+        let (part, memory_max) = (query.clone(), self.count_bytes_max().saturating_sub(held_bytes));
+        let plan = move || {
+            Counter::new(&part, steps, memory_max)
+                .map(|counter| (wanted_times(&counter), part.log().map(Skips::of), counter))
         };
-        let (source, Skips { pieces, prefilter }) = (Source::of(log.selector(), &self.scope), Skips::of(log));
+        let (times, skips, counter) = self.caller.run(plan).await??;
+        let Some((log, Skips { pieces, prefilter })) = query.log().zip(skips) else {
+            return Ok(Counted {
+                series: self.caller.run(|| counter.finish()).await??,
+                ..Counted::default()
+            });
+        };
+        let source = Source::of(log.selector(), &self.scope);
         let mut shared = SharedZones::default();
         let stretches = match (clock, counter.edges()) {
             (Some(clock), [first, .., last]) => {
@@ -201,15 +246,15 @@ impl Searcher {
                 (zones, shared) = self.zones(&source, clock, Seq(0)..self.end, *first..*last).await?;
                 joined(&zones).into_iter().map(|positions| Stretch { positions, time_ns: None }).collect()
             }
-            _ => self.stretches(&source, &wanted_times(&counter), counter.needs_lines()).await?,
+            _ => self.stretches(&source, times, counter.needs_lines()).await?,
         };
         let (senders, reads_labelled) = (counter.uses_sender(), counter.needs_labels());
         let of_labelled = Plan::new(&LabelSet::needs()).filter(|_| reads_labelled).map(Arc::new);
         let labels = log.selector().has_labels().then(|| log.selector().clone());
         let wants = Wants { senders, reads_labelled, labels, ..Wants::of(source) };
-        let sink = Samples { counter: Some(counter), time_ns: None, clock: clock.cloned(), shared };
+        let sink =
+            Samples { counter: Some(counter), time_ns: None, clock: clock.cloned(), shared, held_bytes };
         let scan = Arc::new(Mutex::new(Scan::new(self, wants, prefilter, sink)));
-        let mut memory = self.caller.reserve(Share::Searches, SCAN_BYTES).await?;
         for Stretch { positions, time_ns } in stretches {
             {
                 let scan = &mut *scan.lock();
@@ -220,7 +265,7 @@ impl Searcher {
                     (scan.wants.pieces, scan.planner) = (pieces.clone(), Planner::default());
                 }
             }
-            self.tally(&scan, positions, &mut memory).await?;
+            self.tally(&scan, positions, memory).await?;
         }
         let (counter, stats, warning) = {
             let mut scan = scan.lock();
@@ -257,7 +302,7 @@ impl Searcher {
         &self,
         scan: &Shared<S>,
         positions: Range<Seq>,
-        memory: &mut Portion,
+        memory: &mut Reservation,
     ) -> Result<()> {
         let (mut is_done, mut fetched) = (positions.is_empty(), Fetched::default());
         scan.lock().start(positions);
@@ -275,7 +320,7 @@ impl Searcher {
 
 #[cfg(test)]
 mod tests {
-    use base::memory::Budget;
+    use base::{memory::Budget, quota::Holder};
 
     use super::*;
 
@@ -283,9 +328,11 @@ mod tests {
     #[tokio::test]
     async fn a_small_count_goes_on_while_others_have_the_rest_of_the_memory() {
         let budget = Arc::new(Budget::default());
-        let mut own = budget.reserve(Share::Searches, SCAN_BYTES).await.unwrap();
-        let _others =
-            budget.reserve(Share::Searches, budget.size(Share::Searches) - SCAN_BYTES).await.unwrap();
+        let mut own = budget.reserve(Holder::UNLIMITED, Share::Searches, SCAN_BYTES).await.unwrap();
+        let _others = budget
+            .reserve(Holder::UNLIMITED, Share::Searches, budget.size(Share::Searches) - SCAN_BYTES)
+            .await
+            .unwrap();
         own.cover(reserved_bytes(100_000)).await.unwrap();
         assert!(own.cover(reserved_bytes(SCAN_BYTES)).await.is_err());
     }

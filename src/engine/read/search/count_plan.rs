@@ -26,12 +26,17 @@ impl Searcher {
     pub(super) async fn stretches(
         &self,
         source: &Source,
-        times: &[Range<i64>],
+        times: Vec<Range<i64>>,
         reads_lines: bool,
     ) -> Result<Vec<Stretch>> {
-        let mut edges: Vec<i64> = times.iter().flat_map(|times| [times.start, times.end]).collect();
-        edges.dedup();
-        let mut around: Vec<_> = edges.iter().map(|edge| self.cold_around(*edge)).collect();
+        let searcher = self.clone();
+        let place = move || {
+            let mut edges: Vec<i64> = times.iter().flat_map(|times| [times.start, times.end]).collect();
+            edges.dedup();
+            let around: Vec<_> = edges.iter().map(|edge| searcher.cold_around(*edge)).collect();
+            (times, edges, around)
+        };
+        let (times, edges, mut around) = self.caller.run(place).await?;
         for same in around.chunk_by_mut(|a, b| a == b) {
             let Some(positions) = same[0].clone() else { continue };
             let (reader, source) = (self.reader.clone(), source.clone());
@@ -42,14 +47,17 @@ impl Searcher {
         }
         let exact = edges.iter().zip(&around).filter(|(_, around)| around.is_none());
         let mut found = self.positions_at(exact.map(|(edge, _)| *edge).collect()).await?.into_iter();
-        let around: Vec<_> =
-            around.into_iter().filter_map(|around| around.or_else(|| found.next())).collect();
-        let around_of = |ns: i64| &around[edges.partition_point(|edge| *edge < ns)];
-        let certain = times.iter().map(|times| Stretch {
-            positions: around_of(times.start).end..around_of(times.end).start,
-            time_ns: (!reads_lines).then_some(times.start),
-        });
-        Ok(combine(certain.collect(), around.clone()))
+        let cut = move || {
+            let around: Vec<_> =
+                around.into_iter().filter_map(|around| around.or_else(|| found.next())).collect();
+            let around_of = |ns: i64| &around[edges.partition_point(|edge| *edge < ns)];
+            let certain = times.iter().map(|times| Stretch {
+                positions: around_of(times.start).end..around_of(times.end).start,
+                time_ns: (!reads_lines).then_some(times.start),
+            });
+            combine(certain.collect(), around.clone())
+        };
+        self.caller.run(cut).await
     }
 }
 

@@ -50,7 +50,7 @@ impl Searcher {
         &self,
         read: impl Fn(Meter<'_>) -> Result<T> + Clone + Send + Sync + 'static,
     ) -> Result<T> {
-        with_credit(&self.caller.budget, |credit| {
+        with_credit(&self.caller.budget, self.caller.holder, |credit| {
             let read = read.clone();
             async move {
                 let metered = self.caller.run(move || base::memory::metered(credit, read));

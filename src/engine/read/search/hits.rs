@@ -179,7 +179,7 @@ impl Searcher {
         // A large value has a reservation of its own, or is shared with a memtable.
         let large = |hit: &Hit| Some(hit.record.value.len()).filter(|bytes| *bytes >= LARGE_VALUE_BYTES);
         let bytes = hits.iter().map(|hit| hit.memory_bytes() - large(hit).unwrap_or(0)).sum();
-        let held = self.caller.budget.reserve(Share::Records, bytes).await?;
+        let held = self.caller.reserve(Share::Records, bytes).await?;
         if let Some(Hit { record, .. }) = hits.last_mut() {
             let held = Arc::new(held);
             record.key = attach(take(&mut record.key), Arc::clone(&held));

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use base::memory::{Portion, Share};
+use base::memory::{Reservation, Share};
 use parking_lot::Mutex;
 use proof::{
     error::{Code, Error, Result},
@@ -139,7 +139,7 @@ impl Searcher {
     ///
     /// # Errors
     /// [`Code::Malformed`] for too many sets; else as [`Hits::next`](super::Hits::next).
-    pub async fn label_sets(&self, selector: &Selector, since_ns: i64) -> Result<(LabelSets, Portion)> {
+    pub async fn label_sets(&self, selector: &Selector, since_ns: i64) -> Result<(LabelSets, Reservation)> {
         let (source, (mut segments, unsealed)) =
             (Source::of(selector, &self.scope), self.segments_within(&(Seq(0)..self.end)));
         segments.retain(|listed| Zone::arrival_ns(0, listed.summary().last_timestamp_ms).end > since_ns);

@@ -12,7 +12,7 @@ use std::{
 
 use base::{
     access::{Purpose, ReadKind, Scope},
-    memory::{Meter, Portion, Share},
+    memory::{Meter, Reservation, Share},
 };
 use bytes::Bytes;
 use proof::{
@@ -138,7 +138,7 @@ pub(super) struct Scan<S: ?Sized> {
     /// Grows with every block, walk and plan that succeeds.
     pub work_bytes: u64,
     /// The memory for the fields of a large event, until the step ends.
-    pub scratch: Portion,
+    pub scratch: Reservation,
     /// How much of that the next event needs, if there was no room.
     lacking_bytes: Option<usize>,
     reader: Reader,
@@ -182,7 +182,7 @@ impl<S: Sink> Scan<S> {
             wants: Wants { unfiltered: Unfiltered::of(searcher), ..wants },
             planner: Planner::new(Expired::of(&searcher.reader)),
             work_bytes: 0,
-            scratch: searcher.caller.portion(Share::Fields),
+            scratch: searcher.caller.reservation(Share::Fields),
             lacking_bytes: None,
             reader: searcher.reader.clone(),
             prefilter,

@@ -3,7 +3,7 @@
 //! The events of one request share a millisecond, but Loki's clients page by time. So an event's time is its millisecond
 //! plus, as nanoseconds, its distance from the ledger's first position in that millisecond.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use base::memory::Meter;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -20,6 +20,9 @@ const NS_PER_MS: u64 = 1_000_000;
 
 /// Times that are looked up at once. In cold segments each waits for several downloads in a row.
 const LOOKUPS_MAX: usize = 16;
+
+/// The most times that one job on a thread looks up.
+const JOB_LOOKUPS_MAX: usize = 64;
 
 /// The time of the event that is `rank` positions behind the first of its millisecond.
 pub(super) fn time_ns(timestamp_ms: TimestampMs, rank: u64) -> i64 {
@@ -116,10 +119,26 @@ impl Searcher {
 
     /// For each time, where it begins; see [`Reader::find_time`].
     pub(super) async fn positions_at(&self, times: Vec<i64>) -> Result<Vec<Range<Seq>>> {
-        let look_up = |ns| {
-            let (reader, end) = (self.reader.clone(), self.end);
-            self.read(move |meter| position(&reader, ns, end, meter))
-        };
-        stream::iter(times).map(look_up).buffered(LOOKUPS_MAX).try_collect().await
+        let count = (times.len() / LOOKUPS_MAX).clamp(1, JOB_LOOKUPS_MAX);
+        let jobs: Vec<Arc<[i64]>> = times.chunks(count).map(Arc::from).collect();
+        stream::iter(jobs).map(|times| self.look_up(times)).buffered(LOOKUPS_MAX).try_concat().await
+    }
+
+    /// Looks times up in one job as far as that needs no download or repair, and the others one by one.
+    async fn look_up(&self, times: Arc<[i64]>) -> Result<Vec<Range<Seq>>> {
+        let (mut found, end) = (Vec::new(), self.end);
+        if times.len() > 1 {
+            let (reader, times) = (self.reader.clone(), Arc::clone(&times));
+            found = self
+                .read(move |meter| {
+                    Ok(times.iter().map_while(|ns| position(&reader, *ns, end, meter).ok()).collect())
+                })
+                .await?;
+        }
+        for at in found.len()..times.len() {
+            let (reader, ns) = (self.reader.clone(), times[at]);
+            found.push(self.read(move |meter| position(&reader, ns, end, meter)).await?);
+        }
+        Ok(found)
     }
 }

@@ -68,7 +68,7 @@ pub(in crate::api) async fn defragment(
 pub(in crate::api) async fn hash_kv(call: &Call, request: pb::HashKvRequest) -> Result<pb::HashKvResponse> {
     let end = call.app.backend.next_seq();
     let size = position_of(request.revision, end)?;
-    let (_, proof) = prove_consistency(&call.app, size, Some(size)).await?;
+    let (_, proof) = prove_consistency(&call.app, call.scope.holder(), size, Some(size)).await?;
     let [a, b, c, d, ..] = proof.to_root.0;
     Ok(pb::HashKvResponse {
         header: etcd::header(&call.app, end),

@@ -57,7 +57,7 @@ async fn read<T: Send + 'static>(
     read: impl Fn(&ScopedReader, Meter<'_>) -> proof::error::Result<T> + Clone + Send + 'static,
 ) -> Result<T> {
     let reader = call.app.backend.live()?.reader(&call.scope);
-    Ok(blocking(&call.app, move |meter| read(&reader, meter)).await?)
+    Ok(blocking(&call.app, call.scope.holder(), move |meter| read(&reader, meter)).await?)
 }
 
 /// The nearest positions at or around `position` that split no transaction. It must not be beyond the ledger's end.

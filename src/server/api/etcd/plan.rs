@@ -153,7 +153,8 @@ impl Planner<'_> {
     async fn current(&self, act: Act, key: &[u8], values: Values) -> Result<Option<Record>> {
         let (call, position) = (self.snapshot.call, self.snapshot.position);
         let reader = call.app.backend.live()?.reader(&call.scope).with(values);
-        Ok(in_place(&call.app, |meter| reader.before_write(act, key, position, meter)).await?)
+        Ok(in_place(&call.app, call.scope.holder(), |meter| reader.before_write(act, key, position, meter))
+            .await?)
     }
 
     fn recheck(&mut self, keys: &Keys, rule: Rule) {

@@ -112,7 +112,7 @@ impl<'a> Snapshot<'a> {
         };
         let mut pages = from_the_start();
         let mut count = 0;
-        let mut reservation = self.call.app.memory().reservation(Share::Records);
+        let mut reservation = self.call.app.memory().reservation(call.scope.holder(), Share::Records);
         // Only the first few bytes of a transaction's answers are free, not those of each range.
         let earlier_bytes =
             self.call.app.limits.max_batch_request_bytes().saturating_sub(self.bytes_left).min(FREE_BYTES);

@@ -136,7 +136,7 @@ pub(in crate::api) async fn watch(call: Call, messages: Messages) -> Result<Answ
     let subscriber = call.app.backend.live()?.subscriber();
     Ok(Answer::stream(|client| {
         let stream = WatchStream {
-            watchers_memory: call.app.memory().reservation(Share::Watchers),
+            watchers_memory: call.app.memory().reservation(call.scope.holder(), Share::Watchers),
             call,
             client,
             subscriber,
@@ -387,7 +387,8 @@ impl WatchStream {
         let fragment_bytes =
             if watcher.wants_fragments { 0 } else { self.call.app.limits.max_batch_request_bytes() };
         let mut answers = Answers::new(self.answer(id, watcher.next), fragment_bytes.max(ANSWER_BYTES));
-        let mut reservation = self.call.app.memory().reservation(Share::WatchEvents);
+        let mut reservation =
+            self.call.app.memory().reservation(self.call.scope.holder(), Share::WatchEvents);
         while sent < records.len() {
             let (all, with_prev_kv) = (Arc::clone(&records), watcher.wants_prev_kv);
             let Events { events, taken } =

@@ -9,9 +9,8 @@ use proof::time::Iso;
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
-    ops::{page::page_limit, retention, streams::list},
+    ops::{page::page_limit, reserve::reserved_list, retention, streams::list},
     request::query::Query,
-    response::json,
 };
 
 /// `GET /api/v1/events`
@@ -21,7 +20,8 @@ use crate::api::{
 pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let query = Query::parse(parts.uri.query(), &["after", "limit", "consistency"])?;
     let limit = page_limit(query.number("limit")?)?;
-    let (streams, next) = list(&app, scope, query.stream("after")?, limit, query.consistency()?).await?;
+    let (streams, next) =
+        list(&app, scope.clone(), query.stream("after")?, limit, query.consistency()?).await?;
     let retention = retention::state(&app).await;
     let rows = streams.iter().map(|summary| {
         let mut row = serde_json::json!({
@@ -37,5 +37,6 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         }
         row
     });
-    json::ok(&serde_json::json!({ "streams": rows.collect::<Vec<_>>(), "next": next }))
+    let page = serde_json::json!({ "streams": rows.collect::<Vec<_>>(), "next": next });
+    Ok(reserved_list(&app, scope.holder(), &page)?)
 }

@@ -44,7 +44,7 @@ pub(crate) async fn verify(call: &Call, request: pb::VerifyRequest) -> Result<pb
     call.scope.allow(Act::Read, &request.key)?;
     let record =
         keys::newest(&call.app, &call.scope, &request.key, kv::consistency(request.consistency)?).await?;
-    match proofs::prove(&call.app, record.clone()).await? {
+    match proofs::prove(&call.app, call.scope.holder(), record.clone()).await? {
         None => Err(Problem::new(Code::Unavailable, proofs::not_covered(&record))),
         Some(Proven { fits: false, .. }) => Err(Problem::new(Code::Corrupt, proofs::CONTRADICTION)),
         Some(Proven { of_tree, checkpoint, .. }) => Ok(pb::VerifyResponse {
@@ -71,7 +71,8 @@ pub(crate) async fn inclusion(
     call: &Call,
     request: pb::InclusionProofRequest,
 ) -> Result<pb::InclusionProofResponse> {
-    let proof = prove_inclusion(&call.app, Seq(request.seq), request.size.map(Seq)).await?;
+    let proof =
+        prove_inclusion(&call.app, call.scope.holder(), Seq(request.seq), request.size.map(Seq)).await?;
     Ok(inclusion_message(&proof))
 }
 
@@ -90,7 +91,8 @@ pub(crate) async fn consistency(
     call: &Call,
     request: pb::ConsistencyProofRequest,
 ) -> Result<pb::ConsistencyProofResponse> {
-    let (to, proof) = prove_consistency(&call.app, Seq(request.from), request.to.map(Seq)).await?;
+    let (to, proof) =
+        prove_consistency(&call.app, call.scope.holder(), Seq(request.from), request.to.map(Seq)).await?;
     Ok(pb::ConsistencyProofResponse {
         from: request.from,
         to: to.0,

@@ -64,12 +64,14 @@ impl Room {
 
     /// Grows to `bytes` in all.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
-        let Some((app, _)) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else { return Ok(()) };
+        let Some((app, holder)) = self.app.as_ref().filter(|_| bytes > SMALL_BYTES_MAX) else {
+            return Ok(());
+        };
         if self.patience.is_zero() {
             self.permit = Some(self.take_permit(bytes).await?);
             return Ok(());
         }
-        let buffered = self.buffered.get_or_insert_with(|| app.memory().reservation(Share::Batches));
+        let buffered = self.buffered.get_or_insert_with(|| app.memory().reservation(*holder, Share::Batches));
         if buffered.try_cover(bytes) {
             return Ok(());
         }

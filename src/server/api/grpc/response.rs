@@ -65,7 +65,7 @@ async fn reserved_frame(call: &Call, message: &impl Message, copies: usize) -> R
     if bytes <= FREE_BYTES {
         return Ok(frame(message));
     }
-    let reservation = call.app.memory().reserve(Share::Messages, copies * bytes).await?;
+    let reservation = call.app.memory().reserve(call.scope.holder(), Share::Messages, copies * bytes).await?;
     Ok(attach(entry_work(bytes, || frame(message)), reservation))
 }
 

@@ -30,7 +30,7 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         cursor: query.bytes("cursor"),
         consistency: query.consistency()?,
     };
-    let mut reservation = app.memory().reserve(Share::Exports, PAGE_MEMORY_BYTES).await?;
+    let mut reservation = app.memory().reserve(scope.holder(), Share::Exports, PAGE_MEMORY_BYTES).await?;
     let page = serde_json::json!(read_events(&app, scope, wanted).await?).to_string();
     let reservation = reservation.split(page.len());
     Ok(json::reply(StatusCode::OK, attach(page.into(), reservation)))

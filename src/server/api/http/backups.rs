@@ -13,6 +13,7 @@ use serde_json::json as json_value;
 use super::administer::read;
 use crate::api::{
     app::{App, Reply},
+    extensions::Scoped,
     ops::blocking::blocking,
     request::{admin_body::Object, query::no_query},
     response::json,
@@ -22,7 +23,7 @@ use crate::api::{
 ///
 /// # Errors
 /// The problem to answer with.
-pub async fn post(State(app): State<Arc<App>>, parts: Parts, body: Body) -> Reply {
+pub async fn post(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts, body: Body) -> Reply {
     no_query(&parts)?;
     let records = read(&app, &parts, body, |body| Object::read(body, &["records"])?.count("records")).await?;
     let written = app.backend.next_seq();
@@ -31,6 +32,6 @@ pub async fn post(State(app): State<Arc<App>>, parts: Parts, body: Body) -> Repl
         return Err(Error::new(Code::Malformed, detail).into());
     }
     let node = Arc::clone(&app.node);
-    blocking(&app, move |_| node.note_backup(Seq(records))).await?;
+    blocking(&app, scope.holder(), move |_| node.note_backup(Seq(records))).await?;
     json::ok(&json_value!({ "records": records }))
 }

@@ -10,6 +10,7 @@ use axum::{body::Body, extract::State};
 use base::{
     access::Scope,
     memory::Share,
+    quota::Holder,
     runtime::without_blocking_others,
     wire::{FRAMES, NDJSON},
 };
@@ -112,6 +113,7 @@ fn coding(headers: &HeaderMap) -> Result<Coding, Problem> {
 /// Decodes the whole body.
 async fn decode(
     app: &App,
+    holder: Holder,
     body: &mut RequestBody<Body>,
     headers: &HeaderMap,
     permit: &mut Permit,
@@ -126,7 +128,7 @@ async fn decode(
     let mut next = body.next().await?;
     let mut memory = app
         .memory()
-        .reserve(Share::Decoders, coding.memory_bytes(next.as_deref().unwrap_or_default()))
+        .reserve(holder, Share::Decoders, coding.memory_bytes(next.as_deref().unwrap_or_default()))
         .await?;
     let mut decoder = Decoder::new(coding)?;
     let mut draft = Draft::new();
@@ -187,7 +189,7 @@ async fn run(app: &App, scope: &Scope, request: Request<Body>) -> Reply {
             return Err(Problem::new(Code::Malformed, "a batch takes no If-Match or If-None-Match"));
         }
         let mut permit = app.backend.permit(scope.holder(), 0)?;
-        let draft = decode(app, &mut body, &parts.headers, &mut permit).await?;
+        let draft = decode(app, scope.holder(), &mut body, &parts.headers, &mut permit).await?;
         Ok((options, permit, draft))
     };
     let (options, permit, draft) = match read.await {

@@ -51,23 +51,26 @@ fn positions(query: &Query<'_>) -> Result<Range<Seq>, Problem> {
 ///
 /// # Errors
 /// 400 for a range that is empty or not written; 403 `expired` if one of its ends lies within a gap.
-pub async fn leaves(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn leaves(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let Range { start, end } = positions(&Query::parse(parts.uri.query(), &["from", "to"])?)?;
         let proofs = app.backend.proofs()?.clone();
         covering(&app, &proofs, end).await?;
-        let mut reservation = app.memory().reserve(Share::Exports, PAGE_BYTES_MAX).await?;
+        let mut reservation = app.memory().reserve(scope.holder(), Share::Exports, PAGE_BYTES_MAX).await?;
         let (mut at, mut items) = (start, Vec::new());
         for _ in 0..PAGE_READS {
             let (proofs, room) = (proofs.clone(), PAGE_ITEMS - items.len());
-            let more = blocking(&app, move |meter| proofs.remnants(at..end, room, meter)).await?;
+            let more =
+                blocking(&app, scope.holder(), move |meter| proofs.remnants(at..end, room, meter)).await?;
             at = at.plus(more.iter().map(Remnant::positions).sum());
             items.extend(more.iter().map(remnant_json));
             if at == end || items.len() == PAGE_ITEMS {
                 break;
             }
         }
-        let frontier = json::to_hex(&blocking(&app, move |_| proofs.frontier(start, end)).await?.encode());
+        let frontier = json::to_hex(
+            &blocking(&app, scope.holder(), move |_| proofs.frontier(start, end)).await?.encode(),
+        );
         let body = format!(r#"{{"frontier":"{frontier}","leaves":[{}]}}"#, items.join(",")).into_bytes();
         let reservation = reservation.split(body.len());
         Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
@@ -96,16 +99,17 @@ pub async fn streams(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: 
         }
         let proofs = app.backend.proofs()?;
         covering(&app, proofs, size).await?;
+        let admission = search::admit(&app, &scope).await?;
         // All that is asked about is proven, so it needs no fresh read.
-        let digests = Digests::new(search::open(&app, scope, Consistency::Stale, Purpose::Evidence).await?);
+        let digests = Digests::new(admission.open(Consistency::Stale, Purpose::Evidence).await?);
         // The size of a page is known only once it is made, so few are made at a time.
-        let turn = app.memory().long_page_turns.acquire().await.ok();
+        let turn = app.memory().long_page_turns.take(scope.holder(), 1).await;
         let (page, more) = digests.prove_expired(proofs, positions, size, after).await?;
         let streams = Vec::from_iter(page.iter().map(|ExpiredStream { stream, first, last }| {
             json_value!({ "stream": stream.as_str(), "first": piece_json(first), "last": piece_json(last) })
         }));
         let body = json_value!({ "streams": streams, "more": more }).to_string().into_bytes();
-        let reservation = app.memory().reserve(Share::Exports, body.capacity()).await?;
+        let reservation = app.memory().reserve(scope.holder(), Share::Exports, body.capacity()).await?;
         drop(turn);
         Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
     };

@@ -3,12 +3,9 @@
 //! Takes a request's headers and body, gives what the call's own `parse` makes of it, and the room it takes in the
 //! pipeline. This module does not know any one call's fields.
 
-use std::sync::LazyLock;
-
 use axum::body::Body;
 use base::{
     access::Scope,
-    quota::{Quota, Resource},
     runtime::{HEAVY_BYTES, without_blocking_others},
     wire::text::as_utf8,
 };
@@ -25,10 +22,6 @@ use crate::api::{
 
 /// Longest JSON body: a value of the largest size in base64, and room for the rest.
 const BYTES_MAX: usize = VALUE_BYTES_MAX / 3 * 4 + (64 << 10);
-
-/// A key's large bodies are taken apart one after another: while one is, its strings may be held twice more than
-/// the pipeline's budget knows, and other work needs cores too.
-static HEAVY_TURNS: LazyLock<Quota> = LazyLock::new(|| Quota::new(Resource::HeavyBodies, 1));
 
 /// What a parser asks before it takes memory: room for so many bytes beside the body's own.
 pub(crate) type Reserve<'a> = &'a mut dyn FnMut(usize) -> Result<(), Problem>;
@@ -50,8 +43,8 @@ pub(crate) async fn read_json<T>(
         let mut permit = app.backend.permit(scope.holder(), 0)?;
         let bytes = body.collect(BYTES_MAX, |held| Ok(permit.cover(held)?)).await?;
         let mut room = |more: usize| Ok(permit.cover(bytes.len() + more)?);
-        let _turn =
-            if bytes.len() >= HEAVY_BYTES { Some(HEAVY_TURNS.take(scope.holder(), 1).await) } else { None };
+        let turns = &app.memory().heavy_body_turns;
+        let _turn = if bytes.len() >= HEAVY_BYTES { Some(turns.take(scope.holder(), 1).await) } else { None };
         let parsed = without_blocking_others(bytes.len(), || parse(&as_utf8(&bytes), &mut room))?;
         Ok((permit, parsed))
     };

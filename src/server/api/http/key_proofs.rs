@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::{
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::key_proofs::{list_heads, prove_key},
         request::query::Query,
         response::{json, problem::Problem},
@@ -28,7 +29,7 @@ const KEY_LIMIT_DEFAULT: usize = 100;
 ///
 /// # Errors
 /// 400 for a hash, range or limit that is none; 409 while key proofs are off; 503 while the map is behind.
-pub async fn key(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn key(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let hash = parts.uri.path().strip_prefix("/api/v1/proofs/key/").unwrap_or_default();
         let hash = hash.parse().map_err(|error| {
@@ -37,7 +38,7 @@ pub async fn key(State(app): State<Arc<App>>, parts: Parts) -> Reply {
         let query = Query::parse(parts.uri.query(), &["from", "to", "limit", "consistency"])?;
         let range = (query.number("from")?.unwrap_or(0), query.number("to")?);
         let (limit, consistency) = (limit(&query, KEY_LIMIT_DEFAULT)?, query.consistency()?);
-        let (proof, reservation) = prove_key(&app, hash, range, limit, consistency).await?;
+        let (proof, reservation) = prove_key(&app, scope.holder(), hash, range, limit, consistency).await?;
         reserved_json(&proof, reservation)
     };
     app.timed(Operation::Proof, read).await
@@ -47,7 +48,7 @@ pub async fn key(State(app): State<Arc<App>>, parts: Parts) -> Reply {
 ///
 /// # Errors
 /// 400 for a position or limit that is none.
-pub async fn heads(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn heads(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     #[derive(Serialize)]
     struct Page {
         heads: Vec<HeadAt>,
@@ -55,7 +56,8 @@ pub async fn heads(State(app): State<Arc<App>>, parts: Parts) -> Reply {
     let read = async {
         let query = Query::parse(parts.uri.query(), &["from", "limit", "consistency"])?;
         let (from, limit) = (Seq(query.number("from")?.unwrap_or(0)), limit(&query, LIMIT_MAX)?);
-        let (heads, reservation) = list_heads(&app, from, limit, query.consistency()?).await?;
+        let (heads, reservation) =
+            list_heads(&app, scope.holder(), from, limit, query.consistency()?).await?;
         reserved_json(&Page { heads }, reservation)
     };
     app.timed(Operation::Proof, read).await

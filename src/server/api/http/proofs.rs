@@ -82,11 +82,12 @@ pub async fn keys(State(app): State<Arc<App>>, parts: Parts) -> Reply {
 ///
 /// # Errors
 /// 404 for a record that is not written, 400 for a size that does not cover it or is not reached.
-pub async fn inclusion(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn inclusion(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         let seq = seq_in_path(&parts, "/api/v1/proofs/inclusion/")?;
         let size = Query::parse(parts.uri.query(), &["size"])?.number("size")?.map(Seq);
-        let Inclusion { leaf, tree_size, root, siblings } = prove_inclusion(&app, seq, size).await?;
+        let Inclusion { leaf, tree_size, root, siblings } =
+            prove_inclusion(&app, scope.holder(), seq, size).await?;
         json::ok(&json_value!({
             "leaf_index": leaf.seq.0,
             "tree_size": tree_size.0,
@@ -113,7 +114,8 @@ pub async fn consistency(State(app): State<Arc<App>>, Scoped(scope): Scoped, par
         if scope.admit(Need::Proofs).is_err() {
             check_signed(&app, &parts, [Some(from), to].into_iter().flatten())?;
         }
-        let (to, ConsistencyProof { from_root, to_root, hashes }) = prove_consistency(&app, from, to).await?;
+        let (to, ConsistencyProof { from_root, to_root, hashes }) =
+            prove_consistency(&app, scope.holder(), from, to).await?;
         json::ok(&json_value!({
             "from": from.0,
             "to": to.0,

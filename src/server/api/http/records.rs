@@ -72,6 +72,7 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     };
     let claimed = parts.headers.get(SCRIBE_PURPOSE).and_then(|name| Purpose::claimed(name.as_bytes()));
     let (stream, erased) = (query.stream("stream")?, query.on_erased()?);
+    let holder = scope.holder();
     let source = if has_any(&search::PARAMETERS) {
         let purpose = claimed.unwrap_or(if page_limit.is_some() { Purpose::Search } else { Purpose::Export });
         Source::Search(Box::new(Search::open(app, scope.clone(), &query, purpose).await?))
@@ -96,7 +97,8 @@ async fn run(app: &Arc<App>, scope: Scope, parts: &Parts) -> Reply {
     let (range, page) = (source.left(), Page { keys_only, ..Page::default() });
     let mut response = match (page_limit, source) {
         (None, source) => {
-            ndjson::reply(app, source, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers).await?
+            ndjson::reply(app, holder, source, query.number("limit")?.unwrap_or(u64::MAX), &parts.headers)
+                .await?
         }
         (Some(limit), Source::Cursor(mut cursor)) => {
             let (records, senders) = cursor.page_with_senders(limit, PAGE_BYTES_MAX).await?;

@@ -16,6 +16,7 @@ use base::{
     access::{Need, ReadKind},
     env::File,
     memory::Share,
+    quota::Holder,
 };
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, iter, try_unfold};
@@ -77,10 +78,12 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
         Part::Range(start, end) => (StatusCode::PARTIAL_CONTENT, start as u64, end as u64),
     };
     let piece_bytes = if segment.stub().is_some() { COLD_PIECE_BYTES } else { PIECE_BYTES };
-    let buffers = app.memory().reserve(Share::Exports, (end - at).min(2 * piece_bytes) as usize).await?;
+    let holder = scope.holder();
+    let buffers =
+        app.memory().reserve(holder, Share::Exports, (end - at).min(2 * piece_bytes) as usize).await?;
     let body = match segment.is_plain() {
         false => {
-            let rest = DecodedRest { app: app.clone(), id, at, end, piece_bytes, skips_damage };
+            let rest = DecodedRest { app: app.clone(), holder, id, at, end, piece_bytes, skips_damage };
             // Whatever keeps the archive from giving it is said while that can be said.
             let first = decoded_piece(rest).await?;
             let (first, rest) = first.unzip();
@@ -93,8 +96,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
             Body::from_stream(iter(first).map(Ok).chain(others))
         }
         true => {
-            let file = blocking(&app, move |_| proofs.segment_file(id)).await?;
-            Body::from_stream(try_unfold(Rest { app: app.clone(), file, at, end }, piece))
+            let file = blocking(&app, holder, move |_| proofs.segment_file(id)).await?;
+            Body::from_stream(try_unfold(Rest { app: app.clone(), holder, file, at, end }, piece))
         }
     };
     scope.count_read(ReadKind::Segment);
@@ -133,12 +136,12 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(mut scope): Scoped, parts: 
 ///
 /// # Errors
 /// 404 for a segment that is not sealed here, or where nobody signs.
-pub async fn checkpoint(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn checkpoint(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         no_query(&parts)?;
         let id = id_in_path(&parts, "/checkpoint")?;
         let proofs = app.backend.proofs()?.clone();
-        let note = blocking(&app, move |_| proofs.checkpoint_behind(id)).await?;
+        let note = blocking(&app, scope.holder(), move |_| proofs.checkpoint_behind(id)).await?;
         let mut response = Response::new(Body::from(note));
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
         Ok(response)
@@ -158,6 +161,7 @@ fn id_in_path(parts: &Parts, ending: &str) -> Result<SegmentId, Problem> {
 /// What is still to be sent of a file.
 struct Rest {
     app: Arc<App>,
+    holder: Holder,
     file: Arc<dyn File>,
     at: u64,
     end: u64,
@@ -169,18 +173,19 @@ async fn piece(rest: Rest) -> io::Result<Option<(Bytes, Rest)>> {
     if count == 0 {
         return Ok(None);
     }
-    let app = Arc::clone(&rest.app);
+    let (app, holder) = (Arc::clone(&rest.app), rest.holder);
     let read = move || {
         let mut piece = vec![0; count as usize];
         rest.file.read_at(&mut piece, rest.at).map(|()| (Bytes::from(piece), rest))
     };
-    let (piece, rest) = on_thread(app.memory(), read).await.map_err(io::Error::other)??;
+    let (piece, rest) = on_thread(app.memory(), holder, read).await.map_err(io::Error::other)??;
     Ok(Some((piece, Rest { at: rest.at + count, ..rest })))
 }
 
 /// What is still to be sent of a segment that is compressed, or whose records are in the archive.
 struct DecodedRest {
     app: Arc<App>,
+    holder: Holder,
     id: SegmentId,
     at: u64,
     end: u64,
@@ -191,7 +196,7 @@ struct DecodedRest {
 
 /// As [`piece`]: the blocks that it needs are fetched and decoded first.
 async fn decoded_piece(rest: DecodedRest) -> Result<Option<(Bytes, DecodedRest)>, Error> {
-    let DecodedRest { ref app, id, at, end, piece_bytes, skips_damage } = rest;
+    let DecodedRest { ref app, holder, id, at, end, piece_bytes, skips_damage } = rest;
     let next = end.min(at.saturating_add(piece_bytes));
     if at >= next {
         return Ok(None);
@@ -200,13 +205,13 @@ async fn decoded_piece(rest: DecodedRest) -> Result<Option<(Bytes, DecodedRest)>
     let read = |range: Range<u64>| {
         let proofs = proofs.clone();
         // Its file may come back meanwhile, or leave.
-        blocking(app, move |_| proofs.segment(id)?.file_part(range.clone()))
+        blocking(app, holder, move |_| proofs.segment(id)?.file_part(range.clone()))
     };
     let is_skipped = |error: &Error| skips_damage && error.damaged_segment().is_some();
     let piece = match read(at..next).await {
         Err(error) if is_skipped(&error) => {
             let (mut piece, proofs) = (Vec::new(), proofs.clone());
-            for part in blocking(app, move |_| proofs.segment(id)?.cut_by_blocks(at..next)).await? {
+            for part in blocking(app, holder, move |_| proofs.segment(id)?.cut_by_blocks(at..next)).await? {
                 match read(part.clone()).await {
                     Err(error) if is_skipped(&error) => piece.resize((part.end - at) as usize, 0),
                     bytes => piece.extend_from_slice(&bytes?),

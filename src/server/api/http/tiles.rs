@@ -14,6 +14,7 @@ use proof::{error::Code, proof::tile::TilePath};
 use crate::{
     api::{
         app::{App, Reply},
+        extensions::Scoped,
         ops::blocking::blocking,
         request::query::no_query,
         response::problem::Problem,
@@ -34,7 +35,7 @@ const FOR_A_MINUTE: &str = "public, max-age=60";
 ///
 /// # Errors
 /// 404 for a path that names no tile, or one that the tree does not have yet.
-pub async fn get(State(app): State<Arc<App>>, parts: Parts) -> Reply {
+pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Parts) -> Reply {
     let read = async {
         no_query(&parts)?;
         let proofs = app.backend.proofs()?.clone();
@@ -42,8 +43,8 @@ pub async fn get(State(app): State<Arc<App>>, parts: Parts) -> Reply {
         let path: TilePath =
             path.parse().map_err(|error| Problem::new(Code::NotFound, format!("{error}")))?;
         let (TilePath::Hashes(tile) | TilePath::Entries(tile)) = path;
-        let reservation = app.memory().reserve(Share::Exports, TILE_BYTES_MAX).await?;
-        let bytes = blocking(&app, move |meter| match path {
+        let reservation = app.memory().reserve(scope.holder(), Share::Exports, TILE_BYTES_MAX).await?;
+        let bytes = blocking(&app, scope.holder(), move |meter| match path {
             TilePath::Hashes(tile) => proofs.tile(tile),
             TilePath::Entries(tile) => proofs.entries(tile, meter),
         });

@@ -33,7 +33,8 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
         scope.allow(Act::Read, &key)?;
         let query = Query::parse(parts.uri.query(), &["consistency"])?;
         let record = newest(&app, &scope, &key, query.consistency()?).await?;
-        let Some(Proven { of_tree, checkpoint, fits }) = prove(&app, record.clone()).await? else {
+        let Some(Proven { of_tree, checkpoint, fits }) = prove(&app, scope.holder(), record.clone()).await?
+        else {
             return Ok(reply(&record, &[("error", not_covered(&record).into())]));
         };
         let why = (!fits).then_some(CONTRADICTION);

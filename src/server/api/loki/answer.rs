@@ -2,6 +2,7 @@
 
 use axum::response::Response;
 use base::{
+    access::Scope,
     memory::{Reservation, Share},
     wire::json::write_string,
 };
@@ -32,8 +33,8 @@ pub struct Room {
 }
 
 impl Room {
-    pub fn new(app: &App, advice: &'static str) -> Self {
-        let reservation = app.memory().reservation(Share::Exports);
+    pub fn new(app: &App, scope: &Scope, advice: &'static str) -> Self {
+        let reservation = app.memory().reservation(scope.holder(), Share::Exports);
         Self { bytes: 0, bytes_max: app.memory().size(Share::Exports) / 2, reservation, advice }
     }
 

@@ -18,8 +18,10 @@ use super::{
 use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
-    ops::search::{audit_named, named_streams, open, parse, while_admitted},
-    response::json,
+    ops::{
+        reserve::reserved_list,
+        search::{admit, audit_named, named_streams, while_admitted},
+    },
 };
 
 /// The most events of a sample, and the most fields of an answer.
@@ -30,7 +32,8 @@ const COUNT_MAX: usize = 1_000;
 /// # Errors
 /// As `query_range`.
 pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
-    let (log, _memory) = parse(&app, &scope, Share::Queries, params.query()?, LogQuery::parse).await?;
+    let admission = admit(&app, &scope).await?;
+    let (log, _memory) = admission.parse(Share::Queries, params.query()?, LogQuery::parse).await?;
     let (log, range) = (log.with_view(params.view()?), params.event_range(now_ns(&app)?)?);
     let count = |name| {
         params
@@ -38,14 +41,14 @@ pub async fn detected(State(app): State<Arc<App>>, Scoped(scope): Scoped, params
             .map(|count| count.unwrap_or(COUNT_MAX).min(COUNT_MAX))
     };
     let (events, limit) = (count("line_limit")?, count("limit")?.min(count("field_limit")?));
-    let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     audit_named(&app, &scope, &searcher, named_streams([&log])).await?;
     let (sample, filter) = (FieldSample::new(&log), Filter::query(log.clone()).with_exact_times());
     let clock = params.clock(&searcher, &Query::Log(log)).await?;
     let hits = hits(&searcher, filter, clock, range, Order::Descending).await?;
-    let sample = while_admitted(&app, scope, searcher.sample(hits, events, sample)).await?;
+    let sample = while_admitted(&app, scope.clone(), searcher.sample(hits, events, sample)).await?;
     let fields = sample.fields.iter().filter(|(_, field)| !field.is_label).take(limit).map(|(name, field)| {
 let parsers = Some(&field.parsers).filter(|parsers| !parsers.is_empty());
 json!({ "label": name, "type": field.type_name(), "cardinality": field.values.len(), "parsers": parsers }) });
-    json::ok(&json!({ "fields": fields.collect::<Vec<_>>(), "limit": limit }))
+    Ok(reserved_list(&app, scope.holder(), &json!({ "fields": fields.collect::<Vec<_>>(), "limit": limit }))?)
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use axum::extract::{Path, State, rejection::PathRejection};
 use base::{
     access::Scope,
-    memory::{Portion, Share},
+    memory::{Reservation, Share},
     wire::json::write_string,
 };
 use engine::read::{
@@ -24,7 +24,7 @@ use crate::api::{
     app::{App, Reply},
     extensions::Scoped,
     ops::{
-        search::{parse, while_admitted},
+        search::{Admission, admit, while_admitted},
         streams::list,
     },
 };
@@ -69,21 +69,21 @@ pub async fn series(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: 
     reply(&app, scope, selectors, &params, Listed::Series).await
 }
 
-/// Parsed selectors with their memory.
-struct Selectors(Vec<(Selector, Portion)>);
+/// Parsed selectors with their memory, and the admission of their search.
+struct Selectors(Vec<(Selector, Reservation)>, Admission);
 
 impl Selectors {
     async fn parse(
-        app: &App,
+        app: &Arc<App>,
         scope: &Scope,
         texts: Vec<&str>,
         parser: fn(&str) -> Result<Selector>,
     ) -> Result<Self> {
-        let mut selectors = Vec::new();
+        let (admission, mut selectors) = (admit(app, scope).await?, Vec::new());
         for text in texts {
-            selectors.push(parse(app, scope, Share::Queries, text, parser).await?);
+            selectors.push(admission.parse(Share::Queries, text, parser).await?);
         }
-        Ok(Self(selectors))
+        Ok(Self(selectors, admission))
     }
 }
 
@@ -143,7 +143,7 @@ impl List {
 async fn reply(
     app: &Arc<App>,
     scope: Scope,
-    Selectors(parsed): Selectors,
+    Selectors(parsed, _admission): Selectors,
     params: &Params,
     listed: Listed,
 ) -> Reply {
@@ -164,7 +164,8 @@ async fn reply(
         };
     let items =
         (listed == Listed::Names).then(|| vec![(String::new(), "stream".to_owned())]).into_iter().collect();
-    let mut found = List { listed, sets: sets.unwrap_or_default(), room: Room::new(app, ADVICE), items };
+    let mut found =
+        List { listed, sets: sets.unwrap_or_default(), room: Room::new(app, &scope, ADVICE), items };
     let (caller, mut last) = (Caller::new(&scope, Arc::clone(app.memory())), None);
     loop {
         let (page, next) = list(app, scope.clone(), last, usize::MAX, Consistency::Stale).await?;
@@ -181,15 +182,19 @@ async fn reply(
         let Some(next) = next else { break };
         last = Some(next.parse()?);
     }
-    let parts = found.items.into_iter().enumerate().map(|(index, item)| {
-        let mut out = Vec::new();
-        write_comma(&mut out, index);
-        if found.listed == Listed::Series {
-            write_labels(&mut out, &item)
-        } else {
-            write_string(&mut out, &item[0].1)
-        }
-        out.into()
-    });
-    Ok(found.room.reply("[", parts.collect(), "]"))
+    let write = move || {
+        let parts = found.items.into_iter().enumerate().map(|(index, item)| {
+            let mut out = Vec::new();
+            write_comma(&mut out, index);
+            if found.listed == Listed::Series {
+                write_labels(&mut out, &item)
+            } else {
+                write_string(&mut out, &item[0].1)
+            }
+            out.into()
+        });
+        (parts.collect(), found.room)
+    };
+    let (parts, room) = caller.run(write).await?;
+    Ok(room.reply("[", parts, "]"))
 }

@@ -27,7 +27,7 @@ use crate::{
     api::{
         app::{App, Reply},
         extensions::Scoped,
-        ops::search::{audit_named, named_streams, open, parse, while_admitted},
+        ops::search::{Admission, admit, audit_named, named_streams, while_admitted},
         response::json,
     },
     metrics::Operation,
@@ -39,16 +39,17 @@ use crate::{
 /// 400 for a query that is not supported or whose answer is too large, and the barrier's refusals.
 pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
+        let admission = admit(&app, &scope).await?;
+        let (query, _memory) = admission.parse(Share::Queries, params.query()?, Query::parse).await?;
         match query.with_view(params.view()?) {
-            Query::Log(query) => find(&app, scope, query, &params).await,
+            Query::Log(query) => find(&app, &admission, scope, query, &params).await,
             Query::Metric(query) => {
                 let range = params.range(now_ns(&app)?)?;
                 let step_ns = params
                     .span("step")?
                     .unwrap_or_else(|| default_step(range.end.saturating_sub(range.start)));
                 let steps = Steps { start_ns: range.start, end_ns: range.end, step_ns };
-                count(&app, scope, &query, &params, steps, Shape::Matrix).await
+                count(&app, &admission, scope, &query, &params, steps, Shape::Matrix).await
             }
         }
     })
@@ -61,7 +62,8 @@ pub async fn range(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: P
 /// As [`range`], and 400 for a log query.
 pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        let (query, _memory) = parse(&app, &scope, Share::Queries, params.query()?, Query::parse).await?;
+        let admission = admit(&app, &scope).await?;
+        let (query, _memory) = admission.parse(Share::Queries, params.query()?, Query::parse).await?;
         let Query::Metric(query) = query.with_view(params.view()?) else {
             return Err(
                 malformed("an instant query is a metric query; send log queries to query_range").into()
@@ -70,6 +72,7 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
         let time_ns = params.time("time")?.map_or_else(|| now_ns(&app), Ok)?;
         count(
             &app,
+            &admission,
             scope,
             &query,
             &params,
@@ -87,9 +90,10 @@ pub async fn instant(State(app): State<Arc<App>>, Scoped(scope): Scoped, params:
 /// As [`range`].
 pub async fn stats(State(app): State<Arc<App>>, Scoped(scope): Scoped, params: Params) -> Reply {
     app.timed(Operation::Scan, async {
-        let (selector, _memory) = parse(&app, &scope, Share::Queries, params.query()?, selector_of).await?;
+        let admission = admit(&app, &scope).await?;
+        let (selector, _memory) = admission.parse(Share::Queries, params.query()?, selector_of).await?;
         let range = params.event_range(now_ns(&app)?)?;
-        let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+        let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
         let estimate = async { searcher.estimate(&selector, searcher.positions(range).await?).await };
         let found = while_admitted(&app, scope, estimate).await?;
         json::ok(&json!({
@@ -130,12 +134,12 @@ pub(super) async fn hits(
     })
 }
 
-async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) -> Reply {
+async fn find(app: &App, admission: &Admission, scope: Scope, query: LogQuery, params: &Params) -> Reply {
     let began = Instant::now();
     let (range, mut left, order) = (params.event_range(now_ns(app)?)?, params.limit(1)?, params.order()?);
-    let room = Room::new(app, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
+    let room = Room::new(app, &scope, "lower the limit (logcli: --batch), or keep fewer labels with | keep");
     let mut encoder = Encoder::new(&query, params.is_categorized);
-    let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     audit_named(app, &scope, &searcher, named_streams([&query])).await?;
     let (filter, query) = (entry_filter(query.clone(), params.is_categorized), Query::Log(query));
     let clock = params.clock(&searcher, &query).await?;
@@ -159,7 +163,8 @@ async fn find(app: &Arc<App>, scope: Scope, query: LogQuery, params: &Params) ->
 }
 
 async fn count(
-    app: &Arc<App>,
+    app: &App,
+    admission: &Admission,
     scope: Scope,
     query: &MetricQuery,
     params: &Params,
@@ -167,25 +172,20 @@ async fn count(
     shape: Shape,
 ) -> Reply {
     let began = Instant::now();
-    let searcher = open(app, scope.clone(), Consistency::Linearizable, Purpose::Search).await?;
+    let searcher = admission.open(Consistency::Linearizable, Purpose::Search).await?;
     audit_named(app, &scope, &searcher, named_streams(query.logs())).await?;
     let asked = Query::Metric(query.clone());
     let clock = params.clock(&searcher, &asked).await?;
-    let Counted { series, stats, warning } =
-        while_admitted(app, scope, searcher.count(query, steps, clock.as_ref())).await?;
+    let (Counted { series, stats, warning }, memory) =
+        while_admitted(app, scope.clone(), searcher.count(query, steps, clock.as_ref())).await?;
     // `or vector(0)` hides an empty result.
     let is_empty = series.iter().flat_map(|series| &series.samples).all(|(_, value)| *value == 0.0);
+    let room = Room::new(app, &scope, "use a longer step, a shorter range, or fewer labels in sum by (…)");
+    let result = encode_series(searcher.caller(), series, shape, room).await?;
+    drop(memory);
     let mut warnings = searcher.advice(&asked, is_empty).await;
     warnings.extend(warning);
-    let room = Room::new(app, "use a longer step, a shorter range, or fewer labels in sum by (…)");
-    Ok(reply(
-        shape.name(),
-        "",
-        encode_series(searcher.caller(), series, shape, room).await?,
-        stats,
-        began,
-        &warnings,
-    ))
+    Ok(reply(shape.name(), "", result, stats, began, &warnings))
 }
 
 fn reply(

@@ -11,7 +11,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{body::Body, extract::State};
 use base::{
     access::{Need, Purpose, Scope},
-    memory::{Portion, Share, attach},
+    memory::{Reservation, Share, attach},
 };
 use bytes::Bytes;
 use engine::read::{
@@ -37,7 +37,7 @@ use crate::api::{
     extensions::Scoped,
     ops::{
         cut_off::CutOff,
-        search::{audit_named, named_streams, open, parse, while_admitted},
+        search::{admit, audit_named, named_streams, resume, while_admitted},
     },
 };
 
@@ -58,12 +58,13 @@ pub async fn get(State(app): State<Arc<App>>, Scoped(scope): Scoped, parts: Part
     app.guard.admit_websocket(&parts.uri, &parts.headers)?;
     let mut response = handshake::accept(&parts)?;
     let params = Params::parse(parts.uri.query().unwrap_or_default(), &parts.headers)?;
-    let (query, _memory) = parse(&app, &scope, Share::Tails, params.query()?, Query::parse).await?;
+    let admission = admit(&app, &scope).await?;
+    let (query, _memory) = admission.parse(Share::Tails, params.query()?, Query::parse).await?;
     let Query::Log(query) = query.with_view(params.view()?) else {
         return Err(malformed("a tail follows a log query; send metric queries to query_range").into());
     };
     let (start_ns, limit) = (params.event_range(now_ns(&app)?)?.start, params.limit(0)?);
-    let searcher = open(&app, scope.clone(), Consistency::Linearizable, Purpose::Tail).await?;
+    let searcher = admission.open(Consistency::Linearizable, Purpose::Tail).await?;
     audit_named(&app, &scope, &searcher, named_streams([&query])).await?;
     let next =
         while_admitted(&app, scope.clone(), first_position(&searcher, &query, start_ns, limit)).await?;
@@ -112,7 +113,7 @@ struct Tail {
     hits: Option<Hits>,
     /// What that search has found and no message has had yet.
     unsent: Vec<Hit>,
-    _memory: Portion,
+    _memory: Reservation,
 }
 
 impl Tail {
@@ -165,7 +166,7 @@ impl Tail {
                 sleep(PAUSE).await;
             }
             Some(hits) => {
-                self.unsent = while_admitted(&self.app, self.scope.clone(), hits.next(BATCH_EVENTS)).await?
+                self.unsent = resume(&self.app, self.scope.clone(), hits.next(BATCH_EVENTS)).await?
             }
             None => {
                 self.searcher.advance(self.scope.clone());
@@ -183,7 +184,7 @@ impl Tail {
     async fn encode_unsent(&mut self) -> Result<Bytes> {
         let (hits, encoder) =
             (std::mem::take(&mut self.unsent), Encoder::new(&self.query, self.is_categorized));
-        let mut reservation = self.app.memory().reservation(Share::Exports);
+        let mut reservation = self.app.memory().reservation(self.scope.holder(), Share::Exports);
         let turn = encoder.turn(self.searcher.caller(), hits, move |encoder, hits| {
             let (mut message, count) = encoder.message(hits, MESSAGE_BYTES)?;
             message.shrink_to_fit();

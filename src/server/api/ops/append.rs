@@ -103,7 +103,7 @@ impl<'a> Append<'a> {
     pub async fn reserve_decoder(&mut self, bytes: usize) -> Result<Reservation> {
         loop {
             let began = Instant::now();
-            match self.app.memory().reserve(Share::Decoders, bytes).await {
+            match self.app.memory().reserve(self.scope.holder(), Share::Decoders, bytes).await {
                 Err(_) if self.seat.patience.pause(began).await => {}
                 result => return result,
             }

@@ -146,7 +146,8 @@ impl Cursor {
 
     async fn find_time(&self, time: TimestampMs) -> Result<Range<Seq>, Problem> {
         let (reader, left) = (self.reader()?, self.left.clone());
-        Ok(blocking(&self.app, move |meter| reader.find_time(time, left.clone(), meter)).await?)
+        Ok(blocking(&self.app, self.scope.holder(), move |meter| reader.find_time(time, left.clone(), meter))
+            .await?)
     }
 
     /// The next wanted records: a few hundred kilobytes, or none while other records are passed.
@@ -159,8 +160,10 @@ impl Cursor {
             None if self.on_removed != OnRemoved::default() => {
                 let (reader, left) = (self.reader()?, self.left.clone());
                 let prefix = self.prefix.clone();
-                let stretch =
-                    blocking(&self.app, move |meter| reader.stretch(&prefix, left.clone(), meter)).await?;
+                let stretch = blocking(&self.app, self.scope.holder(), move |meter| {
+                    reader.stretch(&prefix, left.clone(), meter)
+                })
+                .await?;
                 if !stretch.records.is_empty() {
                     self.scope.count_records(ReadKind::Watch, Purpose::Tail, &stretch.records);
                 }
@@ -172,8 +175,10 @@ impl Cursor {
             Some(stream) => {
                 self.scope.count_read(ReadKind::Scan);
                 let (reader, left) = (self.reader()?, self.left.clone());
-                let stretch =
-                    blocking(&self.app, move |meter| reader.events(&stream, left.clone(), meter)).await?;
+                let stretch = blocking(&self.app, self.scope.holder(), move |meter| {
+                    reader.events(&stream, left.clone(), meter)
+                })
+                .await?;
                 // Only an event shows that the name is not invented.
                 let found = self.stream.as_ref().filter(|_| !stretch.records.is_empty());
                 self.scope.note_stream(ReadKind::Scan, self.purpose, found.map_or("", StreamName::as_str));
@@ -214,10 +219,14 @@ impl Cursor {
                 })?;
             Ok((folded, next, has_found))
         };
-        let app = &*self.app;
-        let (folded, next, has_found) =
-            reserved(app, |found: &mut (T, Seq, bool)| found.0.as_mut(), || blocking(app, read.clone()))
-                .await?;
+        let (app, holder) = (&*self.app, self.scope.holder());
+        let (folded, next, has_found) = reserved(
+            app,
+            holder,
+            |found: &mut (T, Seq, bool)| found.0.as_mut(),
+            || blocking(app, holder, read.clone()),
+        )
+        .await?;
         if self.stream.is_some() || has_found {
             self.scope.count_read(kind);
         }
@@ -237,7 +246,8 @@ impl Cursor {
         limit: usize,
         bytes_max: usize,
     ) -> Result<(Vec<Record>, SenderRuns), Problem> {
-        let (start, mut reservation) = (self.left.start, self.app.memory().reservation(Share::Records));
+        let (start, mut reservation) =
+            (self.left.start, self.app.memory().reservation(self.scope.holder(), Share::Records));
         let reads_all = self.scope.reads_all();
         'again: loop {
             let (mut records, mut bytes, mut memory) = (Vec::new(), 0, 0);

@@ -2,6 +2,7 @@
 
 use base::{
     memory::{Reservation, Share},
+    quota::Holder,
     steps::waiting,
 };
 use engine::read::Consistency;
@@ -23,6 +24,7 @@ const ANSWER_BYTES: usize = 256 << 10;
 /// Proves which records a key has at positions `from..to`, or from `from` to the ledger's end.
 pub(crate) async fn prove_key(
     app: &App,
+    holder: Holder,
     key_hash: Hash,
     (from, to): (u64, Option<u64>),
     limit: usize,
@@ -41,13 +43,14 @@ pub(crate) async fn prove_key(
         app.backend.barrier(consistency).await?;
     }
     let pending = waiting("key-map", proofs.prepare(from, to, limit)).await?;
-    let reservation = app.memory().reserve(Share::Records, ANSWER_BYTES).await?;
-    Ok((blocking(app, move |meter| pending.prove(&key_hash, meter)).await?, reservation))
+    let reservation = app.memory().reserve(holder, Share::Records, ANSWER_BYTES).await?;
+    Ok((blocking(app, holder, move |meter| pending.prove(&key_hash, meter)).await?, reservation))
 }
 
 /// The first `limit` heads from a position on.
 pub(crate) async fn list_heads(
     app: &App,
+    holder: Holder,
     from: Seq,
     limit: usize,
     consistency: Consistency,
@@ -55,7 +58,7 @@ pub(crate) async fn list_heads(
     let proofs = app.backend.live()?.key_proofs.clone();
     // A monitor would take the short list of a member that lags for a head that is withheld.
     app.backend.barrier(consistency).await?;
-    let reservation = app.memory().reserve(Share::Records, ANSWER_BYTES).await?;
-    let heads = blocking(app, move |meter| proofs.heads(from, limit, meter)).await?;
+    let reservation = app.memory().reserve(holder, Share::Records, ANSWER_BYTES).await?;
+    let heads = blocking(app, holder, move |meter| proofs.heads(from, limit, meter)).await?;
     Ok((heads.iter().map(|applied| HeadAt::new(applied.seq.0, applied.head.size)).collect(), reservation))
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{access::Scope, memory::Meter, sender::SenderRuns};
+use base::{access::Scope, memory::Meter, quota::Holder, sender::SenderRuns};
 use bytes::Bytes;
 use engine::read::{Consistency, OnErased, Record, ScopedReader, Values};
 use proof::{
@@ -19,9 +19,10 @@ use crate::api::{app::App, response::problem::Problem};
 
 async fn one_record(
     app: &App,
+    holder: Holder,
     read: impl Fn(Meter<'_>) -> Result<Option<Record>, Error>,
 ) -> Result<Option<Record>, Error> {
-    reserved(app, Option::as_mut_slice, || in_place(app, &read)).await
+    reserved(app, holder, Option::as_mut_slice, || in_place(app, holder, &read)).await
 }
 
 /// The version of a key that a read asks for, if it is a value.
@@ -41,7 +42,7 @@ pub async fn find(
         None => app.backend.newest(scope, key, meter),
         Some(at) => app.backend.as_of(scope, key, at, meter),
     };
-    let record = one_record(app, read).await?;
+    let record = one_record(app, scope.holder(), read).await?;
     match record {
         Some(record) if record.op == Op::Put => Ok(record),
         _ => Err(Problem::new(Code::NotFound, "key not found")),
@@ -56,8 +57,9 @@ pub async fn record_at(
     consistency: Consistency,
 ) -> Result<Record, Problem> {
     app.backend.barrier(consistency).await?;
-    let record =
-        one_record(app, |meter| app.backend.record(scope, seq, meter)).await.map_err(Error::for_verifiers)?;
+    let record = one_record(app, scope.holder(), |meter| app.backend.record(scope, seq, meter))
+        .await
+        .map_err(Error::for_verifiers)?;
     record.ok_or_else(|| no_record(seq))
 }
 
@@ -82,8 +84,9 @@ pub async fn sent_record_at(
     };
     let (record, senders) = reserved(
         app,
+        scope.holder(),
         |found: &mut (Option<Record>, SenderRuns)| found.0.as_mut_slice(),
-        || in_place(app, &read),
+        || in_place(app, scope.holder(), &read),
     )
     .await?;
     Ok((record.ok_or_else(|| no_record(seq))?, senders))
@@ -104,7 +107,7 @@ pub async fn history(
     consistency: Consistency,
 ) -> Result<(Vec<Record>, Option<Seq>), Problem> {
     app.backend.barrier(consistency).await?;
-    let reading = Arc::clone(app);
+    let (reading, holder) = (Arc::clone(app), scope.holder());
     let read = move |meter: Meter<'_>| {
         let mut versions = match reading.backend.history(&scope, &key, before, limit, bytes_max, meter) {
             Err(error) if error.removal().is_some() => {
@@ -127,7 +130,7 @@ pub async fn history(
         Ok((versions, is_full))
     };
     let (versions, is_full) =
-        reserved_page(app, limit, |page: &mut (Vec<Record>, bool)| &mut page.0, read).await?;
+        reserved_page(app, holder, limit, |page: &mut (Vec<Record>, bool)| &mut page.0, read).await?;
     if versions.is_empty() && before.is_none() {
         return Err(Problem::new(Code::NotFound, "key not found: the key was never written"));
     }
@@ -187,6 +190,6 @@ pub(crate) async fn newest(
     consistency: Consistency,
 ) -> Result<Record, Problem> {
     app.backend.barrier(consistency).await?;
-    let newest = one_record(app, |meter| app.backend.newest(scope, key, meter)).await?;
+    let newest = one_record(app, scope.holder(), |meter| app.backend.newest(scope, key, meter)).await?;
     newest.ok_or_else(|| Problem::new(Code::NotFound, "key not found: the key was never written"))
 }

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use base::quota::Holder;
 use engine::read::{ConsistencyProof, Inclusion, Proofs, Record};
 use proof::{error::Code, proof::leaf::Leaf, types::Seq};
 use store::tree::Signed;
@@ -24,7 +25,12 @@ pub(crate) async fn newest_checkpoint(app: &App) -> Result<Arc<Signed>, Problem>
 }
 
 /// Proves a record in the tree of `size`, or else of the newest checkpoint.
-pub(crate) async fn prove_inclusion(app: &App, seq: Seq, size: Option<Seq>) -> Result<Inclusion, Problem> {
+pub(crate) async fn prove_inclusion(
+    app: &App,
+    holder: Holder,
+    seq: Seq,
+    size: Option<Seq>,
+) -> Result<Inclusion, Problem> {
     let proofs = app.backend.proofs()?.clone();
     if seq >= app.backend.next_seq() {
         return Err(Problem::new(Code::NotFound, format!("there is no record {seq}")));
@@ -35,12 +41,13 @@ pub(crate) async fn prove_inclusion(app: &App, seq: Seq, size: Option<Seq>) -> R
         let detail = format!("record {seq} is not among the first {size}: ask for a larger size");
         return Err(Problem::new(Code::Malformed, detail));
     }
-    Ok(blocking(app, move |meter| proofs.inclusion(seq, size, meter)).await?)
+    Ok(blocking(app, holder, move |meter| proofs.inclusion(seq, size, meter)).await?)
 }
 
 /// Proves that the tree of `to`, or else of the newest checkpoint, extends that of `from`; gives the later size too.
 pub(crate) async fn prove_consistency(
     app: &App,
+    holder: Holder,
     from: Seq,
     to: Option<Seq>,
 ) -> Result<(Seq, ConsistencyProof), Problem> {
@@ -53,7 +60,7 @@ pub(crate) async fn prove_consistency(
     let proofs = app.backend.proofs()?.clone();
     let checkpoint = covering(app, &proofs, to.unwrap_or(from)).await?;
     let to = to.unwrap_or(checkpoint.size);
-    Ok((to, blocking(app, move |_| proofs.consistency(from, to)).await?))
+    Ok((to, blocking(app, holder, move |_| proofs.consistency(from, to)).await?))
 }
 
 /// The newest checkpoint, which covers `size` records.
@@ -80,10 +87,10 @@ pub(crate) struct Proven {
 }
 
 /// None while no checkpoint covers the record.
-pub(crate) async fn prove(app: &App, record: Record) -> Result<Option<Proven>, Problem> {
+pub(crate) async fn prove(app: &App, holder: Holder, record: Record) -> Result<Option<Proven>, Problem> {
     let proofs = app.backend.proofs()?.clone();
     let Some(checkpoint) = proofs.covering(record.seq.plus(1), PATIENCE).await else { return Ok(None) };
-    let check = blocking(app, move |meter| {
+    let check = blocking(app, holder, move |meter| {
         let of_tree = proofs.inclusion(record.seq, checkpoint.size, meter)?;
         let leaf = Leaf::of(record.op, record.seq, record.timestamp_ms, &record.key, &record.value);
         let fits = of_tree.leaf == leaf && of_tree.root == checkpoint.root;

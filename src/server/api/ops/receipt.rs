@@ -5,7 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use base::steps::waiting;
+use base::{quota::Holder, steps::waiting};
 use replication::pipeline::message::Written;
 
 use super::blocking::blocking;
@@ -25,7 +25,7 @@ pub(crate) enum Receipts {
 
 impl Receipts {
     /// Waits for the receipts of what was written, cosigned by so many witnesses.
-    pub async fn of(app: &App, written: Written, witnesses: usize) -> Self {
+    pub async fn of(app: &App, holder: Holder, written: Written, witnesses: usize) -> Self {
         let (first, last) = (written.first_seq, written.first_seq.plus(written.count.saturating_sub(1)));
         let none = |why: &str| {
             Self::None(format!(
@@ -52,7 +52,7 @@ impl Receipts {
                 _ => format!("not so many witnesses, {witnesses}, cosigned it within {PATIENCE:?}"),
             });
         };
-        let read = blocking(app, move |meter| {
+        let read = blocking(app, holder, move |meter| {
             let receipt = |seq| proofs.receipt(seq, &checkpoint, meter).map(|receipt| receipt.to_string());
             Ok([receipt(first)?, receipt(last)?])
         });

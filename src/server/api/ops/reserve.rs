@@ -5,12 +5,17 @@
 
 use std::{mem::take, sync::Arc};
 
-use base::memory::{FREE_BYTES, LARGE_VALUE_BYTES, Meter, Reservation, Share, attach};
+use axum::response::Response;
+use base::{
+    memory::{FREE_BYTES, LARGE_VALUE_BYTES, Meter, Reservation, Share, attach},
+    quota::Holder,
+};
 use engine::read::Record;
+use hyper::StatusCode;
 use proof::error::Result;
 
 use super::blocking::blocking;
-use crate::api::app::App;
+use crate::api::{app::App, response::json};
 
 /// What a connection buffers of a large value while it is sent as JSON.
 const SENDING_BYTES: usize = 256 << 10;
@@ -44,6 +49,7 @@ pub(crate) fn hold(app: &App, records: &mut [Record], mut reservation: Reservati
 /// The result of a read, with memory reserved for its `records` until they are dropped.
 pub(crate) async fn reserved<T, F>(
     app: &App,
+    holder: Holder,
     records: fn(&mut T) -> &mut [Record],
     read: impl Fn() -> F,
 ) -> Result<T>
@@ -57,7 +63,8 @@ where
         if bytes <= FREE_BYTES {
             return Ok(found);
         }
-        let mut reservation = waited_for.take().unwrap_or_else(|| app.memory().reservation(Share::Records));
+        let mut reservation =
+            waited_for.take().unwrap_or_else(|| app.memory().reservation(holder, Share::Records));
         if reservation.try_cover(bytes) {
             hold(app, records(&mut found), reservation);
             return Ok(found);
@@ -72,14 +79,30 @@ where
 /// As [`reserved`], for a blocking read of up to `limit` records.
 pub(crate) async fn reserved_page<T: Send + 'static>(
     app: &App,
+    holder: Holder,
     limit: usize,
     records: fn(&mut T) -> &mut [Record],
     read: impl Fn(Meter<'_>) -> Result<T> + Clone + Send + Sync + 'static,
 ) -> Result<T> {
     let read = || async {
-        let _turn =
-            if limit > SHORT_PAGE_RECORDS { app.memory().long_page_turns.acquire().await.ok() } else { None };
-        blocking(app, read.clone()).await
+        let _turn = if limit > SHORT_PAGE_RECORDS {
+            Some(app.memory().long_page_turns.take(holder, 1).await)
+        } else {
+            None
+        };
+        blocking(app, holder, read.clone()).await
     };
-    reserved(app, records, read).await
+    reserved(app, holder, records, read).await
+}
+
+/// 200 with a list as JSON, whose memory is reserved until the client has read it.
+///
+/// # Errors
+/// [`Overloaded`](proof::error::Code::Overloaded) at once: an answer that waited would keep its memory.
+pub(crate) fn reserved_list(app: &App, holder: Holder, list: &serde_json::Value) -> Result<Response> {
+    let (body, mut reservation) = (list.to_string(), app.memory().reservation(holder, Share::Exports));
+    if !reservation.try_cover(body.capacity()) {
+        return Err(reservation.refuse());
+    }
+    Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
 }

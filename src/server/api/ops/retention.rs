@@ -50,7 +50,7 @@ pub async fn marks_of(app: &App, scope: &Scope, records: &[Record], on_erased: O
         return Ok(Marks::new());
     }
     let reader = app.backend.live()?.reader(scope);
-    in_place(app, |_| reader.marks_of(records)).await
+    in_place(app, scope.holder(), |_| reader.marks_of(records)).await
 }
 
 /// The policy and the requests name all streams, so only a caller who may read all of them sees those.

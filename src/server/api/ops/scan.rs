@@ -81,10 +81,11 @@ pub(super) async fn fill_page(app: &Arc<App>, scope: &Scope, mut scan: Scan) -> 
 }
 
 async fn read_part(app: &Arc<App>, scope: &Scope, scan: &Scan) -> Result<Page> {
-    let (reading, scope, scan) = (Arc::clone(app), scope.clone(), scan.clone());
+    let (reading, holder, scope, scan) = (Arc::clone(app), scope.holder(), scope.clone(), scan.clone());
     // A first scan sorts keys for long.
     reserved_page(
         app,
+        holder,
         scan.limit,
         |page: &mut Page| &mut page.records,
         move |meter| reading.backend.scan(&scope, &scan, meter),

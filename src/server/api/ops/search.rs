@@ -1,19 +1,24 @@
-//! Parses a caller's query, opens a search, and ends it when the caller loses the grant.
+//! Admits a search, parses its query, opens it, and ends it when the caller loses the grant.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use base::{
     access::{Act, Need, Purpose, ReadKind, Scope},
     audit::{AuditEvent, Event},
-    memory::{Portion, Share},
+    memory::{Reservation, Share},
+    quota::Claim,
+    steps::waiting,
 };
 use engine::read::{
     Consistency,
     search::{Caller, Searcher},
 };
-use proof::{error::Result, stream_name::StreamName};
+use proof::{
+    error::{Code, Error, Result},
+    stream_name::StreamName,
+};
 use search::query::{LogQuery, Parsed};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::api::app::App;
 
@@ -21,47 +26,92 @@ use crate::api::app::App;
 const INLINE_BYTES_MAX: usize = 512;
 /// How often a running search checks that its key is still valid.
 const RENEW_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a search waits for its key's earlier ones.
+const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Parses a query where that holds up no other request, and reserves its memory from `share`.
-///
-/// # Errors
-/// The parser's, and [`Overloaded`](proof::error::Code::Overloaded) at once: a query that waited would keep its memory.
-pub async fn parse<T: Parsed + Send + 'static>(
-    app: &App,
-    scope: &Scope,
-    share: Share,
-    text: &str,
-    parser: fn(&str) -> Result<T>,
-) -> Result<(T, Portion)> {
-    let caller = Caller::new(scope, Arc::clone(app.memory()));
-    let is_cheap = text.len() <= INLINE_BYTES_MAX
-        && !text.contains('~')
-        && !text.to_ascii_lowercase().contains("regexp");
-    let (text, mut memory) = (text.to_owned(), caller.portion(share));
-    let work = move || {
-        let parsed = parser(&text)?;
-        if memory.try_cover(parsed.memory_bytes(&text)) { Ok((parsed, memory)) } else { Err(memory.refuse()) }
-    };
-    if is_cheap { work() } else { caller.run(work).await? }
+/// A search that may run. Parsing and opening need one, so nothing costly comes before it. Drop it before waiting for a client.
+pub struct Admission {
+    app: Arc<App>,
+    scope: Scope,
+    /// A place among the admitted searches and among the running ones; none for an unlimited holder.
+    _claims: Option<[Claim; 2]>,
 }
 
-/// Checks that the caller may read anything, passes the barrier, and counts a scan for the audit log.
+/// Waits until one more search of the caller may run.
 ///
 /// # Errors
-/// 401, 403, and the barrier's refusals.
-pub async fn open(
-    app: &Arc<App>,
-    scope: Scope,
-    consistency: Consistency,
-    purpose: Purpose,
-) -> Result<Searcher> {
-    scope.admit(Need::Read)?;
-    app.backend.barrier(consistency).await?;
-    scope.count_read(ReadKind::Scan);
-    scope.note_stream(ReadKind::Scan, purpose, "");
-    let mut searcher = app.backend.live()?.searcher(scope, app.memory());
-    searcher.purpose = Some(purpose);
-    Ok(searcher)
+/// [`Code::Overloaded`], at once if too many wait already; as [`while_admitted`].
+pub async fn admit(app: &Arc<App>, scope: &Scope) -> Result<Admission> {
+    let (budget, holder, mut claims) = (app.memory(), scope.holder(), None);
+    if holder.is_limited() {
+        let refusal =
+            || Error::new(Code::Overloaded, "too many searches are running: retry, or send fewer at a time");
+        let admitted = budget.admitted_searches.try_take(holder, 1).ok_or_else(refusal)?;
+        let running =
+            async { timeout(WAIT_MAX, budget.running_searches.take(holder, 1)).await.map_err(|_| refusal()) };
+        claims = Some([admitted, waiting("searches", while_admitted(app, scope.clone(), running)).await?]);
+    }
+    Ok(Admission { app: Arc::clone(app), scope: scope.clone(), _claims: claims })
+}
+
+/// Runs more of a tail or an export that has given its [`Admission`] up. Waits for a turn as long as it takes.
+///
+/// # Errors
+/// As [`while_admitted`].
+pub async fn resume<T>(app: &App, scope: Scope, search: impl Future<Output = Result<T>>) -> Result<T> {
+    let holder = scope.holder();
+    let in_turn = async {
+        let _turn = if holder.is_limited() {
+            Some(app.memory().running_searches.take(holder, 1).await)
+        } else {
+            None
+        };
+        search.await
+    };
+    while_admitted(app, scope, in_turn).await
+}
+
+impl Admission {
+    /// Parses a query where that holds up no other request, and reserves its memory from `share`.
+    ///
+    /// # Errors
+    /// The parser's, and [`Code::Overloaded`] at once: a query that waited would keep its memory.
+    pub async fn parse<T: Parsed + Send + 'static>(
+        &self,
+        share: Share,
+        text: &str,
+        parser: fn(&str) -> Result<T>,
+    ) -> Result<(T, Reservation)> {
+        let caller = Caller::new(&self.scope, Arc::clone(self.app.memory()));
+        let is_cheap = text.len() <= INLINE_BYTES_MAX
+            && !text.contains('~')
+            && !text.to_ascii_lowercase().contains("regexp");
+        let (text, mut memory) = (text.to_owned(), caller.reservation(share));
+        let work = move || {
+            let parsed = parser(&text)?;
+            if memory.try_cover(parsed.memory_bytes(&text)) {
+                Ok((parsed, memory))
+            } else {
+                Err(memory.refuse())
+            }
+        };
+        if is_cheap { work() } else { caller.run(work).await? }
+    }
+
+    /// Checks that the caller may read anything, passes the barrier, and counts a scan for the audit log.
+    ///
+    /// # Errors
+    /// 401, 403, and the barrier's refusals.
+    pub async fn open(&self, consistency: Consistency, purpose: Purpose) -> Result<Searcher> {
+        let Self { app, scope, .. } = self;
+        scope.admit(Need::Read)?;
+        app.backend.barrier(consistency).await?;
+        scope.count_read(ReadKind::Scan);
+        scope.note_stream(ReadKind::Scan, purpose, "");
+        let mut searcher = app.backend.live()?.searcher(scope.clone(), app.memory());
+        searcher.purpose = Some(purpose);
+        Ok(searcher)
+    }
 }
 
 /// The streams that queries name.

@@ -12,6 +12,7 @@ use engine::{
     read::{
         Consistency,
         digests::{Digests, ProofRequest, event_before, prove_stream},
+        search::Searcher,
     },
 };
 use proof::{
@@ -22,7 +23,7 @@ use proof::{
     types::{Seq, TimestampMs},
 };
 
-use super::search;
+use super::search::{self, Admission};
 use crate::api::app::App;
 
 /// The most that the last digest's consistency proof takes in an answer.
@@ -45,10 +46,11 @@ async fn open(
     scope: Scope,
     stream: &StreamName,
     consistency: Consistency,
-) -> Result<engine::read::search::Searcher> {
-    let searcher = search::open(app, scope.clone(), consistency, Purpose::Evidence).await?;
+) -> Result<(Admission, Searcher)> {
+    let admission = search::admit(app, &scope).await?;
+    let searcher = admission.open(consistency, Purpose::Evidence).await?;
     search::audit_named(app, &scope, &searcher, [stream.clone()].into()).await?;
-    Ok(searcher)
+    Ok((admission, searcher))
 }
 
 /// Writes a digest of the stream as of now; gives it with its position.
@@ -56,7 +58,8 @@ pub async fn ask(app: &Arc<App>, scope: Scope, stream: &StreamName) -> Result<(S
     scope.allow_evidence(stream.prefix())?;
     let live = app.backend.live()?;
     live.asked_digests.admit(&scope)?;
-    ask_for_digest(&live.ingest, open(app, scope, stream, Consistency::Linearizable).await?, stream).await
+    let (_admission, searcher) = open(app, scope, stream, Consistency::Linearizable).await?;
+    ask_for_digest(&live.ingest, searcher, stream).await
 }
 
 /// The proof of a range, as JSON that keeps its memory reserved.
@@ -68,13 +71,13 @@ pub async fn prove(
     consistency: Consistency,
 ) -> Result<Bytes> {
     scope.allow_evidence(stream.prefix())?;
-    let searcher = open(app, scope.clone(), &stream, consistency).await?;
+    let (_admission, searcher) = open(app, scope.clone(), &stream, consistency).await?;
     let ns = |ms: TimestampMs| i64::try_from(ms.saturating_mul(1_000_000)).unwrap_or(i64::MAX);
     let by_time = searcher.positions(asked.since.map_or(0, ns)..asked.until.map_or(i64::MAX, ns)).await?;
     let start = by_time.start.max(asked.from.unwrap_or_default());
     let positions = start..by_time.end.min(asked.to.unwrap_or(searcher.end())).max(start);
     // The size of a proof is known only once it is made, so few are made at a time.
-    let turn = app.memory().long_page_turns.acquire().await.ok();
+    let turn = app.memory().long_page_turns.take(scope.holder(), 1).await;
     let (caller, live) = (searcher.caller().clone(), app.backend.live()?);
     let (retainer, is_in_use) = (&live.retainer, live.retainer.is_in_use());
     let digests = Digests::new(searcher).pinning(is_in_use.then(|| live.ingest.clone()));
@@ -119,7 +122,7 @@ pub async fn prove(
     let (mut proof, own_bytes) = caller.run(measure).await?.map_err(unwritable)?;
     let version_bytes = digests.bytes_of_versions(&versions, bytes_max.saturating_sub(own_bytes)).await?;
     let bytes = own_bytes + version_bytes + HISTORY_BYTES;
-    let mut reservation = app.memory().reserve(Share::Exports, bytes + version_bytes).await?;
+    let mut reservation = app.memory().reserve(scope.holder(), Share::Exports, bytes + version_bytes).await?;
     digests.add_versions(&live.proofs, &mut proof, &versions).await?;
     let write = move || {
         let mut json = Vec::with_capacity(bytes);

@@ -27,7 +27,7 @@ pub async fn list(
     scope.count_read(ReadKind::Scan);
     let (reader, limit) = (app.backend.live()?.reader(&scope), limit.min(PAGE_STREAMS_MAX));
     let read = move |meter: Meter<'_>| reader.streams(after.as_ref(), limit + 1, meter);
-    let mut streams = blocking(app, read).await?;
+    let mut streams = blocking(app, scope.holder(), read).await?;
     let has_more = streams.len() > limit;
     streams.truncate(limit);
     let next = streams.last().filter(|_| has_more).map(|last| last.stream.to_string());

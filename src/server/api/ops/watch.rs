@@ -70,7 +70,7 @@ pub(crate) async fn stretch(
     prefix: &Bytes,
 ) -> Result<Stretch, Problem> {
     let read = || unreserved_stretch(app, scope, from, prefix);
-    match reserved(app, |stretch: &mut Stretch| &mut stretch.records, read).await {
+    match reserved(app, scope.holder(), |stretch: &mut Stretch| &mut stretch.records, read).await {
         Err(error) if error.code() == Code::Overloaded => Ok(Stretch { next: from, ..Stretch::default() }),
         result => Ok(result?),
     }
@@ -84,8 +84,10 @@ pub(super) async fn unreserved_stretch(
     prefix: &Bytes,
 ) -> Result<Stretch, Error> {
     if app.backend.is_sealed(from) {
-        let (reading, scope, prefix) = (Arc::clone(app), scope.clone(), prefix.clone());
-        return blocking(app, move |meter| reading.backend.stretch(&scope, from, &prefix, meter)).await;
+        let (reading, holder, scope, prefix) =
+            (Arc::clone(app), scope.holder(), scope.clone(), prefix.clone());
+        return blocking(app, holder, move |meter| reading.backend.stretch(&scope, from, &prefix, meter))
+            .await;
     }
-    in_place(app, |meter| app.backend.stretch(scope, from, prefix, meter)).await
+    in_place(app, scope.holder(), |meter| app.backend.stretch(scope, from, prefix, meter)).await
 }

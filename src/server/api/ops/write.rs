@@ -75,7 +75,7 @@ pub async fn submit(
     };
     let receipts = match options.receipt {
         // Boxed: the common write does not carry it.
-        Some(witnesses) => Some(Box::pin(Receipts::of(app, written, witnesses)).await),
+        Some(witnesses) => Some(Box::pin(Receipts::of(app, scope.holder(), written, witnesses)).await),
         None => None,
     };
     Ok(Done { written, receipts })

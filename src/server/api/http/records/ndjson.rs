@@ -14,6 +14,7 @@ use std::{
 use axum::{body::Body, response::Response};
 use base::{
     memory::{Budget, Reservation, Share},
+    quota::Holder,
     sender::{Sender, SenderRuns},
     wire::{NDJSON, SCRIBE_WITHOUT_TIME, json::write_string},
 };
@@ -76,10 +77,12 @@ impl Source {
 }
 
 /// Streams at most `limit` records.
-pub async fn reply(app: &App, source: Source, limit: u64, request: &HeaderMap) -> Reply {
+pub async fn reply(app: &App, holder: Holder, source: Source, limit: u64, request: &HeaderMap) -> Reply {
     // The connection may hold the rest of one chunk and the next, while a third is made.
-    let buffers =
-        app.memory().reserve(Share::Exports, 3 * TURN_BYTES + Compressor::memory_bytes(request)).await?;
+    let buffers = app
+        .memory()
+        .reserve(holder, Share::Exports, 3 * TURN_BYTES + Compressor::memory_bytes(request))
+        .await?;
     let compressor =
         Compressor::accepted_by(request).map_err(|error| Error::io("starting compression", &error))?;
     let (coding, has_trailers) = (compressor.name(), source.trailers().is_some());
@@ -91,6 +94,7 @@ pub async fn reply(app: &App, source: Source, limit: u64, request: &HeaderMap) -
         lines: None,
         compressor: Some(compressor),
         budget: Arc::clone(app.memory()),
+        holder,
         _buffers: buffers,
     };
     // A failure of the first read still gets a status.
@@ -98,6 +102,9 @@ pub async fn reply(app: &App, source: Source, limit: u64, request: &HeaderMap) -
     transfer.read().await?;
     while transfer.has_to_read() && began.elapsed() < PAGE_TIME_MAX {
         transfer.read().await?;
+    }
+    if let Source::Search(search) = &mut transfer.source {
+        search.admission = None;
     }
     let chunks = futures_util::stream::try_unfold(transfer.ahead(), |mut ahead| async move {
         let Some(next) = ahead.join_next().await else { return Ok(None) };
@@ -125,6 +132,7 @@ struct Transfer {
     /// None after the last chunk.
     compressor: Option<Compressor>,
     budget: Arc<Budget>,
+    holder: Holder,
     _buffers: Reservation,
 }
 
@@ -200,8 +208,8 @@ impl Transfer {
             self.compressor = Some(compressor);
             return Ok(Some((Frame::data(text.into()), self)));
         }
-        let budget = Arc::clone(&self.budget);
-        let turn = on_thread(&budget, move || {
+        let (budget, holder) = (Arc::clone(&self.budget), self.holder);
+        let turn = on_thread(&budget, holder, move || {
             let text = match &mut self.lines {
                 Some(lines) if text.is_empty() => lines.next(TURN_BYTES, usize::MAX),
                 _ => text,

@@ -4,7 +4,7 @@ use std::{ops::Range, sync::Arc, time::Duration};
 
 use base::{
     access::{Act, Need, Purpose, Scope},
-    memory::{Portion, Share},
+    memory::{Reservation, Share},
     sender::{Sender, SenderRuns},
 };
 use engine::read::{
@@ -24,7 +24,7 @@ use crate::api::{
     ops::{
         self,
         cursor::check_start,
-        search::{parse, while_admitted},
+        search::{Admission, admit, resume, while_admitted},
     },
     request::query::Query,
     response::problem::Problem,
@@ -52,7 +52,9 @@ pub struct Search {
     searcher: Searcher,
     app: Arc<App>,
     scope: Scope,
-    _memory: Option<Portion>,
+    _memory: Option<Reservation>,
+    /// None once an export has begun: it then takes a turn for each read, and none while its client reads.
+    pub admission: Option<Admission>,
 }
 
 fn malformed(why: impl Into<String>) -> Error {
@@ -146,8 +148,9 @@ impl Search {
             Some(b"desc") => Order::Descending,
             Some(_) => return Err(malformed("order is asc or desc").into()),
         };
+        let admission = admit(app, &scope).await?;
         let (log, _memory) = match text(query, "query")? {
-            Some(text) => Some(parse(app, &scope, Share::Queries, text, LogQuery::parse).await?).unzip(),
+            Some(text) => Some(admission.parse(Share::Queries, text, LogQuery::parse).await?).unzip(),
             None => (None, None),
         };
         let view = text(query, "view")?.map_or(Ok(View::Stored), str::parse)?;
@@ -173,7 +176,7 @@ impl Search {
             arrival = (query.time("since")?, query.time("until")?);
         }
 
-        let searcher = ops::search::open(app, scope.clone(), query.consistency()?, purpose).await?;
+        let searcher = admission.open(query.consistency()?, purpose).await?;
         ops::search::audit_named(app, &scope, &searcher, named).await?;
         let start = check_start(from.unwrap_or_default(), searcher.end())?;
         let mut positions = start..to.unwrap_or(searcher.end()).clamp(start, searcher.end());
@@ -209,6 +212,7 @@ impl Search {
             app: Arc::clone(app),
             scope,
             _memory,
+            admission: Some(admission),
         })
     }
 
@@ -235,7 +239,11 @@ impl Search {
 
     /// The next records, at most `limit`; none while others are passed. A long search ends when its caller loses the grant.
     pub async fn read(&mut self, limit: usize) -> Result<Vec<Hit>> {
-        let hits = while_admitted(&self.app, self.scope.clone(), self.hits.next(limit)).await?;
+        let (scope, next) = (self.scope.clone(), self.hits.next(limit));
+        let hits = match self.admission {
+            Some(_) => while_admitted(&self.app, scope, next).await?,
+            None => resume(&self.app, scope, next).await?,
+        };
         self.app.guard.renew(&mut self.scope);
         self.scope.admit(Need::Read)?;
         hits.iter().try_for_each(|hit| self.scope.allow(Act::Read, &hit.record.key))?;
