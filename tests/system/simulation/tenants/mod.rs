@@ -28,7 +28,6 @@ fn read(path: &str) -> String {
 }
 
 #[test]
-#[ignore = "finds leaks that are being mended"]
 fn a_tenants_answers_do_not_depend_on_anothers_data() {
     let exceptions = Exceptions::listed_in(&read("../../docs/security.md"));
     for_all_seeds(1, |seed| {
