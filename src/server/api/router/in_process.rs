@@ -54,7 +54,7 @@ impl InProcess {
     }
 
     /// Answers one request. Boxed, so that the server is not compiled again in the caller's crate.
-    #[must_use]
+    #[must_use = "the request is made when this is awaited"]
     pub fn answer(&self, request: Request<Full<Bytes>>) -> BoxFuture<'_, Response<Body>> {
         Box::pin(async move {
             let slot = Slot::open(self.server.app.memory(), self.server.app.guard.asks());
