@@ -136,8 +136,8 @@ impl Holder {
 
 /// A resource, and who holds how much of it. Cheap to clone.
 ///
-/// Each holder has a queue of its own, and the holders take turns. So a claim waits behind those of its holder, and never
-/// behind another holder's that does not fit.
+/// Each holder has a queue of its own, and the holders take turns. So a claim waits behind those of its holder. It waits behind
+/// another holder's only if its own holder has much of the room that the other one lacks.
 #[derive(Clone, Debug)]
 pub struct Quota(Arc<Shared>);
 
@@ -233,6 +233,20 @@ impl Shared {
         more <= self.all - used && (held == own || held + more <= part)
     }
 
+    /// Whether a holder that has `held` must leave the room that frees up to one of the first `turns`. Else a stream of small
+    /// claims would keep a large one out for ever.
+    fn must_yield(&self, state: &State, turns: usize, holder: Holder, held: usize) -> bool {
+        let lacks_only_room = |other: &Holder| {
+            let Some(Account { held, waiting }) = state.accounts.get(other) else { return false };
+            let fits = |used, amount| self.fits(used, *other, (*held, 0), amount);
+            waiting.values().next().is_some_and(|(amount, _)| fits(0, *amount) && !fits(state.used, *amount))
+        };
+        // A key's largest claim leaves a quarter to the others; an unlimited holder's may leave nothing.
+        let is_in_the_way =
+            |other: &&Holder| **other != holder && (!other.is_limited() || held > self.size / 8);
+        held > 0 && state.turns.iter().take(turns).filter(is_in_the_way).any(lacks_only_room)
+    }
+
     fn enqueue(&self, holder: Holder, amount: usize, tell: oneshot::Sender<()>) -> u64 {
         let state = &mut *self.state.lock();
         state.tickets += 1;
@@ -260,14 +274,17 @@ impl Shared {
         let mut at = 0;
         while state.used < self.all
             && let Some(&holder) = state.turns.get(at)
-            && let Some(account) = state.accounts.get_mut(&holder)
-            && let Some(first) = account.waiting.first_entry()
+            && let Some(Account { held, waiting }) = state.accounts.get(&holder)
+            && let Some((amount, _)) = waiting.values().next()
         {
-            if !self.fits(state.used, holder, (account.held, 0), first.get().0) {
+            if !self.fits(state.used, holder, (*held, 0), *amount)
+                || self.must_yield(state, at, holder, *held)
+            {
                 at += 1;
                 continue;
             }
-            let (amount, tell) = first.remove();
+            let Some(account) = state.accounts.get_mut(&holder) else { return };
+            let Some((_, (amount, tell))) = account.waiting.pop_first() else { return };
             account.held += amount;
             state.used += amount;
             // A waiter that has gone gives the amount back with its place.
@@ -340,7 +357,7 @@ impl Claim {
         let state = &mut *self.quota.0.state.lock();
         let account = state.accounts.get(&self.holder);
         let (held, has_queue) = account.map_or((0, false), |own| (own.held, !own.waiting.is_empty()));
-        if (has_queue && self.amount == 0)
+        if (self.amount == 0 && (has_queue || self.quota.0.must_yield(state, usize::MAX, self.holder, held)))
             || !self.quota.0.fits(state.used, self.holder, (held, self.amount), more)
         {
             return false;
@@ -429,6 +446,18 @@ mod tests {
         assert!(quota.try_take(a, 1).is_none() && quota.take(b, 50).now_or_never().is_some());
         drop(held);
         assert_eq!(large.now_or_never().unwrap().amount(), 70);
+        assert!(is_unused(&quota));
+    }
+
+    #[test]
+    fn small_claims_that_overlap_do_not_keep_a_large_one_out() {
+        let (quota, [a, b, c]) = (Quota::new(Resource::Memory, 100), holders());
+        let (held, mut large) = (quota.try_take(a, 30), Box::pin(quota.take(b, 75)));
+        assert!((&mut large).now_or_never().is_none());
+        assert!(quota.try_take(a, 1).is_none() && quota.take(a, 1).now_or_never().is_none());
+        assert!(quota.try_take(c, 5).zip(quota.try_take(c, 5)).is_some());
+        drop(held);
+        assert_eq!(large.now_or_never().unwrap().amount(), 75);
         assert!(is_unused(&quota));
     }
 

@@ -174,7 +174,10 @@ impl StreamAccount {
             return Ok(());
         };
         let part = Resource::StreamMemory.part_of(totals.sizes[AUTHENTICATED], key.holder);
-        if key.stream_bytes.load(Relaxed) <= part / 100 * percent_max {
+        // The key's part of the connections bounds what such connections hold together.
+        if key.stream_bytes.load(Relaxed) <= part / 100 * percent_max
+            || self.connection.bytes.load(Relaxed) <= GUARANTEED_BYTES_MIN
+        {
             return Ok(());
         }
         totals.refusals[AUTHENTICATED].fetch_add(1, Relaxed);
@@ -225,6 +228,8 @@ mod tests {
         let flood = open(key).unwrap();
         let held = flood.charge(65 << 20);
         assert!(open(other).is_ok() && open(key).is_err() && !flood.is_overdrawn());
+        let small = StreamAccount::open(&Account::open(&budget, true));
+        assert!(Slot::open(&budget, true).admit(key, Some(&small), || 10).is_ok());
         let more = flood.charge(32 << 20);
         assert!(flood.is_overdrawn() && account.admit().is_ok() && !open(other).unwrap().is_overdrawn());
         drop((held, more));

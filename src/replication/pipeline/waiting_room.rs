@@ -2,13 +2,16 @@
 //!
 //! Half-read bodies that all wait for more room would block each other. So together they hold only a quarter of the
 //! pipeline's budget, and one request at a time, the one that has waited longest, may grow beyond that share and finish.
-//! A sender can stall in that turn, so there is a second turn that only another key gets.
+//! A sender can stall in that turn, so another key gets a second turn if the first takes long.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use base::quota::{Claim, Holder, Quota, Resource};
 use proof::error::{Code, Error, Result};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout},
+};
 
 use super::ingest::{Ingest, Permit};
 
@@ -21,18 +24,36 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// Bytes that a request may hold without queueing behind large ones; also the unit of the share.
 const UNIT_BYTES: usize = 32 << 10;
 
+/// How long a request waits for another key's overdraft to end. Two that grow at once may leave no room for either to finish.
+const SECOND_TURN_AFTER: Duration = Duration::from_secs(2);
+
+/// A key's turn to grow beyond the share, and the first turn of all keys if it has that.
+type Overdraft = (Claim, Option<OwnedSemaphorePermit>);
+
 /// What waiting requests share.
 #[derive(Debug)]
 pub(super) struct WaitingRoom {
     budget_bytes: usize,
     share: Quota,
     overdraft: Quota,
+    first_turn: Arc<Semaphore>,
 }
 
 impl WaitingRoom {
     pub fn new(budget_bytes: usize) -> Self {
         let share = Quota::new(Resource::WaitingRoom, budget_bytes / 4 / UNIT_BYTES);
-        Self { budget_bytes, share, overdraft: Quota::new(Resource::Overdrafts, 1) }
+        Self {
+            budget_bytes,
+            share,
+            overdraft: Quota::new(Resource::Overdrafts, 1),
+            first_turn: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    async fn take_overdraft(&self, holder: Holder) -> Overdraft {
+        let turn = self.overdraft.take(holder, 1).await;
+        let first = timeout(SECOND_TURN_AFTER, Arc::clone(&self.first_turn).acquire_owned()).await;
+        (turn, first.ok().and_then(std::result::Result::ok))
     }
 
     /// Whether a request of `bytes` can do without an overdraft.
@@ -89,7 +110,7 @@ pub struct Seat {
     permit: Option<Permit>,
     covered_bytes: usize,
     share: Vec<Claim>,
-    overdraft: Option<Claim>,
+    overdraft: Option<Overdraft>,
 }
 
 impl Seat {
@@ -170,7 +191,7 @@ impl Seat {
             tokio::select! {
                 biased;
                 units = room.share.take(holder, more), if room.fits(holder, bytes) => self.share.push(units),
-                turn = room.overdraft.take(holder, 1) => self.overdraft = Some(turn),
+                turn = room.take_overdraft(holder) => self.overdraft = Some(turn),
             }
         };
         let began = Instant::now();
@@ -180,5 +201,19 @@ impl Seat {
             let why = "too many events are being written (pipeline.ingest_bytes_max); nothing was written";
             Error::new(Code::Overloaded, why).retry_after(Duration::from_secs(1))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn another_keys_overdraft_waits_a_while_for_the_first() {
+        let (room, began) = (WaitingRoom::new(1 << 20), Instant::now());
+        let _first = room.take_overdraft(Holder::named("a")).await;
+        assert_eq!(began.elapsed(), Duration::ZERO);
+        let _second = room.take_overdraft(Holder::named("b")).await;
+        assert_eq!(began.elapsed(), SECOND_TURN_AFTER);
     }
 }

@@ -119,3 +119,17 @@ fn connections_without_large_buffers_carry_large_requests_and_answers_whole() {
         (0..3).for_each(|_| assert!(client.answer(false).unwrap().is(200).json()["value"] == value));
     }
 }
+
+/// The outer decompressor is larger than a key's part, and the inner one used to wait for it.
+#[test]
+fn a_body_in_two_layers_does_not_wait_for_its_own_memory() {
+    let (_home, node) = start(&[("NODE_MEMORY_LIMIT", "512MiB")]);
+    // One stored block, in a frame with this size of blocks and its checksum.
+    let lz4 = |size: [u8; 2], content: &[u8]| {
+        let length = (content.len() as u32 | 1 << 31).to_le_bytes();
+        [&[0x04, 0x22, 0x4d, 0x18, 0x60][..], &size, &length, content, &[0; 4]].concat()
+    };
+    let body = lz4([0x70, 0x73], &lz4([0x40, 0x82], b"event\n"));
+    let answer = node.call("POST", "/api/v1/events/a", &[("X-API-Key", GREEDY)], &body);
+    assert_eq!(answer.is(200).json()["count"], 1);
+}

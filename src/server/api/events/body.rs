@@ -78,7 +78,7 @@ pub async fn read(
         Unwrapper::opaque(protocol)
     };
     let mut next = body.next().await?;
-    let mut memory = append.reserve_decoder(coding.memory_bytes(next.as_deref().unwrap_or_default())).await?;
+    append.cover_decoder(0, coding.memory_bytes(next.as_deref().unwrap_or_default())).await?;
     let mut events = Events {
         protocol,
         headers,
@@ -105,14 +105,15 @@ pub async fn read(
             }
             unwrapper.push(&piece, &mut events).await?;
         }
-        memory.cover(decoder.memory_bytes()).await?;
+        events.append.cover_decoder(0, decoder.memory_bytes()).await?;
         next = body.next().await?;
     }
     if received > 0 {
         decoder.finish()?;
     }
-    drop((decoder, memory));
+    drop(decoder);
     unwrapper.finish(&mut events).await?;
+    events.append.release_decoders();
     Ok(events.read)
 }
 

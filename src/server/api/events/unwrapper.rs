@@ -5,7 +5,7 @@
 
 use std::mem;
 
-use base::{memory::Reservation, wire::FRAMES};
+use base::wire::FRAMES;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use input::{
@@ -52,13 +52,11 @@ enum Layer {
 
 struct Compressed {
     decoder: Decoder,
-    memory: Reservation,
     inner: Layer,
 }
 
 struct Archive {
     headers: Headers,
-    _memory: Reservation,
     /// The current file, and how many of its bytes are still to come.
     member: Option<(Layer, u64)>,
 }
@@ -142,17 +140,13 @@ impl Context {
             return Err(Problem::unsupported_media(detail, ACCEPTED));
         }
         let bytes = coding.map_or(tar::EXTENSION_BYTES_MAX as usize, |coding| coding.memory_bytes(start));
-        let memory = events.append.reserve_decoder(bytes).await?;
+        events.append.cover_decoder(depth + 1, bytes).await?;
         Ok(match coding {
             Some(coding) => {
                 let (decoder, inner) = (Decoder::new(coding)?, Layer::Start(Vec::new()));
-                Layer::Compressed(Box::new(Compressed { decoder, memory, inner }))
+                Layer::Compressed(Box::new(Compressed { decoder, inner }))
             }
-            None => Layer::Archive(Box::new(Archive {
-                headers: Headers::default(),
-                _memory: memory,
-                member: None,
-            })),
+            None => Layer::Archive(Box::new(Archive { headers: Headers::default(), member: None })),
         })
     }
 }
@@ -234,7 +228,7 @@ impl Compressed {
             self.inner.push(&piece, depth + 1, context, events).await?;
             tokio::task::consume_budget().await;
         }
-        Ok(self.memory.cover(self.decoder.memory_bytes()).await?)
+        Ok(events.append.cover_decoder(depth + 1, self.decoder.memory_bytes()).await?)
     }
 }
 

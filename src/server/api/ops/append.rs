@@ -53,6 +53,9 @@ pub struct Append<'a> {
     seat: Seat,
     draft: EventDraft,
     counts: EventCounts,
+    decoders: Option<Reservation>,
+    /// What each layer of the body has of `decoders`, the outermost first.
+    decoder_bytes: Vec<usize>,
     /// What an event takes beside its value.
     overhead_bytes: usize,
     /// What the request may expand to.
@@ -77,6 +80,8 @@ impl<'a> Append<'a> {
             seat,
             draft: EventDraft::new(stream),
             counts: EventCounts::default(),
+            decoders: None,
+            decoder_bytes: Vec::new(),
             overhead_bytes: stream.prefix().len() + SEQ_DIGITS + size_of::<OpHead>(),
             bytes_max: body_bytes_max.saturating_add(body_bytes_max / 4),
         })
@@ -99,15 +104,32 @@ impl<'a> Append<'a> {
         self.seat.cover(self.draft.bytes() + held_bytes).await
     }
 
-    /// Waits for the memory of the body's decompressor.
-    pub async fn reserve_decoder(&mut self, bytes: usize) -> Result<Reservation> {
+    /// Waits until the decompressor of this layer of the body may take `bytes`. All layers share one reservation: a second
+    /// one would wait for the first, if that is larger than its key's part.
+    pub async fn cover_decoder(&mut self, layer: usize, bytes: usize) -> Result<()> {
+        if bytes <= self.decoder_bytes.get(layer).copied().unwrap_or(0) {
+            return Ok(());
+        }
+        let is_first = self.decoder_bytes.is_empty();
+        self.decoder_bytes.resize(self.decoder_bytes.len().max(layer + 1), 0);
+        self.decoder_bytes[layer] = bytes;
+        let bytes = self.decoder_bytes.iter().sum();
+        let reservation = || self.app.memory().reservation(self.scope.holder(), Share::Decoders);
+        let memory = self.decoders.get_or_insert_with(reservation);
         loop {
             let began = Instant::now();
-            match self.app.memory().reserve(self.scope.holder(), Share::Decoders, bytes).await {
-                Err(_) if self.seat.patience.pause(began).await => {}
-                result => return result,
+            if memory.try_cover(bytes) || (is_first && memory.cover(bytes).await.is_ok()) {
+                return Ok(());
+            }
+            if !self.seat.patience.pause(began).await {
+                return Err(memory.refuse());
             }
         }
+    }
+
+    /// Gives up the memory of the decompressors.
+    pub fn release_decoders(&mut self) {
+        (self.decoders, self.decoder_bytes) = (None, Vec::new());
     }
 
     /// Waits for room for about `bytes` of events.

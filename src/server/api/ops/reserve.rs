@@ -98,10 +98,10 @@ pub(crate) async fn reserved_page<T: Send + 'static>(
 /// 200 with a list as JSON, whose memory is reserved until the client has read it.
 ///
 /// # Errors
-/// [`Overloaded`](proof::error::Code::Overloaded) at once: an answer that waited would keep its memory.
+/// [`Overloaded`](proof::error::Code::Overloaded) at once, for a key with a part: an answer that waited would keep its memory.
 pub(crate) fn reserved_list(app: &App, holder: Holder, list: &serde_json::Value) -> Result<Response> {
     let (body, mut reservation) = (list.to_string(), app.memory().reservation(holder, Share::Exports));
-    if !reservation.try_cover(body.capacity()) {
+    if !reservation.try_cover(body.capacity()) && holder.is_limited() {
         return Err(reservation.refuse());
     }
     Ok(json::reply(StatusCode::OK, attach(body.into(), reservation)))
