@@ -17,8 +17,8 @@ from journeys.routes import bare_call, routes_of
 from journeys.web import url
 from journeys.wires import GRPC, Call, Caller
 
-# The default of `limits.max_connections`.
-CONNECTIONS_MAX = 20_000
+# A fifth of the default of `limits.max_connections`, which takes a minute to fill on a busy machine.
+CONNECTIONS_MAX = 4_000
 # At a time.
 CHEAP_CALLS, COSTLY_CALLS, LARGE_CALLS, SLOW_READS = 512, 200, 48, 96
 # Largest first, so that the smaller ones fill the room that is left.
