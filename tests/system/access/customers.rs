@@ -106,7 +106,9 @@ fn columns_are_unescaped_and_safe_for_a_spreadsheet() {
 #[test]
 fn invented_names_take_no_place_in_the_audit_log() {
     let mut it = Customer::new();
-    let key = scribe_json(&it.node, "access create ann evidence@a")["key"].as_str().unwrap().to_owned();
+    let created =
+        call(&it.node, ROOT, "POST", "/api/v1/access/keys", r#"{"name":"ann","grants":"evidence@a"}"#);
+    let key = created.is(201).json()["key"].as_str().unwrap().to_owned();
     scribe(&it.node, "seal", 0);
     call(&it.node, ROOT, "POST", "/api/v1/events/acme-new", EVENTS).is(200);
     let get = |path: &str| call(&it.node, &key, "GET", path, "");

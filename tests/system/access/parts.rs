@@ -114,7 +114,7 @@ fn connections_without_large_buffers_carry_large_requests_and_answers_whole() {
     let mut clients = Vec::from_iter((0..24).map(|_| Client::connect(node.spec.http)));
     for client in &mut clients {
         client.call("PUT", "/a/k", &[("X-API-Key", GREEDY)], value.as_bytes()).is(201);
-        let get = format!("GET /api/v1/kv/a/k HTTP/1.1\r\nX-API-Key: {GREEDY}\r\n\r\n");
+        let get = format!("GET /api/v1/kv/a%2Fk HTTP/1.1\r\nX-API-Key: {GREEDY}\r\n\r\n");
         client.send(get.repeat(3).as_bytes()).unwrap();
         (0..3).for_each(|_| assert!(client.answer(false).unwrap().is(200).json()["value"] == value));
     }
