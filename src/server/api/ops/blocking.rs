@@ -62,7 +62,7 @@ pub(crate) async fn on_thread<T: Send + 'static>(
 
 /// Returns when the job has ended or panicked. The job is boxed, so that tokio's tasks are compiled once and not for each read.
 async fn run_job(budget: &Budget, holder: Holder, job: Box<dyn FnOnce() + Send>) {
-    #[expect(clippy::disallowed_methods, reason = "reads of files take long; simulations run no servers")]
+    #[expect(clippy::disallowed_methods, reason = "reads of files take long; simulated time waits")]
     let start = |turn: Claim| {
         tokio::task::spawn_blocking(move || {
             let _turn = turn;

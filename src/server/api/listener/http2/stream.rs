@@ -118,7 +118,7 @@ async fn send(
 ) -> Result<(), Error> {
     let (mut parts, mut body) = response.into_parts();
     parts.headers.remove(CONNECTION);
-    #[expect(clippy::disallowed_methods, reason = "only shown; simulations run no servers")]
+    #[expect(clippy::disallowed_methods, reason = "only shown; simulations have no sockets")]
     let date = HeaderValue::try_from(httpdate::fmt_http_date(SystemTime::now().max(SystemTime::UNIX_EPOCH)));
     parts.headers.extend(date.ok().map(|date| (DATE, date)));
     if let Some(length) = body.size_hint().exact().filter(|_| !body.is_end_stream()) {
