@@ -135,8 +135,8 @@ impl Searcher {
                 })
                 .await?;
         }
-        for at in found.len()..times.len() {
-            let (reader, ns) = (self.reader.clone(), times[at]);
+        while let Some(ns) = times.get(found.len()).copied() {
+            let reader = self.reader.clone();
             found.push(self.read(move |meter| position(&reader, ns, end, meter)).await?);
         }
         Ok(found)
