@@ -34,7 +34,7 @@ use crate::api::{
         messages::{Messages, Room, decode},
         response::{Answer, Sender},
     },
-    ops::{retention::expired_before, watch::stretch},
+    ops::{retention::expired_before, watch::stretch_held_by},
     response::problem::Problem,
 };
 
@@ -356,7 +356,8 @@ impl WatchStream {
 
     /// The next records. At a removed one, the watchers that have not passed it are cancelled as after a compaction.
     async fn stretch(&mut self, from: Seq, prefix: &Bytes) -> Result<Option<Stretch>> {
-        let kept = match stretch(&self.call.app, &Scope::Open, from, prefix).await {
+        let holder = self.call.scope.holder();
+        let kept = match stretch_held_by(&self.call.app, holder, &Scope::Open, from, prefix).await {
             Err(problem) if problem.slug() == EXPIRED => {
                 expired_before(&self.call.app, &self.call.scope, None).await.max(from.plus(1))
             }

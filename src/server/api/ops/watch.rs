@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::access::Scope;
+use base::{access::Scope, quota::Holder};
 use bytes::Bytes;
 use engine::read::{Consistency, Stretch, Subscriber, Subscription};
 use proof::{
@@ -69,8 +69,19 @@ pub(crate) async fn stretch(
     from: Seq,
     prefix: &Bytes,
 ) -> Result<Stretch, Problem> {
-    let read = || unreserved_stretch(app, scope, from, prefix);
-    match reserved(app, scope.holder(), |stretch: &mut Stretch| &mut stretch.records, read).await {
+    stretch_held_by(app, scope.holder(), scope, from, prefix).await
+}
+
+/// As [`stretch`], within the part of a holder who need not be that of `scope`.
+pub(crate) async fn stretch_held_by(
+    app: &Arc<App>,
+    holder: Holder,
+    scope: &Scope,
+    from: Seq,
+    prefix: &Bytes,
+) -> Result<Stretch, Problem> {
+    let read = || read_stretch(app, holder, scope, from, prefix);
+    match reserved(app, holder, |stretch: &mut Stretch| &mut stretch.records, read).await {
         Err(error) if error.code() == Code::Overloaded => Ok(Stretch { next: from, ..Stretch::default() }),
         result => Ok(result?),
     }
@@ -83,11 +94,20 @@ pub(super) async fn unreserved_stretch(
     from: Seq,
     prefix: &Bytes,
 ) -> Result<Stretch, Error> {
+    read_stretch(app, scope.holder(), scope, from, prefix).await
+}
+
+async fn read_stretch(
+    app: &Arc<App>,
+    holder: Holder,
+    scope: &Scope,
+    from: Seq,
+    prefix: &Bytes,
+) -> Result<Stretch, Error> {
     if app.backend.is_sealed(from) {
-        let (reading, holder, scope, prefix) =
-            (Arc::clone(app), scope.holder(), scope.clone(), prefix.clone());
+        let (reading, scope, prefix) = (Arc::clone(app), scope.clone(), prefix.clone());
         return blocking(app, holder, move |meter| reading.backend.stretch(&scope, from, &prefix, meter))
             .await;
     }
-    in_place(app, scope.holder(), |meter| app.backend.stretch(scope, from, prefix, meter)).await
+    in_place(app, holder, |meter| app.backend.stretch(scope, from, prefix, meter)).await
 }
