@@ -334,8 +334,9 @@ def etcd_cases(large_seqs: Sequence[int]) -> dict[str, Case]:
         **rpc("/v3electionpb.Election/Leader", election),
         **rpc("/v3electionpb.Election/Observe", election),
     }
-    reads = grpc("/etcdserverpb.KV/Txn", nested(2, nested(1, every_key)) * 3)
-    return cases | {f"{GRPC} {reads.path}": cases[f"{GRPC} {reads.path}"]._replace(large=[reads])}
+    path, read = "/etcdserverpb.KV/Txn", nested(2, nested(1, every_key))
+    cases[f"{GRPC} {path}"] = cases[f"{GRPC} {path}"]._replace(costly=[grpc(path, read * 3)], large=[grpc(path, read)])
+    return cases
 
 
 def gateway_cases(large_seqs: Sequence[int]) -> dict[str, Case]:

@@ -145,7 +145,8 @@ class Floods:
 
     def _await_height(self, wave: Wave, flood: Flood) -> list[str]:
         def is_at_height() -> bool:
-            is_answered = any(status not in REFUSALS for status in list(flood.tally.statuses))
+            # The largest calls of one key may all refuse each other.
+            is_answered = flood.is_finished or any(status not in REFUSALS for status in list(flood.tally.statuses))
             return (
                 flood.is_connected
                 and time.monotonic() > flood.began + wave.secs
