@@ -110,13 +110,13 @@ fn a_key_gets_half_of_the_connections_and_a_shared_one_counts_for_its_last_key()
 fn connections_without_large_buffers_carry_large_requests_and_answers_whole() {
     // A key has large buffers on 20 connections under this limit.
     let (_home, node) = start(&[("NODE_MEMORY_LIMIT", "320MiB")]);
-    let value = "v".repeat(200_000);
+    let (value, in_base64) = ("vvv".repeat(70_000), "dnZ2".repeat(70_000));
     let mut clients = Vec::from_iter((0..24).map(|_| Client::connect(node.spec.http)));
     for client in &mut clients {
         client.call("PUT", "/a/k", &[("X-API-Key", GREEDY)], value.as_bytes()).is(201);
         let get = format!("GET /api/v1/kv/a%2Fk HTTP/1.1\r\nX-API-Key: {GREEDY}\r\n\r\n");
         client.send(get.repeat(3).as_bytes()).unwrap();
-        (0..3).for_each(|_| assert!(client.answer(false).unwrap().is(200).json()["value"] == value));
+        (0..3).for_each(|_| assert!(client.answer(false).unwrap().is(200).json()["value"] == in_base64));
     }
 }
 
