@@ -31,6 +31,8 @@ pub(super) struct Totals {
     sizes: [usize; 2],
     accounts: AtomicUsize,
     bytes: [AtomicUsize; 2],
+    /// Those of `bytes` that small connections hold beyond their keys' parts. They must not count against other keys.
+    beyond_parts: [AtomicUsize; 2],
     refusals: [AtomicU64; 2],
 }
 
@@ -41,6 +43,7 @@ impl Totals {
             sizes: SHARES.map(|(_, full, least)| limit.scale(full, least)),
             accounts: 0.into(),
             bytes: Default::default(),
+            beyond_parts: Default::default(),
             refusals: Default::default(),
         }
     }
@@ -91,7 +94,7 @@ impl Account {
         let share = usize::from(self.is_authenticated());
         self.bytes.fetch_add(bytes, Relaxed);
         self.budget.connections.bytes[share].fetch_add(bytes, Relaxed);
-        Charge { account: Arc::clone(self), key: None, share, bytes }
+        Charge { account: Arc::clone(self), key: None, is_beyond_part: false, share, bytes }
     }
 
     /// Checks that the connection may have another stream.
@@ -111,9 +114,9 @@ impl Account {
         let (totals, share) = (&self.budget.connections, usize::from(self.is_authenticated()));
         let (name, bytes_max) = (SHARES[share].0, totals.sizes[share]);
         let guaranteed = || (bytes_max / 8 / totals.accounts.load(Relaxed)).max(GUARANTEED_BYTES_MIN);
-        if totals.bytes[share].load(Relaxed) <= bytes_max / 100 * percent_max
-            || self.bytes.load(Relaxed) <= guaranteed()
-        {
+        let counted =
+            totals.bytes[share].load(Relaxed).saturating_sub(totals.beyond_parts[share].load(Relaxed));
+        if counted <= bytes_max / 100 * percent_max || self.bytes.load(Relaxed) <= guaranteed() {
             return Ok(());
         }
         totals.refusals[share].fetch_add(1, Relaxed);
@@ -152,7 +155,12 @@ impl StreamAccount {
     pub fn charge(&self, bytes: usize) -> Charge {
         let mut charge = self.connection.charge(bytes);
         if let Some(key) = self.key.get() {
-            key.stream_bytes.fetch_add(bytes, Relaxed);
+            let totals = &self.connection.budget.connections;
+            let part = Resource::StreamMemory.part_of(totals.sizes[AUTHENTICATED], key.holder);
+            charge.is_beyond_part = key.stream_bytes.fetch_add(bytes, Relaxed) > part;
+            if charge.is_beyond_part {
+                totals.beyond_parts[charge.share].fetch_add(bytes, Relaxed);
+            }
             charge.key = Some(Arc::clone(key));
         }
         charge
@@ -190,6 +198,7 @@ impl StreamAccount {
 pub struct Charge {
     account: Arc<Account>,
     key: Option<Arc<KeyUse>>,
+    is_beyond_part: bool,
     share: usize,
     bytes: usize,
 }
@@ -206,6 +215,9 @@ impl Drop for Charge {
     fn drop(&mut self) {
         if let Some(key) = &self.key {
             key.stream_bytes.fetch_sub(self.bytes, Relaxed);
+        }
+        if self.is_beyond_part {
+            self.account.budget.connections.beyond_parts[self.share].fetch_sub(self.bytes, Relaxed);
         }
         self.account.bytes.fetch_sub(self.bytes, Relaxed);
         self.account.budget.connections.bytes[self.share].fetch_sub(self.bytes, Relaxed);
@@ -230,7 +242,7 @@ mod tests {
         assert!(open(other).is_ok() && open(key).is_err() && !flood.is_overdrawn());
         let small = StreamAccount::open(&Account::open(&budget, true));
         assert!(Slot::open(&budget, true).admit(key, Some(&small), || 10).is_ok());
-        let more = flood.charge(32 << 20);
+        let more = flood.charge(200 << 20);
         assert!(flood.is_overdrawn() && account.admit().is_ok() && !open(other).unwrap().is_overdrawn());
         drop((held, more));
         assert!(open(key).is_ok());
