@@ -97,7 +97,8 @@ fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
     let bundle = Directory::new(request.path);
     if !evidence::is_bundle(&bundle) {
         return Err(Rejection::Usage(format!(
-            "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote",
+            "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote. \
+             For a backup or a data directory, scribe verify takes --key instead of --keys, and no range",
             request.path.display()
         )));
     }

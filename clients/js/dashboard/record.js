@@ -244,7 +244,7 @@ function complain(into, error) {
   else if (error instanceof Removed) {
     fill(box,
       element('strong', {}, `The node says that ${error instanceof Expired ? 'the event has expired' : 'the value was erased'}`),
-      element('p', {}, `Its answer: ${error.detail}. “scribe verify” checks that a policy or a request covers each removal; this page does not.`),
+      element('p', {}, `Its answer: ${error.detail}. This page does not check that a policy or a request covers the removal. Whoever may read the whole ledger can, with “scribe verify”.`),
     );
   }
   fill(into, box);

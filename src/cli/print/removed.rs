@@ -14,12 +14,7 @@ pub(super) fn first_line(excused: &Excused, on_trust: u64, is_open: bool) -> (&'
         (counts, 0) => format!(", except {counts}"),
         (counts, _) => format!(", except {counts}, {on_trust} of them taken on trust"),
     };
-    let verb = match excused.doubt {
-        Some(_) => "not verified:",
-        None if is_open => "verified only in part:",
-        None => "verified",
-    };
-    (verb, except)
+    (if is_open || excused.doubt.is_some() { "not verified:" } else { "verified" }, except)
 }
 
 /// Adds the fields on removals to a verdict, if anything was missing.

@@ -219,6 +219,7 @@ impl<W: Write> Printer<W> {
         let Visited { server, size, root, samples, .. } = visited;
         let (origin, state) = (escaped(&visited.origin), escaped(&visited.state.display().to_string()));
         let (verb, except) = first_line(&visited.excused, visited.on_trust, visited.problem.is_some());
+        let except = if visited.is_all { except } else { except.replacen(", ", "; the samples hold, ", 1) };
         writeln!(self.out, "{verb} {size} records of {origin} at {server}, root {root}{except}")?;
         writeln!(self.out, "  signed by {}", escaped(&visited.signers.join(", ")))?;
         if let Some(CosignedCheckpoint { by, .. }) = &visited.cosigned {

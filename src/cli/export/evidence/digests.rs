@@ -116,6 +116,10 @@ async fn attempt(
     // The range and its proof are asked for first, so that an export that is refused writes no digest.
     let (range, expired) = positions_and_expiry(args, client).await?;
     if let Some(end) = expired {
+        if range.end == 0 {
+            let why = "the range ends before the ledger began. Evidence goes by the time of arrival, not by an event's own time";
+            return Err(Failure::Undecided(why.to_owned()));
+        }
         if range.end < end {
             return Err(Failure::Undecided(format!(
                 "the whole range has expired: {stream} is kept from position {end} on"

@@ -89,7 +89,8 @@ pub async fn prove(
         versions = retainer.versions_of_erasures(&stream, positions.clone()).await?;
     }
     if !sees_versions && !versions.is_empty() {
-        let why = "the range has an erased event, and the record of its erasure is shown only with the grant proofs";
+        let why = "the range has an erased event, and the record of its erasure is shown only with the grant proofs. \
+                   Find its position in an export without --evidence, and prove the ranges before and after it";
         return Err(Error::new(Code::Forbidden, why).of_removal(Gone::Erased));
     }
     let state = if is_in_use { retainer.state().await? } else { Arc::default() };
