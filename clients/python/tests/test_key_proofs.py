@@ -56,9 +56,9 @@ def test_a_tenant_reads_a_long_history_with_few_requests(
     connect(mapped.url, api_key=ADMIN).batch([("mine/long", str(n)) for n in range(2_300)])
     paths, get = [], AsyncClient._get
 
-    def counted(client: AsyncClient, path: str) -> Any:
+    def counted(client: AsyncClient, path: str, *headers: Any) -> Any:
         paths.append(path)
-        return get(client, path)
+        return get(client, path, *headers)
 
     monkeypatch.setattr(AsyncClient, "_get", counted)
     tenant = connect(mapped.url, api_key=TENANT, verify=True, complete=True)
