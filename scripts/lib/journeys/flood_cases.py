@@ -140,7 +140,7 @@ def key_cases(large_seqs: Sequence[int], small_seq: int) -> dict[str, Case]:
             is_endless=True,
         ),
         "PUT /{key}": of_upload(lambda size: Call("PUT", "/bob-new", b"v" * size)),
-        "PUT /api/v1/kv/{key}": of_upload(lambda size: Call("PUT", "/api/v1/kv/bob-new", b"v" * size)),
+        "PUT /api/v1/kv/{key}": of_upload(lambda size: send("PUT", "/api/v1/kv/bob-new", {"value_text": "v" * size})),
         "PUT /put": of_upload(lambda size: send("PUT", "/put", row(size))),
         "POST /write": of_upload(lambda size: send("POST", "/write", {"Set": row(size)})),
         "POST /api/v1/batch": of_upload(batch),
