@@ -98,7 +98,7 @@ use crate::{
     witness::{Witnesses, have_cosigned},
 };
 
-/// How long a leader that starts waits for the clocks of a majority before it gives entries their time.
+/// How long a member that starts waits for the clocks of a majority before it gives entries their time.
 const CLOCKS_PATIENCE: Duration = Duration::from_secs(1);
 
 /// Between two tries to agree on the first settings.
@@ -663,7 +663,8 @@ impl Start<'_> {
         // A new ledger had no voters yet when the members were first asked for their clocks.
         let Positions { voters, members, .. } = consensus.positions();
         consensus.clocks().follow(consensus.id(), &voters, |id| members.contains_key(&id));
-        if consensus.is_leader() && voters.len() > 1 {
+        // A follower waits too, because it may be elected before the members are asked again.
+        if voters.len() > 1 {
             consensus.clocks().compared(CLOCKS_PATIENCE).await;
         }
         ledger_time::warn_of_long_gap(consensus.clocks(), storage.state.last_time_ms());

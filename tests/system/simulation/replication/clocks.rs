@@ -114,6 +114,12 @@ fn one_wrong_clock_of_three_stops_no_write_and_moves_no_time() {
     for_each_seed(SEEDS, |seed| play(seed, Sabotage::default()).unwrap());
 }
 
+/// With this seed, the member with the wrong clock starts as a follower, and is elected in a new cluster's first second.
+#[test]
+fn a_founder_that_is_elected_just_after_its_start_uses_the_time_of_the_majority() {
+    play(17, Sabotage::default()).unwrap();
+}
+
 #[test]
 fn a_member_that_trusts_its_own_clock_is_found() {
     let planted = Sabotage { trust_own_clock: true, ..Sabotage::default() };
