@@ -167,7 +167,13 @@ impl<W: Write> Printer<W> {
             )?;
         }
         for name in &report.unfinished {
-            writeln!(self.out, "  left out: {} (being written, or left behind by a crash)", escaped(name))?;
+            // Only an archive has whole segments that nothing names.
+            let why = if name.ends_with(".seg") {
+                "being written, left behind by a crash, or an older copy that may still contain removed records"
+            } else {
+                "being written, or left behind by a crash"
+            };
+            writeln!(self.out, "  left out: {} ({why})", escaped(name))?;
         }
         for name in &report.stray {
             writeln!(self.out, "  left out: {} (not a segment)", escaped(name))?;

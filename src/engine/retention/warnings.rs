@@ -42,7 +42,7 @@ fn too_late(before: &Retention, policy: &Policy, erasures: &Erasures) -> Vec<Str
             let horizon = before.expired.of(pattern);
             if horizon.before > 0 {
                 warnings.push(format!(
-                    "the hold {name} comes too late for the events of {pattern} up to {} (before position {}): they have expired",
+                    "the hold {name} comes too late for any events of {pattern} up to {} (before position {}): if there were any, they have expired",
                     Iso(horizon.time_ms),
                     horizon.before
                 ));
@@ -82,7 +82,7 @@ mod tests {
         for (streams, expected) in [
             ("audit", &[][..]),
             ("app-old", &[]),
-            ("app-1", &["events of app-1 up to 1970"]),
+            ("app-1", &["any events of app-1 up to 1970"]),
             ("pay", &["request 101"]),
             ("*", &["events of app-* ", "request 101"]),
         ] {

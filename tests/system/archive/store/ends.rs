@@ -128,6 +128,7 @@ fn one_entry_that_is_gone_leaves_a_doubt() {
     fs::remove_file(archive.checkpoints().pop().unwrap()).unwrap();
     let told = archive.verify(0);
     assert!(told.contains("left out: epoch-0000000001/segments/00000000000000000005-"), "{told}");
+    assert!(told.contains("may still contain removed records"), "{told}");
 }
 
 #[test]
