@@ -1,7 +1,7 @@
 //! Reads what editions lack, and gives it to the [rule](proof::retention::RemovalCheck) that excuses missing records.
 //!
 //! Segments come in order, and a removal is recorded after its records. So what an edition lacks stays open until a version covers
-//! it, and an expired piece also until a [digest](pieces) does. What is open at the end is tampering, unless records are missing
+//! it, and an expired piece also until a digest (`pieces`) does. What is open at the end is tampering, unless records are missing
 //! here. This module does not own which checkpoints are trusted.
 
 mod pieces;

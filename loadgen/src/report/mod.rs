@@ -1,6 +1,6 @@
 //! What a run has measured, shown: a table for people, one line of JSON for scripts, a page for a browser.
 //!
-//! Every form takes the same [`Measured`](crate::measured::Measured) and says the same. Nothing here
+//! Every form takes the same [`Measured`] and says the same. Nothing here
 //! measures, and only [`write_page`] touches a file.
 
 mod charts;

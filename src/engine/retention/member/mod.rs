@@ -1,5 +1,5 @@
 //! Each member's task: brings its files in line with the records, and reports how far it is. On the leader it also brings the archive
-//! in line, deletes the old objects, and records that all is done. [`decide`] says in which order.
+//! in line, deletes the old objects, and records that all is done. [`mod@decide`] says in which order.
 
 mod decide;
 
