@@ -237,6 +237,10 @@ fn describe(status: &Json) -> Result<String, Failure> {
         set => line("policy", format!("{} of {}", policy.seq, origin(set))),
     }
     policy.describe(&status["coverage"]).into_iter().for_each(|(name, what)| line(name, what));
+    for hold in items("released_holds") {
+        let [name, streams, until] = ["name", "streams", "until"].map(|field| text(&hold[field]));
+        line("hold", format!("{name} on {streams}: released, but in force until {until}"));
+    }
     if !status["notice_until"].is_null() {
         line(
             "notice",

@@ -107,6 +107,9 @@ fn mistakes_are_refused_and_nothing_goes_during_the_notice() {
     exits_with(&run(&node, "retention hold audit logs --reason test"), 0);
     let path = format!("/api/v1/erasures/{}", request["id"]);
     assert_eq!(node.get(&path).is(200).json()["state"], "held");
+    let released = String::from_utf8(run(&node, "retention release audit --reason test").stdout).unwrap();
+    assert!(released.contains("hold     audit on logs: released, but in force until 2"), "{released}");
+    assert_eq!(node.get(&path).is(200).json()["state"], "held");
     assert_eq!(node.call("DELETE", &path, &[], b"").is(200).json()["state"], "cancelled");
     assert_eq!(values(&node, "stream=logs"), ["one"]);
     node.wait_says("retention_change");

@@ -29,6 +29,7 @@ import { count, counted, duration } from './units.js';
  * @property {boolean} enabled
  * @property {(Rules & Origin) | null} policy
  * @property {string | null} notice_until
+ * @property {{ name: string, streams: string, until: string }[]} released_holds
  * @property {{ [pattern: string]: number }} expired
  * @property {{ streams: string, time: string, events: number }[]} next
  * @property {'pending' | 'done'} state
@@ -114,7 +115,7 @@ function stateOf({ enabled, state, waiting_for: reasons, notice_until: until, wa
 }
 
 /** @param {Retention} retention */
-function policyOf({ policy, coverage }) {
+function policyOf({ policy, coverage, released_holds: released }) {
   const { rules = [], holds = [] } = policy ?? {};
   const covered = (/** @type {Covered} */ { events, stream_count: streams, names }) => {
     if (streams === 0) return 'no stream';
@@ -131,6 +132,9 @@ function policyOf({ policy, coverage }) {
     ])),
     table('holds', ['Streams on hold', 'Hold', 'Covers'], holds.map(({ name, streams }, row) => [
       pattern(streams), readableText(name), covered(coverage.holds[row]) + (streams === '*' ? '; and all keyed records' : ''),
+    ])),
+    table('released', ['Streams still on hold', 'Released hold', 'In force until'], released.map(({ name, streams, until }) => [
+      pattern(streams), readableText(name), at(until),
     ])),
     element('p', { class: 'quiet' }, rules.length > 0 && 'A hold wins, then a name, then the longest prefix; other streams are kept for ever. ',
       'Change the policy with ', element('code', {}, 'scribe retention set | unset | hold | release'), '.'),

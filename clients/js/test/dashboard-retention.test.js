@@ -94,3 +94,14 @@ test('removed records show as removed, and only a reader of everything sees the 
   lie = (path, text) => (path.startsWith('/api/v1/records/') ? text.replace('"ann"', '"eve"') : text);
   await verify(kept, 'bad', 'has another sender');
 });
+
+test('a released hold stays listed during the notice', { skip, timeout: 60_000 }, async (t) => {
+  const { url } = await startNode(t, { env: { SCRIBE_LEDGER_RETENTION: 'true' } });
+  for (const holds of [[{ name: '<b>case</b>', streams: 'billing' }], []]) {
+    const body = JSON.stringify({ rules: [], holds, reason: 'a lawsuit' });
+    const answer = await fetch(`${url}/api/v1/retention`, { method: 'PUT', headers: { 'content-type': 'application/json' }, body });
+    assert.ok(answer.ok, await answer.text());
+  }
+  const page = await open(t, url, { hash: '#/retention' });
+  await says(page, '#retention-released', 'billing<b>case</b>');
+});

@@ -1,10 +1,10 @@
 //! What operators see of retention, and why it waits.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use proof::{
     error::{Code, Error, Result},
-    retention::{Origin, Request, Retention},
+    retention::{Hold, Origin, Request, Retention},
     time::Iso,
     types::TimestampMs,
 };
@@ -18,6 +18,8 @@ pub struct Status {
     pub is_on: bool,
     /// Without the policies whose notice is over.
     pub state: Retention,
+    /// The holds that the newest policy lacks but an earlier one keeps in force, each with the end of its notice.
+    pub released_holds: Vec<(Hold, TimestampMs)>,
     /// Whether removed records may still be in a file: before `done`, or because a member has found them since.
     pub is_pending: bool,
     /// What expires next.
@@ -109,7 +111,8 @@ impl Retainer {
         let gap =
             records.erasures.gap().map(|gap| format!("the list of erasure requests may have a gap: {gap}"));
         let warnings = self.unarchived(&records).into_iter().chain(gap).collect();
-        Ok(Status { is_on, state, is_pending, next, waiting_for, warnings, overdue })
+        let released_holds = released_holds(&state);
+        Ok(Status { is_on, state, released_holds, is_pending, next, waiting_for, warnings, overdue })
     }
 
     /// Finds out when the oldest record is due.
@@ -167,6 +170,22 @@ impl Retainer {
     }
 }
 
+fn released_holds(state: &Retention) -> Vec<(Hold, TimestampMs)> {
+    let Some((newest, earlier)) = state.policies.split_last() else { return Vec::new() };
+    let mut ends = BTreeMap::new();
+    for binding in earlier {
+        // A pause keeps every earlier policy in force.
+        let end_ms = binding.until_ms.unwrap_or(0).max(state.paused_until_ms);
+        for hold in binding.policy.holds.iter().filter(|hold| !newest.policy.holds.contains(hold)) {
+            let latest = ends.entry((&hold.name, &hold.streams)).or_insert(end_ms);
+            *latest = end_ms.max(*latest);
+        }
+    }
+    ends.into_iter()
+        .map(|((name, streams), end_ms)| (Hold { name: name.clone(), streams: streams.clone() }, end_ms))
+        .collect()
+}
+
 fn is_held(erasure: &Erasure, state: &Retention) -> bool {
     erasure.request.iter().flat_map(|request| &request.streams).any(|stream| state.hold_on(stream).is_some())
 }
@@ -210,5 +229,44 @@ impl Shared {
             overdue: self.overdue(now_ms),
             pending: Duration::from_millis(pending_ms),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proof::retention::{Change, Policy};
+
+    use super::*;
+    use crate::retention::erasures::tests::play;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    fn holding(streams: &[&str]) -> Change {
+        let holds = streams.iter().map(|streams| Hold { name: "case".into(), streams: (*streams).into() });
+        let origin = Origin { notice_secs: 10, ..Origin::default() };
+        Change::Policy(Policy { rules: Vec::new(), holds: holds.collect(), origin })
+    }
+
+    #[test]
+    fn a_released_hold_is_listed_for_as_long_as_it_is_in_force() {
+        // At 100, 101, 102 and 103 seconds. The hold on `c` is released and set again.
+        let changes = [holding(&["a", "b", "c"]), holding(&["a", "b"]), holding(&["b"]), holding(&["c"])];
+        let (state, _) = play(&changes, &[], false);
+        let after_jump_ms = 3 * DAY_MS + 10_000;
+        for (now_ms, expected) in [
+            (111_999, &[("a", 112_000), ("b", 113_000)][..]),
+            (112_000, &[("b", 113_000)]),
+            (113_000, &[]),
+            (3 * DAY_MS, &[("a", after_jump_ms), ("b", after_jump_ms)]),
+        ] {
+            let now = state.at(now_ms);
+            let released = released_holds(&now);
+            let listed =
+                Vec::from_iter(released.iter().map(|(hold, end_ms)| (hold.streams.as_str(), *end_ms)));
+            assert_eq!(listed, expected, "at {now_ms}");
+            for stream in ["a", "b"] {
+                assert_eq!(now.hold_on(stream).is_some(), listed.iter().any(|(name, _)| *name == stream));
+            }
+        }
     }
 }

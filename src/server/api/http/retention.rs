@@ -147,7 +147,7 @@ fn describe_coverage(policy: &Policy, coverage: &Coverage) -> Value {
 
 /// `warnings` are those of the change that has just been made.
 async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Value> {
-    let Status { is_on, state, is_pending, next, waiting_for, warnings: lasting, overdue } =
+    let Status { is_on, state, released_holds, is_pending, next, waiting_for, warnings: lasting, overdue } =
         retainer.status().await?;
     warnings.retain(|warning| !lasting.contains(warning));
     warnings.extend(lasting);
@@ -169,10 +169,14 @@ async fn describe(retainer: &Retainer, mut warnings: Vec<String>) -> Result<Valu
     let next = next.iter().map(|Next { streams, time_ms, events, .. }| {
         json!({ "streams": streams, "time": Iso(*time_ms).to_string(), "events": events })
     });
+    let released_holds = released_holds.iter().map(|(Hold { name, streams }, until_ms)| {
+        json!({ "name": name, "streams": streams, "until": Iso(*until_ms).to_string() })
+    });
     Ok(json!({
         "enabled": is_on,
         "policy": policy,
         "notice_until": state.notice_until_ms().map(|time_ms| Iso(time_ms).to_string()),
+        "released_holds": Vec::from_iter(released_holds),
         "expired": Value::from_iter(state.expired.0.iter().map(|(pattern, horizon)| (pattern, horizon.before))),
         "next": Vec::from_iter(next),
         "open_erasures": Vec::from_iter(state.requests.keys()),
