@@ -337,7 +337,7 @@ impl Wal {
         self.inner.shared.log.lock().map.purge_point(up_to.0, keep_bytes).map(LogIndex)
     }
 
-    /// Whether it takes writes. Asks the file system for free space at most once a second.
+    /// Whether it takes writes. Asks the file system for free space once a second, and each time while there is too little.
     #[must_use]
     pub fn health(&self) -> WalHealth {
         let shared = &self.inner.shared;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::{Disk, DiskFull, Reserve, WalHealth, files::LogDir};
 
-/// Free space is asked for at most this often.
+/// Free space is asked for at most this often, while there is enough of it.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Room for the entries that follow a record of retention and are never refused: its seal, attestation and the like. Each takes
@@ -81,11 +81,12 @@ impl Space {
         Some(Disk { free: self.free_bytes(false)?, total, min: self.free_bytes_min })
     }
 
-    /// Free bytes on disk; as of the last second unless `now`.
+    /// Free bytes on disk; as of the last second unless `now`, or that figure would refuse writes.
     fn free_bytes(&self, now: bool) -> Option<u64> {
         let mut seen = self.seen.lock();
         if let Some((at, free)) = *seen
             && !now
+            && free >= self.free_bytes_min
             && at.elapsed() < CHECK_EVERY
         {
             return Some(free);
@@ -93,5 +94,31 @@ impl Space {
         let free = self.io.free_bytes(&self.dir).ok()?;
         *seen = Some((Instant::now(), free));
         Some(free)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base::sim::SimIo;
+
+    use super::*;
+
+    /// The pool may be the first to see that there is room again, and then holds nothing back.
+    #[tokio::test(start_paused = true)]
+    async fn an_old_figure_of_free_space_refuses_no_write() {
+        let (io, config) = (SimIo::new(1), WalConfig::default());
+        io.set_capacity(Some(config.disk_free_bytes_min - 1));
+        let space = Space {
+            io: Arc::new(io.clone()),
+            dir: "/".into(),
+            free_bytes_min: config.disk_free_bytes_min,
+            file_bytes: config.file_bytes,
+            reserve: Reserve::new(&config),
+            held_back: Arc::default(),
+            seen: Mutex::new(None),
+        };
+        assert!(matches!(space.health(false), WalHealth::DiskFull(_)));
+        io.set_capacity(None);
+        assert_eq!(space.health(false), WalHealth::Ok);
     }
 }
