@@ -77,12 +77,17 @@ pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
     Hash(sha256_two_blocks(&node_message(left, right)))
 }
 
+/// Appends the parent of each two hashes. An odd one at the end has none.
+pub(super) fn parents(hashes: &[Hash], out: &mut Vec<Hash>) {
+    sha256_each_of(hashes.as_chunks().0, |[left, right]| node_message(left, right), out);
+}
+
 /// The root of a complete subtree, from a power of two of hashes at one height.
 pub(super) fn subtree_root(hashes: &[Hash]) -> Hash {
     let (mut hashes, mut nodes) = (hashes.to_vec(), Vec::with_capacity(hashes.len() / 2));
     while hashes.len() > 2 {
         nodes.clear();
-        sha256_each_of(hashes.as_chunks().0, |[left, right]| node_message(left, right), &mut nodes);
+        parents(&hashes, &mut nodes);
         std::mem::swap(&mut hashes, &mut nodes);
     }
     hashes.get(1).map_or(hashes[0], |right| node_hash(&hashes[0], right))

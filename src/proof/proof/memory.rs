@@ -4,7 +4,7 @@
 
 use super::{
     error::ProofError,
-    hash::{Hash, node_hash},
+    hash::{Hash, node_hash, parents},
     tree::HashSource,
 };
 
@@ -42,9 +42,13 @@ impl MemoryTree {
 
 impl FromIterator<Hash> for MemoryTree {
     fn from_iter<I: IntoIterator<Item = Hash>>(leaf_hashes: I) -> Self {
-        let mut tree = Self::default();
-        leaf_hashes.into_iter().for_each(|hash| tree.push(hash));
-        tree
+        let (mut levels, mut level) = (Vec::new(), Vec::from_iter(leaf_hashes));
+        while !level.is_empty() {
+            let mut above = Vec::with_capacity(level.len() / 2);
+            parents(&level, &mut above);
+            levels.push(std::mem::replace(&mut level, above));
+        }
+        Self { levels }
     }
 }
 
@@ -59,5 +63,20 @@ impl HashSource for MemoryTree {
                 self.size()
             ))
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tree_that_is_built_level_by_level_is_the_one_that_grows_leaf_by_leaf() {
+        let leaves: Vec<Hash> = (0..300u16).map(|n| Hash::of(&n.to_be_bytes())).collect();
+        let mut grown = MemoryTree::default();
+        for (size, leaf) in leaves.iter().enumerate() {
+            assert_eq!(leaves[..size].iter().copied().collect::<MemoryTree>(), grown, "{size} leaves");
+            grown.push(*leaf);
+        }
     }
 }

@@ -7,10 +7,9 @@
 
 use proof::proof::{
     Hash,
-    hash::leaf_hash,
     key_map::{PAGE_BYTES, PAGE_ROWS, ROW_BYTES, Row},
     memory::MemoryTree,
-    sha256_many::sha256_pair,
+    sha256_many::sha256_each,
     tree::root,
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -83,15 +82,14 @@ pub fn encode(rows: &[Row], out: &mut Vec<u8>) -> Summary {
     }
 }
 
-/// The RFC 6962 leaf hash of each page, two at a time.
+/// The RFC 6962 leaf hash of each page.
 pub fn hash_pages(pages: &[u8]) -> Vec<Hash> {
-    let (pairs, last) = pages.as_chunks::<PAGE_BYTES>().0.as_chunks::<2>();
-    let mut messages = [[0; 1 + PAGE_BYTES]; 2];
-    let pairs = pairs.iter().flat_map(|pair| {
-        messages.iter_mut().zip(pair).for_each(|(message, page)| message[1..].copy_from_slice(page));
-        sha256_pair([&messages[0], &messages[1]])
-    });
-    pairs.chain(last.iter().map(|page| leaf_hash(page))).collect()
+    let pages = pages.as_chunks::<PAGE_BYTES>().0;
+    let mut messages = vec![[0; 1 + PAGE_BYTES]; pages.len()];
+    messages.iter_mut().zip(pages).for_each(|(message, page)| message[1..].copy_from_slice(page));
+    let mut hashes = Vec::with_capacity(pages.len());
+    sha256_each(&messages, &mut hashes);
+    hashes
 }
 
 pub fn root_of(tree: &MemoryTree) -> Hash {

@@ -4,12 +4,15 @@ use std::ops::Range;
 
 use proof::{
     error::Result,
-    proof::{Hash, sha256_many::sha256_pair},
+    proof::{Hash, sha256_many::sha256_each},
     stream_name::key_of,
     types::Seq,
 };
 
 use super::{KeptBlocks, Segment, key_block::KeyBlockView, lost};
+
+/// Keys of events that are hashed at a time.
+const EVENT_KEYS: usize = 256;
 
 impl Segment {
     /// Visits every record of a range that is here, in no order. Reads the whole key table, around the cache.
@@ -21,20 +24,19 @@ impl Segment {
             return Err(lost(loss));
         }
         let (wanted, first_seq) = (self.numbers(range), self.summary().head.first_seq);
-        let (mut nth, mut visited) = (0, 0);
+        let (mut nth, mut visited, mut hashes) = (0, 0, Vec::new());
         while let Some(number) = self.key_block(nth)? {
             let block = self.load(number)?;
             let view = KeyBlockView::open(&block).map_err(|what| self.corrupt_block(number, what))?;
             let rows = (0..view.len()).filter_map(|row| view.key_and_records(row));
-            let rows: Vec<_> =
-                rows.filter(|(_, records)| records.clone().any(|record| wanted.contains(&record))).collect();
-            for pair in rows.chunks(2) {
-                let hashes = sha256_pair([pair[0].0, pair[pair.len() - 1].0]);
-                for ((_, records), hash) in pair.iter().zip(&hashes) {
-                    for record in records.clone().filter(|record| wanted.contains(record)) {
-                        visit(first_seq.plus(u64::from(record)), hash);
-                        visited += 1;
-                    }
+            let (keys, records): (Vec<_>, Vec<_>) =
+                rows.filter(|(_, records)| records.clone().any(|record| wanted.contains(&record))).unzip();
+            hashes.clear();
+            sha256_each(&keys, &mut hashes);
+            for (records, hash) in records.into_iter().zip(&hashes) {
+                for record in records.filter(|record| wanted.contains(record)) {
+                    visit(first_seq.plus(u64::from(record)), hash);
+                    visited += 1;
                 }
             }
             nth += 1;
@@ -47,8 +49,12 @@ impl Segment {
                 continue;
             }
             let prefix = kept.prefix(self, run.stream)?;
-            for seq in (run.first..run.end()).map(|number| first_seq.plus(number.into())) {
-                visit(seq, &Hash::of(&key_of(prefix, seq)));
+            for first in (run.first..run.end()).step_by(EVENT_KEYS) {
+                let seqs = (first..run.end()).take(EVENT_KEYS).map(|number| first_seq.plus(number.into()));
+                let keys: Vec<_> = seqs.clone().map(|seq| key_of(prefix, seq)).collect();
+                hashes.clear();
+                sha256_each(&keys, &mut hashes);
+                seqs.zip(&hashes).for_each(|(seq, hash)| visit(seq, hash));
             }
             visited += run.count as usize;
         }

@@ -1,7 +1,7 @@
 //! SHA-256 (FIPS 180-4) of several messages at a time.
 //!
-//! On x86 that is two with the SHA instructions, or else sixteen with AVX-512. Only the node's own tree is built this way;
-//! verifiers use the `sha2` crate, as other processors do here.
+//! On x86 that is two with the SHA instructions, or else sixteen with AVX-512. Trees and key maps are built this way;
+//! proofs are checked with the `sha2` crate, which other processors use here too.
 
 #[cfg(target_arch = "x86_64")]
 mod avx512;
@@ -12,19 +12,7 @@ mod sha_ni;
 
 use super::{Hash, sha256::sha256_two_blocks};
 
-/// SHA-256 of each of two messages. Fastest where they are of about the same length.
-#[inline]
-pub fn sha256_pair(messages: [&[u8]; 2]) -> [Hash; 2] {
-    #[cfg(target_arch = "x86_64")]
-    if sha_ni::is_available() {
-        #[allow(unsafe_code)]
-        // SAFETY: the processor has the features that the function is compiled for.
-        return unsafe { sha_ni::hash(messages) };
-    }
-    messages.map(Hash::of)
-}
-
-/// Appends the SHA-256 of each message. Faster than pairs: messages of one length go side by side, and their paddings are
+/// Appends the SHA-256 of each message. Messages of one length go side by side, and their paddings are
 /// written long before they are read.
 #[allow(unsafe_code)]
 pub fn sha256_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
@@ -71,7 +59,9 @@ mod tests {
         for first in lengths() {
             for second in lengths() {
                 let messages = [&bytes[..first], &bytes[first % 7..][..second]];
-                assert_eq!(sha256_pair(messages), messages.map(Hash::of), "{first} and {second} bytes");
+                let mut hashes = Vec::new();
+                sha256_each(&messages, &mut hashes);
+                assert_eq!(hashes, messages.map(Hash::of), "{first} and {second} bytes");
             }
         }
     }

@@ -26,14 +26,6 @@ pub(super) fn is_available() -> bool {
 }
 
 #[target_feature(enable = "sha,sse4.1")]
-pub(super) fn hash(messages: [&[u8]; 2]) -> [Hash; 2] {
-    let (mut first, mut second) = (Padded::EMPTY, Padded::EMPTY);
-    first.fill(messages[0]);
-    second.fill(messages[1]);
-    hash_padded(&first, &second)
-}
-
-#[target_feature(enable = "sha,sse4.1")]
 pub(super) fn hash_each<M: AsRef<[u8]>>(messages: &[M], out: &mut Vec<Hash>) {
     for (number, group) in messages.chunks(GROUP_MESSAGES).enumerate() {
         let mut padded = [Padded::EMPTY; GROUP_MESSAGES];

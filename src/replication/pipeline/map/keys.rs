@@ -4,7 +4,7 @@ use std::{cmp::min, ops::Range};
 
 use proof::{
     error::{Code, Error, Result},
-    proof::{Hash, sha256_many::sha256_pair},
+    proof::{Hash, sha256_many::sha256_each},
     types::Seq,
 };
 use store::state::State;
@@ -34,13 +34,8 @@ impl KeyHashes {
         if !self.window_range().contains(&range.start) {
             self.window = Vec::new();
             let span = state.span(Seq(range.start), count);
-            let mut keys = span.iter().map(|(_, _, op)| op.key);
-            while let Some(key) = keys.next() {
-                match keys.next() {
-                    Some(next) => self.piece.extend(sha256_pair([key, next])),
-                    None => self.piece.push(Hash::of(key)),
-                }
-            }
+            let keys: Vec<_> = span.iter().map(|(_, _, op)| op.key).collect();
+            sha256_each(&keys, &mut self.piece);
             if !span.is_empty() {
                 return Ok(&self.piece);
             }
