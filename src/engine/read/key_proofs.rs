@@ -18,17 +18,13 @@ use proof::{
     },
     types::Seq,
 };
-use replication::pipeline::map::{AppliedHead, Checked, Mapping, Progress};
+use replication::pipeline::map::{AppliedHead, Checked, Mapping};
 use store::{
     key_map::Snapshot,
     sealed::Missing,
     segment::{Caching, RecordWalk},
     state::{State, Values},
 };
-use tokio::time::timeout;
-
-/// How long a proof waits for a head that is recent enough.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
@@ -137,14 +133,9 @@ fn check_limit(limit: usize) -> Result<()> {
 
 /// The newest checked head, once fewer than 256 of the first `to` records lie behind its map.
 async fn head_for(mapping: &Mapping, to: u64) -> Result<Checked> {
-    let is_recent = |checked: &Checked| checked.snapshot.size() + HEAD_STEP > to;
-    let is_decided =
-        |progress: &Progress| progress.disputed.is_some() || progress.checked.as_ref().is_some_and(is_recent);
-    let mut changes = mapping.progress();
-    let decided = timeout(PATIENCE, async { changes.wait_for(is_decided).await.ok().map(|now| now.clone()) });
-    let progress = decided.await.ok().flatten().unwrap_or_else(|| mapping.progress().borrow().clone());
+    let progress = mapping.wait_for_head(to).await;
     let trouble = progress.trouble();
-    progress.checked.filter(is_recent).ok_or_else(|| {
+    progress.checked.filter(|checked| checked.reaches(to)).ok_or_else(|| {
         let why =
             trouble.unwrap_or_else(|| "ask again; ledger.key_proofs has to be on at the leader too".into());
         let mapped = mapping.mapped();

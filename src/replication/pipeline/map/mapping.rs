@@ -1,13 +1,26 @@
 //! What the stage shares with those who read heads for it and those who prove with its map.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
-use proof::{error::Error, proof::key_map::Head, types::Seq};
+use proof::{
+    error::Error,
+    proof::key_map::{HEAD_STEP, Head},
+    types::Seq,
+};
 use store::key_map::Snapshot;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 use crate::pipeline::worker::Notifier;
+
+/// A proof waits this long for its head, and then judges whether to go on.
+const WAIT: Duration = Duration::from_secs(2);
+
+/// Waits of one proof. Together they stay below the 10 s after which a client tries another member.
+const WAITS_MAX: u64 = 4;
 
 /// A head in the ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +38,14 @@ pub struct Checked {
     pub seq: Seq,
     /// The map.
     pub snapshot: Snapshot,
+}
+
+impl Checked {
+    /// Whether fewer than 256 of the first `to` records lie behind this map.
+    #[must_use]
+    pub const fn reaches(&self, to: u64) -> bool {
+        self.snapshot.size() + HEAD_STEP > to
+    }
 }
 
 /// How the stage fares.
@@ -100,6 +121,29 @@ impl Mapping {
     #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.subscribe()
+    }
+
+    /// How the stage fares once a checked head [reaches](Checked::reaches) `to`, or none will in time.
+    ///
+    /// The wait goes on while heads come fast enough. Under a load, a client that had to ask again would ask for a later end,
+    /// and get no proof for as long as the map lags.
+    pub async fn wait_for_head(&self, to: u64) -> Progress {
+        let is_decided = |now: &Progress| {
+            now.disputed.is_some() || now.checked.as_ref().is_some_and(|checked| checked.reaches(to))
+        };
+        let size = || self.progress.borrow().checked.as_ref().map_or(0, |checked| checked.snapshot.size());
+        let mut changes = self.progress();
+        for waits_left in (0..WAITS_MAX).rev() {
+            let before = size();
+            if let Ok(Ok(decided)) = timeout(WAIT, changes.wait_for(is_decided)).await {
+                return decided.clone();
+            }
+            let now = size();
+            if now + now.saturating_sub(before) * waits_left + HEAD_STEP <= to {
+                break;
+            }
+        }
+        self.progress.borrow().clone()
     }
 
     pub(super) fn take_heads(&self) -> Option<Vec<AppliedHead>> {

@@ -157,3 +157,33 @@ async fn an_error_closes_the_map_for_a_growing_time_and_does_not_end_the_stage()
         assert_eq!(rig.mapping.progress().borrow().trouble(), None);
     }
 }
+
+/// Whether a proof of `to` records gets its head, and after how many seconds, if a head for 256 more comes every 300 ms until
+/// the map has `stalls_at`.
+async fn wait_beside_heads(to: u64, stalls_at: u64) -> (bool, f64) {
+    let (rig, began) = (Rig::new(true), Instant::now());
+    let mut map = rig.stage.open(0).unwrap();
+    let heads = async {
+        while map.size() < stalls_at {
+            tokio::time::sleep(Duration::from_millis(300)).await;
+            map.extend(&[Hash::of(b"key"); 256]);
+            rig.mapping
+                .publish(Checked { seq: Seq(map.size()), snapshot: map.snapshot(map.size()).unwrap() });
+        }
+        std::future::pending().await
+    };
+    let progress = tokio::select! {
+        progress = rig.mapping.wait_for_head(to) => progress,
+        never = heads => never,
+    };
+    (progress.checked.is_some_and(|checked| checked.reaches(to)), began.elapsed().as_millis() as f64 / 1e3)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proof_waits_for_a_map_that_lags_as_long_as_its_head_will_come_in_time() {
+    assert_eq!(wait_beside_heads(256, u64::MAX).await, (true, 0.3));
+    assert_eq!(wait_beside_heads(20 * 256, u64::MAX).await, (true, 6.0), "the map lags");
+    assert_eq!(wait_beside_heads(40 * 256, u64::MAX).await, (false, 2.0), "the map is too far behind");
+    assert_eq!(wait_beside_heads(20 * 256, 7 * 256).await, (false, 4.0), "the map stalls");
+    assert_eq!(wait_beside_heads(256, 0).await, (false, 2.0), "no head comes");
+}
