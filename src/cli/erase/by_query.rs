@@ -270,11 +270,16 @@ impl Matches {
             let why = "the search has warned, so its matches may be too few or too many: change it until it does not, or name the positions";
             return Err(Failure::Undecided(why.into()));
         }
-        for hold in status["policy"]["holds"].as_array().into_iter().flatten() {
+        let holds = [&status["policy"]["holds"], &status["released_holds"]];
+        for hold in holds.into_iter().filter_map(Json::as_array).flatten() {
             let pattern = hold["streams"].as_str().unwrap_or_default();
             if let Some(stream) = self.streams.keys().find(|stream| covers(pattern, stream)) {
+                let other_way = match hold["until"].as_str() {
+                    Some(until) => format!("wait until {until}, when the notice of its release is over"),
+                    None => "release the hold and wait for the notice".to_owned(),
+                };
                 return Err(Failure::Failed(format!(
-                    "the hold {} covers {stream}: leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or release the hold and wait for the notice",
+                    "the hold {} covers {stream}: leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or {other_way}",
                     text(&hold["name"])
                 )));
             }

@@ -7,18 +7,32 @@ use proof::{
     error::{Code, Error, Result},
     retention::{Change, LEVEL_RETENTION, Origin, POSITIONS_MAX, Policy, Request, Retention},
     stream_name::StreamName,
+    time::Iso,
     types::{Op, RESERVED_KEY_PREFIX, Seq},
 };
 use store::state::Values;
 use tokio::time::{Instant, sleep};
 
-use super::Retainer;
+use super::{Retainer, status::released_holds};
 
 /// How long a change waits for members that have just started to name their archives.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn conflict(why: impl Into<String>) -> Error {
     Error::new(Code::Conflict, why)
+}
+
+/// Refuses the erasure of records that a hold covers, and says what would end the hold.
+fn check_not_held(now: &Retention, streams: &BTreeSet<String>) -> Result<()> {
+    let unreleased = streams.iter().find_map(|stream| now.policy()?.policy.hold_on(stream));
+    let Some(hold) = unreleased.or_else(|| streams.iter().find_map(|stream| now.hold_on(stream))) else {
+        return Ok(());
+    };
+    let advice = match released_holds(now).iter().find(|(released, _)| released == hold) {
+        Some((_, until_ms)) => format!("it is released, but in force until {}", Iso(*until_ms)),
+        None => "release it, and wait for the notice".to_owned(),
+    };
+    Err(conflict(format!("the hold {} on {} covers these records: {advice}", hold.name, hold.streams)))
 }
 
 impl Retainer {
@@ -70,12 +84,7 @@ impl Retainer {
         loop {
             let state = self.state_to_change(|_| false).await?;
             let now = state.at(self.node.ledger_now_ms());
-            if let Some(hold) = request.streams.iter().find_map(|stream| now.hold_on(stream)) {
-                let (name, streams) = (&hold.name, &hold.streams);
-                return Err(conflict(format!(
-                    "the hold {name} on {streams} covers these records: release it, and wait for the notice"
-                )));
-            }
+            check_not_held(&now, &request.streams)?;
             if let Some(id) = self.write_unless_overtaken(&state, Change::Request(request.clone())).await? {
                 return Ok(id);
             }

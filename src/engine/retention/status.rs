@@ -170,7 +170,7 @@ impl Retainer {
     }
 }
 
-fn released_holds(state: &Retention) -> Vec<(Hold, TimestampMs)> {
+pub(super) fn released_holds(state: &Retention) -> Vec<(Hold, TimestampMs)> {
     let Some((newest, earlier)) = state.policies.split_last() else { return Vec::new() };
     let mut ends = BTreeMap::new();
     for binding in earlier {

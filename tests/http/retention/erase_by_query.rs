@@ -61,7 +61,7 @@ fn nothing_is_filed_in_doubt() {
     let home = tempfile::tempdir().unwrap();
     let node = start(home.path(), &[]);
     send(&node, "logs", "{\"user\":\"ann\",\"say\":\"\u{1b}[31m\u{202e}\"}");
-    send(&node, "held", r#"{"user":"ann"}"#);
+    let held = send(&node, "held", r#"{"user":"ann"}"#);
     exits_with(&run(&node, "retention hold case held --reason test"), 0);
     for (arguments, code, part) in [
         ("--query ann --stream logs --reason test", 2, "add --yes"),
@@ -79,6 +79,15 @@ fn nothing_is_filed_in_doubt() {
     ] {
         let said = exits_with(&run(&node, &format!("erase {arguments}")), code);
         assert!(said.contains(part) && !said.contains(['\u{1b}', '\u{202e}']), "{arguments}: {said}");
+    }
+    exits_with(&run(&node, "retention release case --reason test"), 0);
+    for (arguments, part) in [
+        ("--query ann --dry-run", "or wait until 2"),
+        ("--query ann --yes --reason test", "or wait until 2"),
+        (&format!("{held} --reason test"), "it is released, but in force until 2"),
+    ] {
+        let said = exits_with(&run(&node, &format!("erase {arguments}")), 1);
+        assert!(said.contains(part), "{arguments}: {said}");
     }
     assert_eq!(requests(&node), [0; 0]);
 }
