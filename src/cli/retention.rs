@@ -100,7 +100,7 @@ impl Policy {
     }
 
     /// None for a command that changes nothing.
-    fn edit<'a>(&mut self, command: &'a Command) -> Result<Option<&'a ChangeArgs>, Failure> {
+    fn edit<'a>(&mut self, command: &'a Command, status: &Json) -> Result<Option<&'a ChangeArgs>, Failure> {
         let count = self.rules.len() + self.holds.len();
         let (change, missing) = match command {
             Command::Show => return Ok(None),
@@ -111,7 +111,7 @@ impl Policy {
             }
             Command::Unset { streams, change } => {
                 self.rules.retain(|rule| rule.streams != *streams);
-                (change, Some(format!("rule for {streams:?}")))
+                (change, Some(format!("there is no rule for {streams:?}")))
             }
             Command::Hold { name, streams, change } => {
                 let hold = Hold { name: name.clone(), streams: streams.clone() };
@@ -121,13 +121,19 @@ impl Policy {
             }
             Command::Release { name, change } => {
                 self.holds.retain(|hold| hold.name != *name);
-                (change, Some(format!("hold {name:?}")))
+                let mut released = status["released_holds"].as_array().into_iter().flatten();
+                let missing = match released.find(|hold| hold["name"] == **name) {
+                    Some(hold) => format!(
+                        "the hold {name:?} is already released, and in force until {}",
+                        text(&hold["until"])
+                    ),
+                    None => format!("there is no hold {name:?}"),
+                };
+                (change, Some(missing))
             }
         };
         match missing.filter(|_| count == self.rules.len() + self.holds.len()) {
-            Some(what) => {
-                Err(Failure::Usage(format!("there is no {what}; scribe retention show lists the policy")))
-            }
+            Some(what) => Err(Failure::Usage(format!("{what}; scribe retention show lists the policy"))),
             None => Ok(Some(change)),
         }
     }
@@ -156,7 +162,7 @@ pub(super) async fn run<W: Write>(
     let (answer, policy, is_dry_run) = loop {
         let status = client.get_json(PATH).await?;
         let mut policy = Policy::of(&status)?;
-        let Some(change) = policy.edit(&command)? else { break (status, policy, false) };
+        let Some(change) = policy.edit(&command, &status)? else { break (status, policy, false) };
         let body = json!({ "rules": policy.rules, "holds": policy.holds, "reason": change.reason.as_deref().unwrap_or("dry run") });
         match client.put_retention(&body, policy.seq, change.dry_run).await {
             Err(error) if error.status() == Some(412) => {}

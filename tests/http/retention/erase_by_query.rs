@@ -81,6 +81,8 @@ fn nothing_is_filed_in_doubt() {
         assert!(said.contains(part) && !said.contains(['\u{1b}', '\u{202e}']), "{arguments}: {said}");
     }
     exits_with(&run(&node, "retention release case --reason test"), 0);
+    let again = exits_with(&run(&node, "retention release case --reason test"), 2);
+    assert!(again.contains("is already released, and in force until 2"), "{again}");
     for (arguments, part) in [
         ("--query ann --dry-run", "or wait until 2"),
         ("--query ann --yes --reason test", "or wait until 2"),
