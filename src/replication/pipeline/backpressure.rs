@@ -2,6 +2,9 @@
 //!
 //! Apply must never wait, since consensus would stall with it; so those who bring new writes do, and a leader that
 //! brings entries to a member whose disk is slower than the others'.
+//!
+//! Room comes back a whole segment at a time, and a seal can take a second. So large requests are slowed down before the
+//! bound: many wait briefly, instead of a few for a whole seal. The seal has work throughout, so the sustained rate stays.
 
 use std::{
     sync::{
@@ -29,6 +32,15 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// Beyond the bound, one part in so many is left for small requests.
 const KEPT_FOR_SMALL: u64 = 8;
+
+/// Large requests are slowed down in the last of so many parts of the bound.
+const SLOWDOWN_PARTS: u64 = 8;
+
+/// How long one sender takes to fill that part, if nothing is sealed meanwhile.
+const SLOWDOWN_FILL_TIME: Duration = Duration::from_secs(8);
+
+/// The longest delay of a request that has room.
+const DELAY_MAX: Duration = Duration::from_millis(250);
 
 /// The bound. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -69,21 +81,30 @@ impl Backpressure {
     /// # Errors
     /// [`Code::Overloaded`] when there is none within `wait_max`: the disk takes segments more slowly than clients send
     /// records. [`Code::DiskFull`] when it takes none. Nothing was written.
-    pub async fn wait_for_room(&self, size: Size, wait_max: Duration) -> Result<()> {
-        let bytes_max = match size {
-            Size::Small => self.bytes_max + self.bytes_max / KEPT_FOR_SMALL,
-            Size::Large => self.bytes_max,
+    pub async fn wait_for_room(&self, bytes: usize, wait_max: Duration) -> Result<()> {
+        let (bytes_max, slowdown_bytes) = match Size::of(bytes) {
+            Size::Small => (self.bytes_max + self.bytes_max / KEPT_FOR_SMALL, 0),
+            Size::Large => (self.bytes_max, self.bytes_max / SLOWDOWN_PARTS),
         };
-        if !self.state.is_full(bytes_max) {
+        if !self.state.is_full_with(slowdown_bytes, bytes_max) {
             return Ok(());
         }
         // Boxed: a write that finds room does not carry it.
-        Box::pin(self.wait_below(bytes_max, wait_max.min(WAIT_MAX))).await
+        Box::pin(async {
+            let deadline = Instant::now() + wait_max.min(WAIT_MAX);
+            let mut sealed = self.sealed.clone();
+            sealed.mark_unchanged();
+            if !self.state.is_full(bytes_max) && self.state.is_full_with(slowdown_bytes, bytes_max) {
+                // The request keeps half of its time for the queue.
+                let _ = timeout(delay(bytes, slowdown_bytes).min(wait_max / 2), sealed.changed()).await;
+            }
+            self.wait_below(bytes_max, deadline).await
+        })
+        .await
     }
 
-    async fn wait_below(&self, bytes_max: u64, wait_max: Duration) -> Result<()> {
+    async fn wait_below(&self, bytes_max: u64, deadline: Instant) -> Result<()> {
         let mut sealed = self.sealed.clone();
-        let deadline = Instant::now() + wait_max;
         loop {
             sealed.mark_unchanged();
             if !self.state.is_full(bytes_max) {
@@ -137,5 +158,96 @@ impl Backpressure {
             self.state.unsealed_bytes()
         );
         Error::new(code, message).retry_after(Duration::from_secs(retry_secs))
+    }
+}
+
+/// The delay of a request of `bytes` within the last `slowdown_bytes` before the bound.
+fn delay(bytes: usize, slowdown_bytes: u64) -> Duration {
+    let share = (bytes as f64 / slowdown_bytes.max(1) as f64).min(1.0);
+    SLOWDOWN_FILL_TIME.mul_f64(share).min(DELAY_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use base::sim::SimIo;
+    use proof::types::{LogId, LogIndex};
+    use store::{
+        index::IndexOptions,
+        sealed::{Sealed, SealedOptions},
+        state::{
+            StateOptions,
+            batch::{Batch, BatchView, Draft},
+            settings::Settings,
+        },
+    };
+    use tokio::{sync::watch, time::sleep};
+
+    use super::*;
+    use crate::raft::Boundary;
+
+    const BYTES_MAX: u64 = 16 << 20;
+    const REQUEST_BYTES: usize = 32 << 10;
+
+    /// A bound of four segments, as by default.
+    fn backpressure() -> (Backpressure, watch::Sender<Option<Boundary>>) {
+        let index = IndexOptions { cache_bytes: 0, hash_seed: 1 };
+        let options =
+            SealedOptions { block_cache_bytes: 0, hot_cache_bytes: 0, index, cold: Default::default() };
+        let sealed = Sealed::open(Arc::new(SimIo::new(1)), Path::new("/data"), options).unwrap();
+        let state = State::open(Arc::new(sealed), StateOptions::default()).unwrap();
+        state.apply_settings(Settings { segment_bytes: BYTES_MAX / 4, ..Settings::BUILT_IN });
+        let (seal, boundaries) = watch::channel(None);
+        (Backpressure::new(Arc::new(state), boundaries, Arc::default(), BYTES_MAX), seal)
+    }
+
+    fn write(state: &State) {
+        let (mut batch, mut draft) = (Batch::default(), Draft::new());
+        draft.put(b"key", &[0; REQUEST_BYTES]).unwrap();
+        batch.append(draft);
+        let batch = BatchView::open(batch.encode(1).unwrap()).unwrap();
+        state.apply(&batch).unwrap();
+        let log = LogId { term: 1, index: LogIndex(state.applied().0) };
+        state.end_entry(log, batch.bytes() as u64, || Ok(Vec::new())).unwrap();
+    }
+
+    async fn wait(backpressure: &Backpressure, bytes: usize) -> Duration {
+        let began = Instant::now();
+        backpressure.wait_for_room(bytes, WAIT_MAX).await.unwrap();
+        began.elapsed()
+    }
+
+    /// A sender that outran the seal used to fill the bound at once, and then wait for a whole seal.
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_seal_delays_requests_briefly_and_never_lacks_work() {
+        let (backpressure, seal) = backpressure();
+        let state = Arc::clone(&backpressure.state);
+        let sealing = tokio::spawn(async move {
+            for _ in 0..3 {
+                sleep(Duration::from_secs(2)).await;
+                state.release_oldest_closed();
+                assert!(state.oldest_closed().is_some(), "the next segment is ready");
+                seal.send_replace(None);
+            }
+        });
+        while !sealing.is_finished() {
+            assert!(wait(&backpressure, REQUEST_BYTES).await <= DELAY_MAX);
+            write(&backpressure.state);
+        }
+        sealing.await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_large_requests_near_the_bound_are_delayed_and_the_bound_holds() {
+        let (backpressure, _seal) = backpressure();
+        while !backpressure.is_full() {
+            let is_near = backpressure.state.unsealed_bytes() > BYTES_MAX / 8 * 7;
+            assert_eq!(wait(&backpressure, REQUEST_BYTES).await.is_zero(), !is_near);
+            assert!(wait(&backpressure, 100).await.is_zero());
+            write(&backpressure.state);
+        }
+        let refusal = backpressure.wait_for_room(REQUEST_BYTES, WAIT_MAX).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::Overloaded);
     }
 }

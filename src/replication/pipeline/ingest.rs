@@ -332,8 +332,7 @@ impl Permit {
         }
         let is_unbounded = is_planted(self.admission.consensus.sabotage().queue_for_ever);
         let deadline = Instant::now() + if is_unbounded { FOR_EVER } else { self.wait_max };
-        waiting("room", self.admission.unsealed.wait_for_room(Size::of(draft.bytes()), self.wait_max))
-            .await?;
+        waiting("room", self.admission.unsealed.wait_for_room(draft.bytes(), self.wait_max)).await?;
         let (reply, answer) = oneshot::channel();
         let since = steps::are_noted().then(Instant::now);
         let write = Write { draft, reply, room: self.room, deadline, stay: self.stay };

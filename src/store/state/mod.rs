@@ -579,9 +579,15 @@ impl State {
     /// Whether writers should wait for sealing: more than `bytes_max` are not sealed.
     #[must_use]
     pub fn is_full(&self, bytes_max: u64) -> bool {
+        self.is_full_with(0, bytes_max)
+    }
+
+    /// Whether the state would be [full](Self::is_full) with `more_bytes` unsealed.
+    #[must_use]
+    pub fn is_full_with(&self, more_bytes: u64, bytes_max: u64) -> bool {
         /// Segments that there is room for, whatever is configured: one fills while others are written.
         const SEGMENTS_MIN: u64 = 4;
-        let bytes = self.unsealed_bytes();
+        let bytes = self.unsealed_bytes().saturating_add(more_bytes);
         // The cluster's segments may be larger than this node's configuration thinks.
         bytes > bytes_max
             && self.settings().is_none_or(|settings| bytes > settings.segment_bytes.saturating_mul(SEGMENTS_MIN))

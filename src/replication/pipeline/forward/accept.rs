@@ -27,7 +27,6 @@ use super::{Proposer, reply::Reply};
 use crate::pipeline::{
     backpressure::Backpressure,
     disk_space::DiskSpace,
-    message::Size,
     reserve::{is_of_retention, lacks_room},
     waiting_room::WAIT_MAX,
 };
@@ -120,7 +119,7 @@ impl Inner {
                 }
                 room => room?,
             }
-            self.unsealed.wait_for_room(Size::of(bytes), WAIT_MAX).await
+            self.unsealed.wait_for_room(bytes, WAIT_MAX).await
         };
         let admitted: Result<(), Error> = admitted.await;
         if let Err(error) = admitted {
