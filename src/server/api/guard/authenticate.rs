@@ -9,7 +9,7 @@ use base::access::{
 use engine::node::{KeyStore, Reason};
 use hyper::HeaderMap;
 
-use super::{Guard, Policy, credentials::credentials};
+use super::{Guard, Policy, credentials::credentials, hash_cache};
 
 const NOT_KNOWN: &str = "this key is not known here: it may have been revoked";
 const NOT_LOADED: &str = "this node cannot check the key now, because it is starting, hears no leader or cannot read the \
@@ -27,7 +27,7 @@ impl Policy {
 impl Guard {
     /// Who has this key or token. A well-formed key that is not known yet is [`Scope::Unverified`].
     pub(super) fn authenticate(&self, policy: &Policy, shown: &[u8]) -> Scope {
-        let hash = key::hash(shown);
+        let hash = hash_cache::hash(shown);
         if let Some(identity) = policy.keys.find_hash(&hash) {
             return Scope::Of(Arc::clone(identity));
         }

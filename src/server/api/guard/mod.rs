@@ -14,6 +14,7 @@ mod caller;
 mod cors;
 mod credentials;
 mod forwarded;
+mod hash_cache;
 pub mod limit;
 pub mod member_pass;
 mod origin;
