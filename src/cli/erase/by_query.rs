@@ -271,15 +271,22 @@ impl Matches {
             return Err(Failure::Undecided(why.into()));
         }
         let holds = [&status["policy"]["holds"], &status["released_holds"]];
-        for hold in holds.into_iter().filter_map(Json::as_array).flatten() {
-            let pattern = hold["streams"].as_str().unwrap_or_default();
-            if let Some(stream) = self.streams.keys().find(|stream| covers(pattern, stream)) {
-                let other_way = match hold["until"].as_str() {
+        let holds = || holds.into_iter().filter_map(Json::as_array).flatten();
+        let is_held_by =
+            |hold: &Json, stream: &str| covers(hold["streams"].as_str().unwrap_or_default(), stream);
+        for hold in holds() {
+            if let Some(stream) = self.streams.keys().find(|stream| is_held_by(hold, stream)) {
+                let mut advice = match hold["until"].as_str() {
                     Some(until) => format!("wait until {until}, when the notice of its release is over"),
                     None => "release the hold and wait for the notice".to_owned(),
                 };
+                if !self.streams.keys().all(|stream| holds().any(|hold| is_held_by(hold, stream))) {
+                    advice = format!(
+                        "leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or {advice}"
+                    );
+                }
                 return Err(Failure::Failed(format!(
-                    "the hold {} covers {stream}: leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or {other_way}",
+                    "the hold {} covers {stream}: {advice}",
                     text(&hold["name"])
                 )));
             }
