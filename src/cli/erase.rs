@@ -1,6 +1,7 @@
 //! `scribe erase`: opens, lists and cancels requests to erase values.
 
 mod by_query;
+mod held;
 
 use std::io::Write;
 

@@ -8,23 +8,21 @@ use std::{
 };
 
 use client::Client;
-use proof::{
-    retention::{POSITIONS_MAX, covers},
-    terminal,
-    time::Iso,
-    types::Record,
-};
+use proof::{retention::POSITIONS_MAX, terminal, time::Iso, types::Record};
 use regex::Regex;
 use search::query::{Needs, Query};
 use serde_json::{Value as Json, json};
 
-use super::{EraseArgs, PATH, describe};
+use super::{
+    EraseArgs, PATH, describe,
+    held::{self, Form},
+};
 use crate::cli::{
     Failure, bar, ledger_time,
     moment::warn_if_beyond_end,
     patience::{until_answered, within_rate_limit},
     print::{Format, Printer, printable, stream_of},
-    retention::{self, counted, text},
+    retention::{self, counted},
     search::any_readable,
     selection::{Criteria, Question, Selection},
     streams,
@@ -75,6 +73,11 @@ pub(super) async fn run<W: Write>(
         let why = "--reason has the query, or a text that it searches for, and a reason stays in the ledger for ever: give a ticket's number instead";
         return Err(Failure::Usage(why.into()));
     }
+    let form = match (question.is_text, typed.trim_start().starts_with(['|', '!'])) {
+        (true, _) => Form::Text,
+        (false, true) => Form::Stages,
+        (false, false) => Form::Selector,
+    };
     let question = args.criteria.with_case(question)?;
     let found =
         find(client, typed, &question, &args.criteria).await.map_err(|failure| failure.and(NOTHING_FILED))?;
@@ -99,7 +102,7 @@ pub(super) async fn run<W: Write>(
         write!(io::stderr(), "{}", found.describe(found.seqs.len() - seqs.len()))?;
     }
     let mut filed = Vec::new();
-    let outcome = match found.check(&status) {
+    let outcome = match found.check(&status, form) {
         Err(failure) => Err(failure.and(NOTHING_FILED)),
         Ok(()) if args.dry_run || seqs.is_empty() => {
             bar::say(NOTHING_FILED);
@@ -265,33 +268,13 @@ impl Matches {
     }
 
     /// Fails if no request is to be filed. A server would refuse only the requests with held events, and take the others.
-    fn check(&self, status: &Json) -> Result<(), Failure> {
+    fn check(&self, status: &Json, form: Form) -> Result<(), Failure> {
         if !self.warnings.is_empty() {
             let why = "the search has warned, so its matches may be too few or too many: change it until it does not, or name the positions";
             return Err(Failure::Undecided(why.into()));
         }
-        let holds = [&status["policy"]["holds"], &status["released_holds"]];
-        let holds = || holds.into_iter().filter_map(Json::as_array).flatten();
-        let is_held_by =
-            |hold: &Json, stream: &str| covers(hold["streams"].as_str().unwrap_or_default(), stream);
-        for hold in holds() {
-            if let Some(stream) = self.streams.keys().find(|stream| is_held_by(hold, stream)) {
-                let mut advice = match hold["until"].as_str() {
-                    Some(until) => format!("wait until {until}, when the notice of its release is over"),
-                    None => "release the hold and wait for the notice".to_owned(),
-                };
-                if !self.streams.keys().all(|stream| holds().any(|hold| is_held_by(hold, stream))) {
-                    advice = format!(
-                        "leave that stream out, as in '{{stream!=\"{stream}\"}} |= \"text\"' --view stored, or {advice}"
-                    );
-                }
-                return Err(Failure::Failed(format!(
-                    "the hold {} covers {stream}: {advice}",
-                    text(&hold["name"])
-                )));
-            }
-        }
-        Ok(())
+        let streams: Vec<&str> = self.streams.keys().map(String::as_str).collect();
+        held::refusal(status, &streams, form).map_or(Ok(()), |why| Err(Failure::Failed(why)))
     }
 
     fn describe(&self, requested: usize) -> String {

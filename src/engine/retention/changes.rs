@@ -32,7 +32,17 @@ fn check_not_held(now: &Retention, streams: &BTreeSet<String>) -> Result<()> {
         Some((_, until_ms)) => format!("it is released, but in force until {}", Iso(*until_ms)),
         None => "release it, and wait for the notice".to_owned(),
     };
-    Err(conflict(format!("the hold {} on {} covers these records: {advice}", hold.name, hold.streams)))
+    let is_held = |stream: &String| {
+        now.hold_on(stream).is_some()
+            || now.policy().is_some_and(|newest| newest.policy.hold_on(stream).is_some())
+    };
+    let hold = format!("the hold {} on {}", hold.name, hold.streams);
+    Err(conflict(match streams.iter().all(is_held) {
+        false => format!(
+            "{hold} covers some of these records: {advice}. Records without a hold can be erased by a separate request"
+        ),
+        true => format!("{hold} covers these records: {advice}"),
+    }))
 }
 
 impl Retainer {

@@ -57,6 +57,30 @@ fn a_value_is_erased_by_whichever_route_it_came_and_the_query_is_recorded_nowher
 }
 
 #[test]
+fn a_refusal_names_all_holds_and_its_advice_keeps_the_filter() {
+    let home = tempfile::tempdir().unwrap();
+    let node = start(home.path(), &[]);
+    let [held, _, free] =
+        ["a", "b", "logs"].map(|stream| send(&node, stream, "{\"user\":\"u1\"}\n{\"user\":\"u10\"}"));
+    for stream in ["a", "b"] {
+        exits_with(&run(&node, &format!("retention hold case-{stream} {stream} --reason test")), 0);
+    }
+    for (selector, code, part) in [
+        ("", 1, r#"the holds case-a, case-b cover a, b: begin the query with {stream!="a",stream!="b"}"#),
+        (r#"{stream!="a"}"#, 1, r#"the hold case-b covers b: add stream!="b" to the query's selector"#),
+        (r#"{stream!="logs"}"#, 1, "cover a, b: release the holds"),
+        (r#"{stream!="a",stream!="b"}"#, 0, "found 1 event in 1 stream"),
+    ] {
+        let command = format!(r#"erase --dry-run --view stored --query {selector}|json|user="u1""#);
+        let said = exits_with(&run(&node, &command), code);
+        assert!(said.contains(part), "{selector}: {said}");
+    }
+    let said = exits_with(&run(&node, &format!("erase {held} {free} --reason test")), 1);
+    assert!(said.contains("covers some of these records") && said.contains("separate request"), "{said}");
+    assert_eq!(requests(&node), [0; 0]);
+}
+
+#[test]
 fn nothing_is_filed_in_doubt() {
     let home = tempfile::tempdir().unwrap();
     let node = start(home.path(), &[]);
