@@ -20,7 +20,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-use super::{CertificateInfo, invalid, pem::PemFile, provider};
+use super::{CertificateInfo, invalid, pem::PemFile, provider, stream::RECORD_BYTES};
 
 /// The PEM files of a client; also the flags of every program that is one.
 #[derive(Clone, Debug, Default, clap::Args)]
@@ -95,6 +95,7 @@ impl ClientTls {
             None => builder.with_no_client_auth(),
         };
         config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        config.max_fragment_size = Some(RECORD_BYTES);
         Ok(Arc::new(config))
     }
 }

@@ -14,7 +14,7 @@ use rustls::{ProtocolVersion, ServerConfig, pki_types::PrivatePkcs8KeyDer, versi
 use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
-use super::{ClientTls, Stream, provider};
+use super::{ClientTls, Stream, provider, stream::RECORD_BYTES};
 
 /// The ALPN name and the exporter's label are frozen: members of different versions must agree.
 const PROTOCOL: &[u8] = b"scribe-member";
@@ -32,6 +32,7 @@ fn answerer() -> Result<Arc<ServerConfig>, Box<dyn Error>> {
         .with_single_cert(vec![made.cert.der().clone()], key.into())?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     config.send_tls13_tickets = 0;
+    config.max_fragment_size = Some(RECORD_BYTES);
     Ok(Arc::new(config))
 }
 

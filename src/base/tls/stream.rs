@@ -22,8 +22,15 @@ pub const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// Bytes taken from the socket at once while much is arriving.
 const READ_AHEAD_BYTES: usize = 128 << 10;
+/// Plaintext bytes in a record from a client or a member: one cache line below the maximum.
+///
+/// rustls copies the plaintext behind the record's header. With records of 16 KiB from a page-aligned buffer, every copy lands
+/// five bytes further into its page than its source, where `rep movsb` is over 20 times slower on Zen 3.
+const RECORD_PAYLOAD_BYTES: usize = (16 << 10) - 64;
+/// The same with the header, as rustls' `max_fragment_size` counts.
+pub(super) const RECORD_BYTES: usize = RECORD_PAYLOAD_BYTES + 5;
 /// Bytes encrypted for one system call where connections are few; rustls' own limit is 64 KiB.
-const LARGE_WRITE_BYTES: usize = 256 << 10;
+const LARGE_WRITE_BYTES: usize = 16 * RECORD_PAYLOAD_BYTES;
 /// How long a refused client may take to read the alert that says why.
 const ALERT_LINGER: Duration = Duration::from_millis(500);
 

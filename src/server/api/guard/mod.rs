@@ -246,8 +246,12 @@ pub(crate) fn check_draft(scope: &Scope, draft: &mut Draft, condition: Option<Co
         return scope.allow(Act::Create, prefix);
     }
     let is_alone = draft.len() == 1;
+    let writes_all = scope.allows(Act::Write, b"");
     let mut creates = false;
     for (number, (op, key)) in draft.keys().enumerate() {
+        if writes_all && op == Op::Put {
+            continue;
+        }
         let act = if op == Op::Delete { Act::Delete } else { Act::Write };
         let Err(error) = scope.allow(act, key) else { continue };
         // Whether a key is new is decided where the write is applied, and only for one that is alone.
