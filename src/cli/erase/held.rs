@@ -22,33 +22,66 @@ pub(super) fn refusal(status: &Json, streams: &[&str], form: Form) -> Option<Str
         .flatten()
         .filter(|hold| streams.iter().any(|stream| is_held_by(hold, stream)))
         .collect();
-    let (the_holds, cover) = match holds.len() {
+    let names = names_of(holds.iter().copied());
+    let (the_holds, cover) = match names.len() {
         0 => return None,
         1 => ("the hold", "covers"),
         _ => ("the holds", "cover"),
     };
-    let ends: Option<Vec<&str>> = holds.iter().map(|hold| hold["until"].as_str()).collect();
-    let mut advice = match ends.into_iter().flatten().max() {
-        Some(until) => format!("wait until {until}, when the notice of the release is over"),
+    let unreleased = names_of(holds.iter().copied().filter(|hold| hold["until"].is_null()));
+    let mut advice = match holds.iter().filter_map(|hold| hold["until"].as_str()).max() {
         None => format!("release {the_holds} and wait for the notice"),
+        Some(until) if unreleased.is_empty() => {
+            format!("wait until {until}, when the notice of the release is over")
+        }
+        Some(_) => format!("release {} too and wait for the notice", unreleased.join(", ")),
     };
-    let held: Vec<&str> =
-        streams.iter().copied().filter(|stream| holds.iter().any(|hold| is_held_by(hold, stream))).collect();
-    if held.len() < streams.len() {
-        advice = format!("{}, or {advice}", how_to_leave_out(&held, form));
+    let (held, free): (Vec<&str>, Vec<&str>) =
+        streams.iter().copied().partition(|stream| holds.iter().any(|hold| is_held_by(hold, stream)));
+    if let Some(other_way) = how_to_leave_out(&held, &free, form) {
+        advice = format!("{other_way}, or {advice}");
     }
-    let names: Vec<_> = holds.iter().map(|hold| text(&hold["name"])).collect();
     Some(format!("{the_holds} {} {cover} {}: {advice}", names.join(", "), held.join(", ")))
 }
 
-fn how_to_leave_out(streams: &[&str], form: Form) -> String {
-    let matchers = streams.iter().map(|stream| format!("stream!=\"{stream}\"")).collect::<Vec<_>>().join(",");
-    match form {
-        Form::Text => {
-            let those = if streams.len() == 1 { "that stream" } else { "those streams" };
-            format!("leave {those} out, as in '{{{matchers}}} |= \"text\"' --view stored")
+/// Holds on several streams can share a name.
+fn names_of<'a>(holds: impl Iterator<Item = &'a Json>) -> Vec<String> {
+    let mut names: Vec<String> = holds.map(|hold| text(&hold["name"])).collect();
+    names.sort();
+    names.dedup();
+    names
+}
+
+/// The advice has no example of a query: pasted as it is, an example would erase other events.
+fn how_to_leave_out(held: &[&str], free: &[&str], form: Form) -> Option<String> {
+    let matchers = held.iter().map(|stream| format!("stream!=\"{stream}\"")).collect::<Vec<_>>().join(",");
+    Some(match (form, free) {
+        (_, []) => return None,
+        (Form::Text, [only]) => format!("add --stream {only}"),
+        (Form::Text, [first, ..]) => {
+            format!("run this once for each other stream, starting with --stream {first}")
         }
-        Form::Stages => format!("begin the query with {{{matchers}}}"),
-        Form::Selector => format!("add {matchers} to the query's selector"),
+        (Form::Stages, _) => format!("begin the query with {{{matchers}}}"),
+        (Form::Selector, _) => format!("add {matchers} to the query's selector"),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_hold_is_named_once_and_a_released_one_needs_no_second_release() {
+        let status = json!({
+            "policy": {"holds": [{"name": "case-2", "streams": "a"}, {"name": "case-2", "streams": "b"}]},
+            "released_holds": [{"name": "case-1", "streams": "a*", "until": "2027-01-01T00:00:00Z"}],
+        });
+        assert_eq!(
+            refusal(&status, &["a", "b", "c", "d"], Form::Text).unwrap(),
+            "the holds case-1, case-2 cover a, b: run this once for each other stream, starting with --stream c, \
+             or release case-2 too and wait for the notice"
+        );
     }
 }

@@ -95,7 +95,7 @@ fn nothing_is_filed_in_doubt() {
         ("--query= --yes --reason test", 2, "empty"),
         (r#"--query rate({stream="logs"}[1m]) --yes --reason test"#, 2, "metric"),
         ("--query bob --yes --reason test", 1, "no events match"),
-        ("--query ann --yes --reason test", 1, "the hold case covers held: leave that stream out"),
+        ("--query ann --yes --reason test", 1, "the hold case covers held: add --stream logs, or"),
         ("--query ann --stream held --yes --reason test", 1, "covers held: release the hold"),
         (r#"--query |json|usr!="bob" --stream logs --yes --reason test"#, 3, "warning"),
         ("--query ann --stream logs --until 1700000000 --yes --reason test", 3, "is a position"),
