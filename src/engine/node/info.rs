@@ -214,7 +214,7 @@ impl NodeInfo {
         self.repairs.unrepaired()
     }
 
-    /// Whether writes wait until more is sealed.
+    /// Whether writes are delayed, or wait, until more is sealed.
     #[must_use]
     pub fn has_backpressure(&self) -> bool {
         self.ingest.has_backpressure()

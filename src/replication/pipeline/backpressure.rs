@@ -60,7 +60,12 @@ impl Backpressure {
         Self { state, sealed, disk_is_full, bytes_max }
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    /// Whether large requests are delayed, or wait for room.
+    pub(super) fn is_active(&self) -> bool {
+        self.state.is_full_with(self.bytes_max / SLOWDOWN_PARTS, self.bytes_max)
+    }
+
+    fn is_full(&self) -> bool {
         self.state.is_full(self.bytes_max)
     }
 
@@ -244,10 +249,12 @@ mod tests {
         while !backpressure.is_full() {
             let is_near = backpressure.state.unsealed_bytes() > BYTES_MAX / 8 * 7;
             assert_eq!(wait(&backpressure, REQUEST_BYTES).await.is_zero(), !is_near);
+            assert_eq!(backpressure.is_active(), is_near, "the metric shows every delay");
             assert!(wait(&backpressure, 100).await.is_zero());
             write(&backpressure.state);
         }
         let refusal = backpressure.wait_for_room(REQUEST_BYTES, WAIT_MAX).await.unwrap_err();
         assert_eq!(refusal.code(), Code::Overloaded);
+        assert!(backpressure.is_active());
     }
 }

@@ -230,10 +230,10 @@ impl Ingest {
         self.0.unsealed.check_disk()
     }
 
-    /// Whether writes wait until more is sealed.
+    /// Whether writes are delayed, or wait, until more is sealed.
     #[must_use]
     pub fn has_backpressure(&self) -> bool {
-        self.0.unsealed.is_full()
+        self.0.unsealed.is_active()
     }
 
     /// Ends the open segment; see [`EndSegment::end`].

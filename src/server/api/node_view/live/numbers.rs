@@ -134,7 +134,7 @@ fn storage(node: &NodeInfo) -> Vec<Stat> {
             ),
             (
                 "backpressure",
-                "1 if writes wait until more is sealed (storage.unsealed_bytes_max), otherwise 0.",
+                "1 if writes are delayed or wait until more is sealed (storage.unsealed_bytes_max), otherwise 0.",
                 f64::from(u8::from(node.has_backpressure())),
             ),
             (
