@@ -19,12 +19,17 @@ use std::{
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::Tasks;
+use crate::memory::Limit;
 
 /// A write that is seen at two polls in a row hangs.
 const POLL_EVERY: Duration = Duration::from_millis(300);
 
 /// Counts beginnings and ends of writes on workers: odd during one. A server has one log, so they do not overlap.
 static WRITE_EDGES: AtomicU64 = AtomicU64::new(0);
+
+/// How long an idle blocking thread lives under a small memory limit. Each thread keeps pages of the allocator until it ends.
+/// Idle threads take tasks in turn, so with tokio's 10 seconds a few tasks a second keep all threads of a burst alive.
+const SMALL_KEEP_ALIVE: Duration = Duration::from_millis(20);
 
 static HAS_BLOCKED_WORKER: AtomicBool = AtomicBool::new(false);
 
@@ -38,8 +43,12 @@ pub struct Watchdog {
 ///
 /// # Errors
 /// When the system has no threads or descriptors left.
-pub fn start(workers: usize, tasks: &Tasks) -> io::Result<(Runtime, Watchdog)> {
-    let runtime = Builder::new_multi_thread().worker_threads(workers.max(2)).enable_all().build()?;
+pub fn start(workers: usize, memory: Limit, tasks: &Tasks) -> io::Result<(Runtime, Watchdog)> {
+    let mut builder = Builder::new_multi_thread();
+    if memory.is_small() {
+        builder.thread_keep_alive(SMALL_KEEP_ALIVE);
+    }
+    let runtime = builder.worker_threads(workers.max(2)).enable_all().build()?;
     let handle = runtime.handle().clone();
     let mut standby = (workers == 1).then(|| block_one_worker(&handle));
     let (stop, stopped) = mpsc::channel::<()>();

@@ -18,7 +18,7 @@ use base::{
         real::{descriptors_max, reserved_descriptors},
     },
     logging::{LogFilter, LogWriter},
-    memory::Budget,
+    memory::{Budget, Limit},
     runtime::standby,
     tls::NodeTls,
 };
@@ -42,8 +42,9 @@ pub fn run(
     log_filter: LogFilter,
 ) -> Result<()> {
     let config = &settings.config;
-    let (runtime, _watchdog) = standby::start(worker_threads(config), &env.tasks)
-        .map_err(|e| Error::io("starting the async runtime", &e))?;
+    let (runtime, _watchdog) =
+        standby::start(worker_threads(config), Limit(settings.extra.memory_limit), &env.tasks)
+            .map_err(|e| Error::io("starting the async runtime", &e))?;
     let result = runtime.block_on(serve(env, args, settings, log, log_filter));
     // Nothing that was answered is still under way; what else runs may be dropped.
     runtime.shutdown_background();
