@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn tasks_and_timers_run_while_a_worker_hangs() {
         for workers in [1, 2] {
-            let (runtime, _watchdog) = start(workers, &Tasks::default()).unwrap();
+            let (runtime, _watchdog) = start(workers, Limit::default(), &Tasks::default()).unwrap();
             let hanging = runtime.spawn(async {
                 let (answer, answered) = mpsc::channel();
                 tokio::spawn(async move {
@@ -118,5 +118,19 @@ mod tests {
             });
             assert_eq!(runtime.block_on(hanging).unwrap(), Ok(()));
         }
+    }
+
+    /// With tokio's default, these tasks keep one thread alive for ever, and its memory with it.
+    #[test]
+    fn occasional_tasks_keep_no_blocking_thread_alive_under_a_small_limit() {
+        let (runtime, _watchdog) = start(1, Limit(512 << 20), &Tasks::default()).unwrap();
+        let mut threads = Vec::new();
+        let are_replaced = (0..300).any(|_| {
+            crate::threads::rest(2 * SMALL_KEEP_ALIVE);
+            threads.push(runtime.block_on(runtime.spawn_blocking(|| std::thread::current().id())).unwrap());
+            threads.dedup();
+            threads.len() == 10
+        });
+        assert!(are_replaced, "{threads:?}");
     }
 }
