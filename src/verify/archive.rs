@@ -488,7 +488,7 @@ async fn unnamed(store: &dyn Store, epoch: Epoch, entries: &[Entry]) -> Result<V
     let named: BTreeSet<_> = entries.iter().map(|entry| entry.object.name()).collect();
     let (mut unnamed, mut after) = (Vec::new(), None);
     loop {
-        let page = store.list(&layout::segments(epoch), after.as_deref()).await?;
+        let page = store.list_many(&layout::segments(epoch), after.as_deref()).await?;
         let others = page.names.iter().filter(|name| !named.contains(*name)).map(ToString::to_string);
         unnamed.extend(others.take(STRAY_NAMES_MAX - unnamed.len()));
         match page.next {

@@ -101,12 +101,9 @@ impl Search {
 }
 
 async fn list(store: &dyn Store, dir: &str) -> Result<Vec<Name>> {
-    if let Some(names) = store.list_whole(dir)? {
-        return Ok(names);
-    }
     let (mut names, mut after) = (Vec::new(), None);
     loop {
-        let page = store.list(dir, after.as_deref()).await?;
+        let page = store.list_many(dir, after.as_deref()).await?;
         names.extend(page.names);
         match page.next {
             Some(next) if Some(&next) > after.as_ref() => after = Some(next),

@@ -268,10 +268,11 @@ impl DirectoryStore {
         let path = if dir.is_empty() { self.root.clone() } else { self.root.join(dir) };
         let found = self.io.list(&path).map_err(|error| self.judge("listing", dir, &error))?;
         // The names of objects have a dot, those of directories none.
-        let is_object = |last: &&str| last.contains('.') && after.is_none_or(|after| *last > after);
-        let names = found.iter().map(String::as_str).filter(is_object).filter_map(|last| {
-            Name::parse(&if dir.is_empty() { last.to_owned() } else { format!("{dir}/{last}") })
-        });
+        let is_object = |last: &String| last.contains('.') && after.is_none_or(|after| last.as_str() > after);
+        let names = found
+            .into_iter()
+            .filter(is_object)
+            .filter_map(|last| Name::parse(&if dir.is_empty() { last } else { format!("{dir}/{last}") }));
         Ok(names.take(count_max).collect())
     }
 
@@ -387,6 +388,13 @@ impl Store for DirectoryStore {
 
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
         Box::pin(async move { without_blocking_others(HEAVY_BYTES, || self.page(dir, after)) })
+    }
+
+    fn list_many<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
+        Box::pin(async move {
+            let names = without_blocking_others(HEAVY_BYTES, || self.names(dir, after, usize::MAX))?;
+            Ok(Page { names, next: None })
+        })
     }
 
     fn list_whole(&self, dir: &str) -> Result<Option<Vec<Name>>> {

@@ -217,7 +217,7 @@ impl Manifest {
         let mut tip = tip;
         let mut after = tip.next.0.checked_sub(1).map(|last| layout::entry_last(SegmentId(last)));
         loop {
-            let page = self.store.list(&dir, after.as_deref()).await?;
+            let page = self.store.list_many(&dir, after.as_deref()).await?;
             let listed = page.names.into_iter().filter_map(|name| Some((layout::parse_entry(&name)?, name)));
             let read = |(id, name): (SegmentId, Name)| async move { (id, name, self.known_entry(id).await) };
             let mut entries = pin!(stream::iter(listed).map(read).buffered(ENTRIES));
@@ -389,7 +389,7 @@ impl Manifest {
         let mut newest: Vec<(u64, [u8; 32], Name)> = Vec::new();
         let mut after: Option<String> = None;
         'pages: loop {
-            let page = self.store.list(&dir, after.as_deref()).await?;
+            let page = self.store.list_many(&dir, after.as_deref()).await?;
             for name in page.names {
                 let Some((size, hash)) = layout::parse_checkpoint(&name) else { continue };
                 if size > end.0 {

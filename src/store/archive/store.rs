@@ -92,6 +92,14 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// Any but [`Trouble::NotFound`]: a directory without objects is empty.
     fn list<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>>;
 
+    /// As [`Store::list`], for a caller that reads all pages. A directory is read whole for each page, so it returns a single one.
+    ///
+    /// # Errors
+    /// As [`Store::list`].
+    fn list_many<'a>(&'a self, dir: &'a str, after: Option<&'a str>) -> BoxFuture<'a, Result<Page>> {
+        self.list(dir, after)
+    }
+
     /// Replaces a small object if it still has the `expected` version, or writes it if none was expected and it is
     /// not there. A name that [`Store::put_once`] writes has to exist already.
     ///

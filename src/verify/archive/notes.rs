@@ -55,7 +55,7 @@ impl Places {
     pub(super) async fn list(&mut self, store: &dyn Store, epoch: Epoch, end: Seq) -> Result<()> {
         let (dir, mut after) = (layout::checkpoints(epoch), None::<String>);
         loop {
-            let page = store.list(&dir, after.as_deref()).await?;
+            let page = store.list_many(&dir, after.as_deref()).await?;
             for (size, hash) in page.names.iter().filter_map(layout::parse_checkpoint) {
                 if size > end.0 {
                     return Ok(());

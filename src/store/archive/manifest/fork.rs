@@ -95,7 +95,7 @@ impl Manifest {
     async fn newest(&self) -> Result<Option<SegmentId>> {
         let (dir, mut newest, mut after) = (layout::entries(self.epoch), None, None::<String>);
         loop {
-            let page = self.store.list(&dir, after.as_deref()).await?;
+            let page = self.store.list_many(&dir, after.as_deref()).await?;
             newest = page.names.iter().rev().find_map(layout::parse_entry).or(newest);
             match page.next {
                 Some(next) => after = Some(next),

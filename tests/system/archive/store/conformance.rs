@@ -177,6 +177,13 @@ async fn listings_come_in_pages(store: &dyn Store) {
     assert_eq!((second.names, second.next), (expected[PAGE_NAMES_MAX..].to_vec(), None));
     let behind = store.list("many", Some("01004.x")).await.unwrap();
     assert_eq!((behind.names, behind.next), (expected[1_005..].to_vec(), None));
+    let mut many = store.list_many("many", Some("00001.x")).await.unwrap();
+    let is_directory = store.list_whole("many").unwrap().is_some();
+    assert_eq!(many.next.is_none(), is_directory, "a directory must not be read once for each page");
+    if let Some(next) = many.next {
+        many.names.extend(store.list_many("many", Some(&next)).await.unwrap().names);
+    }
+    assert_eq!(many.names, expected[2..]);
     assert_eq!(store.list("many/below", None).await.unwrap().names, [name("many/below/a.x")]);
     assert!(store.list("man", None).await.unwrap().names.is_empty());
     let top = store.list("", None).await.unwrap();
