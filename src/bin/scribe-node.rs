@@ -20,7 +20,7 @@ use scribe_ledger::{
     tls::NodeTls,
 };
 
-// Writes allocate in bursts on one thread and free on another; measured 14% more requests a second.
+// Writes allocate in bursts on one thread and free on another. docs/internals/performance.md has the gain.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

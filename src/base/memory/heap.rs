@@ -47,12 +47,20 @@ const IDLE_RELEASE_EVERY: Duration = Duration::from_secs(1);
 const IDLE_BYTES_MAX: u64 = 32 << 10;
 
 static IS_PRESSED: AtomicBool = AtomicBool::new(false);
+static IS_IDLE: AtomicBool = AtomicBool::new(true);
 static RELEASER: OnceLock<Thread> = OnceLock::new();
 static RELEASE: OnceLock<fn()> = OnceLock::new();
 
 /// Returns freed memory to the system, once: after work that will not come again, such as a start.
 pub fn release_now() {
     RELEASE.get().inspect(|release| release());
+}
+
+/// As [`release_now`], after recurring work, and only while writes pause. No other thread can return the caller's free pages.
+pub fn release_if_idle() {
+    if IS_IDLE.load(Relaxed) {
+        release_now();
+    }
 }
 
 /// Takes no huge pages from now on.
@@ -97,7 +105,9 @@ fn release_above(mark_bytes: u64, release: fn()) {
     let (mut waited, mut logged) = (Duration::ZERO, budget::logged_bytes());
     while !IS_PRESSED.load(Relaxed) {
         if waited >= IDLE_RELEASE_EVERY {
-            if budget::logged_bytes() - logged <= IDLE_BYTES_MAX {
+            let is_idle = budget::logged_bytes() - logged <= IDLE_BYTES_MAX;
+            IS_IDLE.store(is_idle, Relaxed);
+            if is_idle {
                 release();
                 needed.most = 0;
             }

@@ -28,7 +28,7 @@ use tokio::time::timeout;
 
 pub use self::{
     connections::{Account, Charge, Slot, StreamAccount},
-    heap::{forgo_huge_pages, release_now, release_under_pressure},
+    heap::{forgo_huge_pages, release_if_idle, release_now, release_under_pressure},
     limit::Limit,
     values::{LARGE_VALUE_BYTES, Meter, metered, with_credit},
 };

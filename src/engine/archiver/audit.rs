@@ -53,7 +53,11 @@ impl Audit {
     /// The next few objects to check.
     pub(super) fn next(&mut self) -> Vec<ObjectRef> {
         let count = self.waiting.len().min(REQUESTS);
-        self.waiting.drain(..count).collect()
+        let next = self.waiting.drain(..count).collect();
+        if self.waiting.is_empty() {
+            self.waiting.shrink_to_fit();
+        }
+        next
     }
 
     /// These could not be looked for: they are after `retry`.
@@ -167,6 +171,7 @@ mod tests {
         assert!(audit.is_due());
         assert_eq!(audit.next(), [16, 17, 18, 19, 1].map(object), "nothing is forgotten");
         assert!(!audit.is_due(), "until all are looked for anew");
+        assert_eq!(audit.waiting.capacity(), 0, "a finished audit holds no memory");
     }
 
     #[test]

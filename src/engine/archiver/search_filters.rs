@@ -222,13 +222,15 @@ async fn list(sealed: Arc<Sealed>, store: Arc<dyn Store>) -> Result<BTreeSet<Seg
         (!has_newer).then_some(id)
     };
     loop {
-        let page = store.list(layout::SEARCH_FILTERS, after.as_deref()).await?;
+        let page = store.list_many(layout::SEARCH_FILTERS, after.as_deref()).await?;
         there.extend(page.names.iter().filter_map(is_enough));
         match page.next {
             Some(next) if Some(&next) > after.as_ref() => after = Some(next),
-            _ => return Ok(there),
+            _ => break,
         }
     }
+    base::memory::release_if_idle();
+    Ok(there)
 }
 
 /// As [`filter_objects::put`], for this member's file. Also false if that is gone or damaged.

@@ -73,6 +73,7 @@ impl Worker for BuildFilters {
         } else if now >= self.review_at {
             self.review_at = now + REVIEW_EVERY;
             filters.review(self.state.sealed());
+            base::memory::release_if_idle();
             return Ok(Next::Now);
         } else {
             return Ok(Next::In(self.review_at - now));
