@@ -19,7 +19,6 @@ use std::{
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use super::Tasks;
-use crate::memory::Limit;
 
 /// A write that is seen at two polls in a row hangs.
 const POLL_EVERY: Duration = Duration::from_millis(300);
@@ -43,9 +42,9 @@ pub struct Watchdog {
 ///
 /// # Errors
 /// When the system has no threads or descriptors left.
-pub fn start(workers: usize, memory: Limit, tasks: &Tasks) -> io::Result<(Runtime, Watchdog)> {
+pub fn start(workers: usize, is_memory_small: bool, tasks: &Tasks) -> io::Result<(Runtime, Watchdog)> {
     let mut builder = Builder::new_multi_thread();
-    if memory.is_small() {
+    if is_memory_small {
         builder.thread_keep_alive(SMALL_KEEP_ALIVE);
     }
     let runtime = builder.worker_threads(workers.max(2)).enable_all().build()?;
@@ -107,7 +106,7 @@ mod tests {
     #[test]
     fn tasks_and_timers_run_while_a_worker_hangs() {
         for workers in [1, 2] {
-            let (runtime, _watchdog) = start(workers, Limit::default(), &Tasks::default()).unwrap();
+            let (runtime, _watchdog) = start(workers, false, &Tasks::default()).unwrap();
             let hanging = runtime.spawn(async {
                 let (answer, answered) = mpsc::channel();
                 tokio::spawn(async move {
@@ -123,7 +122,7 @@ mod tests {
     /// With tokio's default, these tasks keep one thread alive for ever, and its memory with it.
     #[test]
     fn occasional_tasks_keep_no_blocking_thread_alive_under_a_small_limit() {
-        let (runtime, _watchdog) = start(1, Limit(512 << 20), &Tasks::default()).unwrap();
+        let (runtime, _watchdog) = start(1, true, &Tasks::default()).unwrap();
         let mut threads = Vec::new();
         let are_replaced = (0..300).any(|_| {
             crate::threads::rest(2 * SMALL_KEEP_ALIVE);

@@ -43,7 +43,7 @@ pub fn run(
 ) -> Result<()> {
     let config = &settings.config;
     let (runtime, _watchdog) =
-        standby::start(worker_threads(config), Limit(settings.extra.memory_limit), &env.tasks)
+        standby::start(worker_threads(config), Limit(settings.extra.memory_limit).is_small(), &env.tasks)
             .map_err(|e| Error::io("starting the async runtime", &e))?;
     let result = runtime.block_on(serve(env, args, settings, log, log_filter));
     // Nothing that was answered is still under way; what else runs may be dropped.
