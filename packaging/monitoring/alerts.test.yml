@@ -48,6 +48,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="ScribeStorageStalled", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
 
+  - name: a leader whose large packets vanish
+    interval: 1m
+    input_series:
+      - {series: 'scribe_raft_replication_stalled{job="scribe-ledger", instance="a"}', values: '0x4 1x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="ScribeReplicationStalled", alertstate="firing"}', eval_time: 4m}
+      - expr: 'ALERTS{alertname="ScribeReplicationStalled", alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="ScribeReplicationStalled", alertstate="firing", instance="a", job="scribe-ledger", severity="critical"}', value: 1}
+
   - name: a leader without a quorum
     interval: 1m
     input_series:

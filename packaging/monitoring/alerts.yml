@@ -11,7 +11,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} takes no writes: {{ $labels.reason }}"
-          runbook: "no-quorum: start the members that /readyz?verbose names. disk-full: make room on the leader's disk. log-failed: replace the disk. other-ledger: see ScribeArchiveHoldsOtherLedger. removed: stop the node for good."
+          runbook: "no-quorum: start the members that /readyz?verbose names, or see ScribeReplicationStalled. disk-full: make room on the leader's disk. log-failed: replace the disk. other-ledger: see ScribeArchiveHoldsOtherLedger. removed: stop the node for good."
 
       - alert: ScribeStorageStalled
         expr: scribe_storage_stalled{job="scribe-ledger"} == 1
@@ -20,6 +20,14 @@ groups:
         annotations:
           summary: "The storage of {{ $labels.instance }} stands still"
           runbook: "/readyz says what hangs. Check the disk (dmesg, iostat) and whether its file system is frozen. The node recovers when the disk answers."
+
+      - alert: ScribeReplicationStalled
+        expr: scribe_raft_replication_stalled{job="scribe-ledger"} == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: "The members answer the heartbeats of {{ $labels.instance }}, but its entries are not committed"
+          runbook: "Large packets between the members are probably dropped: compare the MTU of their interfaces and tunnels (ping -M do -s 1472). Otherwise check the followers' disks. Writes resume by themselves."
 
       - alert: ScribeNoLeader
         expr: max by (job) (scribe_current_leader{job="scribe-ledger"}) == 0

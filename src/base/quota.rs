@@ -194,6 +194,12 @@ impl Quota {
         self.0.state.lock().used
     }
 
+    /// What one holder has now.
+    #[must_use]
+    pub fn held_by(&self, holder: Holder) -> usize {
+        self.0.state.lock().accounts.get(&holder).map_or(0, |account| account.held)
+    }
+
     /// What a claim of `amount` counts as.
     #[must_use]
     pub fn counted(&self, holder: Holder, amount: usize) -> usize {

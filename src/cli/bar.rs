@@ -27,7 +27,7 @@ const LINE_START: &str = "\r\x1b[2K";
 /// Runs a check of `total` records on as many threads as there are processors, with a line about it on a terminal.
 pub(super) fn beside<T>(total: u64, check: impl FnOnce(usize, &Progress) -> T) -> T {
     let progress = Progress::default();
-    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let threads = base::threads::processors();
     shown(Some(total), "records", || progress.records(), || check(threads, &progress))
 }
 

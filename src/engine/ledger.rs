@@ -140,6 +140,7 @@ impl Ledger {
     /// As [`Ledger::open`].
     pub fn open_with_extra(config: &Config, extra: &ExtraConfig) -> Result<Self> {
         ignored::warn(config, extra);
+        base::threads::fit_processors_into(extra.memory_limit);
         let worker_threads = match config.node.worker_threads {
             0 => RUNTIME_THREADS,
             threads => threads,

@@ -13,13 +13,12 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::quota::Holder;
+use crate::{quota::Holder, threads::processors};
 
 /// Beyond so many threads some share a shard: ten thousand identities have this many each.
 const SHARDS_MAX: usize = 16;
 
-static SHARDS: LazyLock<usize> =
-    LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from).min(SHARDS_MAX));
+static SHARDS: LazyLock<usize> = LazyLock::new(|| processors().min(SHARDS_MAX));
 static THREADS_SEEN: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {

@@ -39,6 +39,21 @@ pub struct ExtraConfig {
     pub retention_notice_secs: u64,
     /// `ledger.retention_check_secs`: the seconds between two looks for records that are due. Default an hour.
     pub retention_check_secs: u64,
+    /// No setting of its own.
+    #[doc(hidden)]
+    pub set_limits: SetLimits,
+}
+
+/// Which limits of an entry the operator or a profile has set. Those hold even where they equal the default, which grows on a
+/// disk with slow syncs.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SetLimits {
+    /// `pipeline.batch_bytes_max`
+    pub batch_bytes: bool,
+    /// `pipeline.batch_ops_max`
+    pub batch_ops: bool,
 }
 
 impl Default for ExtraConfig {
@@ -56,6 +71,7 @@ impl Default for ExtraConfig {
             retention: false,
             retention_notice_secs: 7 * 86_400,
             retention_check_secs: 3_600,
+            set_limits: SetLimits::default(),
         }
     }
 }
@@ -77,7 +93,7 @@ pub enum Compression {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum WalCompression {
-    /// While the cluster has another member.
+    /// While the cluster has another member, and on a single node with four or more processors.
     #[default]
     Auto,
     /// Also on a single node.

@@ -9,7 +9,7 @@ use std::{
 use proof::error::{Error, Result};
 
 use super::{
-    Config, Given, S3Config, TieringConfig,
+    Config, Given, S3Config, SetLimits, TieringConfig,
     args::NodeArgs,
     check::{check, reconcile},
     environment::{environment_layer, is_of_bucket, is_of_tiering},
@@ -75,6 +75,11 @@ impl Settings {
         settings.config.network.raft_port_given_by = match settings.origin("network.raft_tcp_port") {
             Origin::Default | Origin::Profile(_) => Given::default(),
             given => Given(given.to_string()),
+        };
+        let is_set = |name| *settings.origin(name) != Origin::Default;
+        settings.extra.set_limits = SetLimits {
+            batch_bytes: is_set("pipeline.batch_bytes_max"),
+            batch_ops: is_set("pipeline.batch_ops_max"),
         };
         check(&settings)?;
         Ok(settings)
@@ -232,5 +237,17 @@ mod tests {
 
         assert!(logged(|| Settings::load(&args, metadata(true))).is_empty(), "the node loads this way");
         assert!(logged(|| Config::load(&NodeArgs::default(), metadata(false))).is_empty(), "a default");
+    }
+
+    #[test]
+    fn a_limit_of_entries_counts_as_set_even_at_its_default() {
+        let set = |variables: &[(&str, &str)]| {
+            let variables = variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+            let limits = Settings::load(&NodeArgs::default(), variables).unwrap().extra.set_limits;
+            (limits.batch_bytes, limits.batch_ops)
+        };
+        assert_eq!(set(&[]), (false, false));
+        assert_eq!(set(&[("SCRIBE_PIPELINE_BATCH_BYTES_MAX", "512KiB")]), (true, false));
+        assert_eq!(set(&[("SCRIBE_PROFILE", "low-latency")]), (true, true));
     }
 }

@@ -35,7 +35,7 @@ mod witnesses;
 pub use self::{
     args::NodeArgs,
     environment::process_environment,
-    extra::{Compression, ExtraConfig, WalCompression},
+    extra::{Compression, ExtraConfig, SetLimits, WalCompression},
     layers::Settings,
     load::{run_config_command, run_config_command_within},
     reload::Reloaded,
@@ -119,9 +119,10 @@ pub struct NetworkConfig {
 /// `[pipeline]`
 #[derive(Clone, Debug, PartialEq)]
 pub struct PipelineConfig {
-    /// Operations after which an entry closes. Default 16,384.
+    /// Operations after which an entry closes. Default 16,384, which grows as the next one does.
     pub batch_ops_max: usize,
-    /// Bytes after which an entry closes (one request may be larger). Default 512 KiB.
+    /// Bytes after which an entry closes (one request may be larger). Default 512 KiB, which grows up to eight times where
+    /// syncs are slow.
     pub batch_bytes_max: usize,
     /// How long an entry waits for company although nothing is in flight; timers tick in milliseconds. Default 0.
     pub batch_linger: Duration,

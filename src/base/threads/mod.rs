@@ -2,6 +2,7 @@
 
 pub mod budget;
 pub mod parallel;
+mod processors;
 mod write_behind;
 
 use std::time::Duration;
@@ -12,7 +13,10 @@ use tokio::{
     sync::oneshot,
 };
 
-pub use self::write_behind::{Behind, write_behind};
+pub use self::{
+    processors::{MANY_PROCESSORS, fit_processors_into, host_processors, processors},
+    write_behind::{Behind, write_behind},
+};
 
 /// Runs work on a low-priority thread: for long work that nobody waits for. A simulation has one thread, which does it
 /// at once.

@@ -10,13 +10,12 @@ use std::{
         OnceLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
-    thread::available_parallelism,
 };
 
 use parking_lot::Mutex;
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
 
-use super::Priority;
+use super::{Priority, processors};
 
 /// With fewer cores, the node's own threads keep all of them busy.
 const CORES_MIN: usize = 3;
@@ -36,10 +35,7 @@ pub(super) fn begin(priority: Priority) {
 /// How many threads work on one [`map`] at most, the caller included.
 #[must_use]
 pub fn width() -> usize {
-    static WIDTH: OnceLock<usize> = OnceLock::new();
-    *WIDTH.get_or_init(|| {
-        available_parallelism().map(usize::from).ok().filter(|cores| *cores >= CORES_MIN).unwrap_or(1)
-    })
+    Some(processors()).filter(|cores| *cores >= CORES_MIN).unwrap_or(1)
 }
 
 /// What `work` makes of each item, in the items' order. An item should take 20 µs or more, and wait for nothing.

@@ -6,7 +6,6 @@ use std::{
     io, mem,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
-    thread::available_parallelism,
 };
 
 use base::sender::Sender;
@@ -139,7 +138,7 @@ impl<'a> Output<'a> {
             columns: None,
             buffer: Vec::new(),
             compressing: VecDeque::new(),
-            compressors: available_parallelism().map_or(1, usize::from).min(COMPRESSORS_MAX),
+            compressors: base::threads::processors().min(COMPRESSORS_MAX),
             line: Vec::new(),
             file_bytes: 0,
             records,

@@ -124,7 +124,7 @@ impl Admin {
     async fn who_is_at(&self, expected: NodeId, address: &str) -> Result<Report> {
         let who =
             ask(&*self.network, base::env::ANYBODY, address, &ControlRequest::Who, ANSWER_PATIENCE).await;
-        let who = who.map_err(|Unanswered { error, objection }| match objection {
+        let who = who.map_err(|Unanswered { error, objection, .. }| match objection {
             Some(Objection::Cluster) => conflict(format!(
                 "node {expected} has records of its own: start it on an empty data directory ({})",
                 error.message()
@@ -241,32 +241,54 @@ impl Admin {
     ///
     /// # Errors
     /// [`Code::NoQuorum`] when no leader is found; [`Code::Conflict`] when it cannot be fulfilled as things are;
-    /// [`Code::NotFound`] for a member that there is not.
+    /// [`Code::NotFound`] for a member that there is not; [`Code::OutcomeUnknown`] when a leader may have begun the change.
     pub async fn fulfil(&self, change_request: ChangeRequest) -> Result<()> {
-        let give_up = Instant::now() + self.patience;
+        let mut give_up = Instant::now() + self.patience;
+        // Why an attempt may have changed the cluster, and whether a leader's successor has been given its own time.
+        let (mut doubt, mut is_extended) = (None, false);
         loop {
-            let told = match self.consensus.leader() {
+            let (leader, mut is_unsent) = (self.consensus.leader(), false);
+            let told = match &leader {
                 None => ControlReply::NotLed(None),
-                Some((leader, _)) if leader == self.me => self.answer(change_request.clone()).await,
+                Some((leader, _)) if *leader == self.me => self.answer(change_request.clone()).await,
                 Some((leader, member)) => {
                     let question = ControlRequest::Change(change_request.clone());
-                    ask(&*self.network, leader, &member.raft_addr, &question, self.patience)
-                        .await
-                        .unwrap_or_else(|unanswered| ControlReply::refused(&unanswered.error))
+                    let reply =
+                        ask(&*self.network, *leader, &member.raft_addr, &question, self.patience).await;
+                    reply.unwrap_or_else(|unanswered| {
+                        is_unsent = unanswered.is_unsent;
+                        ControlReply::refused(&unanswered.error)
+                    })
                 }
             };
-            match told {
+            let why = match told {
                 ControlReply::Done => return Ok(()),
-                ControlReply::Refused { retry: false, why } => return Err(conflict(why)),
-                ControlReply::Refused { why, .. } if Instant::now() >= give_up => {
-                    return Err(no_leader(&why));
-                }
-                ControlReply::NotLed(_) if Instant::now() >= give_up => {
-                    return Err(no_leader("no leader is known"));
-                }
-                ControlReply::NotLed(_) | ControlReply::Refused { .. } => sleep(PAUSE).await,
                 ControlReply::Me(_) => return Err(unexpected("the leader's address")),
+                ControlReply::Refused { retry: false, why } => return Err(conflict(why)),
+                ControlReply::Refused { why, .. } if is_unsent => why,
+                ControlReply::Refused { why, .. } => doubt.insert(why).clone(),
+                ControlReply::NotLed(_) => "no leader is known".to_owned(),
+            };
+            if doubt.is_some() && self.holds(&change_request) {
+                return Ok(());
             }
+            if Instant::now() >= give_up {
+                let has_successor = self.consensus.leader().is_some_and(|now| Some(now) != leader);
+                if !has_successor || std::mem::replace(&mut is_extended, true) {
+                    return Err(doubt.map_or_else(|| no_leader(&why), |why| outcome_unknown(&why)));
+                }
+                give_up = Instant::now() + self.patience;
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    /// Whether this member can see that a change is in force. New members and voters show before they are committed.
+    fn holds(&self, change_request: &ChangeRequest) -> bool {
+        match change_request {
+            ChangeRequest::Lead(id) => self.leads(*id),
+            ChangeRequest::Remove(ids) => ids.iter().all(|id| self.consensus.was_removed(*id)),
+            ChangeRequest::Add { .. } | ChangeRequest::Voters(_) => false,
         }
     }
 
@@ -328,8 +350,9 @@ impl Admin {
                 self.consensus.change(Change::Replace(ids)).await.map_err(Ok)
             }
             ChangeRequest::Lead(id) if id == self.me => Ok(()),
-            ChangeRequest::Lead(id) if !self.consensus.positions().voters.contains(&id) => {
-                refused(conflict(format!("node {id} does not vote, so it cannot lead")))
+            ChangeRequest::Lead(id) if !self.votes(id) => {
+                let why = if self.is_member(id) { "does not vote" } else { "is not a member" };
+                refused(conflict(format!("node {id} {why}, so it cannot lead")))
             }
             ChangeRequest::Lead(id) => {
                 self.consensus.transfer_leadership(id, self.patience).await.map_err(Err)
@@ -469,6 +492,13 @@ fn conflict(why: String) -> Error {
 fn no_leader(why: &str) -> Error {
     Error::new(Code::NoQuorum, format!("the cluster was not changed: {why}"))
         .retry_after(Duration::from_millis(500))
+}
+
+fn outcome_unknown(why: &str) -> Error {
+    let what = format!(
+        "the cluster may or may not have been changed: {why}; check with `scribe cluster-status`, or repeat the request, which is safe"
+    );
+    Error::new(Code::OutcomeUnknown, what)
 }
 
 fn unexpected(address: &str) -> Error {

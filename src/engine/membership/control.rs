@@ -105,6 +105,8 @@ pub struct Unanswered {
     pub error: Error,
     /// What is in the way, where somebody is there and one of both says no.
     pub objection: Option<Objection>,
+    /// Whether the other node provably has not seen the question.
+    pub is_unsent: bool,
 }
 
 impl From<Unanswered> for Error {
@@ -127,7 +129,11 @@ pub async fn ask(
     let failed = |error: io::Error| {
         let why = format!("the node at {address} was not reached: {error}");
         let told = Error::new(Code::Unavailable, why).retry_after(Duration::from_secs(1));
-        Unanswered { error: told, objection: objection(&error) }
+        Unanswered {
+            error: told,
+            objection: objection(&error),
+            is_unsent: error.kind() == io::ErrorKind::NotConnected,
+        }
     };
     let question = encode(question).map_err(failed)?;
     let call = network.call(peer, address, Lane::Control, question);

@@ -50,7 +50,7 @@ use store::{
 };
 use tokio::time::Instant;
 
-use super::{Identity, last_backup::LastBackup};
+use super::{Identity, last_backup::LastBackup, stalls::REPLICATION_STALLED};
 use crate::{
     read::{KeyProofs, LiveKeys},
     witness::{Standing, Witnesses},
@@ -109,6 +109,9 @@ fn health(consensus: &Consensus, wal: &Wal) -> Result<()> {
     }
     if let Some(stall) = consensus.stall() {
         return Err(stall.into());
+    }
+    if consensus.is_replication_stalled() {
+        return no_quorum(REPLICATION_STALLED);
     }
     // Every request with events asks, and the positions are a copy of all members.
     if consensus.is_led() && !consensus.has_stopped() {

@@ -70,7 +70,7 @@ use store::{
         settings::{FEATURE_LEVEL, Settings},
     },
     tree::{HighWater, HighWaterMark, Tree},
-    wal::{Reserve, Wal, WalOptions},
+    wal::{Driver, Reserve, Wal, WalOptions},
 };
 use tokio::{sync::watch, time::Instant};
 
@@ -117,6 +117,8 @@ pub struct StartOptions {
     pub bucket: Option<watch::Receiver<S3Config>>,
     /// The settings that are not in [`Config`].
     pub extra: ExtraConfig,
+    /// The processors that the write path counts on. A simulation does not ask the host, so that a seed replays anywhere.
+    pub processors: usize,
     /// Planted bugs.
     #[doc(hidden)]
     pub sabotage: Sabotage,
@@ -125,6 +127,7 @@ pub struct StartOptions {
 impl From<WalOptions> for StartOptions {
     fn from(wal: WalOptions) -> Self {
         Self {
+            processors: if wal.driver == Driver::Thread { base::threads::processors() } else { 2 },
             wal,
             bucket: None,
             extra: ExtraConfig::default(),
@@ -654,6 +657,8 @@ impl Start<'_> {
             disk_is_full: storage.background.disk_is_full.clone(),
             life: rng.next_u64(),
             compression: self.options.extra.wal_compression,
+            processors: self.options.processors,
+            set_limits: self.options.extra.set_limits,
             own_entries: storage.own_entries.clone(),
         };
         joined.tasks.extend([

@@ -2,7 +2,10 @@
 
 use bytes::Bytes;
 use proof::{error::Result, types::Seq};
-use store::{segment::Note, state::leases::Leases};
+use store::{
+    segment::Note,
+    state::{leases::Leases, shares::Owner},
+};
 
 use super::Reader;
 
@@ -11,6 +14,11 @@ impl Reader {
     #[must_use]
     pub fn has_level(&self, level: u32) -> bool {
         self.state.has_level(level)
+    }
+
+    /// See [`State::admits_optional_key`](store::state::State::admits_optional_key).
+    pub fn admits_optional_key(&self, key_and_owner: impl FnOnce() -> (String, Option<Owner>)) -> bool {
+        self.state.admits_optional_key(key_and_owner)
     }
 
     /// The note of an applied record.

@@ -36,6 +36,13 @@ pub(super) fn members(object: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
     std::iter::from_fn(move || parts.next().zip(parts.next()))
 }
 
+/// Whether an event is an object with the id of a CloudEvent or of a Kubernetes audit event.
+#[must_use]
+pub fn has_event_id(event: &[u8]) -> bool {
+    event.trim_ascii_start().starts_with(b"{")
+        && members(event).any(|member| matches!(member, (b"\"id\"" | b"\"auditID\"", [b'"', _, _, ..])))
+}
+
 /// The elements of an array that was scanned before, each with whether it is valid.
 pub(super) fn parts(container: &[u8]) -> impl Iterator<Item = (&[u8], bool)> {
     let mut scanner = Scanner::new(container, true);

@@ -23,7 +23,7 @@ use proof::{
     types::VALUE_BYTES_MAX,
 };
 
-use super::{json::ESCAPE_STEP_BYTES, split::Emit};
+use super::{json::ESCAPE_STEP_BYTES, split::Emit, time::is_between_millis};
 
 /// The most labels of a stream, and the most metadata of an entry: sorting takes memory for each. Loki allows 15 and 128.
 const PAIRS_MAX: usize = 4_096;
@@ -32,6 +32,14 @@ const SNAPPY_RATIO_MAX: usize = 22;
 /// What an event begins with. Each entry writes its time over the zeros.
 const EVENT_START: &[u8] = br#"{"time":"0000-00-00T00:00:00.000000000Z","labels":"#;
 const TIME_AT: usize = br#"{"time":""#.len();
+const NANOS_AT: usize = br#"{"time":"0000-00-00T00:00:00."#.len();
+
+/// Whether an event that [`Encoding::split`] has made has a time that is finer than milliseconds.
+#[must_use]
+pub fn has_precise_time(event: &[u8]) -> bool {
+    let nanos = event.get(NANOS_AT..).and_then(|nanos| digits(nanos, 9, 10));
+    nanos.is_some_and(|nanos| event[TIME_AT] == b'2' && is_between_millis(nanos.into()))
+}
 
 /// How a request is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -15,8 +15,33 @@ mod schema;
 #[cfg(test)]
 mod tests;
 
+use std::sync::LazyLock;
+
+use memchr::memmem::Finder;
+
+use super::time::is_precise;
+
 pub use json::split_json;
 pub use protobuf::{event_bytes_max, split_protobuf};
 
 /// Follows a record, and closes its scope, resource and request.
 const EVENT_END: &[u8] = b"]}]}]}";
+
+/// Whether an event's `timeUnixNano` or `observedTimeUnixNano` is finer than milliseconds.
+///
+/// This searches for the names and walks no JSON, since it sees every event of a sender with coarse times. Text cannot pass for a
+/// name: a quote within a string is escaped, and no colon follows a value.
+#[must_use]
+pub fn has_precise_time(event: &[u8]) -> bool {
+    const NAME_END: &[u8] = b"ano\"";
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(NAME_END));
+    let nanos_at = |at: usize| {
+        let is_time = [&b"imeUnixN"[..], b"ime_unix_n"].iter().any(|name| event[..at].ends_with(name));
+        let value = event[at + NAME_END.len()..].trim_ascii_start().strip_prefix(b":").filter(|_| is_time)?;
+        let value = value.trim_ascii_start();
+        let value = value.strip_prefix(b"\"").unwrap_or(value);
+        let end = value.iter().position(|byte| matches!(byte, b'"' | b',' | b'}' | b' '))?;
+        str::from_utf8(&value[..end]).ok()?.parse().ok()
+    };
+    FINDER.find_iter(event).filter_map(nanos_at).any(is_precise)
+}

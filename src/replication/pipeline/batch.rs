@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use store::wal::Wal;
 use tokio::time::Instant;
 
 use super::{
@@ -22,6 +23,7 @@ use crate::raft::RoundTrips;
 pub struct BatchStage {
     gathering: Gathering,
     round_trips: Arc<RoundTrips>,
+    wal: Wal,
     next: Replicate,
     /// Whether those who wait for the entries in flight were told not to, and none was settled since.
     given_up: bool,
@@ -31,10 +33,17 @@ pub struct BatchStage {
 
 impl BatchStage {
     /// A stage that gives its entries to `next`.
-    pub fn new(bounds: Bounds, round_trips: Arc<RoundTrips>, next: Replicate, gauge: Arc<Gauge>) -> Self {
+    pub fn new(
+        bounds: Bounds,
+        round_trips: Arc<RoundTrips>,
+        wal: Wal,
+        next: Replicate,
+        gauge: Arc<Gauge>,
+    ) -> Self {
         Self {
             gathering: Gathering::new(bounds),
             round_trips,
+            wal,
             next,
             given_up: false,
             lone_writer: LoneWriter::where_it_pays(),
@@ -72,7 +81,7 @@ impl Stage for BatchStage {
     }
 
     async fn act(&mut self, now: Instant) {
-        self.gathering.set_round_trip(self.round_trips.to_farthest_voter());
+        self.gathering.set_latencies(self.round_trips.to_farthest_voter(), self.wal.sync_latency());
         while let Some(closed) = self.gathering.close(now) {
             self.next.propose(closed).await;
         }

@@ -16,6 +16,11 @@ impl Budget {
         Self(Quota::new(Resource::WriteBytes, bytes_max))
     }
 
+    /// Whether a quarter of it is free.
+    pub fn has_room_to_spare(&self) -> bool {
+        self.0.used() <= self.0.size() / 4 * 3
+    }
+
     /// Takes room for one request, within its holder's part.
     ///
     /// # Errors

@@ -8,8 +8,8 @@
 //! Each entry has a number of this member's, by which the ledger knows it (`numbers`): when a leader dies or falls silent,
 //! the next one gets it again, it is written once, and whoever waits has waited longer. In a ledger below feature level
 //! 3 there are no numbers: there a batch is sent again only while it provably is in nobody's log, and whatever else
-//! goes wrong is an outcome unknown. An entry of no bytes asks a member whether it would have room for others; the one
-//! that ends the open segment goes the same way, without a number.
+//! goes wrong is an outcome unknown. The entry that ends the open segment goes the same way, without a number, and so
+//! does a leader's [`Offer`] to hand over.
 
 mod accept;
 mod numbers;
@@ -44,6 +44,7 @@ use super::{
     message::{waits_for_quorum, waits_for_room},
     no_quorum::{Lost, lost_quorum},
     stalled::stays_stalled,
+    waiting_room::WAIT_MAX,
 };
 use crate::raft::{Consensus, Proposal, Refusal};
 
@@ -60,6 +61,29 @@ const SUCCESSOR_PATIENCE: Duration = Duration::from_secs(2);
 
 /// How long a member has for saying whether its disk has room.
 const ROOM_PATIENCE: Duration = Duration::from_secs(1);
+
+/// What a leader asks the members that might take over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Offer {
+    /// Whether the member's disk has room.
+    Plain,
+    /// Also whether the member keeps up with the load, as the leader does not. Releases up to 0.1.3 refuse this as a damaged entry.
+    FromSlowLeader,
+}
+
+impl Offer {
+    /// No entry is empty, or of the kind 255.
+    const fn bytes(self) -> &'static [u8] {
+        match self {
+            Self::Plain => &[],
+            Self::FromSlowLeader => &[255],
+        }
+    }
+
+    fn of(bytes: &[u8]) -> Option<Self> {
+        [Self::Plain, Self::FromSlowLeader].into_iter().find(|offer| offer.bytes() == bytes)
+    }
+}
 
 /// The way to the leader, who may be this member. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -105,11 +129,18 @@ impl Forward {
     /// [`Code::NoQuorum`] and the leader's own refusals, when it is provably in no log;
     /// [`Code::OutcomeUnknown`] when it may be.
     pub async fn deliver(&self, batch: Bytes) -> Result<Outcome> {
-        self.deliver_since(batch, Instant::now()).await
+        let now = Instant::now();
+        self.deliver_since(batch, now, now + WAIT_MAX).await
     }
 
     /// As [`Forward::deliver`], for requests that have waited behind other entries: that time counts as waiting for a leader.
-    pub(super) async fn deliver_since(&self, batch: Bytes, since: Instant) -> Result<Outcome> {
+    /// A leader that has no room is asked again until `deadline`.
+    pub(super) async fn deliver_since(
+        &self,
+        batch: Bytes,
+        since: Instant,
+        deadline: Instant,
+    ) -> Result<Outcome> {
         let begin = Instant::now();
         // Since when nobody is found who leads.
         let mut leaderless = since;
@@ -131,6 +162,13 @@ impl Forward {
                         return Err(outcome_unknown(refused.message()));
                     }
                     refused.message().to_owned()
+                }
+                Fate::Ended(Err(refused))
+                    if refused.code() == Code::Overloaded && Instant::now() < deadline =>
+                {
+                    sleep(PAUSE).await;
+                    leaderless = Instant::now();
+                    continue;
                 }
                 Fate::Ended(result) => return result,
                 Fate::NotLed(why) => why,
@@ -168,9 +206,9 @@ impl Forward {
     }
 
     /// Whether another member says that it would take batches if it led. One of an older version says no.
-    pub async fn has_room(&self, id: NodeId) -> bool {
+    pub async fn is_accepted_by(&self, id: NodeId, offer: Offer) -> bool {
         let Some(member) = self.consensus.member(id) else { return false };
-        let call = self.network.call(id, &member.raft_addr, Lane::Propose, Bytes::new());
+        let call = self.network.call(id, &member.raft_addr, Lane::Propose, Bytes::from_static(offer.bytes()));
         let reply = timeout(ROOM_PATIENCE, call).await;
         reply.is_ok_and(|reply| reply.is_ok_and(|reply| Reply::decode(&reply) == Ok(Reply::HasRoom)))
     }
@@ -278,6 +316,9 @@ impl Proposer {
 
     /// What became of the entry; or why it provably is in no log because this member does not lead.
     async fn propose(&self, entry: &Bytes) -> std::result::Result<Result<Outcome>, String> {
+        if self.consensus.is_handing_over() {
+            return Err("the leader is transferring leadership".into());
+        }
         let entry = match self.stamped(entry) {
             Ok(entry) => entry,
             Err(error) => return Ok(Err(error)),

@@ -2,21 +2,27 @@
 //!
 //! ```text
 //!  small   records one by one; somebody waits for each ─► ≤ inflight_max entries ─┐
-//!  large   records in bulk                             ─► one of them, if both ───┴─► replicate
+//!  large   records in bulk                             ─► a share, if both ───────┴─► replicate
 //! ```
 //!
 //! Small requests and large ones gather apart. In one entry each record of its own would wait for thousands of others,
 //! and in one queue for as many entries of these as may be in flight.
 //!
-//! Most of what a large entry costs comes after its answer: hashing, sealing, indexing, archiving. So while many small requests
-//! wait, large entries keep a distance from each other, which leaves the small ones about half of the machine.
+//! Most of what a large entry costs comes after its answer: hashing, sealing, indexing, archiving. So on a machine with few
+//! processors, one large entry is in flight beside small requests, and keeps a distance from the next. That leaves the small ones about
+//! half of the machine. With more processors, the small ones need only one place of their own.
+//!
+//! Where syncs are slow, few entries pass in a second, so large entries grow. On a fast disk that would delay the small requests.
 //!
 //! Waiting for the entry in flight costs nothing while a disk is the limit. Between distant voters it would cost a second round
 //! trip. There entries close at a steady pace, and as many more may be in flight as the round trip is long.
 
 use std::{sync::Arc, time::Duration};
 
-use base::config::PipelineConfig;
+use base::{
+    config::{Config, PipelineConfig, SetLimits},
+    threads::MANY_PROCESSORS,
+};
 use proof::error::Error;
 use tokio::time::Instant;
 
@@ -37,6 +43,9 @@ const TOOK_MAX: Duration = Duration::from_millis(5);
 const ENTRIES_PER_ROUND_TRIP: u32 = 10;
 /// Distance raises the entries in flight no further: a leader takes so many of one follower at a time.
 const FAR_INFLIGHT_MAX: usize = 64;
+/// Large entries grow by their configured size for each such time that a sync takes.
+const GROWTH_STEP: Duration = Duration::from_millis(4);
+const GROWTH_MAX: usize = 8;
 /// The least time between two searches for overdue requests, each of which looks at all that wait.
 const OVERDUE_EVERY: Duration = Duration::from_millis(50);
 
@@ -47,22 +56,62 @@ pub struct Bounds {
     bytes_max: usize,
     linger: Duration,
     inflight_max: usize,
-    /// Large entries in flight while there are small requests, too.
-    beside_small_max: usize,
+    /// Small and large entries in flight while there are requests of both sizes.
+    shares: (usize, usize),
+    /// Whether large entries keep a distance beside a crowd of small requests.
+    keeps_distance: bool,
+    /// Whether `ops_max` and `bytes_max` may grow for large entries.
+    grows_ops: bool,
+    grows_bytes: bool,
     /// How long after a lane's last entry the next one closes, though the last is still in flight.
     pace: Option<Duration>,
 }
 
 impl Bounds {
+    /// For a node with so many processors. A size that is set, or is not the default, never grows.
+    #[must_use]
+    pub fn new(config: &PipelineConfig, set: SetLimits, processors: usize) -> Self {
+        let (default, inflight_max) = (Config::default().pipeline, config.inflight_entries_max);
+        let has_many = processors >= MANY_PROCESSORS;
+        let large = if has_many { inflight_max.saturating_sub(1).max(1) } else { 1 };
+        Self {
+            ops_max: config.batch_ops_max,
+            bytes_max: config.batch_bytes_max,
+            linger: config.batch_linger,
+            inflight_max,
+            shares: (inflight_max.saturating_sub(large), large),
+            keeps_distance: !has_many,
+            grows_ops: !set.batch_ops && config.batch_ops_max == default.batch_ops_max,
+            grows_bytes: !set.batch_bytes && config.batch_bytes_max == default.batch_bytes_max,
+            pace: None,
+        }
+    }
+
+    /// These bounds for large entries, on a disk with this latency.
+    fn grown(self, sync_latency: Duration) -> Self {
+        let factor =
+            (1 + sync_latency.as_micros() / GROWTH_STEP.as_micros()).min(GROWTH_MAX as u128) as usize;
+        let grow = |size, grows| if grows { size * factor } else { size };
+        Self {
+            ops_max: grow(self.ops_max, self.grows_ops),
+            bytes_max: grow(self.bytes_max, self.grows_bytes),
+            ..self
+        }
+    }
+
     /// These bounds for voters that are `round_trip` apart. One entry at a time stays one.
     fn at(self, round_trip: Duration) -> Self {
         if round_trip < NEAR || self.inflight_max == 1 {
             return self;
         }
         let factor = 1 + round_trip.div_duration_f32(NEAR) as usize;
-        let inflight_max = (self.inflight_max * factor).min(FAR_INFLIGHT_MAX).max(self.inflight_max);
+        let bounded = |entries: usize| entries.min(FAR_INFLIGHT_MAX).max(self.inflight_max);
+        let all = bounded(self.inflight_max * factor);
+        let quarter = (all / 4).max(1);
+        // A share of more than a quarter stays, and comes on top of the small requests' three quarters.
+        let (small, large) = (all - quarter, quarter.max(self.shares.1));
         let pace = Some(round_trip / ENTRIES_PER_ROUND_TRIP);
-        Self { inflight_max, beside_small_max: (inflight_max / 4).max(1), pace, ..self }
+        Self { inflight_max: bounded(small + large), shares: (small, large), pace, ..self }
     }
 
     /// When a lane's next entry goes although it is not full, by linger or by pace.
@@ -88,25 +137,14 @@ impl Bounds {
     }
 }
 
-impl From<&PipelineConfig> for Bounds {
-    fn from(config: &PipelineConfig) -> Self {
-        Self {
-            ops_max: config.batch_ops_max,
-            bytes_max: config.batch_bytes_max,
-            linger: config.batch_linger,
-            inflight_max: config.inflight_entries_max,
-            beside_small_max: 1,
-            pace: None,
-        }
-    }
-}
-
 /// What gathers. See the head of this file.
 #[derive(Debug)]
 pub struct Gathering {
     configured: Bounds,
     /// For the present round trip.
     bounds: Bounds,
+    /// The same for large entries, at the disk's present latency.
+    large_bounds: Bounds,
     small: Queue,
     large: Queue,
     /// The most requests in one small entry of late: halved by each large one.
@@ -124,6 +162,7 @@ impl Gathering {
         Self {
             configured: bounds,
             bounds,
+            large_bounds: bounds,
             small: Queue::new(Size::Small),
             large: Queue::new(Size::Large),
             crowd: 0,
@@ -132,16 +171,17 @@ impl Gathering {
         }
     }
 
-    /// The voters are so far apart now.
-    pub fn set_round_trip(&mut self, round_trip: Duration) {
+    /// The voters are so far apart now, and a sync of the log takes so long at least.
+    pub fn set_latencies(&mut self, round_trip: Duration, sync: Duration) {
         self.bounds = self.configured.at(round_trip);
+        self.large_bounds = self.bounds.grown(sync);
     }
 
     /// How many small entries may be in flight, and how many large ones.
     const fn inflight_max(&self) -> (usize, usize) {
-        let Bounds { inflight_max, beside_small_max, .. } = self.bounds;
+        let Bounds { inflight_max, shares, .. } = self.bounds;
         match self.has_small() && self.large.is_in_use() {
-            true => (inflight_max - beside_small_max, beside_small_max),
+            true => shares,
             false => (inflight_max, inflight_max),
         }
     }
@@ -165,26 +205,26 @@ impl Gathering {
         self.large.drop_cancelled();
         let (small_max, large_max) = self.inflight_max();
         self.large_from.take_if(|from| *from <= now);
-        let Self { bounds, small, large, .. } = self;
+        let Self { bounds, large_bounds, small, large, .. } = self;
         let inflight = small.inflight + large.inflight;
         if inflight >= bounds.inflight_max {
             return None;
         }
-        let (lane, size) = if bounds.is_due(small, small_max, now) {
-            (small, Size::Small)
-        } else if self.large_from.is_none() && bounds.is_due(large, large_max, now) {
-            (large, Size::Large)
+        let (lane, bounds, size) = if bounds.is_due(small, small_max, now) {
+            (small, bounds, Size::Small)
+        } else if self.large_from.is_none() && large_bounds.is_due(large, large_max, now) {
+            (large, large_bounds, Size::Large)
         } else {
             return None;
         };
-        let since = lane.since().unwrap_or(now);
+        let (since, deadline) = (lane.since().unwrap_or(now), lane.deadline().unwrap_or(now));
         let (batch, waiting, ticket) = lane.take(bounds.ops_max, bounds.bytes_max, now);
         match size {
             Size::Small => self.crowd = self.crowd.max(waiting.len()),
             Size::Large => self.crowd /= 2,
         }
         let alone = waiting.len() == 1 && inflight == 0 && !self.gathers();
-        Some(Closed { batch, waiting, alone, since, ticket })
+        Some(Closed { batch, waiting, alone, since, deadline, ticket })
     }
 
     /// An entry in flight has been answered.
@@ -195,7 +235,7 @@ impl Gathering {
                 self.large.settled(ticket, now);
                 let took = self.large.closed.map_or(Duration::ZERO, |closed| now - closed).min(TOOK_MAX);
                 let distance = took * DISTANCE_FACTOR * self.crowd.min(CROWD as usize) as u32 / CROWD;
-                self.large_from = (self.crowd > 1).then(|| now + distance);
+                self.large_from = (self.bounds.keeps_distance && self.crowd > 1).then(|| now + distance);
             }
         }
     }
@@ -223,13 +263,12 @@ impl Gathering {
     /// When the oldest request has waited long enough, or large ones have kept their distance.
     #[must_use]
     pub fn wake_at(&self) -> Option<Instant> {
-        let Self { bounds, small, large, large_from, .. } = self;
+        let Self { bounds, large_bounds, small, large, large_from, .. } = self;
         let (small_max, large_max) = self.inflight_max();
         // A lane that may have no more in flight is woken when an entry is settled.
-        let may_go = |lane: &Queue, max| bounds.may_go(lane, max) && self.inflight() < bounds.inflight_max;
-        let small = bounds.due_at(small).filter(|_| may_go(small, small_max));
-        let large = large_from.or(bounds.due_at(large)).filter(|_| may_go(large, large_max));
-        small.into_iter().chain(large).min()
+        let small = bounds.due_at(small).filter(|_| bounds.may_go(small, small_max));
+        let large = large_from.or(bounds.due_at(large)).filter(|_| large_bounds.may_go(large, large_max));
+        small.into_iter().chain(large).min().filter(|_| self.inflight() < bounds.inflight_max)
     }
 
     /// Whether small requests are there, or several were a moment ago and are likely to come back.
@@ -268,9 +307,17 @@ mod tests {
         bytes_max: 1 << 20,
         linger: Duration::ZERO,
         inflight_max: 2,
-        beside_small_max: 1,
+        shares: (1, 1),
+        keeps_distance: true,
+        grows_ops: false,
+        grows_bytes: false,
         pace: None,
     };
+
+    /// Room for so many entries on a small machine.
+    const fn with_inflight(inflight_max: usize) -> Bounds {
+        Bounds { inflight_max, shares: (inflight_max - 1, 1), ..BOUNDS }
+    }
 
     type Answer = oneshot::Receiver<Result<Written>>;
 
@@ -359,7 +406,7 @@ mod tests {
     #[test]
     fn between_distant_voters_entries_close_at_a_pace_and_more_are_in_flight() {
         let (mut gathering, gauge, mut now) = (Gathering::new(BOUNDS), Gauge::new("batch"), Instant::now());
-        gathering.set_round_trip(Duration::from_millis(30));
+        gathering.set_latencies(Duration::from_millis(30), Duration::ZERO);
         gathering.add(write(1), &gauge, now);
         assert!(gathering.close(now).is_some());
         for _ in 1..16 {
@@ -372,7 +419,7 @@ mod tests {
         gathering.add(write(1), &gauge, now);
         now += Duration::from_secs(1);
         assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "the window is full");
-        gathering.set_round_trip(Duration::from_millis(1));
+        gathering.set_latencies(Duration::from_millis(1), Duration::ZERO);
         (1..16).for_each(|_| gathering.settled(ticket(Size::Small), now));
         assert!(gathering.close(now).is_none() && gathering.wake_at().is_none(), "near again");
     }
@@ -384,7 +431,7 @@ mod tests {
 
     #[test]
     fn small_requests_do_not_wait_behind_large_ones() {
-        let bounds = Bounds { ops_max: 100, bytes_max: Size::SMALL_BYTES_MAX, inflight_max: 4, ..BOUNDS };
+        let bounds = Bounds { ops_max: 100, bytes_max: Size::SMALL_BYTES_MAX, ..with_inflight(4) };
         let (mut gathering, gauge) = (Gathering::new(bounds), Gauge::new("batch"));
         let large = || write_of(1, &[0; Size::SMALL_BYTES_MAX]);
         let now = Instant::now();
@@ -405,7 +452,7 @@ mod tests {
     #[test]
     fn large_requests_get_their_turn_beside_any_number_of_small_ones() {
         for inflight_max in 1..4 {
-            let bounds = Bounds { ops_max: 1, inflight_max, ..BOUNDS };
+            let bounds = Bounds { ops_max: 1, ..with_inflight(inflight_max) };
             let (mut gathering, gauge) = (Gathering::new(bounds), Gauge::new("batch"));
             let now = Instant::now();
             (0..9).for_each(|_| gathering.add(write(1), &gauge, now));
@@ -423,7 +470,7 @@ mod tests {
 
     #[test]
     fn large_entries_keep_a_distance_while_a_crowd_writes_and_no_longer() {
-        let bounds = Bounds { ops_max: 100, bytes_max: Size::SMALL_BYTES_MAX, inflight_max: 4, ..BOUNDS };
+        let bounds = Bounds { ops_max: 100, bytes_max: Size::SMALL_BYTES_MAX, ..with_inflight(4) };
         let (mut gathering, gauge, mut now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
         let took = Duration::from_millis(2);
         (0..2 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
@@ -481,7 +528,7 @@ mod tests {
 
     #[test]
     fn a_slow_disk_gets_few_entries_and_a_long_queue_refuses_at_once() {
-        let bounds = Bounds { ops_max: 1, inflight_max: 64, ..BOUNDS };
+        let bounds = Bounds { ops_max: 1, ..with_inflight(64) };
         let (mut gathering, gauge, mut now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
         let (mut in_flight, mut answers) = (std::collections::VecDeque::new(), Vec::new());
         // Three requests of a mebibyte come every second, and the disk takes one.
@@ -502,5 +549,55 @@ mod tests {
             assert!(now - since <= WAIT_MAX + Duration::from_secs(4), "answered after {:?}", now - since);
             assert!(second < 20 || refused_at_once == 2, "{refused_at_once} in second {second}");
         }
+    }
+
+    fn defaults(set: SetLimits, processors: usize) -> Bounds {
+        Bounds::new(&Config::default().pipeline, set, processors)
+    }
+
+    /// Sixteen quiet senders left the busy ones one entry in flight, on any machine.
+    #[test]
+    fn with_many_processors_large_entries_take_all_places_but_one_and_keep_no_distance() {
+        for (processors, large, next) in [(2, 1, 0), (3, 1, 0), (4, 3, 1), (128, 3, 1)] {
+            let mut gathering = Gathering::new(defaults(SetLimits::default(), processors));
+            let (gauge, now) = (Gauge::new("batch"), Instant::now());
+            (0..16 * CROWD).for_each(|_| gathering.add(write(1), &gauge, now));
+            (0..9).for_each(|_| gathering.add(write_of(1, &vec![0; 500 << 10]), &gauge, now));
+            let closed = Vec::from_iter(std::iter::from_fn(|| gathering.close(now)));
+            assert_eq!((closed[0].ticket.size, closed.len()), (Size::Small, 1 + large));
+            let later = now + Duration::from_millis(2);
+            gathering.settled(closed[1].ticket, later);
+            assert_eq!(std::iter::from_fn(|| gathering.close(later)).count(), next, "{processors}");
+        }
+    }
+
+    #[test]
+    fn distance_lowers_no_share_and_more_processors_take_nothing_from_small_requests() {
+        for (inflight_entries_max, ms) in (2..=80).flat_map(|max| [4, 9, 30, 300].map(|ms| (max, ms))) {
+            let config = PipelineConfig { inflight_entries_max, ..Config::default().pipeline };
+            let [few, many] = [2, 8].map(|processors| Bounds::new(&config, SetLimits::default(), processors));
+            let [far_few, far_many] = [few, many].map(|near| near.at(Duration::from_millis(ms)));
+            assert!(far_many.shares.1 >= many.shares.1.max(far_few.shares.1));
+            assert!(far_many.shares.0 == far_few.shares.0 && far_many.shares.1 < far_many.inflight_max);
+            assert!(far_many.inflight_max <= FAR_INFLIGHT_MAX.max(inflight_entries_max));
+        }
+    }
+
+    #[test]
+    fn large_entries_grow_with_the_latency_of_syncs_unless_their_size_is_set() {
+        let requests_in_entry = |bounds, sync_ms, value: &[u8]| {
+            let (mut gathering, gauge, now) = (Gathering::new(bounds), Gauge::new("batch"), Instant::now());
+            gathering.set_latencies(Duration::ZERO, Duration::from_millis(sync_ms));
+            (0..200).for_each(|_| gathering.add(write_of(1, value), &gauge, now));
+            gathering.close(now).unwrap().waiting.len()
+        };
+        let (mut set, large) = (SetLimits::default(), vec![0; 127 << 10]);
+        assert_eq!([0, 3, 4, 8].map(|ms| requests_in_entry(defaults(set, 2), ms, &large)), [4, 4, 8, 12]);
+        assert_eq!(defaults(set, 2).grown(Duration::from_secs(9)).bytes_max, 4 << 20);
+        assert_eq!(requests_in_entry(defaults(set, 2), 100, &[0; 8_000]), 65, "small requests");
+        let other = PipelineConfig { batch_bytes_max: 256 << 10, ..Config::default().pipeline };
+        assert_eq!(requests_in_entry(Bounds::new(&other, set, 2), 100, &large), 2);
+        set.batch_bytes = true;
+        assert_eq!(requests_in_entry(defaults(set, 2), 100, &large), 4);
     }
 }

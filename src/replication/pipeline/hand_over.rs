@@ -1,5 +1,6 @@
 //! Hands leadership to a member that does better: one whose disk has room while this one's is full or stalled, for writes
-//! then go on there; one whose clock is right while this one's is far off, for entries get the leader's time.
+//! then go on there; one whose clock is right while this one's is far off, for entries get the leader's time; one that
+//! keeps up with the load while this one is [slow](super::slowness).
 //!
 //! ```text
 //!  leads, and lacks something ─► look, look, look, look ─► ask the voters ─► one does better, and has the log ─► it leads
@@ -9,15 +10,17 @@
 
 use std::time::Duration;
 
+use base::planted::is_planted;
 use futures_util::future::join_all;
-use proof::types::NodeId;
+use proof::{error::Code, types::NodeId};
 use tokio::time::sleep;
 
-use super::{disk_space::DiskSpace, forward::Forward};
+use super::{
+    disk_space::DiskSpace,
+    forward::{Forward, Offer},
+    slowness::{LOOK_EVERY, Slowness},
+};
 use crate::raft::{Consensus, HEIR_BEHIND_MAX, Positions};
-
-/// Between two looks.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// So many looks in a row find something lacking before the lead is given up. Room may be made at once, by a purge for
 /// example; and whoever has just taken the lead keeps it for as long, so that members whose disks are about to be full do
@@ -27,36 +30,45 @@ const LOOKS: u32 = 4;
 /// How long the heir has for taking over.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How well a member leads. Room counts for more than the clock: without it writes stop. Leadership goes only to whoever
+/// How well a member leads. Room counts for more than the clock: without it writes stop. Speed counts least. Leadership goes only to whoever
 /// leads better, so that it never comes back for the same reasons.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Fitness {
     has_room: bool,
     clock_is_right: bool,
+    keeps_up: bool,
 }
 
 impl Fitness {
-    const WHOLE: Self = Self { has_room: true, clock_is_right: true };
+    const WHOLE: Self = Self { has_room: true, clock_is_right: true, keeps_up: true };
     /// Only a member that takes writes does better than a stalled one.
-    const STALLED: Self = Self { has_room: false, clock_is_right: true };
+    const STALLED: Self = Self { has_room: false, ..Self::WHOLE };
+    const SLOW: Self = Self { keeps_up: false, ..Self::WHOLE };
 
     fn what_is_lacking(self) -> &'static str {
-        if self.has_room { "the clock is far from the majority's" } else { "the disk is full" }
+        match self {
+            Self { has_room: false, .. } => "the disk is full",
+            Self { clock_is_right: false, .. } => "the clock is far from the majority's",
+            _ => "storage does not keep up with the writes",
+        }
     }
 }
 
 /// Watches how well this member leads until its task is ended.
-pub async fn hand_over_to_better(consensus: Consensus, room: DiskSpace, forward: Forward) {
+pub async fn hand_over_to_better(
+    consensus: Consensus,
+    room: DiskSpace,
+    slowness: Slowness,
+    forward: Forward,
+) {
     let (mut looks, mut told) = (0, false);
     loop {
         sleep(LOOK_EVERY).await;
+        slowness.look(consensus.is_leader());
         let is_stalled = consensus.stall().is_some();
         let (mine, leads) = match is_stalled {
             true => (Fitness::STALLED, consensus.can_commit()),
-            false => {
-                let clock_is_right = !consensus.clocks().is_off();
-                (Fitness { has_room: !room.is_full(), clock_is_right }, consensus.is_leader())
-            }
+            false => (own_fitness(&consensus, &room, &slowness), consensus.is_leader()),
         };
         if !leads || mine == Fitness::WHOLE {
             (looks, told) = (0, false);
@@ -83,16 +95,31 @@ pub async fn hand_over_to_better(consensus: Consensus, room: DiskSpace, forward:
             && !is_stalled
         {
             base::warn!(%error, heir, "leadership transfer failed; retrying");
+            // A conflict is found before anything is begun.
+            if mine == Fitness::SLOW && error.code() != Code::Conflict {
+                slowness.note_failed_transfer();
+            }
         }
     }
 }
 
+fn own_fitness(consensus: &Consensus, room: &DiskSpace, slowness: &Slowness) -> Fitness {
+    let sabotage = consensus.sabotage();
+    let fitness =
+        Fitness { has_room: !room.is_full(), clock_is_right: !consensus.clocks().is_off(), keeps_up: true };
+    let may_hand_over = slowness.may_hand_over() || is_planted(sabotage.pass_lead_on_at_once);
+    let is_slow = slowness.is_slow() && may_hand_over && !is_planted(sabotage.lead_while_slow);
+    if fitness == Fitness::WHOLE && is_slow { Fitness::SLOW } else { fitness }
+}
+
 async fn find_heir(consensus: &Consensus, forward: &Forward, mine: Fitness) -> Option<NodeId> {
     let heirs = heirs(&consensus.positions());
-    let asked = heirs.iter().map(|heir| forward.has_room(*heir));
+    let offer = if mine.keeps_up { Offer::Plain } else { Offer::FromSlowLeader };
+    let asked = heirs.iter().map(|heir| forward.is_accepted_by(*heir, offer));
     let answers = join_all(asked).await;
-    let fitness =
-        |(id, has_room)| (id, Fitness { has_room, clock_is_right: consensus.clocks().vouches_for(id) });
+    let fitness = |(id, has_room)| {
+        (id, Fitness { has_room, clock_is_right: consensus.clocks().vouches_for(id), keeps_up: true })
+    };
     best(mine, heirs.into_iter().zip(answers).map(fitness))
 }
 
@@ -136,7 +163,7 @@ mod tests {
 
     #[test]
     fn the_lead_goes_to_the_best_and_never_to_an_equal() {
-        let fitness = |has_room, clock_is_right| Fitness { has_room, clock_is_right };
+        let fitness = |has_room, clock_is_right| Fitness { has_room, clock_is_right, keeps_up: true };
         let (full, off, both) = (fitness(false, true), fitness(true, false), fitness(false, false));
         let heir = |mine, heirs: &[Fitness]| best(mine, (2..).zip(heirs.iter().copied()));
         assert_eq!(heir(off, &[]), None);
@@ -144,6 +171,8 @@ mod tests {
         assert_eq!(heir(off, &[off, full, both]), None);
         assert_eq!(heir(full, &[full, off]), Some(3), "a wrong clock stops no write");
         assert_eq!(heir(both, &[both, full]), Some(3));
+        assert_eq!(heir(Fitness::SLOW, &[full, off]), None);
+        assert_eq!(heir(Fitness::SLOW, &[off, Fitness::WHOLE]), Some(3));
         // Whoever has taken the lead never gives it back for the same reasons.
         for (one, other) in [(full, off), (off, both), (Fitness::WHOLE, off)] {
             assert!(heir(one, &[other]).is_none() || heir(other, &[one]).is_none());

@@ -2,8 +2,8 @@
 //!
 //! Takes requests from the servers, gives them to `batch`, and hands the caller its answer. It owns the byte budget of
 //! the pipeline: a request asks for room before its body is read and gives the room back when it is answered, so memory
-//! is bounded however slow the disk is; and it waits while too much is applied and not yet sealed, so that apply never
-//! has to.
+//! is bounded however slow the disk is; and on the leader it waits while too much is applied and not yet sealed, so that
+//! apply never has to.
 
 use std::{
     sync::{
@@ -216,6 +216,10 @@ impl Ingest {
         &self.0.waiting_room
     }
 
+    pub(super) fn has_room_to_spare(&self) -> bool {
+        self.0.budget.has_room_to_spare()
+    }
+
     /// Whether it refuses every request, because the node stops.
     #[must_use]
     pub fn is_closed(&self) -> bool {
@@ -332,7 +336,10 @@ impl Permit {
         }
         let is_unbounded = is_planted(self.admission.consensus.sabotage().queue_for_ever);
         let deadline = Instant::now() + if is_unbounded { FOR_EVER } else { self.wait_max };
-        waiting("room", self.admission.unsealed.wait_for_room(draft.bytes(), self.wait_max)).await?;
+        // A follower's own backlog holds up no write: it takes the leader's entries only as it has room.
+        if self.admission.unsealed.is_active() && !self.admission.consensus.is_led_by_another() {
+            waiting("room", self.admission.unsealed.wait_for_room(draft.bytes(), self.wait_max)).await?;
+        }
         let (reply, answer) = oneshot::channel();
         let since = steps::are_noted().then(Instant::now);
         let write = Write { draft, reply, room: self.room, deadline, stay: self.stay };

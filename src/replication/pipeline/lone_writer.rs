@@ -3,7 +3,7 @@
 //! Waking a core that has gone to sleep is a twentieth of such a write. So the runtime keeps polling its sockets for a moment after
 //! the answer, but only while that pays: a write that comes late, or in company, ends it.
 
-use std::{thread::available_parallelism, time::Duration};
+use std::time::Duration;
 
 use base::runtime::standby::active_workers;
 use tokio::{
@@ -30,7 +30,7 @@ impl LoneWriter {
         let runtime = Handle::current();
         let is_one_worker =
             runtime.runtime_flavor() == RuntimeFlavor::MultiThread && active_workers(&runtime) == 1;
-        (is_one_worker && available_parallelism().is_ok_and(|cores| cores.get() > 1)).then(Self::default)
+        (is_one_worker && base::threads::processors() > 1).then(Self::default)
     }
 
     pub fn note_write(&mut self, now: Instant) {

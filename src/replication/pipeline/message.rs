@@ -104,6 +104,8 @@ pub struct Closed {
     pub alone: bool,
     /// When the oldest of them came.
     pub since: Instant,
+    /// Until when that request may wait for room at another member that leads.
+    pub deadline: Instant,
     /// Goes back to `batch` when the entry is answered.
     pub ticket: Ticket,
 }

@@ -48,6 +48,7 @@ pub mod replicate;
 mod reserve;
 pub mod seal;
 pub mod search_filters;
+mod slowness;
 pub mod stage;
 mod stalled;
 pub mod waiting_room;
@@ -56,7 +57,7 @@ pub mod worker;
 use std::sync::{Arc, atomic::AtomicBool};
 
 use base::{
-    config::{Config, WalCompression},
+    config::{Config, SetLimits, WalCompression},
     env::Network,
     runtime::{Task, Tasks},
     trace::Timeline,
@@ -77,6 +78,7 @@ use self::{
     packing::OwnEntries,
     replicate::{Replicate, ReplicateDeps},
     reserve::Bypass,
+    slowness::Slowness,
     stage::Running,
 };
 use crate::raft::{Boundaries, Consensus};
@@ -167,6 +169,10 @@ pub struct PipelineDeps {
     pub life: u64,
     /// When entries are packed.
     pub compression: WalCompression,
+    /// The processors that the node counts on.
+    pub processors: usize,
+    /// Which sizes of an entry may not grow.
+    pub set_limits: SetLimits,
     /// Shared with [`apply::Apply`].
     pub own_entries: OwnEntries,
 }
@@ -187,14 +193,16 @@ impl Pipeline {
         let proposer =
             Proposer::new(consensus.clone(), state.clone(), clock.clone(), wal.clone(), watch_lost);
         let room = DiskSpace::new(wal.clone(), unsealed.clone());
-        let accept = Accept::serve(&*network, proposer.clone(), unsealed.clone(), room.clone());
+        let slowness = Slowness::new(wal.clone(), unsealed.clone());
+        let accept =
+            Accept::serve(&*network, proposer.clone(), unsealed.clone(), room.clone(), slowness.clone());
         let bounds = forward::Bounds {
             leader_patience: config.consensus.leader_patience,
             outcome_patience: limits.write_timeout,
         };
         let numbers = Numbers::new(consensus.id(), life, state.clone());
         let forward = Forward::new(network, proposer, numbers, bounds);
-        let hand_over = hand_over::hand_over_to_better(consensus.clone(), room, forward.clone());
+        let hand_over = hand_over::hand_over_to_better(consensus.clone(), room, slowness, forward.clone());
         let hand_over = tasks.spawn("hand-over", hand_over);
         let end_segment = EndSegment::new(
             consensus.clone(),
@@ -209,14 +217,15 @@ impl Pipeline {
             clock: clock.clone(),
             forward: forward.clone(),
             settled: inbox.clone(),
-            compression: deps.compression,
+            compression: packing::in_force(deps.compression, deps.processors),
             own_entries: deps.own_entries,
             gauge: gauges.replicate.clone(),
             tasks: tasks.clone(),
         });
         let batch = BatchStage::new(
-            pipeline.into(),
+            gathering::Bounds::new(pipeline, deps.set_limits, deps.processors),
             consensus.round_trips().clone(),
+            wal.clone(),
             replicate,
             gauges.batch.clone(),
         );

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::config::WalCompression;
+use base::{config::WalCompression, threads::MANY_PROCESSORS};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use store::state::{
@@ -11,6 +11,15 @@ use store::state::{
 };
 
 use crate::raft::Consensus;
+
+/// What the setting comes to on a node with so many processors: with many, a single node's disk is the limit sooner than its CPU.
+#[must_use]
+pub fn in_force(setting: WalCompression, processors: usize) -> WalCompression {
+    match setting {
+        WalCompression::Auto if processors >= MANY_PROCESSORS => WalCompression::On,
+        setting => setting,
+    }
+}
 
 /// Whether a batch entry of so many bytes is to be packed now.
 pub fn is_wanted(setting: WalCompression, bytes: usize, state: &State, consensus: &Consensus) -> bool {

@@ -85,6 +85,11 @@ impl Queue {
         self.backlog.front().map(|oldest| oldest.since)
     }
 
+    /// The deadline of the oldest request.
+    pub fn deadline(&self) -> Option<Instant> {
+        self.backlog.front().map(|oldest| oldest.deadline)
+    }
+
     /// Queues a request, or refuses it if what is ahead will take until after its deadline.
     pub fn push(&mut self, request: Queued) {
         if self.rates.len() == RATES && !self.backlog.is_empty() {

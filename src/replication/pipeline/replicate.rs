@@ -64,6 +64,7 @@ struct Encoded {
     leads: bool,
     alone: bool,
     since: Instant,
+    deadline: Instant,
     waiting: Arc<Mutex<InFlight>>,
     stay: Stay,
 }
@@ -77,7 +78,7 @@ impl Replicate {
 
     /// Proposes a batch. Every request in it will be answered exactly once.
     pub async fn propose(&self, closed: Closed) {
-        let Closed { batch, waiting, alone, since, ticket } = closed;
+        let Closed { batch, waiting, alone, since, deadline, ticket } = closed;
         let ReplicateDeps { consensus, state, clock, settled, gauge, compression, tasks, .. } = &self.0.deps;
         let bytes = batch.bytes();
         let stay = gauge.enter(1, bytes as u64);
@@ -98,7 +99,7 @@ impl Replicate {
             self.note_in_flight(&waiting);
         }
         let packs = packing::is_wanted(*compression, entry.len(), state, consensus);
-        let encoded = Encoded { entry, leads, alone, since, waiting, stay };
+        let encoded = Encoded { entry, leads, alone, since, deadline, waiting, stay };
         if packs && bytes >= PACKED_APART_BYTES {
             tasks.let_run("pack", self.clone().send(encoded, packs));
         } else {
@@ -107,21 +108,23 @@ impl Replicate {
     }
 
     async fn send(self, encoded: Encoded, packs: bool) {
-        let Encoded { entry: plain, leads, alone, since, waiting, stay } = encoded;
+        let Encoded { entry: plain, leads, alone, since, deadline, waiting, stay } = encoded;
         let (entry, kept) =
             match packs.then(|| without_blocking_others(plain.len(), || pack(&plain))).flatten() {
                 Some(packed) => (packed.clone(), leads.then(|| self.0.deps.own_entries.keep(&packed, plain))),
                 None => (plain, None),
             };
-        if !leads {
-            return self.forward(entry, since, waiting, stay);
+        if !leads || self.0.deps.consensus.is_handing_over() {
+            return self.forward(entry, since, deadline, waiting, stay);
         }
         let (this, again) = (self.clone(), entry.clone());
         let answered = move |result| {
             drop(kept);
             match result {
                 // This member lost the lead between the question and the proposal.
-                Err(Refusal::NotLeader { .. }) => this.forward(again, Instant::now(), waiting, stay),
+                Err(Refusal::NotLeader { .. }) => {
+                    this.forward(again, Instant::now(), deadline, waiting, stay)
+                }
                 Err(Refusal::Unknown(why)) => this.complete(&waiting, Err(outcome_unknown(&why)), stay),
                 Ok(outcome) => this.complete(&waiting, Ok(outcome), stay),
             }
@@ -135,11 +138,18 @@ impl Replicate {
         in_flight.push(Arc::downgrade(waiting));
     }
 
-    fn forward(self, entry: Bytes, since: Instant, waiting: Arc<Mutex<InFlight>>, stay: Stay) {
+    fn forward(
+        self,
+        entry: Bytes,
+        since: Instant,
+        deadline: Instant,
+        waiting: Arc<Mutex<InFlight>>,
+        stay: Stay,
+    ) {
         let tasks = self.0.deps.tasks.clone();
         // A task that panics here completes no entry, and `batch` would wait for ever.
         tasks.let_run("forward", async move {
-            let result = self.0.deps.forward.deliver_since(entry, since).await;
+            let result = self.0.deps.forward.deliver_since(entry, since, deadline).await;
             self.complete(&waiting, result, stay);
         });
     }

@@ -1,10 +1,18 @@
 //! Admission for senders that drop what is refused: their requests wait for room instead.
 //!
-//! Half-read bodies that all wait for more room would block each other. So together they hold only a quarter of the
-//! pipeline's budget, and one request at a time, the one that has waited longest, may grow beyond that share and finish.
-//! A sender can stall in that turn, so another key gets a second turn if the first takes long.
+//! A request is charged for the bytes that have arrived. Half-read bodies that all wait for more room would block each other. So
+//! together they hold only a share of the pipeline's budget, and one request at a time, the one that has waited longest, may grow
+//! beyond that share and finish. A sender can stall in that turn, so another key gets a second turn if the first takes long.
+//!
+//! ```text
+//!  quick share, a quarter ──── the body is complete ────► the rest of the budget, until the answer
+//!        │ the sender is slow                                ▲
+//!        └─► slow share, a half ─────────────────────────────┘
+//! ```
+//!
+//! Slow uploads hold their bytes for minutes, so they have a share and turns of their own, and keep no quick sender waiting.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use base::quota::{Claim, Holder, Quota, Resource};
 use proof::error::{Code, Error, Result};
@@ -27,6 +35,9 @@ const UNIT_BYTES: usize = 32 << 10;
 /// How long a request waits for another key's overdraft to end. Two that grow at once may leave no room for either to finish.
 const SECOND_TURN_AFTER: Duration = Duration::from_secs(2);
 
+/// An upload is slow once the node has waited so long for its bytes.
+const SLOW_AFTER: Duration = Duration::from_millis(500);
+
 /// A key's turn to grow beyond the share, and the first turn of all keys if it has that.
 type Overdraft = (Claim, Option<OwnedSemaphorePermit>);
 
@@ -34,17 +45,32 @@ type Overdraft = (Claim, Option<OwnedSemaphorePermit>);
 #[derive(Debug)]
 pub(super) struct WaitingRoom {
     budget_bytes: usize,
-    share: Quota,
-    overdraft: Quota,
-    first_turn: Arc<Semaphore>,
+    quick: Share,
+    slow: Share,
 }
 
 impl WaitingRoom {
     pub fn new(budget_bytes: usize) -> Self {
-        let share = Quota::new(Resource::WaitingRoom, budget_bytes / 4 / UNIT_BYTES);
+        Self { budget_bytes, quick: Share::new(budget_bytes / 4), slow: Share::new(budget_bytes / 2) }
+    }
+
+    const fn share(&self, is_slow: bool) -> &Share {
+        if is_slow { &self.slow } else { &self.quick }
+    }
+}
+
+/// What half-read bodies of one speed may hold.
+#[derive(Debug)]
+struct Share {
+    units: Quota,
+    overdraft: Quota,
+    first_turn: Arc<Semaphore>,
+}
+
+impl Share {
+    fn new(bytes: usize) -> Self {
         Self {
-            budget_bytes,
-            share,
+            units: Quota::new(Resource::WaitingRoom, bytes / UNIT_BYTES),
             overdraft: Quota::new(Resource::Overdrafts, 1),
             first_turn: Arc::new(Semaphore::new(1)),
         }
@@ -56,9 +82,20 @@ impl WaitingRoom {
         (turn, first.ok().and_then(std::result::Result::ok))
     }
 
+    fn part_of(&self, holder: Holder) -> usize {
+        Resource::WaitingRoom.part_of(self.units.size(), holder)
+    }
+
     /// Whether a request of `bytes` can do without an overdraft.
     fn fits(&self, holder: Holder, bytes: usize) -> bool {
-        bytes / UNIT_BYTES <= Resource::WaitingRoom.part_of(self.share.size(), holder)
+        bytes / UNIT_BYTES <= self.part_of(holder)
+    }
+
+    /// Waits until a holder has half of its part left. Without that room, its new uploads would keep the older ones from finishing.
+    async fn admit(&self, holder: Holder) {
+        while self.units.held_by(holder) > self.part_of(holder) / 2 {
+            sleep(RETRY_PAUSE).await;
+        }
     }
 }
 
@@ -111,13 +148,61 @@ pub struct Seat {
     covered_bytes: usize,
     share: Vec<Claim>,
     overdraft: Option<Overdraft>,
+    /// How much longer the sender may take before the upload counts as slow.
+    quick_for: Duration,
+    /// Whether the request grows in the slow share.
+    is_slow: bool,
 }
 
 impl Seat {
     /// A request that holds nothing yet.
     #[must_use]
     pub fn new(ingest: Ingest, holder: Holder, patience: Patience) -> Self {
-        Self { patience, ingest, holder, permit: None, covered_bytes: 0, share: Vec::new(), overdraft: None }
+        Self {
+            patience,
+            ingest,
+            holder,
+            permit: None,
+            covered_bytes: 0,
+            share: Vec::new(),
+            overdraft: None,
+            quick_for: SLOW_AFTER,
+            is_slow: false,
+        }
+    }
+
+    /// Waits for the sender's next bytes. If they take long, what the request holds moves to the slow share meanwhile.
+    ///
+    /// # Errors
+    /// [`Code::Overloaded`] when that share has no room in time.
+    pub async fn await_sender<T>(&mut self, arrival: impl Future<Output = T>) -> Result<T> {
+        if self.is_slow || self.covered_bytes < UNIT_BYTES {
+            return Ok(arrival.await);
+        }
+        let (mut arrival, began) = (pin!(arrival), Instant::now());
+        if let Ok(arrived) = timeout(self.quick_for, &mut arrival).await {
+            self.quick_for = self.quick_for.saturating_sub(began.elapsed());
+            return Ok(arrived);
+        }
+        // The quick share is given back once the slow one has the bytes.
+        let quick = (std::mem::take(&mut self.share), self.overdraft.take());
+        self.is_slow = true;
+        // Boxed, so that the futures of all requests stay small.
+        Box::pin(self.grow_share(0, self.covered_bytes)).await?;
+        drop(quick);
+        Ok(arrival.await)
+    }
+
+    /// The sender has sent all. What the body expands to waits for no slow upload.
+    pub const fn end_upload(&mut self) {
+        self.is_slow = false;
+    }
+
+    /// Whether the request could grow to `bytes` now. Nothing is held for it.
+    #[must_use]
+    pub fn could_cover(&self, bytes: usize) -> bool {
+        let Share { units, .. } = self.ingest.waiting_room().share(self.is_slow);
+        units.used() + bytes.saturating_sub(self.covered_bytes) / UNIT_BYTES <= units.size()
     }
 
     /// Goes on with the permit that the request was read under. With two, a large request would stand in its own way.
@@ -136,9 +221,14 @@ impl Seat {
     /// # Errors
     /// As [`Ingest::permit`], after the wait.
     pub async fn cover(&mut self, bytes: usize) -> Result<()> {
-        if bytes > self.covered_bytes {
-            self.permit = Some(self.take_permit(bytes).await?);
+        if self.try_cover(bytes) {
+            return Ok(());
         }
+        if !self.is_hopeless(bytes) {
+            self.grow_share(self.covered_bytes, bytes).await?;
+        }
+        self.permit = Some(self.grow_permit(bytes).await?);
+        self.covered_bytes = bytes;
         Ok(())
     }
 
@@ -149,8 +239,8 @@ impl Seat {
         }
         let (more, mut units) = (bytes / UNIT_BYTES - self.covered_bytes / UNIT_BYTES, None);
         if more > 0 && self.overdraft.is_none() {
-            let room = self.ingest.waiting_room();
-            units = room.share.try_take(self.holder, more).filter(|_| room.fits(self.holder, bytes));
+            let share = self.ingest.waiting_room().share(self.is_slow);
+            units = share.units.try_take(self.holder, more).filter(|_| share.fits(self.holder, bytes));
             if units.is_none() {
                 return false;
             }
@@ -163,35 +253,52 @@ impl Seat {
         true
     }
 
-    /// Waits for the permit to submit a draft of `bytes` with.
+    /// Waits for the permit to submit a draft of `bytes` with. The request is complete, and needs no more of a share.
     ///
     /// # Errors
     /// As [`Seat::cover`].
     pub async fn take_permit(&mut self, bytes: usize) -> Result<Permit> {
-        // A request that never fits is refused at once, and a node that stops does not keep senders from the others.
-        if bytes > self.bytes_max() || self.ingest.is_closed() {
-            return self.ingest.permit_of(self.holder, bytes);
+        let permit = self.grow_permit(bytes).await?;
+        // In a pipeline that is nearly full, it keeps further events out: writes of keys do not wait for room.
+        if (!self.share.is_empty() || self.overdraft.is_some()) && self.ingest.has_room_to_spare() {
+            (self.share, self.overdraft) = (Vec::new(), None);
         }
-        self.grow_share(bytes).await?;
-        self.covered_bytes = self.covered_bytes.max(bytes);
-        let permit = match self.permit.take() {
-            Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
-            None => self.patience.retry(|| self.ingest.permit_of(self.holder, bytes)).await,
-        };
-        Ok(permit?.waiting_at_most(self.patience.0))
+        Ok(permit.waiting_at_most(self.patience.0))
     }
 
-    async fn grow_share(&mut self, bytes: usize) -> Result<()> {
-        let more = (bytes / UNIT_BYTES).saturating_sub(self.covered_bytes / UNIT_BYTES);
+    /// A request that never fits is refused at once, and a node that stops does not keep senders from the others.
+    fn is_hopeless(&self, bytes: usize) -> bool {
+        bytes > self.bytes_max() || self.ingest.is_closed()
+    }
+
+    async fn grow_permit(&mut self, bytes: usize) -> Result<Permit> {
+        if self.is_hopeless(bytes) {
+            return self.ingest.permit_of(self.holder, bytes);
+        }
+        match self.permit.take() {
+            Some(mut permit) => self.patience.retry(|| permit.cover(bytes)).await.map(|()| permit),
+            None => self.patience.retry(|| self.ingest.permit_of(self.holder, bytes)).await,
+        }
+    }
+
+    async fn grow_share(&mut self, held_bytes: usize, bytes: usize) -> Result<()> {
+        let more = (bytes / UNIT_BYTES).saturating_sub(held_bytes / UNIT_BYTES);
         if more == 0 || self.overdraft.is_some() {
             return Ok(());
         }
-        let (room, holder) = (self.ingest.waiting_room(), self.holder);
+        let (share, holder) = (self.ingest.waiting_room().share(self.is_slow), self.holder);
+        let is_new_and_slow = self.is_slow && held_bytes == 0;
+        let units = async {
+            if is_new_and_slow {
+                share.admit(holder).await;
+            }
+            share.units.take(holder, more).await
+        };
         let granted = async {
             tokio::select! {
                 biased;
-                units = room.share.take(holder, more), if room.fits(holder, bytes) => self.share.push(units),
-                turn = room.take_overdraft(holder) => self.overdraft = Some(turn),
+                units = units, if share.fits(holder, bytes) => self.share.push(units),
+                turn = share.take_overdraft(holder) => (self.share, self.overdraft) = (Vec::new(), Some(turn)),
             }
         };
         let began = Instant::now();
@@ -210,7 +317,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn another_keys_overdraft_waits_a_while_for_the_first() {
-        let (room, began) = (WaitingRoom::new(1 << 20), Instant::now());
+        let (room, began) = (Share::new(1 << 20), Instant::now());
         let _first = room.take_overdraft(Holder::named("a")).await;
         assert_eq!(began.elapsed(), Duration::ZERO);
         let _second = room.take_overdraft(Holder::named("b")).await;

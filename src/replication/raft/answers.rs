@@ -27,6 +27,7 @@ use super::{
     room::{Room, check_log},
     rpc::{Appended, HINT_LEVEL, Reply, Request},
     state_machine::{Replica, StateMachine},
+    successor::Succession,
     tie_break::TieBreak,
 };
 
@@ -47,6 +48,7 @@ pub struct Gates {
     pub leases: Leases,
     pub ties: Arc<TieBreak>,
     pub stall: watch::Receiver<Option<Stall>>,
+    pub succession: Arc<Succession>,
 }
 
 /// Leases that this member has granted and openraft does not know of: until they are over it votes for nobody, since its
@@ -90,7 +92,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
     Arc::new(move |from, request| {
         let deps = deps.clone();
         Box::pin(async move {
-            let Deps { raft, reads, behind, gates: Gates { leases, ties, stall }, .. } = &*deps;
+            let Deps { raft, reads, behind, gates: Gates { leases, ties, stall, succession }, .. } = &*deps;
             // Requests would pile up in memory for as long as the disk hangs. The leader's window bounds the appends that wait.
             if lane == Lane::Urgent {
                 check_log(stall)?;
@@ -116,6 +118,7 @@ fn handler(deps: Arc<Deps>, lane: Lane) -> PeerHandler {
                 Request::Vote(ask) => Reply::Vote(raft.vote(ask).await.map_err(|e| failed(&e))?),
                 Request::PreVote(ask) => Reply::Vote(raft.pre_vote(ask).await.map_err(|e| failed(&e))?),
                 Request::Append(append) => {
+                    succession.note_leader(from, append.vote.leader_id.term);
                     // What says nothing new on the lane of entries is about those before it, which may still wait.
                     if lane == Lane::Append {
                         deps.room.wait_for(&append, raft, &*deps.replica, stall).await?;

@@ -78,7 +78,7 @@ impl Consensus {
     #[must_use]
     pub fn lag(&self) -> Duration {
         let applied = self.raft.metrics().borrow_watched().last_applied;
-        self.lag_at(applied.map_or(0, |id| id.index + 1))
+        self.lag_at(applied.map_or(0, |id| id.index + 1)).max(self.unrecorded_for())
     }
 
     /// Whether this member is near enough to the log's end for linearizable reads.

@@ -14,7 +14,6 @@ use std::{
 };
 
 use base::{planted::is_planted, threads::budget, trace::Timeline};
-use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     EntryPayload, LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
@@ -28,7 +27,7 @@ use super::{
     types::{plain_bytes, stored_bytes},
 };
 
-/// Plain bytes of entries handed out at once: what one append message carries and what apply reads ahead.
+/// Plain bytes of entries handed out at once: what one append message carries.
 const READ_BYTES_MAX: usize = 4 << 20;
 
 /// Stored bytes that are read at once: only an entry itself says how large it is unpacked.
@@ -153,30 +152,6 @@ impl RaftLogReader<TypeConfig> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.entries(start, end, READ_BYTES_MAX)
-    }
-
-    /// Reads ahead by bytes, not by the whole range: a follower that is far behind applies gigabytes.
-    async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
-    where
-        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
-    {
-        let (start, end) = bounds(&range);
-        let log = self.clone();
-        stream::unfold((log, start), move |(log, next)| async move {
-            if next >= end {
-                return None;
-            }
-            let chunk = log.entries(next, end, READ_BYTES_MAX);
-            // An empty chunk ends the stream: openraft checks that it got everything it asked for.
-            let last = chunk.as_ref().ok().and_then(|entries| entries.last());
-            let next = last.map_or(end, |entry| entry.log_id.index + 1);
-            let items: Vec<io::Result<Entry>> = match chunk {
-                Ok(entries) => entries.into_iter().map(Ok).collect(),
-                Err(error) => vec![Err(error)],
-            };
-            Some((stream::iter(items), (log, next)))
-        })
-        .flatten()
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {

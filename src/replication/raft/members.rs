@@ -60,6 +60,9 @@ pub fn members_in(boundary: &Boundary) -> Result<BTreeMap<NodeId, Member>> {
 /// Entries that an heir may lack: nothing new is proposed meanwhile, so it has them soon.
 pub const HEIR_BEHIND_MAX: u64 = 64;
 
+/// How long a transfer waits for the entries in flight.
+const DRAIN_MAX: Duration = Duration::from_secs(1);
+
 /// Between two looks whether leadership has passed.
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -139,23 +142,27 @@ impl Consensus {
     /// not taken leadership within `patience`; then this one may still lead, or yet another.
     pub async fn transfer_leadership(&self, to: NodeId, patience: Duration) -> Result<()> {
         let refused = |why: String| Error::new(Code::NoQuorum, why).retry_after(Duration::from_millis(500));
-        if self.raft.is_leader() && !self.answers(to).await {
-            let why = format!("member {to} does not answer, so it cannot lead: leadership stays where it is");
+        if self.is_leader() && !self.answers(to).await {
+            let why = format!(
+                "member {to} does not answer, so it cannot lead: it is down, cut off or waiting for its disk; leadership stays where it is"
+            );
             return Err(Error::new(Code::Conflict, why));
         }
-        if self.raft.is_leader() && !self.is_near_the_end(to).await {
+        if self.is_leader() && !self.is_near_the_end(to).await {
             let why = format!("{}, so it cannot lead: leadership stays where it is", self.describe_lag(to));
             return Err(Error::new(Code::Conflict, why));
         }
+        let _transfer = self.succession.begin_transfer();
+        self.finish_entries(DRAIN_MAX.min(patience / 2)).await;
         let (give_up, term) = (Instant::now() + patience, self.positions().term);
-        while self.raft.is_leader() {
+        while self.is_leader() {
             let stopped = |_| refused("consensus has stopped".into());
             self.raft.trigger().transfer_leader(to).await.map_err(stopped)?;
             let next_try = Instant::now() + patience / 4;
-            while self.raft.is_leader() && Instant::now() < next_try {
+            while self.is_leader() && Instant::now() < next_try {
                 sleep(PAUSE).await;
             }
-            if self.raft.is_leader() && Instant::now() >= give_up {
+            if self.is_leader() && Instant::now() >= give_up {
                 return Err(refused(format!("member {to} did not take leadership over")));
             }
         }
@@ -179,10 +186,24 @@ impl Consensus {
         }
     }
 
+    /// Waits until the entries in flight are answered. On a slow disk, openraft would answer them only after it has recorded the
+    /// next term.
+    async fn finish_entries(&self, patience: Duration) {
+        let give_up = Instant::now() + patience;
+        while self.is_leader() && self.stall().is_none() && Instant::now() < give_up {
+            // The metrics lack what was proposed a moment ago.
+            sleep(PAUSE).await;
+            let positions = self.positions();
+            if positions.applied >= positions.proposed {
+                return;
+            }
+        }
+    }
+
     /// Leaves leadership, if it is this member's, to the voter that has most of the log, and to one whose clock is right
     /// rather than to another that has about all of it, too; returns at once where nobody else votes.
     pub async fn hand_over(&self, patience: Duration) {
-        if !self.raft.is_leader() {
+        if !self.is_leader() {
             return;
         }
         let positions = self.positions();

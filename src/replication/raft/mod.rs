@@ -44,6 +44,7 @@ mod sabotage;
 mod stall;
 pub mod state_machine;
 mod status;
+mod successor;
 mod tie_break;
 mod types;
 mod unheard;
@@ -113,6 +114,7 @@ use self::{
     responder::OnAnswer,
     state_machine::StateMachine,
     status::{member, term_and_voters},
+    successor::Succession,
     tie_break::TieBreak,
     types::{Entry, LogId, Payload, Vote},
     unheard::Unheard,
@@ -153,6 +155,8 @@ pub struct Consensus {
     leader_changes: Arc<AtomicU64>,
     last_outage: Arc<Mutex<Option<Instant>>>,
     stall: watch::Sender<Option<Stall>>,
+    is_replication_stalled: Arc<AtomicBool>,
+    succession: Arc<Succession>,
     retired: watch::Sender<Option<LogIndex>>,
     network: Arc<dyn Network>,
     tasks: Tasks,
@@ -246,7 +250,8 @@ impl Consensus {
         let reads = ReadIndex::new(raft.clone(), env, acks.clone(), patience, sabotage);
         let lease_end = waits_for_lease.then(|| Instant::now() + longest_lease);
         let leases = Leases { longest: longest_lease, end: Mutex::new(lease_end) };
-        let gates = Gates { leases, ties, stall: stall.subscribe() };
+        let succession = Arc::<Succession>::default();
+        let gates = Gates { leases, ties, stall: stall.subscribe(), succession: succession.clone() };
         answers::serve(env.network.clone(), &raft, &reads, behind, replica, acks.clone(), gates);
         let role_changes = roles::watch(&raft, &env.tasks);
         env.tasks.let_run("heartbeat", send_heartbeats(raft.clone(), role_changes.clone(), heartbeat_every));
@@ -283,6 +288,8 @@ impl Consensus {
             leader_changes: Arc::default(),
             last_outage: Arc::default(),
             stall,
+            is_replication_stalled: Arc::default(),
+            succession,
             retired,
             network: env.network.clone(),
             tasks: env.tasks.clone(),

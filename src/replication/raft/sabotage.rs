@@ -27,6 +27,10 @@ pub struct Sabotage {
     pub queue_for_ever: Planted,
     /// A member is ready however far it is behind.
     pub ready_while_behind: Planted,
+    /// A leader whose disk does not keep up leads on.
+    pub lead_while_slow: Planted,
+    /// A member that got leadership from a slow leader hands it on as soon as it is slow itself.
+    pub pass_lead_on_at_once: Planted,
     /// Entries of a leader count before they are on disk.
     pub skip_append_sync: Planted,
     /// A start applies the last entry that it replays twice.

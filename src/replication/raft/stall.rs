@@ -1,6 +1,6 @@
-//! Whether this member's storage stands still. `node::stalls` finds that out; consensus and the pipeline act on it.
+//! Whether this member's storage, or its replication, stands still. `node::stalls` finds that out; consensus and the pipeline act on it.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use proof::error::{Code, Error};
 
@@ -32,6 +32,17 @@ impl Consensus {
     /// Sets what stands still; true if that is a change.
     pub fn set_stall(&self, stall: Option<Stall>) -> bool {
         self.stall.send_if_modified(|known| std::mem::replace(known, stall) != *known)
+    }
+
+    /// Whether this member leads, is answered by a quorum, and still gets no entry committed.
+    #[must_use]
+    pub fn is_replication_stalled(&self) -> bool {
+        self.is_replication_stalled.load(Relaxed)
+    }
+
+    /// Sets that; true if it is a change.
+    pub fn set_replication_stalled(&self, is_stalled: bool) -> bool {
+        self.is_replication_stalled.swap(is_stalled, Relaxed) != is_stalled
     }
 
     /// Waits until something stands still.

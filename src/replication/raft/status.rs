@@ -43,7 +43,9 @@ impl Consensus {
     #[must_use]
     pub fn positions(&self) -> Positions {
         // A stalled leader cannot record that it has a successor.
-        let has_resigned = self.stall.borrow().is_some() && self.is_leader() && !self.can_commit();
+        let successor = self.successor();
+        let has_resigned =
+            successor.is_some() || self.stall.borrow().is_some() && self.is_leader() && !self.can_commit();
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = &metrics.membership_config;
@@ -57,8 +59,8 @@ impl Consensus {
                 ServerState::Learner => "learner",
                 ServerState::Shutdown => "shutdown",
             },
-            leader_id: metrics.current_leader.filter(|_| !has_resigned),
-            term: metrics.current_term,
+            leader_id: successor.map(|it| it.id).or(metrics.current_leader.filter(|_| !has_resigned)),
+            term: successor.map_or(metrics.current_term, |it| it.term),
             proposed: metrics.last_log_index.map_or(0, |index| index + 1),
             committed: one_past(&metrics.local_committed),
             applied: one_past(&metrics.last_applied),
@@ -69,6 +71,7 @@ impl Consensus {
                 .replication
                 .iter()
                 .flatten()
+                .filter(|_| successor.is_none())
                 .map(|(id, matching)| (*id, matching.as_ref().map_or(0, |id| id.index + 1)))
                 .collect(),
         }
@@ -83,7 +86,21 @@ impl Consensus {
     /// Whether it leads, by what this member knows.
     #[must_use]
     pub fn is_leader(&self) -> bool {
-        self.raft.is_leader()
+        self.raft.is_leader() && self.successor().is_none()
+    }
+
+    /// Whether another member leads, by what this one knows.
+    #[must_use]
+    pub fn is_led_by_another(&self) -> bool {
+        self.leader_id().is_some_and(|leader| leader != self.me)
+    }
+
+    fn leader_id(&self) -> Option<NodeId> {
+        let recorded = self.raft.server_metrics().borrow_watched().current_leader;
+        match recorded {
+            Some(leader) if leader == self.me => self.successor().map(|successor| successor.id).or(recorded),
+            _ => recorded,
+        }
     }
 
     /// Whether the cluster has a member besides this one.
@@ -96,8 +113,9 @@ impl Consensus {
     /// lead until it hears of another; what it proposes then is of unknown outcome for as long.
     #[must_use]
     pub fn can_commit(&self) -> bool {
-        if !self.raft.is_leader() || self.sole_voter.load(Ordering::Acquire) {
-            return self.raft.is_leader();
+        let leads = self.is_leader();
+        if !leads || self.sole_voter.load(Ordering::Acquire) {
+            return leads;
         }
         let answered = self.raft.metrics().borrow_watched().last_quorum_acked;
         answered.is_none_or(|answered| answered.elapsed() < self.silence_max)
@@ -107,10 +125,13 @@ impl Consensus {
     /// than members wait before they stand for election.
     #[must_use]
     pub fn is_led(&self) -> bool {
-        match self.raft.server_metrics().borrow_watched().current_leader {
+        match self.leader_id() {
             None => false,
             Some(leader) if leader == self.me => self.can_commit(),
-            Some(_) => self.acks.leader_within(self.silence_max),
+            Some(_) => {
+                self.acks.leader_within(self.silence_max)
+                    || self.successor().is_some_and(|successor| successor.last.elapsed() < self.silence_max)
+            }
         }
     }
 
@@ -136,16 +157,15 @@ impl Consensus {
     /// Who leads, by what this member knows, and where that member is reached.
     #[must_use]
     pub fn leader(&self) -> Option<(NodeId, Member)> {
-        let leader = self.raft.server_metrics().borrow_watched().current_leader?;
+        let leader = self.leader_id()?;
         Some((leader, member(&self.raft, leader)?))
     }
 
     /// Waits until another member than `old` leads, by what this one knows.
     pub async fn led_by_other_than(&self, old: NodeId) {
-        let (metrics, mut changes) = (self.raft.server_metrics(), self.role_changes.clone());
+        let mut changes = self.role_changes.clone();
         loop {
-            let leader = metrics.borrow_watched().current_leader;
-            if leader.is_some_and(|leader| leader != old) {
+            if self.leader_id().is_some_and(|leader| leader != old) {
                 return;
             }
             if changes.changed().await.is_err() {

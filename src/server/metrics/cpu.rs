@@ -9,7 +9,7 @@ const PREFIX: &str = "scribe_cpu_";
 
 /// Name, help and value of each metric that this system has.
 pub(super) fn metrics() -> impl Iterator<Item = (&'static str, &'static str, f64)> {
-    let cores = std::thread::available_parallelism().ok().map(|cores| cores.get() as f64);
+    let cores = Some(base::threads::host_processors() as f64);
     let idle = std::fs::read_to_string("/proc/stat").ok().and_then(|stat| idle_seconds(&stat));
     let busy = Handle::try_current().ok().and_then(|runtime| {
         let metrics = runtime.metrics();

@@ -9,10 +9,11 @@ use parking_lot::Mutex;
 
 use super::Stat;
 
-const COUNTERS: [(&str, &str); 3] = [
+const COUNTERS: [(&str, &str); 4] = [
     ("appended_total", "Events that were sent to this node and stored."),
     ("appended_bytes_total", "Size of the events that were sent to this node and stored, in bytes."),
     ("not_json_total", "Stored events that are not valid JSON."),
+    ("replayed_total", "Events that were not stored again, because their request was recognised as a retry."),
 ];
 
 /// What one request has brought.
@@ -36,7 +37,8 @@ pub struct EventTotals {
 impl Default for EventTotals {
     /// Every series exists from the start, so that a rate sees the first request.
     fn default() -> Self {
-        let stored = ["http", "otlp", "elasticsearch", "splunk", "loki", "grpc"].map(|name| (name, [0; 3]));
+        let stored = ["http", "otlp", "elasticsearch", "splunk", "loki", "grpc"]
+            .map(|name| (name, [0; COUNTERS.len()]));
         Self { stored: Mutex::new(stored.into()), refused_requests: AtomicU64::new(0) }
     }
 }
@@ -44,9 +46,16 @@ impl Default for EventTotals {
 impl EventTotals {
     /// Counts a request that was stored.
     pub fn add(&self, protocol: &'static str, EventCounts { events, bytes, not_json }: EventCounts) {
-        for (total, more) in
-            self.stored.lock().entry(protocol).or_default().iter_mut().zip([events, bytes, not_json])
-        {
+        self.count(protocol, [events, bytes, not_json, 0]);
+    }
+
+    /// Counts the events of a retry.
+    pub fn add_replayed(&self, protocol: &'static str, events: u64) {
+        self.count(protocol, [0, 0, 0, events]);
+    }
+
+    fn count(&self, protocol: &'static str, counts: [u64; COUNTERS.len()]) {
+        for (total, more) in self.stored.lock().entry(protocol).or_default().iter_mut().zip(counts) {
             *total += more;
         }
     }

@@ -20,6 +20,7 @@ use base::{
     logging::{LogFilter, LogWriter},
     memory::{Budget, Limit},
     runtime::standby,
+    threads::{fit_processors_into, processors},
     tls::NodeTls,
 };
 use proof::error::{Error, Result};
@@ -42,6 +43,7 @@ pub fn run(
     log_filter: LogFilter,
 ) -> Result<()> {
     let config = &settings.config;
+    fit_processors_into(settings.extra.memory_limit);
     let (runtime, _watchdog) =
         standby::start(worker_threads(config), Limit(settings.extra.memory_limit).is_small(), &env.tasks)
             .map_err(|e| Error::io("starting the async runtime", &e))?;
@@ -56,7 +58,7 @@ pub fn run(
 /// answers a lone client a fifth faster than two, and loses nothing under load).
 fn worker_threads(config: &Config) -> usize {
     match config.node.worker_threads {
-        0 => std::thread::available_parallelism().map_or(1, |cores| cores.get() / 2).max(1),
+        0 => (processors() / 2).max(1),
         threads => threads,
     }
 }

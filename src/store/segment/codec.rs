@@ -16,7 +16,7 @@ use memchr::memmem;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 use zstd::{
     bulk::Compressor,
-    zstd_safe::{CParameter, DCtx, find_frame_compressed_size},
+    zstd_safe::{CParameter, DCtx, ResetDirective, find_frame_compressed_size},
 };
 
 use super::{contents::Kind, events::EVENT_BLOCK_BYTES};
@@ -187,21 +187,26 @@ impl Packing {
 /// Whether hardly anything in the block repeats, which is all that the fast level can use. A few searches tell that in a
 /// tenth of the time that compressing takes.
 pub(super) fn is_noise(block: &[u8]) -> bool {
-    const PROBES: usize = 16;
     const PROBE_BYTES: usize = 6;
     const REPEATS_MIN: usize = 3;
     const WINDOW_BYTES: usize = 16 << 10;
-    let half = block.len() / 2;
-    // Steps of the golden ratio, so that no size of records puts every probe into the same field.
-    let places = (1..=PROBES as u64).map(|n| half + ((n * 40_503 % 65_536 * half as u64) >> 16) as usize);
     let repeats = |at: &usize| {
         let before = &block[at.saturating_sub(WINDOW_BYTES)..*at];
         block.get(*at..at + PROBE_BYTES).is_some_and(|probe| memmem::find(before, probe).is_some())
     };
-    block.len() >= 1 << 10 && places.filter(repeats).nth(REPEATS_MIN - 1).is_none()
+    block.len() >= 1 << 10 && probe_places(block.len()).filter(repeats).nth(REPEATS_MIN - 1).is_none()
+}
+
+/// Steps of the golden ratio through the second half, so that no size of records puts every probe into the same field.
+pub(super) fn probe_places(bytes: usize) -> impl Iterator<Item = usize> {
+    const PROBES: u64 = 16;
+    let half = bytes / 2;
+    (1..=PROBES).map(move |n| half + ((n * 40_503 % 65_536 * half as u64) >> 16) as usize)
 }
 
 pub(super) fn configure(compressor: &mut Compressor<'_>, level: i32, hash_log: u32) -> std::io::Result<()> {
+    // After an error the context is in mid-frame, and would refuse these parameters for ever. This reset cannot fail.
+    let _ = compressor.context_mut().reset(ResetDirective::SessionOnly);
     compressor.set_compression_level(level)?;
     // Zero is the level's default.
     compressor.set_parameter(CParameter::HashLog(hash_log))?;

@@ -327,7 +327,7 @@ impl Draft {
         Some(IdempotencyGroup {
             first_op,
             op_count: u32::try_from(self.ops.len()).unwrap_or(u32::MAX),
-            key_hash: first_16(blake3::hash(key.as_bytes())),
+            key_hash: key_hash(key),
             content_hash: first_16(self.content_hash()),
         })
     }
@@ -340,6 +340,11 @@ fn request_too_large() -> Error {
 /// The most key and value bytes of one entry: what the archive's 32-bit relative offsets can span,
 /// with room for the tables.
 const REQUEST_BYTES_MAX: usize = 1 << 30;
+
+/// See [`IdempotencyGroup::key_hash`].
+pub(super) fn key_hash(idempotency_key: &str) -> [u8; 16] {
+    first_16(blake3::hash(idempotency_key.as_bytes()))
+}
 
 fn first_16(hash: blake3::Hash) -> [u8; 16] {
     let mut out = [0; 16];

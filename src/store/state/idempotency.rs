@@ -71,14 +71,27 @@ impl Table {
 
     /// Whether a request was seen.
     pub fn look_up(&self, group: &IdempotencyGroup, owner: Option<Owner>, settings: &Settings) -> Lookup {
-        let free =
-            usize::try_from(settings.idempotency_keys_max).unwrap_or(usize::MAX).saturating_sub(self.len());
         match self.answers.get(&group.key_hash) {
             Some(seen) if seen.content_hash == group.content_hash => Lookup::Seen(seen.answer),
             Some(_) => Lookup::Mismatch,
-            None if !self.shares.admits(owner, free) => Lookup::Full,
+            None if !self.shares.admits(owner, self.free(settings)) => Lookup::Full,
             None => Lookup::New,
         }
+    }
+
+    fn free(&self, settings: &Settings) -> usize {
+        usize::try_from(settings.idempotency_keys_max).unwrap_or(usize::MAX).saturating_sub(self.len())
+    }
+
+    /// Whether a key is known, or both the table and the owner's share of it are less than half used.
+    pub fn admits_optional(&self, key: &KeyHash, owner: Option<Owner>, settings: &Settings) -> bool {
+        let free = self.free(settings);
+        self.answers.contains_key(key) || self.len() < free && self.shares.admits(owner, free / 2)
+    }
+
+    /// Whether [`Table::admits_optional`] holds for every key and owner.
+    pub fn has_few(&self, settings: &Settings) -> bool {
+        self.len() < self.free(settings) / 2
     }
 
     /// Keeps the answer to a request that [`Table::look_up`] called new, and adds it to `stored`.
@@ -246,6 +259,25 @@ mod tests {
                 &mut Vec::new(),
             );
             assert_eq!(table.look_up(&group(9), owner, &settings), Lookup::Full);
+        }
+    }
+
+    /// From 3,334 requests a second, default keys filled the table, and a write with its own key got 503.
+    #[test]
+    fn optional_keys_leave_room_for_their_owners_other_keys() {
+        let settings = Settings { idempotency_keys_max: 120, ..Settings::BUILT_IN };
+        let group =
+            |n: u8| IdempotencyGroup { first_op: 0, op_count: 1, key_hash: [n; 16], content_hash: [n; 16] };
+        let answer = Answer::Written { first_seq: Seq(1), count: 1 };
+        for (owner, optional, all) in [(None, 60, 120), (Some(Owner::named("app")), 40, 60)] {
+            let mut table = Table::default();
+            for n in 0..all {
+                assert_eq!(table.admits_optional(&[n; 16], owner, &settings), n < optional, "{n}");
+                assert!(!table.has_few(&settings) || n < optional);
+                assert_eq!(table.look_up(&group(n), owner, &settings), Lookup::New);
+                table.remember(&group(n), owner, answer, 0, &mut Vec::new());
+            }
+            assert!(table.admits_optional(&[0; 16], owner, &settings), "a retry is still recognised");
         }
     }
 }

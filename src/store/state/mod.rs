@@ -59,7 +59,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicU32, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
 };
 
@@ -119,6 +119,8 @@ pub struct State {
     last_time_ms: AtomicU64,
     /// A copy of the setting, so that requests need not wait for apply to ask.
     feature_level: AtomicU32,
+    /// Whether the idempotency table had room for anybody's optional key at the last batch, for the same reason.
+    has_few_answers: AtomicBool,
     /// About the memory of all memtables.
     unsealed_bytes: AtomicU64,
     options: StateOptions,
@@ -190,6 +192,7 @@ impl State {
             view: ArcSwap::from_pointee(View { open, closed: Arc::new([]), recent: Arc::new([]) }),
             last_time_ms: AtomicU64::new(writer.last_time_ms),
             feature_level: AtomicU32::new(writer.settings.map_or(0, |settings| settings.feature_level)),
+            has_few_answers: AtomicBool::new(false),
             writer: Mutex::new(writer),
             applied: AtomicU64::new(first_seq.0),
             arrivals: Arrivals::default(),
@@ -373,6 +376,7 @@ impl State {
         *last_time_ms = batch.timestamp_ms().max(*last_time_ms);
         let now = *last_time_ms;
         idempotency.expire(now, &settings);
+        self.has_few_answers.store(idempotency.has_few(&settings), Ordering::Relaxed);
 
         let view = self.view.load();
         let into = view.open.append();
@@ -593,6 +597,19 @@ impl State {
             && self.settings().is_none_or(|settings| bytes > settings.segment_bytes.saturating_mul(SEGMENTS_MIN))
             // Only more writes end the open segment: waiting for it would never end.
             && self.oldest_closed().is_some()
+    }
+
+    /// Whether a request may be proposed with an idempotency key that it could do without. Such keys leave half of the table,
+    /// and of their owner's share, to those that clients ask for. Apply knows no difference between the two.
+    pub fn admits_optional_key(
+        &self,
+        key_and_owner: impl FnOnce() -> (String, Option<shares::Owner>),
+    ) -> bool {
+        self.has_few_answers.load(Ordering::Relaxed) || {
+            let ((key, owner), writer) = (key_and_owner(), self.writer.lock());
+            let settings = writer.settings.unwrap_or(Settings::BUILT_IN);
+            writer.idempotency.admits_optional(&batch::key_hash(&key), owner, &settings)
+        }
     }
 
     /// Sizes, gathered without stopping anyone for long.

@@ -206,7 +206,9 @@ async fn run_task(
         let written = shared.counters.bytes_written.load(Relaxed);
         if let Some(rate) = NonZeroU64::new(bytes_per_sec.load(Relaxed)) {
             let due = written + shared.log.lock().queued_bytes.min(group_bytes_max as u64);
-            tokio::time::sleep(Duration::from_micros(due.saturating_sub(paid) * 1_000_000 / rate)).await;
+            let time = Duration::from_micros(due.saturating_sub(paid) * 1_000_000 / rate);
+            tokio::time::sleep(time).await;
+            in_place.lock().writer.simulated_time += time;
             paid = paid.max(due);
         } else {
             paid = written;

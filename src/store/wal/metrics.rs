@@ -94,6 +94,8 @@ pub(super) struct Counters {
     pub(super) disk_bytes: AtomicU64,
     /// What the log can take without a new file: the rest of the current one, and the spares.
     pub(super) ready_bytes: AtomicU64,
+    /// See [`Wal::sync_latency`](super::Wal::sync_latency).
+    pub(super) sync_latency_us: AtomicU64,
 }
 
 #[cfg(test)]

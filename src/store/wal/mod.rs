@@ -44,10 +44,7 @@ use bytes::Bytes;
 use crossbeam_channel::Sender;
 use parking_lot::Mutex;
 use proof::{error::Result, types::LogIndex};
-use tokio::{
-    sync::{Notify, watch},
-    time::Instant,
-};
+use tokio::sync::{Notify, watch};
 
 mod change;
 mod driver;
@@ -365,6 +362,19 @@ impl Wal {
         (is_busy && !shared.is_full()).then(|| shared.counters.groups.load(Relaxed))
     }
 
+    /// How long the oldest change has waited to become durable.
+    #[must_use]
+    pub fn oldest_wait(&self) -> Duration {
+        self.inner.shared.log.lock().oldest_wait()
+    }
+
+    /// The shortest of the last 16 syncs; zero until there were so many.
+    #[must_use]
+    #[inline]
+    pub fn sync_latency(&self) -> Duration {
+        Duration::from_micros(self.inner.shared.counters.sync_latency_us.load(Relaxed))
+    }
+
     /// The file system under it, where that can be asked.
     #[must_use]
     pub fn disk(&self) -> Option<Disk> {
@@ -395,7 +405,7 @@ impl Wal {
         let counters = &inner.shared.counters;
         let sync_us = inner.shared.sync_us.lock().clone();
         let log = inner.shared.log.lock();
-        let oldest = log.queued.front().map_or(Duration::ZERO, Instant::elapsed);
+        let oldest = log.oldest_wait();
         WalMetrics {
             groups: count(&counters.groups),
             syncs: count(&counters.groups),

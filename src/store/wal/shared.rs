@@ -3,6 +3,7 @@
 use std::{
     collections::VecDeque,
     io::{self, ErrorKind},
+    sync::atomic::Ordering::Relaxed,
     time::Duration,
 };
 
@@ -15,6 +16,9 @@ use proof::{
 use tokio::{sync::watch, time::Instant};
 
 use super::{change::Work, index::LogMap, metrics::Counters, read::FileTable};
+
+/// The shortest of so many syncs is the disk's latency. Longer ones have also waited for their bytes.
+const RECENT_SYNCS: usize = 16;
 
 /// What handles, writer and driver share.
 pub(super) struct Shared {
@@ -37,6 +41,8 @@ pub(super) struct Log {
     pub(super) queued: VecDeque<Instant>,
     pub(super) queued_bytes: u64,
     pub(super) closed: bool,
+    /// The times of the last syncs, the newest first.
+    recent_syncs_us: [u64; RECENT_SYNCS],
 }
 
 impl Shared {
@@ -45,7 +51,13 @@ impl Shared {
         // One microsecond to a minute, at two digits: 20 KiB.
         let sync_us = Histogram::new_with_max(60_000_000, 2);
         Ok(Self {
-            log: Mutex::new(Log { map, queued: VecDeque::new(), queued_bytes: 0, closed: false }),
+            log: Mutex::new(Log {
+                map,
+                queued: VecDeque::new(),
+                queued_bytes: 0,
+                closed: false,
+                recent_syncs_us: [0; RECENT_SYNCS],
+            }),
             files,
             counters: Counters::default(),
             sync_us: Mutex::new(sync_us.map_err(|e| Error::new(Code::Internal, e.to_string()))?),
@@ -99,14 +111,24 @@ impl Shared {
     }
 
     pub(super) fn group_written(&self, took: Duration, group: &VecDeque<Work>) {
+        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let mut log = self.log.lock();
         group.iter().for_each(|work| log.unqueue(work));
+        log.recent_syncs_us.rotate_right(1);
+        log.recent_syncs_us[0] = took_us;
+        let shortest = log.recent_syncs_us.iter().copied().min().unwrap_or(0);
         drop(log);
-        self.sync_us.lock().saturating_record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+        self.counters.sync_latency_us.store(shortest, Relaxed);
+        self.sync_us.lock().saturating_record(took_us);
     }
 }
 
 impl Log {
+    /// How long the oldest change has waited to become durable.
+    pub(super) fn oldest_wait(&self) -> Duration {
+        self.queued.front().map_or(Duration::ZERO, Instant::elapsed)
+    }
+
     pub(super) fn note_queued(&mut self, bytes: u64) {
         self.queued.push_back(Instant::now());
         self.queued_bytes += bytes;

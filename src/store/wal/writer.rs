@@ -72,6 +72,8 @@ pub(super) struct Writer {
     /// When the last group was begun, and how long it took to become durable.
     last_began: Instant,
     pub(super) last_took: Duration,
+    /// The time that a simulated disk has taken for the next group.
+    pub(super) simulated_time: Duration,
     stopped: bool,
 }
 
@@ -103,6 +105,7 @@ impl Writer {
             owes_closing: true,
             last_began: Instant::now(),
             last_took: Duration::MAX,
+            simulated_time: Duration::ZERO,
             stopped: false,
         };
         let carried = last.map_or(0, |last| last.header.group_bytes().unwrap_or(0));
@@ -321,7 +324,8 @@ impl Writer {
         self.owes_closing = flags & FLAG_CLOSING == 0;
         self.stopped = self.group.iter().any(|work| matches!(work.change, Change::Close));
         let purges = self.group.iter().any(|work| matches!(work.change, Change::Purge(_) | Change::Rotate));
-        (self.last_began, self.last_took) = (started, started.elapsed());
+        (self.last_began, self.last_took) =
+            (started, started.elapsed() + std::mem::take(&mut self.simulated_time));
         self.shared.group_written(self.last_took, &self.group);
         while let Some(work) = self.group.pop_front() {
             if let Some(done) = work.done {

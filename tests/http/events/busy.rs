@@ -1,6 +1,11 @@
 //! A node that cannot write at once.
 
-use std::{thread, time::Duration};
+use std::{
+    io::{Read, Write},
+    net::TcpStream,
+    thread,
+    time::Duration,
+};
 
 use support::{client::Answer, process::call, trio::Trio, wait::outwait};
 
@@ -28,6 +33,39 @@ fn senders_wait_for_room_and_for_the_rate_limit() {
     thread::scope(|scope| {
         for _ in 0..24 {
             scope.spawn(|| assert_eq!(patiently(send).is(200).json()["count"], 400));
+        }
+    });
+}
+
+/// Each upload held room for 256 times its first chunk, and an idle node refused the next sender.
+#[test]
+fn uploads_that_pause_keep_no_other_sender_out_and_finish() {
+    let (_home, node) =
+        start(&[("LIMITS_MAX_BATCH_REQUEST_BYTES", "4MiB"), ("PIPELINE_INGEST_BYTES_MAX", "32MiB")]);
+    let (addr, line) = (node.spec.http, "x".repeat(999) + "\n");
+    let body = line.repeat(1_000);
+    // Together, what they send at first is more than quick senders may hold while they are read.
+    let (first, rest) = body.split_at(400_000);
+    let begin = |_| {
+        let mut upload = TcpStream::connect(addr).unwrap();
+        let head = format!("POST {STREAM} HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n", body.len());
+        upload.write_all([&head, first].concat().as_bytes()).unwrap();
+        upload
+    };
+    let uploads: Vec<TcpStream> = (0..20).map(begin).collect();
+    let held = || node.get("/api/v1/status").json()["stages"]["ingest"]["bytes"].as_u64().unwrap();
+    support::wait::wait_until("the node has read what was sent", || held() > 20 * 390_000);
+    assert!(held() < 20 * 450_000, "{} bytes are held", held());
+
+    let quick = call(addr, Duration::from_mins(1), "POST", STREAM, &[], line.repeat(2_000).as_bytes());
+    assert_eq!(quick.unwrap().is(200).json()["count"], 2_000);
+    thread::scope(|scope| {
+        for mut upload in uploads {
+            scope.spawn(move || {
+                let mut status = [0; 12];
+                upload.write_all(rest.as_bytes()).and_then(|()| upload.read_exact(&mut status)).unwrap();
+                assert_eq!(&status, b"HTTP/1.1 200");
+            });
         }
     });
 }

@@ -5,6 +5,7 @@ mod busy;
 mod protocols;
 mod quirks;
 mod reads;
+mod retries;
 mod senders;
 mod stored;
 mod wrapped;

@@ -63,13 +63,13 @@ fn bulk_answers_each_action() {
 fn only_events_with_ids_are_deduplicated_unasked() {
     let (_home, node) = start(&[]);
     for _ in 0..2 {
-        node.call("POST", STREAM, &[], br#"{"kind":"EventList","items":[1]}"#).is(200);
+        node.call("POST", STREAM, &[], br#"{"kind":"EventList","items":[{"auditID":"1"}]}"#).is(200);
         node.call("POST", STREAM, &[("ce-id", "a%20b")], b"[2 ]").is(200);
         node.call("POST", &format!("{STREAM}?dedup=body"), &[], b"3").is(200);
         node.call("POST", STREAM, &[("Idempotency-Key", "k")], b"4").is(200);
         node.call("POST", STREAM, &[], b"5").is(200);
     }
-    assert_eq!(values(&node), ["1", r#"{"id":"a b","data":[2 ]}"#, "3", "4", "5", "5"]);
+    assert_eq!(values(&node), [r#"{"auditID":"1"}"#, r#"{"id":"a b","data":[2 ]}"#, "3", "4", "5", "5"]);
 }
 
 #[test]

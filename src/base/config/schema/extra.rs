@@ -38,7 +38,7 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "node.memory_limit",
         memory_limit,
         Kind::Size { min: 0, max: 1 << 50, step: 1 },
-        "The memory that the node may take, which budgets and the defaults of buffers and caches follow; 0 = the limit of its control group, or the machine's memory if that is less. Set it where the node cannot see its limit."
+        "The memory that the node may take, which budgets, the number of threads and the defaults of buffers and caches follow; 0 = the limit of its control group, or the machine's memory if that is less. Set it where the node cannot see its limit."
     ),
     key!(
         Restart,
@@ -80,7 +80,7 @@ pub(super) static EXTRA_KEYS: &[ExtraKey] = &[
         "wal.compression",
         wal_compression,
         Kind::OneOf { names: &["auto", "on", "off"], planned: &[] },
-        "Whether log entries are compressed with zstd, for the disk and the links between members: auto (while the cluster has another member), on (also on a single node, for a slow disk) or off."
+        "Whether log entries are compressed with zstd, for the disk and the links between members: auto (in a cluster, and on a single node with four or more processors), on or off."
     ),
     key!(
         Restart,

@@ -163,12 +163,12 @@ pub static KEYS: &[Key] = &[
         "Proxies in front of this node, whose X-Forwarded-For says which client a request counts for."
     ),
     key!(Restart, network.grpc_port, int(0, 65_535), "A second port for gRPC and HTTP, which client_port serves too; 0 = none."),
-    key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Operations after which an entry closes."),
+    key!(Restart, pipeline.batch_ops_max, int(1, 1_000_000), "Operations after which an entry closes. Unless it is set, it grows up to eight times where syncs are slow."),
     key!(
         Restart,
         pipeline.batch_bytes_max,
         size(KIB, 256 * MIB),
-        "Bytes after which an entry closes; one request may be larger."
+        "Bytes after which an entry closes; one request may be larger. Unless it is set, it grows up to eight times where syncs are slow."
     ),
     key!(
         Restart,

@@ -7,10 +7,9 @@ use std::{
     collections::{BTreeMap, VecDeque},
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, OnceLock},
-    thread::available_parallelism,
 };
 
-use base::threads::{Priority, give_way_to_others};
+use base::threads::{Priority, give_way_to_others, processors};
 use parking_lot::Mutex;
 use proof::error::{Code, Error, Result};
 use rayon_core::{ThreadPool, ThreadPoolBuilder};
@@ -55,7 +54,7 @@ impl Pool {
         if let Some(pool) = slot.get() {
             return Ok(pool);
         }
-        let of_caller = available_parallelism().map_or(0, |cores| cores.get() / 2).max(CALLER_THREADS_MIN);
+        let of_caller = (processors() / 2).max(CALLER_THREADS_MIN);
         let (name, threads, started_max) =
             if is_for_digests { ("digests", 1, 1) } else { ("search", of_caller + 1, of_caller) };
         let threads = ThreadPoolBuilder::new()

@@ -195,3 +195,22 @@ fn the_memory_of_an_event_is_known_before_it_is_built() {
     let event_bytes = from_protobuf(&request).unwrap()[0].0.len();
     assert!((event_bytes..2 * event_bytes).contains(&event_bytes_max(&request.repeat(10))));
 }
+
+#[test]
+fn only_a_records_own_fine_time_is_precise() {
+    for (record, is_precise) in [
+        (r#"{"timeUnixNano":"1767225600123456789"}"#, true),
+        (r#"{"timeUnixNano":"1767225600123000000","observedTimeUnixNano" : 1767225600123456789}"#, true),
+        (r#"{"time_unix_nano":"1767225600123456000"}"#, true),
+        (r#"{"timeUnixNano":1767225600123000100}"#, false),
+        (r#"{"timeUnixNano":176722.5600123e13}"#, false),
+        (
+            r#"{"timeUnixNano":"0","body":{"stringValue":"{\"timeUnixNano\":\"1767225600123456789\"}"}}"#,
+            false,
+        ),
+        (r#"{"attributes":[{"key":"timeUnixNano","value":{"intValue":"1767225600123456789"}}]}"#, false),
+        (r#"{"timeUnixNano":"#, false),
+    ] {
+        assert_eq!(super::has_precise_time(record.as_bytes()), is_precise, "{record}");
+    }
+}

@@ -6,6 +6,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use base::{
@@ -23,13 +24,17 @@ use store::state::{
     forwarded::Mark,
 };
 
-use super::{Proposer, reply::Reply};
+use super::{Offer, Proposer, reply::Reply};
 use crate::pipeline::{
     backpressure::Backpressure,
     disk_space::DiskSpace,
     reserve::{is_of_retention, lacks_room},
-    waiting_room::WAIT_MAX,
+    slowness::Slowness,
 };
+
+/// How long an entry waits here for room. Its requests have waited at their own member already, which sends the entry again
+/// while they have time left.
+const ROOM_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The entrance for other members' batches. Cheap to clone; with the last clone it is gone, and holds nothing of the
 /// node any more that the next start would find in use.
@@ -40,6 +45,7 @@ struct Inner {
     proposer: Proposer,
     unsealed: Backpressure,
     room: DiskSpace,
+    slowness: Slowness,
     is_closed: AtomicBool,
 }
 
@@ -52,8 +58,15 @@ impl fmt::Debug for Accept {
 impl Accept {
     /// Takes batches from `network` while there is room for what they bring.
     #[must_use]
-    pub fn serve(network: &dyn Network, proposer: Proposer, unsealed: Backpressure, room: DiskSpace) -> Self {
-        let accept = Self(Arc::new(Inner { proposer, unsealed, room, is_closed: AtomicBool::new(false) }));
+    pub fn serve(
+        network: &dyn Network,
+        proposer: Proposer,
+        unsealed: Backpressure,
+        room: DiskSpace,
+        slowness: Slowness,
+    ) -> Self {
+        let accept =
+            Self(Arc::new(Inner { proposer, unsealed, room, slowness, is_closed: AtomicBool::new(false) }));
         let handler: PeerHandler = {
             let inner = Arc::downgrade(&accept.0);
             Arc::new(move |from, entry| {
@@ -102,7 +115,16 @@ impl Inner {
         if self.is_closed.load(Ordering::Acquire) || self.proposer.consensus.stall().is_some() {
             return Reply::NotLed;
         }
-        if entry.is_empty() {
+        if let Some(offer) = Offer::of(&entry) {
+            if offer == Offer::FromSlowLeader {
+                self.slowness.note_offer();
+                if self.slowness.is_slow() {
+                    return Reply::Refused(Error::new(
+                        Code::Overloaded,
+                        "this member does not keep up either",
+                    ));
+                }
+            }
             return self.room.check().map_or_else(Reply::Refused, |()| Reply::HasRoom);
         }
         let admitted = async {
@@ -119,7 +141,7 @@ impl Inner {
                 }
                 room => room?,
             }
-            self.unsealed.wait_for_room(bytes, WAIT_MAX).await
+            self.unsealed.wait_for_room(bytes, ROOM_WAIT_MAX).await
         };
         let admitted: Result<(), Error> = admitted.await;
         if let Err(error) = admitted {

@@ -4,7 +4,7 @@
 //! 0 | outcome, as it writes itself
 //! 1                                                                               not led: in no log
 //! 2 | code u8 | retry_ms u64 (max = none) | message                               refused, or unknown
-//! 3                                                                               to an empty batch: there is room
+//! 3                                                                               to an offer: it is accepted
 //! ```
 //!
 //! Little-endian.

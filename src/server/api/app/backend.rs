@@ -204,6 +204,11 @@ impl Live {
         self.reader.with_leases(look)
     }
 
+    /// Whether a request may carry an idempotency key that its sender has not asked for.
+    pub(crate) fn admits_optional_key(&self, scope: &Scope, key: &str) -> bool {
+        self.reader.admits_optional_key(|| (scope.idempotency_key(key.to_owned()), self.owner(scope)))
+    }
+
     /// Whose share a caller's leases and idempotency keys take.
     pub(crate) fn owner(&self, scope: &Scope) -> Option<Owner> {
         scope.tenant().filter(|_| self.has_level(LEVEL_SHARES)).map(Owner::named)

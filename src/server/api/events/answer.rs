@@ -34,7 +34,7 @@ pub fn success(
     uri: &Uri,
     done: Option<Done>,
     counts: EventCounts,
-    Read { items, hidden_files, .. }: Read,
+    Read { items, hidden_files }: Read,
 ) -> Response {
     let mut response = match protocol {
         // Knative takes an answer that is neither empty nor a CloudEvent for a failure.

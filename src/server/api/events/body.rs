@@ -37,8 +37,6 @@ const STEP_BYTES: usize = 16 << 10;
 const UNCOVERED_BYTES_MAX: usize = 2 * STEP_BYTES;
 /// Up to this size, an envelope takes room for the most events that it can have, instead of being measured.
 const ESTIMATED_BYTES_MAX: usize = 2 << 20;
-/// Room that is taken at the first chunk, as a multiple of it: a sender that announces much has to send some of it first.
-const FIRST_ROOM_CHUNKS: usize = 256;
 /// Once this part of an announced body has arrived, all of it is allocated: a buffer that grows is copied into fresh pages.
 const TRUSTED_PART: usize = 16;
 /// The most that is allocated ahead for a body of unknown size.
@@ -47,8 +45,6 @@ const GUESSED_BYTES_MAX: usize = 2 << 20;
 /// What a body has told beside its events.
 #[derive(Default)]
 pub struct Read {
-    /// The format requires unique ids, so an equal body is a retry.
-    pub has_ids: bool,
     /// Of `_bulk`.
     pub items: Vec<Item>,
     /// The files of a tar archive that were skipped.
@@ -56,7 +52,7 @@ pub struct Read {
 }
 
 enum Format {
-    Text(Splitter, Option<Bulk>),
+    Text(Splitter, Option<Box<Bulk>>),
     /// Binary frames with empty keys; holds the frame that is not complete yet.
     Frames(Vec<u8>),
     /// OTLP, Loki's push or a binary CloudEvent, which are decoded at their end.
@@ -92,12 +88,7 @@ pub async fn read(
         allocated: 0,
     };
     let (mut decoder, mut received, mut decoded) = (Decoder::new(coding)?, 0, 0);
-    // Keys and heads come on top of the values.
-    let expected = announced + announced / 4;
     while let Some(chunk) = next {
-        if received == 0 {
-            events.append.expect(expected.min(chunk.len() * FIRST_ROOM_CHUNKS)).await?;
-        }
         received += chunk.len();
         decoder.feed(chunk);
         while let Some(piece) = decoder.next_piece()? {
@@ -108,8 +99,9 @@ pub async fn read(
             unwrapper.push(&piece, &mut events).await?;
         }
         events.append.cover_decoder(0, decoder.memory_bytes()).await?;
-        next = body.next().await?;
+        next = events.append.seat().await_sender(body.next()).await??;
     }
+    events.append.seat().end_upload();
     if received > 0 {
         decoder.finish()?;
     }
@@ -141,7 +133,7 @@ impl Events<'_, '_> {
             if let Some(bytes) = to_allocate(self.taken, self.announced, self.allocated) {
                 self.allocated = bytes;
                 match format {
-                    _ if self.announced == 0 && !self.append.try_expect(bytes) => {}
+                    _ if self.announced == 0 && !self.append.may_allocate(bytes) => {}
                     Format::Whole(held) => held.reserve_exact(bytes.saturating_sub(held.len())),
                     _ => self.append.allocate(bytes),
                 }
@@ -155,9 +147,8 @@ impl Events<'_, '_> {
     /// Ends the body or the file.
     pub async fn end(&mut self) -> Result<()> {
         if let Some(format) = self.format.take() {
-            let read = format.finish(self.protocol, self.headers, self.append).await?;
-            self.read.has_ids |= read.has_ids;
-            self.read.items = read.items;
+            let items = format.finish(self.protocol, self.headers, self.append).await?;
+            self.read.items = items;
         }
         Ok(())
     }
@@ -196,7 +187,7 @@ impl Format {
         match protocol {
             Protocol::OtlpJson | Protocol::OtlpProtobuf | Protocol::Loki(_) => Self::Whole(Vec::new()),
             Protocol::Elasticsearch => {
-                Self::Text(Splitter::without_warnings(Layout::Lines), Some(Bulk::default()))
+                Self::Text(Splitter::without_warnings(Layout::Lines), Some(Box::default()))
             }
             Protocol::Plain if media_type == FRAMES => Self::Frames(Vec::new()),
             Protocol::Plain if headers.contains_key("ce-id") && !is_cloud_event(headers) => {
@@ -242,18 +233,27 @@ impl Format {
         }
     }
 
-    async fn finish(self, protocol: Protocol, headers: &HeaderMap, append: &mut Append<'_>) -> Result<Read> {
-        let mut read = Read { has_ids: is_cloud_event(headers), ..Read::default() };
+    /// Returns the items of `_bulk`.
+    async fn finish(
+        self,
+        protocol: Protocol,
+        headers: &HeaderMap,
+        append: &mut Append<'_>,
+    ) -> Result<Vec<Item>> {
+        append.identity.has_unique_ids |= is_cloud_event(headers);
         match self {
             Self::Text(mut splitter, mut bulk) => {
                 split_held(&mut splitter, &mut bulk, true, append).await?;
-                read.has_ids |= splitter.has_event_list();
-                read.items = bulk.unwrap_or_default().items;
+                append.identity.has_unique_ids |= splitter.has_event_list();
+                if let Some(bulk) = bulk {
+                    append.identity.add_actions(&bulk);
+                    return Ok(bulk.items);
+                }
             }
             Self::Frames(held) if held.is_empty() => {}
             Self::Frames(_) => return Err(Error::new(Code::Malformed, "the body ends inside a frame")),
             Self::Whole(data) if protocol == Protocol::Plain => {
-                read.has_ids = true;
+                append.identity.has_unique_ids = true;
                 append.cover(3 * data.len()).await?;
                 without_blocking_others(data.len(), || {
                     append.push(&cloud_event::structured(headers, &data), true)
@@ -263,6 +263,7 @@ impl Format {
                 loki::push(encoding, headers, body, append).await?
             }
             Self::Whole(body) => {
+                append.identity.read_times_by(otlp::has_precise_time);
                 // Measuring builds one event at a time, so the largest one is covered first.
                 let held = body.len() + without_blocking_others(body.len(), || otlp::event_bytes_max(&body));
                 append.cover(held).await?;
@@ -274,7 +275,7 @@ impl Format {
                 append.push_measured(held, |emit| split(&body, emit)).await?;
             }
         }
-        Ok(read)
+        Ok(Vec::new())
     }
 }
 
@@ -286,7 +287,7 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
 /// Splits what a splitter holds. A large envelope gives all its events at once, so they get their room first.
 async fn split_held(
     splitter: &mut Splitter,
-    bulk: &mut Option<Bulk>,
+    bulk: &mut Option<Box<Bulk>>,
     is_end: bool,
     append: &mut Append<'_>,
 ) -> Result<()> {
@@ -301,7 +302,7 @@ async fn split_held(
 }
 
 /// Appends what a splitter gives, except for the action lines of `_bulk`.
-fn documents(bulk: &mut Option<Bulk>, append: &mut Append<'_>) -> impl FnMut(&[u8], bool) -> Result<()> {
+fn documents(bulk: &mut Option<Box<Bulk>>, append: &mut Append<'_>) -> impl FnMut(&[u8], bool) -> Result<()> {
     |event, is_json| {
         let is_event = bulk.as_mut().is_none_or(|bulk| bulk.is_document(event, is_json));
         if is_event { append.push(event, is_json) } else { Ok(()) }

@@ -23,7 +23,10 @@ use axum::{
     extract::{Request, State},
 };
 use base::access::{Act, Scope};
-use hyper::{StatusCode, http::request::Parts};
+use hyper::{
+    StatusCode,
+    http::{request::Parts, uri::PathAndQuery},
+};
 use proof::{error::Code, stream_name::StreamName};
 
 use self::protocol::{Protocol, Target};
@@ -88,7 +91,8 @@ async fn receive(
     let mut append = Append::begin(app, scope, stream, patience).await?;
     let read =
         body::read(body, &parts.headers, protocol, app.limits.max_batch_request_bytes(), &mut append).await?;
-    let dedup = params::dedup(&parts.uri, stream, read.has_ids);
+    append.identity.add_url(parts.uri.path_and_query().map_or("", PathAndQuery::as_str));
+    let dedup = params::dedup(&parts.uri, stream);
     let (done, counts) = append.commit(protocol.name(), options, dedup).await?;
     Ok(answer::success(protocol, stream, &parts.uri, done, counts, read))
 }

@@ -7,16 +7,15 @@ use hyper::Uri;
 use parking_lot::Mutex;
 use proof::stream_name::StreamName;
 
-use crate::api::ops::append::Dedup;
+use crate::api::ops::retries::Dedup;
 
 /// The most warnings about unknown values that a process logs.
 const WARNINGS_MAX: usize = 100;
 /// The most characters of an unknown value in the log.
 const VALUE_CHARS_MAX: usize = 40;
 
-/// What `?dedup` asks for. Without it, only events that have ids are deduplicated.
-pub fn dedup(uri: &Uri, stream: &StreamName, has_ids: bool) -> Dedup {
-    let default = if has_ids { Dedup::IfPossible } else { Dedup::Off };
+/// What `?dedup` asks for.
+pub fn dedup(uri: &Uri, stream: &StreamName) -> Dedup {
     match value(uri, "dedup").as_deref() {
         None => {
             if let Some((name, _)) =
@@ -24,13 +23,13 @@ pub fn dedup(uri: &Uri, stream: &StreamName, has_ids: bool) -> Dedup {
             {
                 warn_once(stream, "name of a parameter", name, "dedup");
             }
-            default
+            Dedup::IfEvident
         }
         Some("body" | "true" | "on" | "1") => Dedup::Required,
         Some("off" | "false" | "0") => Dedup::Off,
         Some(other) => {
             warn_once(stream, "dedup", other, "body or off");
-            default
+            Dedup::IfEvident
         }
     }
 }

@@ -21,8 +21,9 @@ use super::{
     response::Answer,
 };
 use crate::api::ops::{
-    append::{Append, Dedup},
+    append::Append,
     cursor::{Cursor, Selection},
+    retries::Dedup,
     streams,
 };
 

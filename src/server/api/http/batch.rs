@@ -41,8 +41,8 @@ use crate::{
     metrics::Operation,
 };
 
-/// Most room that is made for operations before the first one is seen, as a multiple of the first chunk: who
-/// announces much has to send some of it first.
+/// The most that is allocated before the first operation is seen, as a multiple of the first chunk. Its pages take memory,
+/// and room in the pipeline, only as the bytes come.
 const FIRST_ROOM_CHUNKS: usize = 16;
 /// What a record of a bulk body is guessed to take, to make room for their heads at once.
 const RECORD_BYTES_GUESS: usize = 100;
@@ -136,7 +136,6 @@ async fn decode(
     while let Some(chunk) = next {
         if draft.is_empty() && decoded == 0 {
             let room = known.min(chunk.len() * FIRST_ROOM_CHUNKS);
-            permit.cover(room)?;
             draft = Draft::with_capacity(room / RECORD_BYTES_GUESS, room);
         }
         decoder.feed(chunk);

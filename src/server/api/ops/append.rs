@@ -18,7 +18,10 @@ use replication::pipeline::{
 use store::state::batch::{EventDraft, OpHead};
 use tokio::time::Instant;
 
-use super::write::{self, Done};
+use super::{
+    retries::{Dedup, Identity},
+    write::{self, Done},
+};
 use crate::{
     api::{
         app::{App, backend::Permit},
@@ -34,17 +37,8 @@ const RESUBMITTED_BYTES_MAX: usize = 1 << 20;
 /// A body that expands more than so many times is measured first, so that one which is too large takes little memory.
 const UNMEASURED_FACTOR_MAX: usize = 16;
 
-/// Events that have not come yet take at most one part in so many of the pipeline's room.
-const EXPECTED_PARTS: usize = 16;
-
-/// Whether a request without an idempotency key is recognised by its events when it comes again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dedup {
-    Off,
-    /// Unless the idempotency table is full, or the request takes over half of the pipeline: a duplicate is better than a loss.
-    IfPossible,
-    Required,
-}
+/// What is allocated for events that may not come is at most one part in so many of the pipeline's room.
+const GUESSED_PARTS: usize = 16;
 
 /// A request while its events are gathered.
 pub struct Append<'a> {
@@ -52,6 +46,7 @@ pub struct Append<'a> {
     scope: &'a Scope,
     seat: Seat,
     draft: EventDraft,
+    pub identity: Identity,
     counts: EventCounts,
     decoders: Option<Reservation>,
     /// What each layer of the body has of `decoders`, the outermost first.
@@ -79,6 +74,7 @@ impl<'a> Append<'a> {
             scope,
             seat,
             draft: EventDraft::new(stream),
+            identity: Identity::default(),
             counts: EventCounts::default(),
             decoders: None,
             decoder_bytes: Vec::new(),
@@ -92,6 +88,11 @@ impl<'a> Append<'a> {
         if let Some(permit) = permit.into_live() {
             self.seat.adopt(permit);
         }
+    }
+
+    /// The request's place in the waiting room.
+    pub const fn seat(&mut self) -> &mut Seat {
+        &mut self.seat
     }
 
     /// The limit on a body, decompressed.
@@ -132,14 +133,9 @@ impl<'a> Append<'a> {
         (self.decoders, self.decoder_bytes) = (None, Vec::new());
     }
 
-    /// Waits for room for about `bytes` of events.
-    pub async fn expect(&mut self, bytes: usize) -> Result<()> {
-        self.seat.cover(bytes.min(self.seat.bytes_max() / EXPECTED_PARTS)).await
-    }
-
-    /// As [`Append::expect`], if there is room for all of `bytes` at once.
-    pub fn try_expect(&mut self, bytes: usize) -> bool {
-        bytes <= self.seat.bytes_max() / EXPECTED_PARTS && self.seat.try_cover(bytes)
+    /// Whether memory is so ample that `bytes` may be allocated on a guess.
+    pub fn may_allocate(&self, bytes: usize) -> bool {
+        bytes <= self.seat.bytes_max() / GUESSED_PARTS && self.seat.could_cover(bytes)
     }
 
     /// Allocates for `value_bytes` in all, which take room only as they come.
@@ -153,6 +149,7 @@ impl<'a> Append<'a> {
         self.counts.events += 1;
         self.counts.bytes += event.len() as u64;
         self.counts.not_json += u64::from(!is_json);
+        self.identity.add_event(event);
         self.draft.push(event)
     }
 
@@ -219,7 +216,10 @@ impl<'a> Append<'a> {
         mut options: WriteOptions,
         mut dedup: Dedup,
     ) -> Result<(Option<Done>, EventCounts), Problem> {
-        let Self { app, scope, mut seat, draft, counts, .. } = self;
+        let Self { app, scope, mut seat, draft, mut identity, counts, .. } = self;
+        if let Some(event) = draft.first() {
+            identity.confirm_ids(event);
+        }
         let mut draft = draft.finish();
         if options.condition.is_some() {
             return Err(Problem::new(Code::Malformed, "events take no If-Match or If-None-Match"));
@@ -229,13 +229,14 @@ impl<'a> Append<'a> {
         }
         // A full idempotency table refuses the draft, and only a copy can then be submitted without its key.
         let has_room_for_copy = draft.bytes() <= seat.bytes_max() / 2;
-        if options.idempotency_key.is_some() || (dedup == Dedup::IfPossible && !has_room_for_copy) {
+        if options.idempotency_key.is_some() || (dedup == Dedup::IfEvident && !has_room_for_copy) {
             dedup = Dedup::Off;
-        } else if dedup != Dedup::Off {
-            // No client can send a key with a control character.
-            options.idempotency_key =
-                Some(format!("\u{1}{}", entry_work(draft.bytes(), || draft.keep_content_hash())));
         }
+        let key = identity.key(dedup, scope, || entry_work(draft.bytes(), || draft.keep_content_hash()));
+        let live = app.backend.live()?;
+        let key = key.filter(|key| dedup == Dedup::Required || live.admits_optional_key(scope, key));
+        let mut has_optional_key = key.is_some() && dedup == Dedup::IfEvident;
+        options.idempotency_key = options.idempotency_key.or(key);
         // `begin` has just checked for a small request, and one that is refused is submitted again.
         let mut is_checked = Size::of(draft.bytes()) == Size::Small;
         let mut first_refusal = None;
@@ -243,14 +244,15 @@ impl<'a> Append<'a> {
             if !std::mem::take(&mut is_checked) {
                 wait_until_writable(app, &mut seat).await?;
             }
-            let is_copied = dedup == Dedup::IfPossible
-                || draft.bytes() <= RESUBMITTED_BYTES_MAX.min(seat.bytes_max() / 4);
+            let is_copied =
+                has_optional_key || draft.bytes() <= RESUBMITTED_BYTES_MAX.min(seat.bytes_max() / 4);
             let permit = seat.take_permit(draft.bytes() * if is_copied { 2 } else { 1 }).await?;
             let (copy, began) = (is_copied.then(|| draft.share()), Instant::now());
             let problem = match write::submit(app, scope, Box::new(permit), draft, options.clone()).await {
                 Ok(done) => {
-                    if !done.written.replayed {
-                        app.metrics.events.add(protocol, counts);
+                    match done.written.replayed {
+                        true => app.metrics.events.add_replayed(protocol, counts.events),
+                        false => app.metrics.events.add(protocol, counts),
                     }
                     return Ok((Some(done), counts));
                 }
@@ -260,8 +262,8 @@ impl<'a> Append<'a> {
             let is_overloaded = problem.slug() == Code::Overloaded.slug();
             let is_table_full = problem.slug() == Code::IdempotencyFull.slug();
             draft = match copy {
-                Some(copy) if is_table_full && dedup == Dedup::IfPossible => {
-                    (dedup, options.idempotency_key) = (Dedup::Off, None);
+                Some(copy) if is_table_full && has_optional_key => {
+                    (has_optional_key, options.idempotency_key) = (false, None);
                     copy
                 }
                 // 503 means not written.

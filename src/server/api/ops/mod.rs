@@ -2,7 +2,7 @@
 //! the thread that it runs on, repairs, limits and the memory of its answer.
 
 pub mod access;
-pub mod append;
+pub(crate) mod append;
 pub mod audit;
 pub mod blocking;
 pub mod cursor;
@@ -15,6 +15,7 @@ pub mod proofs;
 pub mod receipt;
 pub mod reserve;
 pub mod retention;
+pub(crate) mod retries;
 pub mod scan;
 pub mod search;
 pub mod segments;

@@ -60,6 +60,13 @@ impl EventDraft {
         self.draft.put_event(&self.placeholder_key, event)
     }
 
+    /// The event that was pushed first.
+    #[must_use]
+    pub fn first(&self) -> Option<&[u8]> {
+        let head = self.draft.ops.first()?;
+        Some(&self.draft.blob[usize::from(head.key_len)..][..head.value_len as usize])
+    }
+
     /// See [`Draft::bytes`].
     #[must_use]
     pub fn bytes(&self) -> usize {

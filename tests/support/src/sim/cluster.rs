@@ -20,7 +20,7 @@ use scribe_ledger::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Cable, Machine, Spoiling};
+use super::{Cable, Machine, Spoiling, processors_of};
 use crate::wait::{PATIENCE, STEP, holds_within};
 
 /// A simulated cluster. `cluster[at]` is the node of a member that runs.
@@ -54,6 +54,7 @@ impl Cluster {
         let rng = SimRng::new(seed);
         let machines = (1..=count).map(|id| Machine::new(id, count, SimIo::new(rng.next_u64()))).collect();
         Self::of(machines, SimNetwork::new(rng.next_u64(), 0), rng)
+            .with(|machine| machine.processors = processors_of(seed))
     }
 
     /// These machines, in the order of their ids. None runs yet.

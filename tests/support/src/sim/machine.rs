@@ -41,6 +41,8 @@ pub struct Machine {
     pub extra: ExtraConfig,
     pub bootstrap: Bootstrap,
     pub feature_level: u32,
+    /// The processors that the node counts on; see [`processors_of`].
+    pub processors: usize,
     /// Planted bugs of consensus.
     pub sabotage: Sabotage,
     /// Planted bugs of the log.
@@ -69,6 +71,7 @@ impl Machine {
             extra: ExtraConfig::default(),
             bootstrap,
             feature_level: FEATURE_LEVEL,
+            processors: 2,
             sabotage: Sabotage::default(),
             wal_sabotage: wal::Sabotage::default(),
             log_hangs: Arc::default(),
@@ -131,8 +134,8 @@ impl Machine {
         wal.sabotage = self.wal_sabotage;
         wal.hangs = self.log_hangs.clone();
         wal.bytes_per_sec = self.log_bytes_per_sec.clone();
-        let extra = self.extra.clone();
-        StartOptions { feature_level: self.feature_level, sabotage: self.sabotage, extra, ..wal.into() }
+        let Self { feature_level, processors, sabotage, .. } = *self;
+        StartOptions { feature_level, processors, sabotage, extra: self.extra.clone(), ..wal.into() }
     }
 }
 
@@ -198,6 +201,11 @@ impl Clock for MemberClock {
     fn now_ms(&self) -> u64 {
         self.right_ms().saturating_add_signed(self.ahead_ms.load(Relaxed))
     }
+}
+
+/// Seeds take turns on small, usual and large hosts.
+pub const fn processors_of(seed: u64) -> usize {
+    [2, 8, 128][(seed % 3) as usize]
 }
 
 /// Where a member is reached.

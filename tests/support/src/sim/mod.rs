@@ -10,6 +10,6 @@ mod seeds;
 pub use self::{
     cable::{Cable, MARK, Spoiling},
     cluster::Cluster,
-    machine::{Machine, MemberClock, address, config},
+    machine::{Machine, MemberClock, address, config, processors_of},
     seeds::{fault_points, for_all_seeds, for_each_seed, seed_count, seed_range, seeds},
 };

@@ -9,6 +9,7 @@ mod full;
 mod joining;
 mod packed;
 mod slow;
+mod slow_leader;
 mod slow_parts;
 
 use std::{collections::BTreeMap, time::Duration};

@@ -35,11 +35,16 @@ fn members(settings: &[WalCompression]) -> Cluster {
 
 #[test]
 fn the_setting_of_the_member_that_was_asked_decides() {
-    let cases: [(&[_], &[_]); 3] =
-        [(&[Auto], &[false]), (&[On], &[true]), (&[Off, Auto, On], &[false, true, true])];
-    for (settings, expected) in cases {
+    let cases: [(&[_], _, &[_]); 5] = [
+        (&[Auto], 3, &[false]),
+        (&[Auto], 4, &[true]),
+        (&[Off], 4, &[false]),
+        (&[On], 2, &[true]),
+        (&[Off, Auto, On], 2, &[false, true, true]),
+    ];
+    for (settings, processors, expected) in cases {
         sim::runtime(1).block_on(async {
-            let cluster = members(settings).start().await;
+            let cluster = members(settings).with(|machine| machine.processors = processors).start().await;
             for (at, expected) in expected.iter().enumerate() {
                 assert_eq!(packs(&cluster, at, at as u64).await, *expected, "{settings:?}, member {at}");
             }

@@ -22,16 +22,16 @@ use scribe_ledger::{
 use support::sim::{Cluster, Machine, for_each_seed};
 use tokio::time::{Instant, sleep, timeout};
 
-const KIB: u64 = 1 << 10;
+pub(super) const KIB: u64 = 1 << 10;
 
 /// What a property came to.
-type Verdict = std::result::Result<(), String>;
+pub(super) type Verdict = std::result::Result<(), String>;
 
-fn secs(secs: u64) -> Duration {
+pub(super) fn secs(secs: u64) -> Duration {
     Duration::from_secs(secs)
 }
 
-fn cluster(seed: u64, members: u64, sabotage: Sabotage) -> Cluster {
+pub(super) fn cluster(seed: u64, members: u64, sabotage: Sabotage) -> Cluster {
     let mut cluster = Cluster::new(seed, members).with(|machine: &mut Machine| {
         machine.sabotage = sabotage;
         machine.config.wal.file_bytes = 1 << 20;
@@ -46,7 +46,7 @@ fn cluster(seed: u64, members: u64, sabotage: Sabotage) -> Cluster {
 }
 
 /// Writes a value that does not compress.
-async fn put(node: &Node, key: &str, bytes: u64) -> Result<Written> {
+pub(super) async fn put(node: &Node, key: &str, bytes: u64) -> Result<Written> {
     let (mut draft, mut value) = (Draft::new(), vec![0; bytes as usize]);
     blake3::Hasher::new().update(key.as_bytes()).finalize_xof().fill(&mut value);
     draft.put(key.as_bytes(), &value)?;
@@ -200,6 +200,11 @@ impl Stay for Stays {
     fn stay_no_longer(&self) {}
 }
 
+pub(super) fn admin(cluster: &Cluster, at: usize) -> Admin {
+    let network = Arc::new(cluster.network.link(at as u64 + 1));
+    Admin::new(cluster[at].info().consensus().clone(), network, "sim", Arc::new(Stays), secs(5))
+}
+
 /// A follower gets half of what is written, and answers every heartbeat.
 async fn answers_if_ready(seed: u64, sabotage: Sabotage) -> Verdict {
     let cluster = cluster(seed, 3, sabotage).start().await;
@@ -229,8 +234,7 @@ async fn answers_if_ready(seed: u64, sabotage: Sabotage) -> Verdict {
         let info = cluster[leader].info();
         let lags = [slow_id, sound_id].map(|id| info.lag_of(id, &info.positions()).unwrap());
         assert!(lags[0] > secs(10) && lags[1] < secs(1), "{lags:?}");
-        let network = Arc::new(cluster.network.link(leader_id));
-        let admin = Admin::new(info.consensus().clone(), network, "sim", Arc::new(Stays), secs(5));
+        let admin = admin(&cluster, leader);
         let changes = [sound_id, leader_id].map(|id| ChangeRequest::Remove(vec![id]));
         let others = [ChangeRequest::Lead(slow_id), ChangeRequest::Voters(vec![leader_id, slow_id])];
         for change in changes.into_iter().chain(others) {

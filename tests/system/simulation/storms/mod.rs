@@ -105,7 +105,7 @@ fn storms_lose_nothing_and_confuse_nobody() {
             calls.fetch_add(summary.calls, Relaxed);
         }
     };
-    let cores = thread::available_parallelism().map_or(1, usize::from);
+    let cores = scribe_ledger::threads::processors();
     thread::scope(|scope| (0..cores).for_each(|_| drop(scope.spawn(storms))));
     let (count, answered, calls) = (seeds.end - seeds.start, answered.into_inner(), calls.into_inner());
     assert!(answered as u64 > 5 * count, "{count} seeds: {answered} writes were answered, of {calls} calls");

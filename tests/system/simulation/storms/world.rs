@@ -82,6 +82,7 @@ impl World {
         let keep_bytes = [0, 4 << 10, 1 << 20][rng.below(3) as usize];
         let mut cluster = Cluster::of(machines, network, rng).with(|machine| {
             (machine.sabotage, machine.wal_sabotage) = (planted.raft, planted.wal);
+            machine.processors = support::sim::processors_of(seed);
             machine.keep_log_for_followers(keep_bytes);
             configure(&mut machine.config);
         });

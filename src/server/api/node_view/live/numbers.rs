@@ -240,6 +240,11 @@ fn raft(node: &NodeInfo) -> Vec<Stat> {
             ("committed", "Number of Raft log entries committed by a quorum.", positions.committed as f64),
             ("applied", "Number of Raft log entries applied.", positions.applied as f64),
             (
+                "replication_stalled",
+                "1 if this member leads, a quorum answers its heartbeats, and no waiting entry was committed for 30 seconds, otherwise 0.",
+                f64::from(u8::from(node.consensus().is_replication_stalled())),
+            ),
+            (
                 "leader_changes_total",
                 "Number of leader changes since this node started.",
                 node.consensus().leader_changes() as f64,
