@@ -90,7 +90,7 @@ pub struct Common {
     /// Ask the servers who leads (GET /leader), connect there, and ask again when refused or cut off.
     #[arg(long)]
     pub leader_aware: bool,
-    /// Connections [default: 64, bulk and events 4; --sweep adds more when it needs them].
+    /// Connections [default: 64, bulk and events without --fleet 4; --sweep adds more when it needs them].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub connections: Option<u16>,
     /// How the load is sent; grpc is scribe.v1 and implies --http 2.
@@ -309,9 +309,15 @@ pub struct EventsArgs {
     /// The stream to append to.
     #[arg(long, value_name = "NAME", default_value = "loadgen")]
     pub stream: StreamName,
-    /// Events in one request.
+    /// Events in one request; 100 with --fleet.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(default_value_if("fleet", "true", "100"))]
     pub batch: u32,
+    /// Mix senders as a fleet does: 64 busy ones with batches of audit events, and a quarter as many quiet ones with single
+    /// events, which go to the stream NAME-quiet. --connections, --batch, --shape and --rate describe the busy ones; with
+    /// --rate or --count, a quiet sender makes as many requests as a busy one.
+    #[arg(long, conflicts_with_all = ["keyed", "print", "storage", "sweep"])]
+    pub fleet: bool,
     /// The shipper's protocol.
     #[arg(long, value_enum, default_value_t, conflicts_with_all = ["keyed", "print"])]
     pub form: Form,

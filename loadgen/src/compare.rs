@@ -37,6 +37,8 @@ const FIGURES: &[(&str, &str, Shown)] = &[
     ("write p50", "/write_latency_us/p50", MICROS),
     ("write p99", "/write_latency_us/p99", MICROS),
     ("write max", "/write_latency_us/max", MICROS),
+    ("quiet senders' p50", "/quiet_senders/write_latency_us/p50", MICROS),
+    ("quiet senders' p99", "/quiet_senders/write_latency_us/p99", MICROS),
     ("read p50", "/read_latency_us/p50", MICROS),
     ("read p99", "/read_latency_us/p99", MICROS),
     ("read max", "/read_latency_us/max", MICROS),
@@ -57,7 +59,7 @@ const FIGURES: &[(&str, &str, Shown)] = &[
 /// The fields that make a workload what it is. The address and the seed do not.
 const WORKLOAD: &str = "command workload shape file form keyed format batch append connections threads protocol http pipeline \
     streams leader_aware loop rate arrivals events_per_sec p99_max_us warmup_secs keys key_space key_bytes value_bytes prefix \
-    read_ratio create_only consistency fill";
+    read_ratio create_only consistency fill fleet";
 /// Version 0.1.2 did not record these.
 const LENGTH: [&str; 2] = ["duration_secs", "count"];
 const SETUP: [&str; 6] =

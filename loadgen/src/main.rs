@@ -14,6 +14,7 @@ mod corpus;
 mod credentials;
 mod embedded;
 mod event_file;
+mod fleet;
 mod http;
 mod journal;
 mod ledger;
@@ -179,9 +180,10 @@ fn perform(task: Result<Task, String>) -> Result<ExitCode, Failure> {
     if let Some(path) = &task.report {
         report::try_page(path).map_err(Failure::Usage)?;
     }
-    prepare(&task.plan)?;
+    let quiet = task.quiet_senders.as_ref().map_or(0, |quiet| quiet.plan.connections);
+    prepare(&Plan { connections: task.plan.connections + quiet, ..task.plan.clone() })?;
     if task.plan.peer.is_none() && (task.fill || task.plan.workload != Workload::Get) {
-        warn_of_other_records(&task.plan)?;
+        warn_of_other_records(&task.plan, quiet > 0)?;
     }
     if task.fill {
         fill_keys(&task)?;
@@ -225,7 +227,7 @@ fn prepare(plan: &Plan) -> Result<(), Failure> {
 }
 
 /// `SCRIBE_SERVER` may name a ledger that is in use, and nothing is ever taken out of one.
-fn warn_of_other_records(plan: &Plan) -> Result<(), Failure> {
+fn warn_of_other_records(plan: &Plan, is_fleet: bool) -> Result<(), Failure> {
     let Some((url, records)) = block_on(async { Ok(ledger::in_use(&plan.targets, plan.timeout).await) })?
     else {
         return Ok(());
@@ -235,6 +237,7 @@ fn warn_of_other_records(plan: &Plan) -> Result<(), Failure> {
         |records| format!("already has {} records", report::units::count(records)),
     );
     let adds = match (&plan.stream, plan.records.keys.prefix()) {
+        (Some(stream), _) if is_fleet => format!("events to the streams {stream} and {stream}-quiet"),
         (Some(stream), _) => format!("events to the stream {stream}"),
         _ if plan.file.is_some() || plan.corpus.is_some() => {
             "keys, and overwrites any of the same name".to_owned()
@@ -290,6 +293,14 @@ fn run_embedded(args: &EmbeddedArgs) -> Result<ExitCode, Failure> {
 /// Runs a task, and reads back what was acknowledged if that is a part of it. Gives also why the run ended
 /// before its time, if it did.
 fn carry_out(task: &Task, observer: &mut dyn Observer) -> Result<(Measured, Option<Failure>), Failure> {
+    match &task.quiet_senders {
+        Some(quiet) => fleet::carry_out(task, quiet, observer),
+        None => carry_out_alone(task, observer),
+    }
+}
+
+/// As [`carry_out`], without a fleet's quiet senders.
+fn carry_out_alone(task: &Task, observer: &mut dyn Observer) -> Result<(Measured, Option<Failure>), Failure> {
     let before = task.counted.then(|| count(&task.plan)).transpose()?;
     let storage =
         task.storage.then(|| StorageWatch::begin(&task.plan)).transpose().map_err(Failure::Usage)?;

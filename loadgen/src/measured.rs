@@ -52,6 +52,8 @@ pub struct Measured {
     pub growth: Vec<Tenth>,
     /// What reading every acknowledged write back has shown, or why that could not be done, if it was asked for.
     pub truth: Option<Result<Truth, String>>,
+    /// The run of a fleet's quiet senders.
+    pub quiet: Option<Box<Measured>>,
 }
 
 /// One kind of operation.
@@ -226,6 +228,16 @@ pub struct Truth {
 }
 
 impl Truth {
+    /// Adds what another run has shown.
+    pub fn add(&mut self, other: &Self) {
+        self.acknowledged += other.acknowledged;
+        self.lost += other.lost;
+        self.wrong += other.wrong;
+        self.unknown += other.unknown;
+        self.unknown_present += other.unknown_present;
+        self.shown.extend_from_slice(&other.shown);
+    }
+
     /// Whether nothing acknowledged is lost or wrong.
     #[must_use]
     pub const fn holds(&self) -> bool {

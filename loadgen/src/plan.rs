@@ -13,7 +13,8 @@ use crate::{
         BulkArgs, CasArgs, Command, Common, Consistency, EventsArgs, GetArgs, MixedArgs, PutArgs, Reads,
         Truthful, Values,
     },
-    corpus::Corpus,
+    corpus::{Corpus, Input},
+    fleet,
     http::Target,
     peer,
     run::{
@@ -24,6 +25,7 @@ use crate::{
     sweep::Search,
     workload::{
         Records,
+        events::Shape,
         forms::Form,
         keys::{Keys, Order},
         requests::{self, Format},
@@ -52,6 +54,8 @@ pub struct Task {
     /// Measure afterwards what the records take on disk.
     pub storage: bool,
     pub sweep: Option<Search>,
+    /// What runs beside it in a fleet.
+    pub quiet_senders: Option<Box<Task>>,
     pub json: bool,
     /// Where to write a page about it.
     pub report: Option<PathBuf>,
@@ -159,7 +163,8 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         truthful: Some(&Truthful { journal: None, verify: args.verify }),
         fill: false,
     };
-    let (input, length) = (&args.input, &common.length);
+    let shape = args.input.shape.or((args.fleet && args.input.file.is_none()).then_some(Shape::Audit));
+    let (input, length) = (&Input { shape, ..args.input.clone() }, &common.length);
     let corpus = Corpus::prepare(input, common.choice.seed, length.count.unwrap_or(u64::MAX))?;
     let mut task = batch_task(common, parts, input.file.as_deref().filter(|_| corpus.is_none()))?;
     if let Some(corpus) = corpus {
@@ -198,6 +203,12 @@ pub fn events(args: &EventsArgs) -> Result<Task, String> {
         task.about.insert("stream".to_owned(), args.stream.to_string().into());
     }
     task.storage = args.footprint.storage;
+    if args.fleet {
+        task.plan.connections = common.connections.map_or(fleet::BUSY_SENDERS, usize::from);
+        task.about.insert("connections".to_owned(), task.plan.connections.into());
+        task.about.insert("fleet".to_owned(), true.into());
+        task.quiet_senders = Some(Box::new(fleet::quiet_senders(&task)?));
+    }
     Ok(task)
 }
 
@@ -306,6 +317,7 @@ fn task(common: &Common, parts: &Parts<'_>) -> Result<Task, String> {
         counted: false,
         storage: false,
         sweep,
+        quiet_senders: None,
         json: common.output.json,
         report: common.output.report.clone(),
         quiet: common.output.quiet,
@@ -463,6 +475,21 @@ mod tests {
         let two =
             task_of("put --url http://127.0.0.1:1,http://127.0.0.1:2 --url http://127.0.0.1:3").unwrap();
         assert_eq!(two.plan.targets.len(), 3);
+    }
+
+    #[test]
+    fn a_fleet_has_a_quiet_sender_for_four_busy_ones() {
+        let shape = |plan: &Plan| (plan.connections, plan.workload.batch(), plan.limit);
+        let fleet = task_of("events --fleet --count 800").unwrap();
+        assert_eq!(
+            (shape(&fleet.plan), fleet.about["shape"].as_str()),
+            ((64, 100, Limit::Count(800)), Some("audit"))
+        );
+        assert_eq!(shape(&fleet.quiet_senders.unwrap().plan), (16, 1, Limit::Count(2)));
+        let quiet =
+            task_of("events --fleet --count 9 --connections 8 --batch 3 --rate 40").unwrap().quiet_senders;
+        let quiet = quiet.unwrap().plan;
+        assert_eq!((shape(&quiet), quiet.pace.unwrap().rate), ((2, 1, Limit::Count(1)), 10.0));
     }
 
     #[test]

@@ -64,8 +64,10 @@ impl Shipper {
         let mut headers = vec![("content-type", self.form.content_type().to_owned())];
         match self.form {
             Form::Gzip => headers.push(("content-encoding", "gzip".to_owned())),
-            // Without a key, a list that comes again is a retry. The node hashes the events either way.
-            Form::EventList => headers.push(("idempotency-key", RandomState::new().hash_one(0).to_string())),
+            // Without a key, a body that comes again is a retry. The node hashes the events either way.
+            Form::EventList | Form::Loki | Form::Otlp | Form::OtlpJson => {
+                headers.push(("idempotency-key", RandomState::new().hash_one(0).to_string()))
+            }
             _ => {}
         }
         headers

@@ -11,6 +11,7 @@ pub enum What {
     RecordsPerSync,
     P50Ms,
     P99Ms,
+    QuietP99Ms,
     LastTenthRate,
     PeakRssMib,
     ArchiveBehindSecs,
@@ -87,6 +88,7 @@ impl What {
             Self::RecordsPerSync => "records_per_sync_min",
             Self::P50Ms => "p50_ms_max",
             Self::P99Ms => "p99_ms_max",
+            Self::QuietP99Ms => "quiet_p99_ms_max",
             Self::LastTenthRate => "last_tenth_rate_min",
             Self::PeakRssMib => "peak_rss_mib_max",
             Self::ArchiveBehindSecs => "archive_behind_secs_max",
@@ -134,7 +136,9 @@ impl What {
             | Self::AfterRate
             | Self::LoadRate
             | Self::SearchIngestRate => Side::AtLeast,
-            Self::P50Ms | Self::P99Ms | Self::BesideP99Ms | Self::AfterP99Ms => Side::Below,
+            Self::P50Ms | Self::P99Ms | Self::QuietP99Ms | Self::BesideP99Ms | Self::AfterP99Ms => {
+                Side::Below
+            }
             Self::PeakRssMib
             | Self::ArchiveBehindSecs
             | Self::DiskBytesPerRecord
@@ -176,6 +180,7 @@ impl What {
             Self::RecordsPerSec | Self::RecordsPerSync => units::rate(value),
             Self::P50Ms
             | Self::P99Ms
+            | Self::QuietP99Ms
             | Self::BesideP99Ms
             | Self::AfterP99Ms
             | Self::SearchIdMs
@@ -214,6 +219,7 @@ impl What {
             Self::RecordsPerSync => format!("{amount} records a sync"),
             Self::P50Ms => format!("median {amount}"),
             Self::P99Ms => format!("p99 {amount}"),
+            Self::QuietP99Ms => format!("quiet: p99 {amount}"),
             Self::LastTenthRate => format!("last tenth {amount}"),
             Self::PeakRssMib => format!("memory {amount}"),
             Self::ArchiveBehindSecs => format!("archive {amount} behind"),

@@ -175,6 +175,7 @@ fn value(what: What, measured: &Measured, beside: Option<&Beside>) -> Option<f64
         }
         What::P50Ms => Some(measured.latency_at(0.5).as_secs_f64() * 1e3),
         What::P99Ms => p99_ms(measured),
+        What::QuietP99Ms => p99_ms(measured.quiet.as_ref()?),
         What::PeakRssMib => {
             let peaks = measured.servers.iter().filter_map(|server| server.peak_rss_bytes);
             peaks.max().map(|bytes| bytes as f64 / f64::from(1 << 20))

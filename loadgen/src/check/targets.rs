@@ -47,6 +47,7 @@ pub struct Target {
     records_per_sec_min: Option<f64>,
     records_per_sync_min: Option<f64>,
     p99_ms_max: Option<f64>,
+    quiet_p99_ms_max: Option<f64>,
     peak_rss_mib_max: Option<f64>,
     last_tenth_rate_min: Option<f64>,
     archive_behind_secs_max: Option<f64>,
@@ -98,6 +99,8 @@ pub struct Target {
     warmup: Option<f64>,
     #[serde(default)]
     fill: bool,
+    #[serde(default)]
+    fleet: bool,
     seed: Option<u64>,
 }
 
@@ -204,6 +207,7 @@ impl Target {
         let bounds = [
             (What::RecordsPerSec, self.records_per_sec_min, then.records_per_sec_min),
             (What::P99Ms, self.p99_ms_max, then.p99_ms_max),
+            (What::QuietP99Ms, self.quiet_p99_ms_max, None),
             (What::RecordsPerSync, self.records_per_sync_min, None),
             (What::LastTenthRate, self.last_tenth_rate_min, None),
             (What::PeakRssMib, self.peak_rss_mib_max, None),
@@ -344,6 +348,9 @@ impl Target {
         if self.fill {
             arguments.push("--fill".to_owned());
         }
+        if self.fleet {
+            arguments.push("--fleet".to_owned());
+        }
         if !quick && self.needs_storage() {
             arguments.push("--storage".to_owned());
         }
@@ -435,6 +442,7 @@ mod tests {
             "put-64-beside",
             "mixed-beside",
             "growth",
+            "fleet",
             "search",
         ] {
             assert!(runnable.contains(&name), "{name}");

@@ -139,6 +139,7 @@ impl Count {
             timeline: Vec::new(),
             servers: Vec::new(),
             growth: Vec::new(),
+            quiet: None,
             truth: None,
         }
     }

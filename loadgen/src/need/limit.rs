@@ -25,6 +25,8 @@ const SMALL_SYNC_BYTES: f64 = 128e3;
 /// Commits that take longer than this have made the node put fewer entries in flight.
 const THROTTLED_COMMIT_SECS: f64 = 1.0;
 
+const LARGER_SYNCS: &str = "syncs are slow, so let each carry more: set wal.compression = \"on\", \
+    pipeline.batch_bytes_max = \"8MiB\" and pipeline.batch_ops_max = 65536 on every member, or use a faster disk";
 const MORE_CORES: &str = "give the node more cores of its own, or send larger requests; if it has idle cores, raise node.worker_threads";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +110,7 @@ fn limit(part: Part, evidence: String, advice: &'static str) -> Option<Limit> {
 
 pub fn name(offer: &Offer, nodes: &[NodeLoad]) -> Limit {
     let found = by_refusal(offer)
+        .or_else(|| by_leaders_log(nodes))
         .or_else(|| by_busy_part(offer, nodes))
         .or_else(|| by_incident(offer, nodes))
         .or_else(|| by_time(offer, nodes));
@@ -141,6 +144,14 @@ fn by_refusal(offer: &Offer) -> Option<Limit> {
     }
 }
 
+/// Commits do not wait for a leader's slow disk, so no time of a request points to it. The leader may have handed over since.
+fn by_leaders_log(nodes: &[NodeLoad]) -> Option<Limit> {
+    let is_behind = |node: &&NodeLoad| {
+        node.is_log_behind() || !node.is_leader && node.backlog().is_some() && node.disk_busy >= DISK_FULL
+    };
+    disk(nodes.iter().filter(|node| node.is_leader || node.was_leader).find(is_behind)?, nodes)
+}
+
 /// The node with the highest figure among those that a write has to wait for: the leader, those that take the load, and
 /// the quickest followers that make a quorum.
 fn worst(nodes: &[NodeLoad], figure: impl Fn(&NodeLoad) -> f64) -> Option<&NodeLoad> {
@@ -162,7 +173,7 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     let slow_disk = worst(nodes, |node| node.sync_secs)
         .filter(|node| node.sync_secs >= SLOW_SYNC_SECS && node.cpu_cores < CPU_FULL);
     if let Some(node) = slow_disk.filter(|node| waits_for_disk(node, nodes)) {
-        return disk(node);
+        return disk(node, nodes);
     }
     let cpu_busy = |node: &NodeLoad| node.cpu_busy.unwrap_or(0.0);
     if let Some(node) = worst(nodes, cpu_busy).filter(|node| cpu_busy(node) >= CPU_FULL) {
@@ -183,7 +194,7 @@ fn by_busy_part(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
         return None;
     }
     if node.has_backpressure || waits_for_disk(node, nodes) {
-        return disk(node);
+        return disk(node, nodes);
     }
     let old =
         nodes.iter().find(|node| node.cpu_busy.is_none() && node.takes_load && node.cpu_cores >= CPU_FULL)?;
@@ -221,17 +232,39 @@ fn by_incident(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
     limit(Part::Unknown, "most requests were quick, and a few waited for a pause".to_owned(), LOOK)
 }
 
-fn disk(node: &NodeLoad) -> Option<Limit> {
-    let evidence = format!(
+fn disk(node: &NodeLoad, nodes: &[NodeLoad]) -> Option<Limit> {
+    let others = nodes.iter().filter(|other| other.url != node.url);
+    let (alike, better): (Vec<_>, Vec<_>) =
+        others.partition(|other| 2.0 * other.sync_secs >= node.sync_secs || other.is_log_behind());
+    let mut evidence = format!(
         "the log of {} was being written {:.0}% of the time, at {}/s; a sync took {} for {}{}",
-        node.url,
+        node.name(),
         node.disk_busy * 100.0,
         bytes(node.log_bytes_per_sec as u64),
         seconds(node.sync_secs),
         bytes(node.bytes_per_sync as u64),
         if node.has_backpressure { "; writes waited for sealing" } else { "" }
     );
-    let advice = "use a faster disk, or make a sync carry more: run `scribe-loadgen tune --connections 24` on this disk, for a cluster with --spawn 3";
+    if !alike.is_empty() {
+        let names: Vec<String> = alike.into_iter().map(NodeLoad::name).collect();
+        evidence += &format!("; also slow: {}", names.join(", "));
+    }
+    // A disk whose bandwidth is used up leaves a backlog, or makes commits so slow that the node sends it less.
+    let is_queued = |node: &NodeLoad| {
+        node.batch_secs > node.replicate_secs && node.replicate_secs < THROTTLED_COMMIT_SECS
+    };
+    let advice = match node.sync_secs >= SLOW_SYNC_SECS
+        && node.backlog().is_none()
+        && nodes.iter().any(is_queued)
+    {
+        true => LARGER_SYNCS,
+        false if node.is_leader && !better.is_empty() => {
+            "give this member a disk like the others'; until then, make another member the leader with `scribe member transfer`"
+        }
+        false => {
+            "use a faster disk. To see whether a setting helps, run `scribe-loadgen tune --connections 24` on that disk; add --spawn 3 for a cluster"
+        }
+    };
     limit(Part::Disk, evidence, advice)
 }
 
@@ -286,7 +319,7 @@ fn by_time(offer: &Offer, nodes: &[NodeLoad]) -> Option<Limit> {
         return limit(Part::Setting, evidence, advice);
     }
     if is_disk_bound {
-        return disk(slowest_disk);
+        return disk(slowest_disk, nodes);
     }
     let sent = nodes.iter().map(|node| node.peer_bytes_per_sec).fold(0.0, f64::max);
     let evidence = format!(
@@ -357,5 +390,48 @@ mod tests {
             });
             assert_eq!(found, expected);
         }
+    }
+
+    /// Such a cluster was called good, and after a longer run a setting was blamed.
+    #[test]
+    fn a_leaders_slow_disk_is_the_limit_also_after_it_has_handed_over() {
+        for has_handed_over in [false, true] {
+            let found = part(|offer, nodes| {
+                (nodes[0].disk_busy, nodes[0].log_behind_secs, nodes[0].was_leader) = (1.0, 9.0, true);
+                (nodes[0].is_leader, nodes[1].is_leader) = (!has_handed_over, has_handed_over);
+                (nodes[0].request_secs, offer.latency, offer.service) = (3.0, 3.0, 3.0);
+            });
+            assert_eq!(found, Part::Disk);
+        }
+    }
+
+    #[test]
+    fn every_slow_disk_is_named_and_a_slow_leader_is_told_to_hand_over() {
+        let node = |id, sync_secs| NodeLoad {
+            url: format!("db{id}"),
+            is_leader: id == 1,
+            sync_secs,
+            ..NodeLoad::default()
+        };
+        let nodes = [node(1, 0.001), node(2, 0.6), node(3, 0.5)];
+        assert!(disk(&nodes[1], &nodes).unwrap().evidence.ends_with("also slow: db3"));
+        let nodes = [NodeLoad { log_behind_secs: 4.0, ..node(1, 0.6) }, node(2, 0.001), node(3, 0.001)];
+        assert!(name(&Offer::default(), &nodes).advice.contains("member transfer"));
+    }
+
+    #[test]
+    fn larger_syncs_are_advised_only_where_requests_queue_for_slow_ones() {
+        let advice = |[batch_secs, replicate_secs, log_behind_secs]: [f64; 3]| {
+            let node = NodeLoad {
+                sync_secs: 0.1,
+                batch_secs,
+                replicate_secs,
+                log_behind_secs,
+                ..NodeLoad::default()
+            };
+            disk(&node, std::slice::from_ref(&node)).unwrap().advice == LARGER_SYNCS
+        };
+        let cases = [[2.0, 0.2, 0.1], [0.0, 0.1, 0.0], [6.0, 4.0, 1.0], [2.0, 0.2, 9.0]];
+        assert_eq!(cases.map(advice), [true, false, false, false]);
     }
 }

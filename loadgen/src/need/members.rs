@@ -21,6 +21,9 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(5);
 /// A worker that waits for a core counts as busy. One that is less busy than this loses nothing to a busy machine.
 const CONTENDING: f64 = 0.4;
 
+/// A member that is so many seconds behind does not keep up, and lives on its buffers.
+const BEHIND_SECS: f64 = 2.0;
+
 #[derive(Clone)]
 struct Member {
     id: Option<u64>,
@@ -41,7 +44,10 @@ pub struct Reading(Instant, Scrape);
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeLoad {
     pub url: String,
+    pub node_id: Option<u64>,
+    /// At the end, and at the beginning.
     pub is_leader: bool,
+    pub was_leader: bool,
     pub is_learner: bool,
     /// Whether the generator sent to it.
     pub takes_load: bool,
@@ -57,6 +63,11 @@ pub struct NodeLoad {
     pub peer_bytes_per_sec: f64,
     /// Whether writes waited for sealing at the end.
     pub has_backpressure: bool,
+    /// At the end: how long the oldest write had waited for the log, and how far the member was behind the cluster.
+    pub log_behind_secs: f64,
+    pub lag_secs: f64,
+    /// The changes of leader that it has seen.
+    pub leader_changes: f64,
     /// From a request's headers to its answer.
     pub request_secs: f64,
     pub ingest_secs: f64,
@@ -109,10 +120,18 @@ impl Members {
 
     /// Of the members that answered both times.
     pub fn loads_since(&self, before: Vec<Option<Reading>>) -> Vec<NodeLoad> {
-        let readings = self.all.iter().zip(before).zip(self.read());
-        readings
-            .filter_map(|((member, before), after)| NodeLoad::between(member, &before?, &after?))
-            .collect()
+        let after = self.read();
+        let readings = self.all.iter().zip(before).zip(&after);
+        let load = |((member, before), own): ((&Member, Option<Reading>), &Option<Reading>)| {
+            let load = NodeLoad::between(member, &before?, own.as_ref()?)?;
+            // The leader knows of a lag that the member has not heard of yet.
+            let id = member.id.map(|id| id.to_string()).unwrap_or_default();
+            let lags = after.iter().flatten().map(|Reading(_, scrape)| scrape);
+            let lags =
+                lags.filter_map(|scrape| scrape.value("scribe_members_lag_seconds", Some(("member", &id))));
+            Some(NodeLoad { lag_secs: lags.fold(0.0, f64::max), ..load })
+        };
+        readings.filter_map(load).collect()
     }
 
     /// A warning for each member that is not among the loads.
@@ -158,20 +177,29 @@ impl NodeLoad {
                 .map(|idle| 1.0 - idle),
             worker_busy,
         ];
+        let leads =
+            |scrape: &Scrape| member.id.is_some() && scrape.counter("scribe_current_leader") == member.id;
         let log_bytes = grown("scribe_wal_written_bytes_total", None)?;
+        let log_behind_secs = after.value("scribe_wal_oldest_ms", None).unwrap_or(0.0) / 1e3;
         Some(Self {
             url: member.url.clone(),
-            is_leader: member.id.is_some() && after.counter("scribe_current_leader") == member.id,
+            node_id: member.id,
+            is_leader: leads(after),
+            was_leader: leads(before),
             is_learner: member.is_learner,
             takes_load: member.takes_load,
             cpu_busy: shares.into_iter().flatten().reduce(f64::max).map(|share| share.min(1.0)),
             cpu_cores,
-            disk_busy: (sum(SYNCS, None) / secs).min(1.0),
+            // A sync is counted only when it has ended.
+            disk_busy: (sum(SYNCS, None).max(log_behind_secs) / secs).min(1.0),
             sync_secs: mean(SYNCS, None),
             bytes_per_sync: log_bytes / grown("scribe_wal_syncs_total", None)?.max(1.0),
             log_bytes_per_sec: log_bytes / secs,
             peer_bytes_per_sec: per_sec("scribe_network_peer_sent_bytes_total").unwrap_or(0.0),
             has_backpressure: after.counter("scribe_storage_backpressure") == Some(1),
+            log_behind_secs,
+            lag_secs: 0.0,
+            leader_changes: grown("scribe_raft_leader_changes_total", None).unwrap_or(0.0),
             request_secs: mean("scribe_request_duration_seconds", Some(("operation", "batch"))),
             ingest_secs: mean(STAGES, Some(("stage", "ingest"))),
             batch_secs: mean(STAGES, Some(("stage", "batch"))),
@@ -180,11 +208,34 @@ impl NodeLoad {
         })
     }
 
+    /// The member's id and address.
+    pub fn name(&self) -> String {
+        self.node_id.map_or_else(|| self.url.clone(), |id| format!("member {id} ({})", self.url))
+    }
+
+    /// Whether its log has a backlog.
+    pub fn is_log_behind(&self) -> bool {
+        self.log_behind_secs >= BEHIND_SECS
+    }
+
+    /// How the member had fallen behind at the end, if it had.
+    pub fn backlog(&self) -> Option<String> {
+        let name = self.name();
+        if self.is_log_behind() {
+            Some(format!("the log of {name} was {} behind its writes", units::seconds(self.log_behind_secs)))
+        } else if self.lag_secs >= BEHIND_SECS {
+            Some(format!("{name} was {} behind the cluster", units::seconds(self.lag_secs)))
+        } else {
+            self.has_backpressure.then(|| format!("sealing on {name} was behind, and its memory nearly full"))
+        }
+    }
+
     /// The figures under [`NodeLoad::HEAD`].
     pub fn row(&self) -> Vec<String> {
         let percent = |share: f64| format!("{:.0}%", share * 100.0);
+        let id = self.node_id.map_or_else(String::new, |id| format!("{id} "));
         vec![
-            format!("{}{}", self.url, if self.is_leader { " (leader)" } else { "" }),
+            format!("{id}{}{}", self.url, if self.is_leader { " (leader)" } else { "" }),
             self.cpu_busy.map_or_else(|| format!("{:.1} cores", self.cpu_cores), percent),
             percent(self.disk_busy),
             units::seconds(self.sync_secs),
@@ -192,5 +243,51 @@ impl NodeLoad {
             units::bytes(self.peer_bytes_per_sec as u64),
             if self.takes_load { units::seconds(self.replicate_secs) } else { String::new() },
         ]
+    }
+}
+
+/// What a rate and a latency do not show: each member that fell behind, and a change of leader.
+pub fn warnings(loads: &[NodeLoad]) -> Vec<String> {
+    let behind = loads.iter().filter_map(NodeLoad::backlog);
+    let mut warnings: Vec<String> =
+        behind.map(|backlog| format!("{backlog} at the end: it does not keep up")).collect();
+    let name = |leads: fn(&NodeLoad) -> bool| {
+        loads
+            .iter()
+            .find(|load| leads(load))
+            .map_or_else(|| "a member without metrics".to_owned(), NodeLoad::name)
+    };
+    if loads.iter().any(|load| load.leader_changes > 0.0 || load.was_leader != load.is_leader) {
+        let (before, after) = (name(|load| load.was_leader), name(|load| load.is_leader));
+        warnings
+            .push(format!("the leader changed during the run, from {before} to {after}; their logs say why"));
+    }
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_member_that_falls_behind_is_named_and_so_is_a_change_of_leader() {
+        let member = |id| NodeLoad {
+            node_id: Some(id),
+            url: format!("http://db{id}"),
+            lag_secs: 0.3,
+            ..NodeLoad::default()
+        };
+        let leader = NodeLoad { is_leader: true, was_leader: true, ..member(1) };
+        assert!(warnings(&[leader, member(2)]).is_empty());
+        let loads = [
+            NodeLoad { was_leader: true, log_behind_secs: 9.0, ..member(1) },
+            NodeLoad { is_leader: true, ..member(2) },
+            NodeLoad { lag_secs: 12.0, ..member(3) },
+        ];
+        let [log, lag, change] = &warnings(&loads)[..] else { panic!("{:?}", warnings(&loads)) };
+        assert!(
+            log.contains("member 1 (http://db1)") && lag.contains("member 3 (http://db3) was 12.0 s behind")
+        );
+        assert!(change.contains("from member 1 (http://db1) to member 2"), "{change}");
     }
 }

@@ -176,7 +176,10 @@ pub fn check(args: &NeedArgs, as_json: bool, page: Option<&Path>) -> Result<Exit
         return Err(interrupted);
     }
     members.unread(&loads).iter().for_each(|warning| note(warning));
-    let miss = failure.map(|why| why.to_string()).or_else(|| miss(need, &measured));
+    let miss = failure
+        .map(|why| why.to_string())
+        .or_else(|| miss(need, &measured))
+        .or_else(|| leaders_backlog(&loads));
     let limit = miss
         .is_some()
         .then(|| limit::name(&Offer::of(&task.plan, &measured, p99_max, members.is_rate_limited()), &loads));
@@ -203,6 +206,12 @@ fn miss(need: Need, measured: &Measured) -> Option<String> {
     } else {
         measured.falls_behind(need.duration).then(|| "the latency kept growing".to_owned())
     }
+}
+
+/// A leader with fast followers answers quickly until its memory is full, which a short run may not reach.
+fn leaders_backlog(loads: &[NodeLoad]) -> Option<String> {
+    let backlog = loads.iter().find(|load| load.is_leader)?.backlog()?;
+    Some(format!("the leader cannot keep this rate up: {backlog}"))
 }
 
 struct Verdict {
@@ -235,13 +244,16 @@ impl Verdict {
             let grid = Grid { title: String::new(), head: NodeLoad::HEAD.map(str::to_owned).into(), rows };
             lines.push(format!("\n{}", grid.text("")));
         }
+        let warnings = members::warnings(&self.loads);
         lines.push(match &self.miss {
-            None => "verdict  reached".to_owned(),
+            None if warnings.is_empty() => "verdict  reached".to_owned(),
+            None => "verdict  reached, with warnings".to_owned(),
             Some(why) => format!("verdict  MISSED: {why}"),
         });
         if let Some(Limit { part, evidence, advice }) = &self.limit {
             lines.push(format!("limit    {}: {evidence}\nadvice   {advice}", part.name()));
         }
+        lines.extend(warnings.iter().map(|warning| format!("warning  {warning}")));
         lines.join("\n")
     }
 
@@ -256,6 +268,7 @@ impl Verdict {
         document["limit"] = json!(self.limit.as_ref().map(|limit| limit.part.name().to_lowercase()));
         document["evidence"] = json!(self.limit.as_ref().map(|limit| &limit.evidence));
         document["advice"] = json!(self.limit.as_ref().map(|limit| limit.advice));
+        document["warnings"] = json!(members::warnings(&self.loads));
         document["nodes"] = json!(self.loads);
         document.to_string()
     }

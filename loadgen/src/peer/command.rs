@@ -178,6 +178,7 @@ pub fn task_of(args: &PeerArgs) -> Result<Task, String> {
         counted: true,
         storage: false,
         sweep: None,
+        quiet_senders: None,
         json: *json,
         report: report.clone(),
         quiet: *quiet,

@@ -60,6 +60,16 @@ pub fn json(measured: &Measured, machine: &Machine) -> Json {
     if let Json::Object(rest) = rest {
         out.extend(rest);
     }
+    if let Some(quiet) = &measured.quiet {
+        let senders = json!({
+            "connections": quiet.plan.get("connections"),
+            "records": quiet.records(),
+            "records_per_sec": quiet.per_sec(quiet.records()),
+            "write_latency_us": quiet.writes.as_ref().and_then(latency),
+            "mean_latency_us": quiet.writes.as_ref().map(|writes| writes.latency_us.mean()),
+        });
+        out.insert("quiet_senders".to_owned(), senders);
+    }
     Json::Object(out)
 }
 

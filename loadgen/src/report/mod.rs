@@ -170,6 +170,7 @@ pub mod tests {
                 }],
             }],
             growth: vec![tenth(1), tenth(2)],
+            quiet: None,
             truth: Some(Ok(Truth { acknowledged: 4_000, ..Truth::default() })),
         }
     }

@@ -66,11 +66,18 @@ fn throughput(out: &mut Lines, measured: &Measured) {
     );
     let seconds = measured.elapsed.as_secs_f64();
     out.row("", &format!("{} records in {}", units::count(records), units::seconds(seconds)));
+    if let Some(quiet) = &measured.quiet {
+        out.row(
+            "",
+            &format!("and {} records/s from the quiet senders", units::rate(quiet.per_sec(quiet.records()))),
+        );
+    }
 }
 
 fn latencies(out: &mut Lines, measured: &Measured) {
     let mut headed = false;
-    for (name, operations) in measured.kinds() {
+    let quiet = measured.quiet.iter().filter_map(|quiet| Some(("quiet", quiet.writes.as_ref()?)));
+    for (name, operations) in measured.kinds().chain(quiet) {
         let Some(percentiles) = percentiles(&operations.latency_us) else { continue };
         if !headed {
             out.columns(

@@ -305,6 +305,7 @@ impl Collector {
             timeline: self.timeline,
             servers: self.cost.servers,
             growth: Vec::new(),
+            quiet: None,
             truth: None,
         };
         (measured, late_us)

@@ -177,6 +177,11 @@ impl Desk {
 
     fn success(&self, flight: &Flight, head: &Head, body: &[u8], done: Instant) -> Advice {
         let Flight { asked, .. } = *flight;
+        // A run repeats its bodies, and retries nothing.
+        if head.replayed {
+            self.failed(flight, "replayed: the server took the request for a retry".to_owned(), None, true);
+            return Advice::default();
+        }
         let seq = match asked {
             Asked::Read | Asked::Learn { .. } | Asked::Write { .. } => head.seq,
             Asked::Batch { .. }

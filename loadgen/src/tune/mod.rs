@@ -17,7 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::config::profile;
+use base::{config::profile, threads::MANY_PROCESSORS};
 use clap::{Args, builder::PossibleValuesParser};
 use serde_json::{Value as Json, json};
 
@@ -105,19 +105,15 @@ fn members(text: &str) -> Result<u16, String> {
 /// The candidates for a goal, the likeliest first. Settings that would hide each other's effect are one candidate. None weakens
 /// durability or turns the archive off.
 fn candidates(goal: Goal, members: u16) -> Vec<String> {
-    // The default compresses the log exactly if there are other members.
-    let compression = if members == 1 { "wal.compression=on" } else { "wal.compression=off" };
-    let workers = format!("node.worker_threads={}", crate::Machine::this().cores);
+    let cores = crate::Machine::this().cores;
+    let is_compressed_by_default = members > 1 || cores >= MANY_PROCESSORS;
+    let compression = if is_compressed_by_default { "wal.compression=off" } else { "wal.compression=on" };
+    let workers = format!("node.worker_threads={cores}");
     let all: &[&str] = match goal {
         Goal::Throughput => &[
-            "pipeline.batch_bytes_max=4MiB",
-            "pipeline.inflight_entries_max=16",
             "pipeline.batch_bytes_max=8MiB pipeline.batch_ops_max=65536 wal.group_bytes_max=32MiB",
+            "pipeline.inflight_entries_max=16",
             compression,
-            "storage.compression=off",
-            "storage.unsealed_bytes_max=1GiB",
-            "wal.io=uring",
-            &workers,
         ],
         Goal::Latency => &[
             "pipeline.batch_bytes_max=64KiB",
@@ -235,11 +231,13 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
     }
     let is_judged = |candidate: &Candidate| candidate.gain(goal).is_some();
     let is_open = |candidate: &Candidate| !is_judged(candidate) && candidate.failure.is_none();
+    let best = found.best(goal).filter(|_| confirmed.is_none());
     if args.trials.json {
         let tried: Vec<Json> = found.tried.iter().map(|candidate| document(goal, candidate)).collect();
         let document = json!({
             "command": "tune", "members": cluster.members, "rtt_us": cluster.round_trip.as_micros() as u64, "profile": profile, "figures": goal.figures(), "tried": tried,
             "together": found.together.as_ref().map(|all| document(goal, all)),
+            "best_so_far": best.map(|(best, gain)| json!({"settings": name(&best.settings), "gain": gain})),
             "written": confirmed.map(|_| output.display().to_string()),
         });
         print(&document.to_string())?;
@@ -252,7 +250,10 @@ pub fn tune(args: &TuneArgs) -> Result<ExitCode, Failure> {
             None if !found.tried.iter().any(is_judged)
                 || found.tried.iter().chain(&found.together).any(is_open) =>
             {
-                format!("no advice: not every setting finished {ROUNDS_MIN} rounds; raise --time")
+                let best = best.map_or_else(String::new, |(best, gain)| {
+                    format!("\nbest so far, not confirmed: {} ({:+.0}%)", name(&best.settings), gain * 100.0)
+                });
+                format!("no advice: not every setting finished {ROUNDS_MIN} rounds; raise --time{best}")
             }
             None => format!("no gain above the noise was confirmed: keep the profile {profile}"),
         };

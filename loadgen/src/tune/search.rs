@@ -116,6 +116,15 @@ pub struct Found {
     pub together: Option<Candidate>,
 }
 
+impl Found {
+    /// The candidate that has gained most, and its gain, however few its rounds were.
+    pub fn best(&self, goal: Goal) -> Option<(&Candidate, f64)> {
+        let gains =
+            self.tried.iter().chain(&self.together).map(|candidate| (candidate, candidate.ratio(goal) - 1.0));
+        gains.max_by(|(_, a), (_, b)| a.total_cmp(b)).filter(|(_, gain)| *gain >= GAIN_MIN)
+    }
+}
+
 /// Races the settings for at most so many rounds, and confirms the winners.
 ///
 /// # Errors
@@ -284,6 +293,14 @@ mod tests {
     fn nothing_wins_without_a_gain_or_without_time() {
         assert!(found(&[("a", "100"), ("b", "90")], 100).together.is_none());
         assert!(found(&[("a", "200")], 7).together.and_then(|all| all.gain(Goal::Throughput)).is_none());
+    }
+
+    #[test]
+    fn when_time_runs_out_the_best_so_far_is_known() {
+        let unconfirmed = found(&[("a", "200")], 7);
+        let (best, gain) = unconfirmed.best(Goal::Throughput).unwrap();
+        assert!(best.settings[0].key == "a" && gain > 0.9, "{gain}");
+        assert!(found(&[("a", "100"), ("b", "90")], 100).best(Goal::Throughput).is_none());
     }
 
     #[test]

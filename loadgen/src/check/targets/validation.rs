@@ -44,6 +44,9 @@ impl Target {
                     .to_owned(),
             );
         }
+        if self.quiet_p99_ms_max.is_some() && !self.fleet {
+            return Err("quiet_p99_ms_max: expected kind = \"events\" and fleet = true".to_owned());
+        }
         self.check_growth()?;
         self.check_beside()?;
         if let Some(needs) = self.needs.as_deref().filter(|needs| !NEEDS.contains(needs)) {
