@@ -19,7 +19,10 @@ from local_nodes import BIN, background, free_port, wait_until
 Scenario = Callable[[Site, Watch], None]
 SCENARIOS: dict[str, tuple[tuple[str, ...], Scenario]] = {}
 
-NOT_CAUSED = {"ScribeVersionsDiffer": "it takes programs with two version numbers"}
+NOT_CAUSED = {
+    "ScribeVersionsDiffer": "it takes programs with two version numbers",
+    "ScribeReplicationStalled": "it takes a link between members; the journey's scene wrong-mtu sets its metric",
+}
 
 
 def causes(*alerts: str) -> Callable[[Scenario], None]:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from local_nodes import BIN, Node, free_port
+from processors import with_processors
 from slow_disk import SlowDisk
 
 from journeys.bucket import Bucket
@@ -53,6 +54,8 @@ class Run:
     is_short: bool
     # Matches the names of the floods to play.
     floods: re.Pattern[str]
+    # What the members are told of their host; None for the truth.
+    processors: int | None = None
 
 
 @dataclass(frozen=True)
@@ -95,6 +98,8 @@ class Member:
         command = self._node.configure([peer.raft_address for peer in peers], self.cluster.settings | own, PROGRAMS)
         launcher = [*self.group, *self._host.launcher, *(self.slow_disk.launcher if self.slow_disk else ())]
         launcher += self.clock.launcher if self.clock else ()
+        run = self.cluster.run
+        launcher += with_processors(run.home, run.processors) if run.processors else ()
         self._process = self.cluster.spawn(f"member{self.id}", [*launcher, *command, *flags])
 
     @property

@@ -103,6 +103,11 @@ class Network:
         tc(f"qdisc add dev members{number} root {token_bucket(bytes_per_sec)}")
         tc(f"qdisc add dev members root {token_bucket(bytes_per_sec)}", self._launchers[number])
 
+    def drop_large_packets(self, number: int) -> None:
+        """Lose what this member sends in packets of over 1,400 bytes, as a wrong MTU does, until it is widened."""
+        tc(f"qdisc add dev members{number} root {token_bucket(1 << 30)}")
+        tc("qdisc add dev members root tbf rate 10mbit burst 1400 limit 1mb", self._launchers[number])
+
     def widen(self, number: int) -> None:
         tc(f"qdisc del dev members{number} root")
         tc("qdisc del dev members root", self._launchers[number])

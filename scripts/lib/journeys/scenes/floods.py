@@ -6,6 +6,7 @@ import itertools
 import resource
 import time
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from typing import NamedTuple
 
 from journeys.cluster import MEMORY_MIB, Run
@@ -165,8 +166,10 @@ def is_like(status: int, expected: int) -> bool:
     return status == expected or (expected == 200 and status in (201, 204))
 
 
-def each_route(run: Run) -> None:
-    floods = Floods(run)
+def each_route(run: Run, processors: int) -> None:
+    floods = Floods(replace(run, processors=processors))
+    # A control group's limit on CPU time may lower the count.
+    run.report.note(f"the node sees {floods.node.gauge('scribe_cpu_cores'):g} processors")
     for wave in floods.waves():
         if run.floods.search(wave.name):
             floods.withstand(wave)
