@@ -31,6 +31,10 @@ pub fn tenths(mut samples: Vec<Sample>, began: f64, ended: f64) -> Vec<Tenth> {
         // The node was looked at a moment before the first record and after the last.
         sample.at = sample.at.max(began).min(ended.max(began));
     }
+    // A sample that was being taken when the load ended has the last one's time, but older figures.
+    while samples.len() > 2 && samples[samples.len() - 2].at >= ended {
+        samples.remove(samples.len() - 2);
+    }
     let (Some(first), Some(last)) = (samples.first(), samples.last()) else { return Vec::new() };
     let (from, records) = (first.applied as f64, last.applied.saturating_sub(first.applied) as f64);
     if records == 0.0 {
@@ -114,6 +118,12 @@ mod tests {
             disk_bytes: applied as u64 * 300,
             written_bytes: applied as u64 * 400,
         }
+    }
+
+    #[test]
+    fn the_last_sample_counts_at_the_end() {
+        let samples = vec![sample(0.0), Sample { at: 1_030.1, ..sample(29.0) }, sample(31.0)];
+        assert_eq!(tenths(samples, 1_000.0, 1_030.0)[9].archive_behind_records, 800);
     }
 
     fn near(measured: f64, expected: f64) {
