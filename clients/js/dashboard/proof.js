@@ -8,12 +8,12 @@
  */
 
 import { checkEvent } from '../src/digest-reads.js';
-import { Expired, Undecided, VerificationError } from '../src/errors.js';
+import { Expired, Undecided, UnknownSigner, VerificationError } from '../src/errors.js';
 import { NoKeyProofs, ProvenKeys } from '../src/key-proofs.js';
-import { inBrowser } from '../src/memory.js';
-import { Checkpoint, UnknownSigner } from '../src/proof/note.js';
+import { inBrowser, Memory } from '../src/memory.js';
+import { Checkpoint, VerifierKey } from '../src/proof/note.js';
 import { streamOf } from '../src/streams.js';
-import { DigestNotSigned, NotCovered, Verifier } from '../src/verifying.js';
+import { Verifier } from '../src/verifying.js';
 import { element, fill } from './elements.js';
 import { linkTo } from './place.js';
 import { provenance } from './provenance.js';
@@ -38,6 +38,9 @@ let checker;
 
 /** @type {WeakMap<Record, string>} Why a record's erasure is only the node's word. */
 const claims = new WeakMap();
+
+/** Names the saved state of the ledger at this address, so that a new origin is no new first use. A proxy may serve several ledgers. */
+const stateName = () => `scribe/state-of${location.pathname}`;
 
 /** As all of the page's reads: also where nobody leads. */
 const consistency = 'stale';
@@ -130,22 +133,60 @@ async function judge(server, verdict, size, check) {
       pause: (ms) => new Promise((resolve) => setTimeout(resolve, ms)),
       keys: [],
       storage: inBrowser,
+      state: localStorage.getItem(stateName()) || undefined,
       onClaim: (record, why) => claims.set(record, why),
       lacksProofs: !server.access.mayVerify,
     });
     checker = { verifier, keys: new ProvenKeys(get, verifier) };
   }
+  const { verifier } = checker;
   const before = remembered();
   verdict.setAttribute('data-state', 'asking');
   fill(verdict, 'Checking…');
   try {
-    const { items, mark, checkpoint = await checker.verifier.checkGrowth() } = await check(checker);
-    const more = await provenance(server, checker.verifier, checkpoint, size);
+    const { items, mark, checkpoint = await verifier.checkGrowth() } = await check(checker);
+    const more = await provenance(server, verifier, checkpoint, size);
     verdict.setAttribute('data-state', mark && !mark.isProven ? 'warned' : 'well');
-    fill(verdict, element('strong', {}, headline(mark)), ...proven([...items, ...more], checkpoint, before));
+    fill(verdict, element('strong', {}, headline(mark)), ...proven([...items, ...more], checkpoint, before, verifier.place));
   } catch (error) {
     showFailure(verdict, error);
+    if (error instanceof UnknownSigner && verifier.place && before.has(verifier.place)) {
+      verdict.append(acceptForm(error.signers, verifier.place, () => {
+        checker = undefined;
+        return judge(server, verdict, size, check);
+      }));
+    }
   }
+  if (verifier.place && remembered().has(verifier.place)) localStorage.setItem(stateName(), verifier.place);
+}
+
+/**
+ * Takes the whole key from the user, and never from the node: a forger can make a key with the same short id.
+ *
+ * @param {string[]} signers
+ * @param {string} place Of the saved state.
+ * @param {() => Promise<void>} onAccepted
+ */
+function acceptForm(signers, place, onAccepted) {
+  const input = /** @type {HTMLInputElement} */ (element('input', { required: true, autocomplete: 'off', spellcheck: 'false', placeholder: 'name+id+base64' }));
+  const problem = element('p', { role: 'alert' });
+  const submit = async (/** @type {Event} */ event) => {
+    event.preventDefault();
+    try {
+      const key = VerifierKey.parse(input.value.trim());
+      if (!signers.includes(`${key.name}+${key.id}`)) throw new Error('The checkpoint does not name this key.');
+      await new Memory(inBrowser, place).addKey(key);
+      await onAccepted();
+    } catch (error) {
+      fill(problem, reason(error));
+    }
+  };
+  return element('form', { submit },
+    element('p', {}, 'To accept a new key, get it from a source you trust, and paste it here. This browser keeps its saved checkpoint.'),
+    element('label', {}, 'New verifier key', input),
+    problem,
+    element('button', {}, 'Accept this key'),
+  );
 }
 
 /**
@@ -157,7 +198,7 @@ async function judge(server, verdict, size, check) {
 export function showFailure(verdict, error) {
   verdict.setAttribute('data-state', isRefuted(error) ? 'bad' : 'warned');
   if (isRefuted(error)) fill(verdict, ...refuted(error));
-  else fill(verdict, element('strong', {}, 'Cannot tell'), element('p', {}, reason(error)), element('p', {}, 'Not verified, and not shown to be false.'));
+  else fill(verdict, element('strong', {}, 'Cannot tell'), ...explanation(error), element('p', {}, 'Not verified, and not shown to be false.'));
 }
 
 /**
@@ -166,7 +207,7 @@ export function showFailure(verdict, error) {
  * @param {unknown} error
  * @returns {error is VerificationError}
  */
-export const isRefuted = (error) => error instanceof VerificationError && ![Undecided, NotCovered, UnknownSigner].some((Kind) => error instanceof Kind);
+export const isRefuted = (error) => error instanceof VerificationError && !(error instanceof Undecided);
 
 /**
  * Says whether a proven record is its key's newest, or why that is not proven.
@@ -181,7 +222,7 @@ async function standing({ verifier, keys }, { seq, key, value, erased }) {
     if (leaf.seq === seq) return byKeyMap(size, `It is the newest version of its key${value || erased ? '' : ', so the key is absent'}.`);
     return byKeyMap(size, element('strong', {}, 'It is not the newest version: '), linkOf(leaf), leaf.valueCommit ? ' is.' : ' deletes the key.');
   } catch (error) {
-    if (isRefuted(error)) throw error;
+    if (isRefuted(error) || error instanceof UnknownSigner) throw error;
     return [element('li', {}, element('strong', {}, 'Not proven: '), `that it is the newest version of its key. ${reason(error)}`)];
   }
 }
@@ -201,14 +242,21 @@ const byKeyMap = (size, ...finding) => [
 const linkOf = ({ seq }) => element('a', { href: linkTo('record', { seq }) }, `record ${count(seq)}`);
 
 /** @param {unknown} error */
+function explanation(error) {
+  if (!(error instanceof UnknownSigner)) return [element('p', {}, reason(error))];
+  return [
+    element('p', {}, `No key that this browser trusts has signed the checkpoint, only the unknown ${error.signers.length > 1 ? 'keys' : 'key'}:`),
+    element('ul', {}, ...error.signers.map((signer) => element('li', {}, element('code', {}, readableText(signer))))),
+    element('p', {}, 'A ledger gets a new key when a member is replaced, a signing key is lost, or the ledger is restored, but a forger’s key looks the same.'),
+  ];
+}
+
+/** @param {unknown} error */
 function reason(error) {
   if (error instanceof Expired) {
     return 'The proof needs an event that has expired, says the node. If this record is still there after a reload, the checkpoint that this browser saved ends among expired events: check the ledger with “scribe verify”, then clear this site’s data.';
   }
   if (error instanceof NoKeyProofs) return `The node gives no key proofs: ${error.why}.`;
-  if (error instanceof UnknownSigner || error instanceof DigestNotSigned) {
-    return 'No key that this browser trusts has signed the checkpoint. Either the member is new or it is an impostor: check its key, then clear this site’s data.';
-  }
   if (error instanceof VerificationError) return `${error.why[0].toUpperCase()}${error.why.slice(1)}.`;
   return error instanceof Error ? error.message : String(error);
 }
@@ -222,11 +270,12 @@ function headline(mark) {
 /**
  * @param {Element[]} findings
  * @param {Checkpoint} checkpoint
- * @param {Map<string, number>} before
+ * @param {Map<string, Checkpoint>} before
+ * @param {string} [place] Of the saved state.
  */
-function proven(findings, { origin, size, note }, before) {
-  const known = before.get(origin);
-  const others = [...before.keys()].filter((name) => name !== origin);
+function proven(findings, { origin, size, note }, before, place = '') {
+  const known = before.get(place)?.size;
+  const others = [...before.values()].map((saved) => saved.origin).filter((name) => name !== origin);
   return [
     element('ul', {},
       ...findings,
@@ -249,18 +298,18 @@ function refuted({ why, evidence }) {
     element('strong', {}, 'Verification failed'),
     element('p', {}, `What the node answers contradicts itself, or what it said before: ${why}.`),
     element('p', {}, 'Do not trust this answer. Ask another member, and check any proxy between you and the node; “scribe verify” checks the whole ledger.'),
+    element('p', {}, 'If you know that the ledger was replaced, or that a restore lost records, save the evidence, then clear this site’s data.'),
     file !== undefined && element('p', {}, element('a', { href: file, download: 'evidence.json' }, 'Save the evidence')),
   ];
 }
 
-/** The ledgers that this browser remembers of this address, and how many records each had. */
+/** The checkpoints that this browser has saved for this site, by their place. */
 function remembered() {
   const found = new Map();
   for (const [place, text] of Object.entries(localStorage)) {
     if (!place.startsWith(inBrowser.place('')) || place.includes('.evidence-')) continue;
     try {
-      const { origin, size } = Checkpoint.hearsay(JSON.parse(text).checkpoint);
-      found.set(origin, size);
+      found.set(place, Checkpoint.hearsay(JSON.parse(text).checkpoint));
     } catch {
       // The verifier says what is wrong with it.
     }

@@ -20,7 +20,7 @@ import { appendPath, containing, eventKey, eventValues, Selection } from './stre
 import { exchange, open, sleep, wasNotSent } from './transport.js';
 import { Verifier } from './verifying.js';
 
-export { Erased, Expired, NoAnswer, PreconditionFailed, Removed, ScribeError, ServerError, Undecided, VerificationError } from './errors.js';
+export { Erased, Expired, NoAnswer, PreconditionFailed, Removed, ScribeError, ServerError, Undecided, UnknownSigner, VerificationError } from './errors.js';
 export { Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey } from './proof/index.js';
 export { quote } from './logql.js';
 export { Record } from './records.js';

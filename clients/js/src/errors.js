@@ -102,3 +102,13 @@ export class VerificationError extends ScribeError {
 export class Undecided extends VerificationError {
   name = 'Undecided';
 }
+
+/** No trusted key has signed a checkpoint. The ledger has a new key, or a forger has signed. */
+export class UnknownSigner extends Undecided {
+  /**
+   * `name+id` of each key that the checkpoint names, which is how its verifier key begins.
+   *
+   * @type {string[]}
+   */
+  signers = [];
+}

@@ -50,6 +50,18 @@ export const inBrowser = {
 const FORMAT = 1;
 const NAME_BYTES_MAX = 120;
 
+/**
+ * The origins that the ledger of these keys had before it was restored as `origin`, the newest first.
+ *
+ * @param {string} origin
+ * @param {VerifierKey[]} keys
+ */
+export function earlierOrigins(origin, keys) {
+  const epoch = (/** @type {string} */ name) => Number(/^scribe\/[0-9a-f]{32}\/(\d{1,10})$/.exec(name)?.[1] ?? 0);
+  const names = [...new Set(keys.map(({ name }) => name))];
+  return names.filter((name) => epoch(name) > 0 && epoch(name) < epoch(origin)).sort((one, other) => epoch(other) - epoch(one));
+}
+
 /** The state is empty or damaged. */
 export class UnreadableState extends Undecided {}
 
@@ -67,6 +79,11 @@ export class Memory {
   constructor(storage, place) {
     this.#storage = storage;
     this.#place = place;
+  }
+
+  /** Where the text is kept. */
+  get place() {
+    return this.#place;
   }
 
   /**
@@ -113,6 +130,18 @@ export class Memory {
   }
 
   /**
+   * Trusts one more key, and keeps the checkpoint.
+   *
+   * @param {VerifierKey} key
+   */
+  async addKey(key) {
+    for (;;) {
+      const known = await this.newest();
+      if (!known || (await this.replace(known, [...known.keys, key], known.checkpoint))) return;
+    }
+  }
+
+  /**
    * Keeps what a server has answered beside what is remembered; the same evidence is kept once.
    *
    * @param {string} found
@@ -144,7 +173,9 @@ export class Memory {
       const stored = JSON.parse(text);
       if (stored.format !== FORMAT) throw new TypeError(`its format is ${stored.format}, and ${FORMAT} is known`);
       const keys = stored.keys.map(VerifierKey.parse);
-      return { text, keys, checkpoint: await Checkpoint.open(stored.checkpoint, keys) };
+      // `scribe` lists retired keys if only those have signed this checkpoint. They verify no other.
+      const retired = (stored.retired ?? []).map(VerifierKey.parse);
+      return { text, keys, checkpoint: await Checkpoint.open(stored.checkpoint, [...keys, ...retired]) };
     } catch (cause) {
       const why = cause instanceof Error ? cause.message : cause;
       const advice = 'restore it, or remove it to begin anew, believing the server once more';

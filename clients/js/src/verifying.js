@@ -14,13 +14,13 @@
  */
 
 import { Erasures } from './erasures.js';
-import { Expired, Removed, ServerError, Undecided, VerificationError } from './errors.js';
-import { Memory } from './memory.js';
+import { Expired, Removed, ServerError, Undecided, UnknownSigner, VerificationError } from './errors.js';
+import { earlierOrigins, Memory } from './memory.js';
 import { TooFewWitnesses } from './proof/cosignature.js';
 import { toBase64, toHex, toUtf8 } from './proof/hash.js';
 import { checkKeyProof } from './proof/key-map.js';
 import { Leaf, LEAF_BYTES } from './proof/leaf.js';
-import { Checkpoint, UnknownSigner, VerifierKey } from './proof/note.js';
+import { Checkpoint, parseNote, VerifierKey } from './proof/note.js';
 import { Receipt } from './proof/receipt.js';
 import { leafHash, verifyConsistency, verifyInclusion, verifyRun } from './proof/tree.js';
 import { isLeafOf, readJson, readRecord } from './records.js';
@@ -44,11 +44,11 @@ const PAUSE_MS = 50;
 /** How long witnesses may take to cosign what was written. */
 const WITNESSES_MS = 15_000;
 
-/** No signed checkpoint has the records yet: the server's signing lags, or it has made them up. */
-export class NotCovered extends VerificationError {}
+/** No server has what a checkpoint covers, even after a wait. */
+class NotShown extends VerificationError {}
 
 /** Only an unknown key has signed a digest's receipt. Another member may sign it with a known one. */
-export class DigestNotSigned extends Undecided {}
+export class DigestNotSigned extends UnknownSigner {}
 
 /** Checks for one client. */
 export class Verifier {
@@ -72,8 +72,8 @@ export class Verifier {
    * @type {Checkpoint | undefined}
    */
   #trusted;
-  /** @type {string | undefined} The origin that the default state file is named after. */
-  #origin;
+  /** @type {string[]} The origin that the default state file is named after, then the pinned ones from before a restore. */
+  #origins = [];
   #isReady = false;
   /** @type {Map<number, Uint8Array[]>} */
   #tiles = new Map();
@@ -108,6 +108,11 @@ export class Verifier {
   /** Whose signatures are believed; none before the first check. */
   get keys() {
     return this.#keys;
+  }
+
+  /** Where the keys and the checkpoint are remembered; undefined before the first check. */
+  get place() {
+    return this.#memory?.place;
   }
 
   /** Whether the API key lacks the grant `proofs`. With `evidence` it still gets digests, and proofs between their checkpoints. */
@@ -203,7 +208,8 @@ export class Verifier {
    * Checks that the ledger has the record of a digest, and gives the checkpoint that shows it.
    *
    * @param {Record} record
-   * @param {Receipt} receipt Counts only without the grant `proofs`: its checkpoint may lack the signatures that this client requires.
+   * @param {Receipt} receipt Counts only without the grant `proofs`, or if no trusted checkpoint covers the record: its checkpoint
+   *   may lack the signatures that this client requires.
    * @returns {Promise<Checkpoint>}
    */
   checkDigest(record, receipt) {
@@ -211,16 +217,23 @@ export class Verifier {
       await this.checkRecords([record], true);
       return this.#trusted ?? this.checkGrowth();
     };
-    return this.#byGrant(byInclusion, () => this.#withEvidence(async (answers) => {
+    const byReceipt = () => this.#withEvidence(async (answers) => {
       const memory = await this.#begin(answers);
       Object.assign(answers, { record: shown(record), receipt: receipt.note });
-      const signed = await receipt.verify(this.#keys, record.key, record.value).catch((error) => {
-        throw error instanceof UnknownSigner ? new DigestNotSigned('no known key has signed the digest: a member is new, the ledger was restored, or the digest is forged') : error;
+      const signed = await receipt.verify(this.#keys, record.key, record.value).catch(async (error) => {
+        if (!(error instanceof UnknownSigner)) throw error;
+        await this.#checkUnsigned(answers, memory, receipt.note);
+        throw Object.assign(new DigestNotSigned(error.why), { signers: error.signers });
       });
       if (this.#quorum) await this.#checkLine(answers, signed, await this.#cover(answers, memory, signed.size));
       else await this.#believe(memory, signed, answers);
       return signed;
-    }));
+    });
+    const orByReceipt = (/** @type {unknown} */ error) => {
+      if (this.#quorum || !(error instanceof Undecided) || error instanceof UnknownSigner) throw error;
+      return byReceipt();
+    };
+    return this.#byGrant(() => byInclusion().catch(orByReceipt), byReceipt);
   }
 
   /**
@@ -403,6 +416,20 @@ export class Verifier {
       else wanted.set(tile, [seq]);
     }
     const tree = await this.#cover(answers, memory, seqs.reduce((most, seq) => Math.max(most, seq), 0) + 1);
+    return this.#leavesIn(answers, tree, wanted).catch(async (error) => {
+      // The server's own checkpoint says whether it only lags.
+      if (error instanceof NotShown) await this.#look(answers, 0);
+      throw error;
+    });
+  }
+
+  /**
+   * @param {Answers} answers
+   * @param {Checkpoint} tree
+   * @param {Map<number, number[]>} wanted The positions by tile.
+   * @returns {Promise<Map<number, Leaf>>}
+   */
+  async #leavesIn(answers, tree, wanted) {
     const leaves = new Map();
     for (const [tile, positions] of wanted) {
       const isAlone = positions.length === 1 && !this.#tiles.has(tile);
@@ -501,26 +528,49 @@ export class Verifier {
   async #look(answers, size, maxAgeMs = Infinity) {
     const memory = await this.#begin(answers);
     const deadline = performance.now() + this.#lagMs;
+    let unknown;
+    let compared;
     for (;;) {
       /** @type {VerificationError} */
       let failure = new Undecided('witnesses have cosigned no checkpoint of this server');
-      for (const note of await this.#notes(answers)) {
+      for (const [at, note] of (await this.#notes(answers)).entries()) {
         try {
           const signed = await Checkpoint.open(note, this.#keys);
           await this.#quorum?.check(note, { since: (Date.now() - maxAgeMs) / 1000 });
           const held = await this.#believe(memory, signed, answers);
           if (held.size >= size) return held;
-          // A witness that is down explains this; a server signs its own records at once.
-          const Kind = this.#quorum ? Undecided : NotCovered;
-          failure = new Kind(`no such checkpoint covers ${size} records: the newest has ${held.size}`);
+          failure = new Undecided(`no such checkpoint covers ${size} records: the newest has ${held.size}`);
           break;
         } catch (error) {
           if (!isPassing(error)) throw error;
-          failure = error;
+          if (!(error instanceof UnknownSigner)) {
+            failure = error;
+          } else if (at === 0 && note !== compared) {
+            await this.#checkUnsigned(answers, memory, note);
+            [unknown, compared] = [error, note];
+          }
         }
       }
-      if (performance.now() > deadline) throw failure;
+      if (performance.now() > deadline) throw unknown ?? failure;
       await this.#pause(PAUSE_MS);
+    }
+  }
+
+  /**
+   * Fails if an unknown signer's checkpoint contradicts the remembered one: a new key must not hide that.
+   *
+   * @param {Answers} answers
+   * @param {Memory} memory
+   * @param {string} note
+   */
+  async #checkUnsigned(answers, memory, note) {
+    for (const kept of new Set([(await memory.newest())?.checkpoint, this.#newest])) {
+      try {
+        if (kept) await this.#checkKept(answers, kept, Checkpoint.hearsay(note));
+      } catch (error) {
+        // A missing proof contradicts nothing: a new member may lag.
+        if (![NotShown, ServerError, Undecided].some((Kind) => error instanceof Kind)) throw error;
+      }
     }
   }
 
@@ -558,15 +608,16 @@ export class Verifier {
    * @returns {Promise<Checkpoint>}
    */
   async #compare(memory, seen, answers) {
-    if (this.#origin && this.#origin !== seen.origin) throw new VerificationError(`this is the log ${seen.origin}, and that was ${this.#origin}`);
+    if (this.#origins.length > 0 && !this.#origins.includes(seen.origin)) {
+      throw new VerificationError(`this is the log ${seen.origin}, and that was ${this.#origins[0]}`);
+    }
     for (;;) {
       const known = await memory.newest();
       let newest = seen;
       // Another program may have remembered something else than this one.
       for (const other of new Set([known?.checkpoint, this.#newest])) {
         if (!other || other.note === newest.note) continue;
-        const [before, now] = other.size > newest.size ? [newest, other] : [other, newest];
-        await this.#checkLine(answers, before, now);
+        await this.#checkKept(answers, other, newest);
         if (other.size >= newest.size) newest = other;
       }
       const isSigned = [seen.note, this.#trusted?.note].includes(newest.note) || (await isSignedBy(newest, this.#keys));
@@ -581,12 +632,34 @@ export class Verifier {
   }
 
   /**
+   * Checks that one tree extends the other. The origins may differ, since a restore continues the tree.
+   *
+   * @param {Answers} answers
+   * @param {Checkpoint} kept
+   * @param {Checkpoint} seen
+   */
+  async #checkKept(answers, kept, seen) {
+    if (seen.size >= kept.size) return this.#checkLine(answers, kept, seen);
+    return this.#checkLine(answers, seen, kept).catch((error) => {
+      if (!(error instanceof NotShown)) throw error;
+      if (seen.origin === kept.origin) {
+        // A member that signed the kept checkpoint had its records. Any other member may lag.
+        if (signerIds(seen).every((id) => signerIds(kept).includes(id))) throw error;
+        const advice = 'retry, or ask the leader. If no member catches up, records were lost';
+        throw new Undecided(`this member is behind, with ${seen.size} of the ${kept.size} records seen before: ${advice}`);
+      }
+      answers.signed = [kept.note, seen.note];
+      const why = `the log ${seen.origin} has ${seen.size} records, and ${kept.origin} had ${kept.size}`;
+      throw new VerificationError(`${why}: a restore has lost records, or this is another ledger`);
+    });
+  }
+
+  /**
    * @param {Answers} answers
    * @param {Checkpoint} before
    * @param {Checkpoint} now
    */
   async #checkLine(answers, before, now) {
-    if (before.origin !== now.origin) throw new VerificationError(`this is the log ${now.origin}, and that was ${before.origin}`);
     const needsProof = before.size > 0 && before.size < now.size;
     const path = `/api/v1/proofs/consistency?from=${before.size}&to=${now.size}`;
     // Without the grant proofs, a caller has to show that both sizes were signed.
@@ -603,7 +676,8 @@ export class Verifier {
     } catch (error) {
       if (!(error instanceof VerificationError)) throw error;
       answers.signed = [before.note, now.note];
-      throw new VerificationError(`the log's history has changed: ${error.why}`);
+      const between = before.origin === now.origin ? '' : ` between ${before.origin} and ${now.origin}`;
+      throw new VerificationError(`the log's history has changed${between}: ${error.why}`);
     }
   }
 
@@ -615,7 +689,8 @@ export class Verifier {
    */
   async #begin(answers) {
     if (this.#memory) return this.#memory;
-    let origin;
+    /** @type {string[]} */
+    let origins = [];
     let place = this.#state;
     if (place === undefined) {
       const named = await this.#byGrant(
@@ -623,11 +698,13 @@ export class Verifier {
         async () => String((await this.#document(answers, '/api/v1/keys')).origin),
       );
       // An unsigned name must not lead away from what is remembered of the pinned ledger.
-      origin = this.#given.some(({ name }) => name === named) ? named : (this.#given[0]?.name ?? named);
+      const origin = this.#given.some(({ name }) => name === named) ? named : (this.#given[0]?.name ?? named);
+      origins = [origin, ...earlierOrigins(origin, this.#given)];
       place = this.#storage.place(Memory.fileName(origin));
     }
     const memory = new Memory(this.#storage, place);
-    const remembered = await memory.newest();
+    let remembered = await memory.newest();
+    for (const earlier of origins.slice(1)) remembered ??= await new Memory(this.#storage, this.#storage.place(Memory.fileName(earlier))).newest();
     let keys = this.#given.length > 0 ? this.#given : remembered?.keys;
     if (!keys) {
       const named = (await this.#document(answers, '/api/v1/keys')).keys;
@@ -636,8 +713,8 @@ export class Verifier {
     const isTrusted = remembered && !this.#quorum && (await isSignedBy(remembered.checkpoint, keys));
     // Another call may have begun meanwhile.
     if (!this.#memory) {
-      [this.#memory, this.#keys, this.#origin, this.#newest] = [memory, keys, origin, remembered?.checkpoint ?? null];
-      if (isTrusted) this.#trusted = remembered.checkpoint;
+      [this.#memory, this.#keys, this.#origins, this.#newest] = [memory, keys, origins, remembered?.checkpoint ?? null];
+      if (isTrusted) this.#trusted = remembered?.checkpoint;
     }
     return this.#memory;
   }
@@ -687,7 +764,7 @@ export class Verifier {
         if (!(error instanceof ServerError && [400, 404].includes(error.status))) throw error;
         if (!(await wait())) {
           answers[path] = error.message;
-          throw new VerificationError(`the server does not show what was signed: ${error.message}`);
+          throw new NotShown(`the server does not show what was signed: ${error.message}`);
         }
       }
     }
@@ -736,6 +813,9 @@ const isPassing = (error) => error instanceof UnknownSigner || error instanceof 
  * @param {VerifierKey[]} keys
  */
 const isSignedBy = ({ note }, keys) => Checkpoint.open(note, keys).then(() => true, () => false);
+
+/** @param {Checkpoint} checkpoint */
+const signerIds = ({ origin, note }) => parseNote(note).signatures.filter(({ name }) => name === origin).map(({ id }) => id);
 
 /** @param {Uint8Array} body */
 const toText = (body) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(body);

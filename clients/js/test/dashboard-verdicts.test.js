@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
@@ -72,6 +73,56 @@ test('a verdict names a restore', { skip }, async (t) => {
   await says(page, '#keys-rows', 'greeting');
   await page.goto(`${url}/ui#/keys?prefix=%00scribe%00`);
   await says(page, '#keys-rows .own', 'Restore: start of epoch 2');
+});
+
+test('an unknown key is amber until the user accepts it, and the saved checkpoint stays', { skip }, async (t) => {
+  let node = await startNode(t);
+  const copies = await temporary(t);
+  const scribe = (...flags) => promisify(execFile)(join(bin, 'scribe'), flags);
+  const backUp = (name) => scribe('backup', '--server', node.url, '--to', join(copies, name));
+  const restore = async (name) => {
+    const directory = await temporary(t);
+    await scribe('restore', '--from', join(copies, name), '--data-dir', join(directory, 'data'));
+    node = await startNode(t, { directory });
+  };
+  const listed = async () => (await (await fetch(`${node.url}/api/v1/keys`)).json()).keys;
+  const write = () => new Client(node.url, { verify: true, state: join(node.directory, 'state.json') }).put('greeting', 'hello');
+  await write();
+  await backUp('early');
+  await write();
+  const [first] = await listed();
+  const page = await open(t, await startProxy(t, () => node.url), { hash: '#/record?seq=0' });
+  await verify(page);
+  await says(page, '#record-verdict [data-state=well]', 'trusted on first use');
+
+  const paste = async (key) => {
+    await page.getByLabel('New verifier key').fill(key);
+    await page.getByRole('button', { name: 'Accept this key' }).click();
+  };
+  const acceptNewKey = async () => {
+    const key = (await listed()).findLast((each) => each !== first);
+    await page.reload();
+    await verify(page);
+    await says(page, '#record-verdict [data-state=warned]', key.split('+', 2).join('+'));
+    await paste(first);
+    await says(page, '#record-verdict [data-state=warned]', /^Cannot tell.*does not name this key/);
+    await paste(key);
+    await says(page, '#record-verdict [data-state=well]', 'has only grown since this browser last saw it');
+  };
+  await node.stop();
+  await rm(join(node.directory, 'data/signing.key'));
+  node = await startNode(t, { directory: node.directory });
+  await acceptNewKey();
+
+  await backUp('whole');
+  await restore('whole');
+  await acceptNewKey();
+
+  await restore('early');
+  await page.reload();
+  await verify(page);
+  await says(page, '#record-verdict [data-state=bad]', 'Verification failed');
+  assert.equal(await page.getByLabel('New verifier key').count(), 0);
 });
 
 test('a sender is the node’s word and leads to a filter, and digests have names', { skip }, async (t) => {

@@ -14,11 +14,12 @@
  * @module
  */
 
-import { ScribeError, VerificationError } from '../errors.js';
+import { ScribeError, UnknownSigner, VerificationError } from '../errors.js';
 import { fromBase64, fromDecimal, fromHash, quote, sha256, subtle, toBase64, toHex, toUtf8 } from './hash.js';
 
 const NOTE_BYTES_MAX = 1 << 20;
 const SIGNATURES_MAX = 100;
+const NAMED_SIGNERS_MAX = 7;
 const ED25519 = 1;
 
 /**
@@ -42,8 +43,21 @@ function isOfSmallOrder(point) {
   return SMALL_ORDER.has(toHex(unsigned));
 }
 
-/** Nobody has signed a checkpoint whose key is known: others may have signed the same. */
-export class UnknownSigner extends VerificationError {}
+/**
+ * Leaves out the lines of witnesses, unless there are no others.
+ *
+ * @param {string} origin
+ * @param {{ name: string, id: string }[]} signatures
+ */
+function unknownSigner(origin, signatures) {
+  const own = signatures.filter(({ name }) => name === origin);
+  const signers = (own.length > 0 ? own : signatures).slice(0, NAMED_SIGNERS_MAX).map(({ name, id }) => `${name}+${id}`);
+  const named = signers.map((signer) => signer.slice(-200).replace(/\p{C}/gu, '?')).join(', ');
+  const why = `no known key has signed the checkpoint, only the unknown key${signers.length > 1 ? 's' : ''} ${named}. `
+    + "A ledger gets a new key when a member is replaced, a signing key is lost, or the ledger is restored, but a forger's key looks the same. "
+    + "GET /api/v1/keys lists the ledger's keys: confirm the new key with a source you trust, then pass it in keys beside your other keys";
+  return Object.assign(new UnknownSigner(why), { signers });
+}
 
 /** @param {string} name */
 function checkName(name) {
@@ -198,10 +212,9 @@ export class Checkpoint {
       if (accepted.includes(true)) signers.push(name);
       else if (named.length > 0) throw new VerificationError(`the signature of ${name}+${id} is not over this text`);
     }
-    if (signers.length === 0) throw new UnknownSigner('no known key has signed the checkpoint');
     const checkpoint = Checkpoint.#read(text, note);
     if (signers.includes(checkpoint.origin)) return checkpoint;
-    throw new UnknownSigner(`no known key of ${quote(checkpoint.origin)} has signed its checkpoint`);
+    throw unknownSigner(checkpoint.origin, signatures);
   }
 
   /**

@@ -70,10 +70,14 @@ export class Receipt {
    * @returns {Promise<Checkpoint>} The checkpoint of the log that the record is in.
    */
   async verify(keys, key, value, quorum) {
-    const checkpoint = await Checkpoint.open(this.note, keys);
-    await quorum?.check(this.note);
+    // Hashes come first, so that an unknown signer cannot hide a contradiction.
+    const checkpoint = Checkpoint.hearsay(this.note);
     verifyInclusion(this.leaf.hash(), this.leaf.seq, checkpoint.size, this.hashes, checkpoint.root);
-    if (await this.leaf.commitsTo(key, value)) return checkpoint;
-    throw new VerificationError(`record ${this.leaf.seq} is another one than what it is a receipt for`);
+    if (!(await this.leaf.commitsTo(key, value))) {
+      throw new VerificationError(`record ${this.leaf.seq} is another one than what it is a receipt for`);
+    }
+    await Checkpoint.open(this.note, keys);
+    await quorum?.check(this.note);
+    return checkpoint;
   }
 }

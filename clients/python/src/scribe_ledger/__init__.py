@@ -20,6 +20,7 @@ from .errors import (
     ScribeError,
     ServerError,
     Undecided,
+    UnknownSigner,
     VerificationError,
 )
 from .proof import Checkpoint, Quorum, Receipt, VerifierKey, WitnessKey
@@ -49,6 +50,7 @@ __all__ = [
     "ServerError",
     "StreamInfo",
     "Undecided",
+    "UnknownSigner",
     "VerificationError",
     "VerifierKey",
     "WitnessKey",

@@ -157,10 +157,10 @@ async def _prove(
                 try:
                     await verifier.check_digest(record, digest.receipt)
                     return document, proof, check
-                except DigestNotSigned as error:
+                except DigestNotSigned:
                     if await (wait := wait or verifier.patience())():
                         continue
-                    raise Undecided(error.why) from error
+                    raise
             if wait and not await wait():
                 why = f"the digest is old: it covers {digest.size} records, and the ledger has {size}"
                 await verifier.reject(why, {path: document})

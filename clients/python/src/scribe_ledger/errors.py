@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Dict, Optional, Type
+from typing import Dict, Optional, Sequence, Type
 
 
 class ScribeError(Exception):
@@ -82,6 +82,13 @@ class Undecided(VerificationError):
     """Nothing is shown to be wrong, but the answer cannot be proven either: cosignatures are missing, the state file
     is damaged, or nothing closes a range. There is no ``evidence``, and a later call may succeed.
     """
+
+
+class UnknownSigner(Undecided):
+    """No trusted key has signed a checkpoint. The ledger has a new key, or a forger has signed."""
+
+    #: ``name+id`` of each key that the checkpoint names, which is how its verifier key begins.
+    signers: Sequence[str] = ()
 
 
 class OpenRangeWarning(UserWarning):

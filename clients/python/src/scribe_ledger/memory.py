@@ -13,13 +13,14 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import secrets
 from contextlib import contextmanager
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
 from threading import Lock
-from typing import Any, Dict, Iterator, Optional, Tuple
+from typing import Any, Dict, Iterator, List, Optional, Sequence, Tuple
 
 from .errors import ScribeError, Undecided, VerificationError
 from .forks import PerProcess
@@ -125,12 +126,25 @@ class Memory:
             if stored["format"] != _FORMAT:
                 raise ValueError(f"its format is {stored['format']}, and {_FORMAT} is known")
             keys = tuple(VerifierKey.parse(key) for key in stored["keys"])
-            return Remembered(keys, Checkpoint.open(stored["checkpoint"], keys))
+            # ``scribe`` lists retired keys if only those have signed this checkpoint. They verify no other.
+            retired = tuple(VerifierKey.parse(key) for key in stored.get("retired", ()))
+            return Remembered(keys, Checkpoint.open(stored["checkpoint"], keys + retired))
         except (VerificationError, ValueError, KeyError, TypeError, AttributeError) as error:
             raise Undecided(
                 f"{self.path} is not what was remembered of a log ({error}): restore it, or remove it to begin anew, "
                 "believing the server once more"
             ) from error
+
+
+def earlier_origins(origin: str, keys: Sequence[VerifierKey]) -> List[str]:
+    """The origins that the ledger of these keys had before it was restored as ``origin``, the newest first."""
+
+    def epoch(name: str) -> int:
+        found = re.fullmatch(r"scribe/[0-9a-f]{32}/([0-9]{1,10})", name)
+        return int(found[1]) if found else 0
+
+    names = dict.fromkeys(key.name for key in keys)
+    return sorted((name for name in names if 0 < epoch(name) < epoch(origin)), key=epoch, reverse=True)
 
 
 def _stamp_of(path: Path) -> Tuple[int, int, int]:

@@ -30,18 +30,19 @@ from typing import (
     NoReturn,
     Optional,
     Sequence,
+    Set,
     Tuple,
     TypeVar,
 )
 
 from .erasures import Erasures, Given
-from .errors import Expired, Removed, ScribeError, ServerError, Undecided, VerificationError
-from .memory import Memory, Remembered
+from .errors import Expired, Removed, ScribeError, ServerError, Undecided, UnknownSigner, VerificationError
+from .memory import Memory, Remembered, earlier_origins
 from .proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, verify_consistency, verify_inclusion, verify_run
 from .proof.cosignature import TooFewWitnesses
 from .proof.key_map import Claim, KeyQuery, check_key_proof
 from .proof.leaf import LEAF_BYTES, hash_leaves
-from .proof.note import UnknownSigner
+from .proof.note import parse_note
 from .proof.tree import leaf_hash
 from .records import Record, leaf_of, read_json, read_record
 
@@ -60,8 +61,12 @@ Operation = Tuple[bytes, Optional[bytes]]
 T = TypeVar("T")
 
 
-class DigestNotSigned(Undecided):
+class DigestNotSigned(UnknownSigner):
     """Only an unknown key has signed a digest's receipt. Another member may sign it with a known one."""
+
+
+class _NotShown(VerificationError):
+    """No server has what a checkpoint covers, even after a wait."""
 
 
 class Verifier:
@@ -86,8 +91,8 @@ class Verifier:
         # Records are proven against this checkpoint only: it has the signatures that this client requires. The
         # remembered one may come from a client with other keys, so it can refute a history but not vouch for one.
         self._trusted: Optional[Checkpoint] = None
-        # The origin that the default state file is named after.
-        self._origin: Optional[str] = None
+        # The origin that the default state file is named after, then the pinned ones from before a restore.
+        self._origins: List[str] = []
         self._is_ready = False
         self._state = state
         self._memory: Optional[Memory] = None
@@ -168,7 +173,8 @@ class Verifier:
     async def check_digest(self, record: Record, receipt: Receipt) -> None:
         """Checks that the ledger has the record of a digest.
 
-        The receipt counts only without the grant ``proofs``: it may lack the signatures that this client requires.
+        The receipt counts only without the grant ``proofs``, or if no trusted checkpoint covers the record: it may
+        lack the signatures that this client requires.
         """
 
         async def by_receipt() -> None:
@@ -178,14 +184,24 @@ class Verifier:
                 try:
                     signed = receipt.verify(self._keys, record.key, record.value)
                 except UnknownSigner as error:
-                    why = "a member is new, the ledger was restored, or the digest is forged"
-                    raise DigestNotSigned(f"no known key has signed the digest: {why}") from error
+                    await self._check_unsigned(answers, memory, receipt.note)
+                    unsigned = DigestNotSigned(error.why)
+                    unsigned.signers = error.signers
+                    raise unsigned from error
                 if self._quorum:
                     await self._check_line(answers, signed, await self._cover(answers, memory, signed.size))
                 else:
                     await self._believe(answers, memory, signed)
 
-        await self._by_grant(partial(self.check_records, [record], True), by_receipt)
+        async def by_inclusion() -> None:
+            try:
+                await self.check_records([record], True)
+            except Undecided as error:
+                if self._quorum or isinstance(error, UnknownSigner):
+                    raise
+                await by_receipt()
+
+        await self._by_grant(by_inclusion, by_receipt)
 
     async def check_erasures(self, records: Sequence[Record], given: Optional[Given] = None) -> None:
         """Checks the mark of each erased record: see :meth:`Erasures.check`."""
@@ -340,6 +356,17 @@ class Verifier:
         for seq in seqs:
             wanted[seq // _TILE].append(seq)
         tree = await self._cover(answers, memory, max(map(max, wanted.values())) + 1)
+        try:
+            return await self._leaves_in(answers, tree, wanted)
+        except _NotShown:
+            # The server's own checkpoint says whether it only lags.
+            await self._look(answers, 0)
+            raise
+
+    async def _leaves_in(
+        self, answers: Dict[str, Any], tree: Checkpoint, wanted: Dict[int, List[int]]
+    ) -> Dict[int, Leaf]:
+        """``wanted`` has the positions by tile."""
         leaves = {}
         for tile, positions in wanted.items():
             bytes_of: Dict[int, bytes] = {}
@@ -388,13 +415,13 @@ class Verifier:
         """Asks for the newest checkpoint, until one holds that covers so many records and is fresh enough."""
         memory = await self._begin(answers)
         deadline = monotonic() + self._lag
+        unknown: Optional[UnknownSigner] = None
+        compared: Optional[str] = None
         while True:
             why = "witnesses have cosigned no checkpoint of this server"
-            is_signed: Optional[bool] = None
-            for note in await self._notes(answers):
+            for at, note in enumerate(await self._notes(answers)):
                 try:
                     signed = Checkpoint.open(note, self._keys)
-                    is_signed = True
                     if self._quorum:
                         self._quorum.check(note, since=None if max_age is None else time() - max_age)
                     newest = await self._believe(answers, memory, signed)
@@ -403,13 +430,22 @@ class Verifier:
                     why = f"no such checkpoint covers {size} records: the newest has {newest.size}"
                     break
                 except UnknownSigner as error:
-                    why, is_signed = error.why, is_signed or False
+                    if at == 0 and note != compared:
+                        await self._check_unsigned(answers, memory, note)
+                        unknown, compared = error, note
                 except TooFewWitnesses as error:
                     why = error.why
             if monotonic() > deadline:
-                # Witnesses may be down or late, but a ledger signs its own records at once.
-                raise Undecided(why) if self._quorum and is_signed is not False else VerificationError(why)
+                raise unknown or Undecided(why)
             await self._pause(_PAUSE_SECONDS)
+
+    async def _check_unsigned(self, answers: Dict[str, Any], memory: Memory, note: str) -> None:
+        """Fails if an unknown signer's checkpoint contradicts the remembered one: a new key must not hide that."""
+        seen, known = Checkpoint.hearsay(note), memory.newest()
+        for kept in filter(None, {known.checkpoint if known else None, self._newest}):
+            # A missing proof contradicts nothing: a new member may lag.
+            with suppress(_NotShown, ServerError, Undecided):
+                await self._check_kept(answers, kept, seen)
 
     async def _notes(self, answers: Dict[str, Any]) -> List[str]:
         """The checkpoints to choose from, the newest first."""
@@ -423,15 +459,15 @@ class Verifier:
 
         Returns the newest checkpoint that has the required signatures.
         """
-        if self._origin not in (None, seen.origin):
-            raise VerificationError(f"this is the log {seen.origin}, and that was {self._origin}")
+        if self._origins and seen.origin not in self._origins:
+            raise VerificationError(f"this is the log {seen.origin}, and that was {self._origins[0]}")
         while True:
             known = memory.newest()
             newest = seen
             # Another process may have remembered something else than this one.
             for other in {known.checkpoint if known else None, self._newest} - {None, seen}:
                 assert other is not None
-                await self._check_line(answers, *sorted((newest, other), key=lambda each: each.size))
+                await self._check_kept(answers, other, newest)
                 newest = max(other, newest, key=lambda each: each.size)
             is_signed = newest == seen or self._is_signed(newest)
             is_news = is_signed and not (known and known.checkpoint == newest)
@@ -443,9 +479,28 @@ class Verifier:
             self._newest, self._trusted = newest, trusted
             return trusted
 
+    async def _check_kept(self, answers: Dict[str, Any], kept: Checkpoint, seen: Checkpoint) -> None:
+        """Checks that one tree extends the other. The origins may differ, since a restore continues the tree."""
+        try:
+            await self._check_line(answers, *sorted((kept, seen), key=lambda each: each.size))
+        except _NotShown as error:
+            if seen.size > kept.size:
+                raise
+            if seen.origin == kept.origin:
+                # A member that signed the kept checkpoint had its records. Any other member may lag.
+                if _signer_ids(seen) <= _signer_ids(kept):
+                    raise
+                raise Undecided(
+                    f"this member is behind, with {seen.size} of the {kept.size} records seen before: retry, or ask "
+                    "the leader. If no member catches up, records were lost"
+                ) from error
+            answers["signed"] = [kept.note, seen.note]
+            raise VerificationError(
+                f"the log {seen.origin} has {seen.size} records, and {kept.origin} had {kept.size}: "
+                "a restore has lost records, or this is another ledger"
+            ) from error
+
     async def _check_line(self, answers: Dict[str, Any], before: Checkpoint, now: Checkpoint) -> None:
-        if before.origin != now.origin:
-            raise VerificationError(f"this is the log {now.origin}, and that was {before.origin}")
         hashes: List[bytes] = []
         if 0 < before.size < now.size:
             path = f"/api/v1/proofs/consistency?from={before.size}&to={now.size}"
@@ -462,28 +517,31 @@ class Verifier:
             verify_consistency(before.size, now.size, before.root, now.root, hashes)
         except VerificationError as error:
             answers["signed"] = [before.note, now.note]
-            raise VerificationError(f"the log's history has changed: {error.why}") from error
+            between = "" if before.origin == now.origin else f" between {before.origin} and {now.origin}"
+            raise VerificationError(f"the log's history has changed{between}: {error.why}") from error
 
     async def _begin(self, answers: Dict[str, Any]) -> Memory:
         """Finds what is remembered of the log, and whose signatures are believed."""
         if self._memory is None:
-            origin, path = None, self._state
+            origins, path = [], self._state
             if path is None:
                 origin = await self._claimed_origin(answers)
                 # An unsigned name must not lead away from what is remembered of the pinned ledger.
                 if self._given and all(key.name != origin for key in self._given):
                     origin = self._given[0].name
-                path = Memory.default_path(origin)
+                origins, path = [origin, *earlier_origins(origin, self._given)], Memory.default_path(origin)
             memory = Memory(path)
             remembered = memory.newest()
+            for earlier in origins[1:]:
+                remembered = remembered or Memory(Memory.default_path(earlier)).newest()
             keys = self._given or (remembered.keys if remembered else ())
-            if not keys:
+            if not (keys or remembered):
                 named = (await self._document(answers, "/api/v1/keys")).get("keys")
                 keys = tuple(VerifierKey.parse(str(key)) for key in (named if isinstance(named, list) else []))
             # Another call may have begun meanwhile.
             if self._memory is None:
                 self._newest = remembered.checkpoint if remembered else None
-                self._keys, self._origin, self._memory = keys, origin, memory
+                self._keys, self._origins, self._memory = keys, origins, memory
                 if remembered and not self._quorum and self._is_signed(remembered.checkpoint):
                     self._trusted = remembered.checkpoint
         return self._memory
@@ -529,7 +587,7 @@ class Verifier:
                     raise
                 if not await wait():
                     answers[path] = str(error)
-                    raise VerificationError(f"the server does not show what was signed: {error}") from error
+                    raise _NotShown(f"the server does not show what was signed: {error}") from error
 
     @contextmanager
     def _evidence(self) -> Iterator[Dict[str, Any]]:
@@ -546,6 +604,10 @@ class Verifier:
             with suppress(ScribeError):
                 evidence = self._memory.keep_evidence(error.why, answers)
             raise VerificationError(error.why, evidence) from error
+
+
+def _signer_ids(checkpoint: Checkpoint) -> Set[bytes]:
+    return {key_id for name, key_id, _ in parse_note(checkpoint.note)[1] if name == checkpoint.origin}
 
 
 def _base64(data: bytes) -> str:

@@ -14,7 +14,7 @@ from unittest.mock import patch
 from conftest import Looped
 from nodes import PROGRAM, ROOT
 
-from scribe_ledger import Checkpoint, Client, OpenRangeWarning, ScribeError, Written
+from scribe_ledger import Checkpoint, Client, OpenRangeWarning, ScribeError, Undecided, Written
 
 from .relay import WATCHED
 
@@ -70,7 +70,8 @@ def python(call: Call, kind: Any = Client) -> Outcome:
             elif result:
                 outcome.items = [astuple(result)]
         except ScribeError as error:
-            outcome.error, outcome.message = type(error).__name__, str(error)
+            outcome.error = "Undecided" if isinstance(error, Undecided) else type(error).__name__
+            outcome.message = str(error)
             outcome.is_proven = getattr(error, "is_proven", False)
             outcome.evidence = getattr(error, "evidence", None)
             outcome.idempotency_key = getattr(error, "idempotency_key", None)

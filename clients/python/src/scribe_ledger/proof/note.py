@@ -22,11 +22,13 @@ from typing import List, Sequence, Tuple
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from ..errors import UnknownSigner as UnknownSigner
 from ..errors import VerificationError
 from .tree import SIZE_MAX
 
 _NOTE_BYTES_MAX = 1 << 20
 _SIGNATURES_MAX = 100
+_NAMED_SIGNERS_MAX = 7
 _ED25519 = b"\1"
 
 #: Points of small order: under such a key anyone can sign, and a signature that begins with one may hold for several
@@ -52,8 +54,19 @@ _SMALL_ORDER = frozenset(
 )
 
 
-class UnknownSigner(VerificationError):
-    """Nobody has signed a checkpoint whose key is known: others may have signed the same."""
+def _unknown_signer(origin: str, signatures: Sequence[Tuple[str, bytes, bytes]]) -> UnknownSigner:
+    """Leaves out the lines of witnesses, unless there are no others."""
+    lines = [line for line in signatures if line[0] == origin] or signatures
+    signers = tuple(f"{name}+{key_id.hex()}" for name, key_id, _ in lines[:_NAMED_SIGNERS_MAX])
+    named = ", ".join("".join(c if c.isprintable() else "?" for c in signer[-200:]) for signer in signers)
+    error = UnknownSigner(
+        f"no known key has signed the checkpoint, only the unknown key{'s' if len(signers) > 1 else ''} {named}. "
+        "A ledger gets a new key when a member is replaced, a signing key is lost, or the ledger is restored, but a "
+        "forger's key looks the same. GET /api/v1/keys lists the ledger's keys: confirm the new key with a source you "
+        "trust, then pass it in keys beside your other keys"
+    )
+    error.signers = signers
+    return error
 
 
 def from_base64(text: str) -> bytes:
@@ -153,11 +166,9 @@ class Checkpoint:
                 signers.append(signer)
             elif named:
                 raise VerificationError(f"the signature of {name}+{key_id.hex()} is not over this text")
-        if not signers:
-            raise UnknownSigner("no known key has signed the checkpoint")
         checkpoint = Checkpoint._read(text, note)
         if all(key.name != checkpoint.origin for key in signers):
-            raise UnknownSigner(f"no known key of {checkpoint.origin[:64]} has signed its checkpoint")
+            raise _unknown_signer(checkpoint.origin, signatures)
         return checkpoint
 
     @staticmethod

@@ -62,10 +62,12 @@ class Receipt:
 
         Gives the checkpoint of the log that the record is in.
         """
-        checkpoint = Checkpoint.open(self.note, keys)
-        if quorum:
-            quorum.check(self.note)
+        # Hashes come first, so that an unknown signer cannot hide a contradiction.
+        checkpoint = Checkpoint.hearsay(self.note)
         verify_inclusion(self.leaf.hash(), self.leaf.seq, checkpoint.size, self.hashes, checkpoint.root)
         if not self.leaf.commits_to(key, value):
             raise VerificationError(f"record {self.leaf.seq} is another one than what it is a receipt for")
+        Checkpoint.open(self.note, keys)
+        if quorum:
+            quorum.check(self.note)
         return checkpoint
