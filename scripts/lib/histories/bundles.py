@@ -33,10 +33,10 @@ def comparable(outcome: Outcome) -> dict[str, Any]:
 def verify(shop: Workshop, bundle: Path, *flags: object) -> Outcome:
     """Return the outcome of `scribe verify`, and report where another verifier differs from it."""
     first = shop.scribe("verify", bundle, *flags)
-    others = {
-        "scribe-verify": shop.run(PROGRAMS / "scribe-verify", bundle, "--format=json", *flags),
-        "Python": in_python(bundle, "--format=json", *flags),
-    }
+    others = {"scribe-verify": shop.run(PROGRAMS / "scribe-verify", bundle, "--format=json", *flags)}
+    # Python's command does not read receipts.
+    if bundle.is_dir():
+        others["Python"] = in_python(bundle, "--format=json", *flags)
     for name, other in others.items():
         ours, theirs = comparable(first), comparable(other)
         fields = [field for field in ours | theirs if ours.get(field, ...) != theirs.get(field, ...)]

@@ -13,7 +13,6 @@ from histories.history import AUDIT, CUSTOMER, FRESH, HELD, LOGS, STREAMS, VAULT
 from histories.ledger import ACCEPT, Outcome, exported, trusting
 
 VERIFIED, NOT_ACCUSED, UNDECIDED = (0,), (0, 3), (3,)
-REFUSED = 5
 # From the best exit code to the worst.
 RANKS = [0, 3, 1]
 
@@ -116,8 +115,10 @@ class Auditor:
             self._bundle(VERIFIED, bundle)
             self._bundle(UNDECIDED, bundle, "--since", self._history.began, *ACCEPT)
             self._bundle(VERIFIED, bundle, "--since", self._history.events[LOGS][-FRESH])
-        _, done = self._ledger.export(AUDIT, grants=CUSTOMER).result()
-        self._expect((REFUSED,), "the customer's export of an erasure", done)
+        marked, done = self._ledger.export(AUDIT, grants=CUSTOMER).result()
+        if self._expect(VERIFIED, "the customer's export of an erasure", done):
+            self._bundle(UNDECIDED, marked)
+            self._bundle(UNDECIDED, marked, "--since", self._history.began, *ACCEPT)
 
     def _check_copies(self) -> None:
         history, ledger = self._history, self._ledger

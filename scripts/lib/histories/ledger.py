@@ -120,9 +120,14 @@ class Ledger:
         clock.set(1)
         self._launcher = clock.launcher
 
-    def start(self) -> None:
-        self._process = self.shop.spawn(self.node.dir / "log", *self._launcher, *self._configure())
+    def start(self, *flags: str) -> None:
+        self.spawn(*flags)
+        self.await_ready()
 
+    def spawn(self, *flags: str) -> None:
+        self._process = self.shop.spawn(self.node.dir / "log", *self._launcher, *self._configure(), *flags)
+
+    def await_ready(self) -> None:
         def is_ready() -> bool:
             expect(self._process.poll() is None, f"that {self.name} runs", (self.node.dir / "log").read_text()[-500:])
             return self.node.ask("/readyz")[0] == 200 and self.call("GET", "/api/v1/status")["writes"]["accepted"]
@@ -134,8 +139,11 @@ class Ledger:
         self._process.wait()
 
     def call(self, method: str, path: str, body: object = None) -> Any:
+        return json.loads(self.fetch(method, path, body) or "null")
+
+    def fetch(self, method: str, path: str, body: object = None, headers: dict[str, str] | None = None) -> bytes:
         """A body that is not bytes is sent as JSON."""
-        headers = {"Authorization": f"Bearer {self.shop.admin}", "Content-Type": "text/plain"}
+        headers = {"Authorization": f"Bearer {self.shop.admin}", "Content-Type": "text/plain"} | (headers or {})
         if body is not None and not isinstance(body, bytes):
             body, headers["Content-Type"] = json.dumps(body).encode(), "application/json"
         with closing(http.client.HTTPConnection(self.node.host, self.node.port, PATIENCE_SECS)) as connection:
@@ -143,7 +151,7 @@ class Ledger:
             answer = connection.getresponse()
             content = answer.read()
         expect(answer.status < 300, f"that {method} {path} succeeds at {self.name}", content)
-        return json.loads(content or "null")
+        return content
 
     def scribe(self, *arguments: object, key: str | None = None) -> Outcome:
         return self.shop.scribe(f"--server={self.url}", *arguments, key=key, programs=self.programs)
@@ -156,6 +164,12 @@ class Ledger:
         lines = "\n".join(json.dumps({"line": line, "at": time.time()}) for line in range(count))
         stored = self.call("POST", f"/api/v1/events/{stream}", lines.encode())
         return range(stored["first_seq"], stored["last_seq"] + 1)
+
+    def receipt(self) -> Path:
+        """Write a key, and return the file with the receipt."""
+        stored = self.fetch("PUT", "/api/v1/kv/order", {"value_text": self.name}, {"Scribe-Receipt": "true"})
+        (file := self.shop.path("receipt")).write_text(json.loads(stored)["receipt"])
+        return file
 
     def seal(self) -> int:
         return int(self.call("POST", "/api/v1/seal", {})["sealed"])
@@ -205,7 +219,7 @@ class Ledger:
     def restore(self, source: Path, cluster_id: str) -> int:
         """Replace the data of a node that does not run. Return the position of the new epoch's first record."""
         shutil.rmtree(self.data, ignore_errors=True)
-        flags = ["--config", self._configure()[-1], "--data-dir", self.data]
+        flags = ["--config", self._configure()[-1], "--data-dir", self.data, "--node-id", self.node.id]
         flags += ["--cluster-id", cluster_id] if "ledger.origin" in self.settings and source != self.archive else []
         done = self.scribe("restore", "--from", source, *flags)
         expect(done.code == 0, f"that {source} is restored", done)

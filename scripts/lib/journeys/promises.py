@@ -249,7 +249,12 @@ class Promises(Remains):
             self.report.check(is_late, f"no removal is recorded within {self.notice_secs} s of a restore", soonest)
         accept = ["--accept-removals", self.cluster.leader().status()["records"]["applied"]]
         archive = ["--archive", self.cluster.archive, "--config", self.cluster.members[0].config]
-        done = self.cluster.scribe(self.cluster.admin, self.cluster.members, "verify", *archive, *accept)
+        lists = [
+            json.loads(self.cluster.keys_file.read_text()),
+            self.cluster.leader().door().call("/api/v1/keys").json(),
+        ]
+        pinned = sorted({f"--key={key}" for listed in lists for key in listed["keys"]})
+        done = self.cluster.scribe(self.cluster.admin, self.cluster.members, "verify", *archive, *pinned, *accept)
         # 3 also stands for the records of an earlier epoch that a restore has left behind.
         is_whole = done.returncode in ((0, 3) if self._epochs else (0,))
         self.report.check(
