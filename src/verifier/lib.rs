@@ -98,7 +98,7 @@ fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
     if !evidence::is_bundle(&bundle) {
         return Err(Rejection::Usage(format!(
             "{} is not evidence: it has no {MANIFEST_FILE}. Give the directory that export --evidence wrote. \
-             For a backup or a data directory, scribe verify takes --key instead of --keys, and no range",
+             For a backup or a data directory, use scribe verify without a stream or range",
             request.path.display()
         )));
     }

@@ -19,9 +19,10 @@ pub fn render(request: &Request<'_>, outcome: &Result<Report, Rejection>) -> Str
         Err(Rejection::Wrong(problem)) => {
             (top("wrong", "Wrong: do not rely on this evidence", problem), Vec::new())
         }
-        Err(other) => {
-            (top("undecided", "Cannot tell: this evidence is not verified", &other.to_string()), Vec::new())
-        }
+        Err(other) => (
+            top("undecided", "Cannot tell: this evidence is not verified", &other.to_string()),
+            rows_of_undecided(other),
+        ),
     };
     let expected = request.expected.expected();
     let asked = [
@@ -75,6 +76,21 @@ fn top_of(Report { lines, document }: &Report) -> String {
         }
     }
     html
+}
+
+/// What the evidence has, if only removals leave the verdict open.
+fn rows_of_undecided(rejection: &Rejection) -> Vec<(&'static str, Vec<String>)> {
+    let Rejection::Removed { document, .. } = rejection else { return Vec::new() };
+    let text = |value: &Json| value.as_str().map(str::to_owned);
+    let texts = |field: &str| document[field].as_array().into_iter().flatten().filter_map(text).collect();
+    vec![
+        ("Stream", Vec::from_iter(text(&document["stream"]))),
+        ("Range", vec![format!("from position {} to before {}", document["start"], document["end"])]),
+        ("Count", vec![document["records"].to_string()]),
+        ("Keys", texts("signers")),
+        ("Witnesses", texts("cosigners")),
+        ("Not covered", texts("not_covered")),
+    ]
 }
 
 fn rows_of(Report { lines, document }: &Report) -> Vec<(&'static str, Vec<String>)> {

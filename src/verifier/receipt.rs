@@ -7,8 +7,9 @@ use proof::{
     evidence::{Rejection, cosigned},
     proof::{
         ProofError,
-        checkpoint::Checkpoint,
         receipt::{HEADER, Receipt, Verified},
+        signed_by::UnknownSigners,
+        stream::check::Signers,
     },
     time::Iso,
     types::Op,
@@ -39,11 +40,17 @@ pub(crate) fn verify(request: &Request<'_>) -> Result<Report, Rejection> {
     }
     let wrong = |error: ProofError| Rejection::Wrong(format!("{name}: {error}"));
     let receipt: Receipt = text.parse().map_err(wrong)?;
-    let Verified { leaf, checkpoint } = receipt.verify(&trust.keys).map_err(wrong)?;
+    let (Verified { leaf, checkpoint }, signers) =
+        Signers::of_receipt(&receipt, &trust.keys).map_err(wrong)?;
     let cosigned = cosigned(&receipt.checkpoint, trust.quorum.as_ref())?;
+    if let Some(unknown) = signers.unknown {
+        return Err(Rejection::Undecided(format!(
+            "cannot tell who made {name}: the receipt is signed only by {unknown}. {}",
+            UnknownSigners::ADVICE
+        )));
+    }
     cosigned.require(trust.quorum.as_ref())?;
-    let (_, signers) = Checkpoint::open(&receipt.checkpoint, &trust.keys).map_err(wrong)?;
-    trust.check_current(&signers.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+    trust.check_current(&signers.trusted)?;
     let (cosigners, witnessed) = (cosigned.names, cosigned.at_ms.map(|ms| Iso(ms).to_string()));
     let (op, time) = (leaf.op.name(), Iso(leaf.timestamp_ms).to_string());
     let value_hash = (leaf.op == Op::Put).then_some(leaf.value_commit);

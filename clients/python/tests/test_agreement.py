@@ -51,6 +51,17 @@ def test_both_say_the_same_of_every_vector(capsys: Any, monkeypatch: pytest.Monk
             _agreed(case["args"], capsys)
 
 
+def test_a_strangers_key_verifies_no_vector_and_accuses_no_honest_one(
+    capsys: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(VECTORS)
+    cases = json.loads(Path("index.json").read_text(encoding="utf-8"))["cases"]
+    honest = {case["args"][0] for case in cases if case["exit"] == 0}
+    for bundle in sorted(path.parent.name for path in VECTORS.glob("*/evidence.json")):
+        code = _agreed([bundle, "--key", OTHER_LEDGER.key], capsys)
+        assert code in ((3,) if bundle in honest else (1, 3)), bundle
+
+
 def test_both_say_the_same_of_every_excuse(tmp_path: Path, capsys: Any) -> None:
     keys = tmp_path / "keys.json"
     keys.write_text(spelled({"keys": [MEMBER.key, RETIRED.key, OTHER_LEDGER.key], "retired": [RETIRED.key]}))

@@ -90,6 +90,29 @@ def test_damaged_files_get_a_verdict(ledger: Tuple[Node, str], flags: str, tmp_p
         path.write_bytes(data)
 
 
+@pytest.mark.parametrize("flags", ["", "--digests"])
+def test_a_new_signing_key_is_named_and_can_be_pinned(flags: str, tmp_path: Path, capsys: Any) -> None:
+    node = Node(tmp_path / "node").ready()
+    selection, kept = ["--stream", "audit", *flags.split()], ["--checkpoint", str(tmp_path / "old/checkpoint")]
+    try:
+        with Client(node.url) as client:
+            client.append("audit", [b"event"])
+        (old_key,) = node.json("/api/v1/keys")["keys"]
+        _export(node, tmp_path / "old", selection)
+        node.stop()
+        (node.data / "signing.key").unlink()
+        node.start()
+        _export(node.ready(), tmp_path / "new", [*selection, *kept])
+        (new_key,) = set(node.json("/api/v1/keys")["keys"]) - {old_key}
+    finally:
+        node.stop()
+    arguments = [str(tmp_path / "new"), "--key", old_key, *kept]
+    code, verdict = _verify(capsys, *arguments)
+    assert code == 3
+    assert f"the unknown key {'+'.join(new_key.split('+')[:2])}." in verdict["problem"]
+    assert _verify(capsys, *arguments, "--key", new_key)[0] == 0
+
+
 def test_a_file_name_cannot_add_a_line_to_the_verdict(ledger: Tuple[Node, str], tmp_path: Path) -> None:
     node, key = ledger
     _export(node, tmp_path / "bundle", ["--stream", "audit", "--until", "9"])

@@ -21,8 +21,8 @@ use base::config::value::parse_duration_or_seconds;
 use clap::Args;
 use client::{Client, ClientError};
 use proof::{
-    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest},
-    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note},
+    evidence::{self, Bound, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, VERSION_ERASURE_CLAIMED},
+    proof::{Hash, ProofError, checkpoint::Checkpoint, note::Note, stream::check::Signers},
 };
 use serde_json::{Value as Json, json};
 use verify::keys;
@@ -99,7 +99,7 @@ struct Written {
 struct Checked {
     manifest: Manifest,
     records: u64,
-    signers: Vec<String>,
+    signers: Signers,
     /// Whether the ledger has reached the start of the range.
     has_begun: bool,
     /// Whether no later event can fall into the range.
@@ -140,6 +140,13 @@ pub(super) fn run<W: Write>(
     if let Some(why) = contradiction {
         return Err(Failure::Failed(format!("{why}; what the ledger has now is in {}", dir.display())));
     }
+    if let Some(unknown) = &checked.signers.unknown {
+        return Err(Failure::Undecided(format!(
+            "the evidence in {} is signed only by {unknown}, which GET /api/v1/keys does not list. A new member's key \
+             can take a moment to appear: export again",
+            dir.display()
+        )));
+    }
     if let Some(until) = checked.manifest.until.filter(|_| !checked.is_closed) {
         bar::say(&match args.proof.digests {
             true => format!(
@@ -173,7 +180,7 @@ pub(super) fn run<W: Write>(
             "records": checked.records,
             "evidence": dir.to_string_lossy(),
             "version": checked.manifest.version,
-            "signers": checked.signers,
+            "signers": checked.signers.trusted,
             "cosigners": cosigners,
             "begins": checked.begins,
             "ends": checked.ends,
@@ -255,7 +262,7 @@ fn summary(
 ) -> String {
     let Checked { manifest, records, .. } = checked;
     let bound = |bound: Bound| if let Bound::Seq(seq) = bound { seq.to_string() } else { bound.to_string() };
-    let options = (checked.signers.iter().map(|key| ("key", key.clone())))
+    let options = (checked.signers.trusted.iter().map(|key| ("key", key.clone())))
         .chain(manifest.stream.clone().map(|stream| ("stream", stream)))
         .chain(manifest.since.filter(|_| checked.has_begun).map(|since| ("since", bound(since))))
         .chain(manifest.until.filter(|_| checked.is_closed).map(|until| ("until", bound(until))))
@@ -267,7 +274,9 @@ fn summary(
         shell_word(&name),
         options.join(" ")
     );
-    if let Some(request) = removed.last_request {
+    if manifest.version == VERSION_ERASURE_CLAIMED {
+        text += "that checks all but the erased values and exits with 3: proof of an erasure needs the grant proofs\n";
+    } else if let Some(request) = removed.last_request {
         text += &format!(
             "that names the erasures and exits with 3: if they are as intended, add --accept-removals {request}\n"
         );

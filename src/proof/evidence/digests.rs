@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{
     Bound, Bundle, CHECKPOINT_FILE, Closing, MANIFEST_FILE, Manifest, PROOF_FILE, RECORDS_FILE,
-    VERSION_DIGESTS, VERSION_ERASED,
+    VERSION_DIGESTS, VERSION_ERASED, VERSION_ERASURE_CLAIMED,
     format::{PROOF_BYTES_MAX, read_manifest, read_small, read_whole, wrong, wrong_in},
     line::{parse_line_with_sender, write_line_with_sender},
     mark_of_line,
@@ -21,7 +21,7 @@ use crate::{
         leaf::Leaf,
         stream::{
             StreamProof,
-            check::{Digests, EventsCheck, Place, ProvenRange},
+            check::{Digests, EventsCheck, Place, ProvenRange, Signers},
         },
     },
     retention::{Erased, RemovalCheck},
@@ -34,8 +34,8 @@ use crate::{
 pub struct ProvenByDigests {
     /// The claim that holds, as far as `is_closed` and the last digest's `start` allow.
     pub manifest: Manifest,
-    /// The keys whose signatures on the last receipt were checked.
-    pub signers: Vec<String>,
+    /// Who signed the last receipt. Without a trusted key, the files only agree with each other.
+    pub signers: Signers,
     /// Number of lines.
     pub records: u64,
     /// The hash of the stream's link before the range.
@@ -48,7 +48,7 @@ pub struct ProvenByDigests {
     pub senders: BTreeMap<String, u64>,
     /// Where the range lies in the stream.
     pub range: ProvenRange,
-    /// The digests that trusted keys have signed for.
+    /// The digests that count.
     pub digests: Digests,
     /// Which of them close the range.
     pub closing: Closing,
@@ -91,15 +91,17 @@ pub(super) fn verify_digests_until(
     let mut check =
         EventsCheck::begin(&stream, &proof, &digests, since, until).map_err(wrong_in(PROOF_FILE))?;
     let versions = Versions::open(&proof, &digests, &keys).map_err(wrong_in(PROOF_FILE))?;
-    let mut erased = RemovalCheck::of_selection();
+    let (mut erased, mut claimed_erasures) = (RemovalCheck::of_selection(), 0);
     let mut lines = Lines::open(bundle, RECORDS_FILE)?;
     let (mut senders, mut canonical) = (BTreeMap::new(), Vec::new());
     let mut closing = Closing::new(&digests, manifest.until, asked);
     while !lines.text.is_empty() {
-        let mark = mark_of_line(&lines.text).filter(|_| manifest.version == VERSION_ERASED);
+        let mark = mark_of_line(&lines.text).filter(|_| manifest.version >= VERSION_ERASED);
         let (leaf, sender) = event(&lines, &stream, mark, &mut canonical)?;
-        if let Some(mark) = mark {
-            erased.add_erased(stream.as_str(), leaf.seq.0, mark.request);
+        match mark {
+            Some(_) if manifest.version == VERSION_ERASURE_CLAIMED => claimed_erasures += 1,
+            Some(mark) => erased.add_erased(stream.as_str(), leaf.seq.0, mark.request),
+            None => {}
         }
         check.push(&leaf, sender.as_bytes()).map_err(|error| lines.wrong(&error.to_string()))?;
         closing.push(Place::of(&leaf));
@@ -112,8 +114,8 @@ pub(super) fn verify_digests_until(
     if let Some(after) = range.after {
         closing.push(after);
     }
-    let removals =
-        Removals::check(versions, erased, &stream, (&proof, &range)).map_err(wrong_in(PROOF_FILE))?;
+    let removals = Removals::check(versions, erased, claimed_erasures, &stream, (&proof, &range))
+        .map_err(wrong_in(PROOF_FILE))?;
     Ok(ProvenByDigests {
         removals,
         manifest,

@@ -201,13 +201,17 @@ impl Expected {
         }
     }
 
-    /// Checks that the bundle and the kept checkpoints are of one history.
-    pub(super) fn check_kept(&self, bundle: &dyn Bundle, found: &Findings) -> Result<(), Rejection> {
+    /// Checks that the bundle and the kept checkpoints are of one history. Returns the doubt if a proof is missing.
+    pub(super) fn check_kept(
+        &self,
+        bundle: &dyn Bundle,
+        found: &Findings,
+    ) -> Result<Option<Rejection>, Rejection> {
         if self.checkpoints.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let ties = Ties::read(bundle)?;
-        let mut outcome = Ok(());
+        let mut doubt = None;
         for KeptCheckpoint { name, checkpoint, .. } in &self.checkpoints {
             for own in
                 found.anchors().map(|anchor| &anchor.checkpoint).chain(found.removals.versions.checkpoints())
@@ -218,7 +222,7 @@ impl Expected {
                     ))
                 })?;
                 if !is_joined {
-                    outcome = Err(Rejection::Undecided(format!(
+                    doubt = Some(Rejection::Undecided(format!(
                         "cannot tell whether the evidence is of the history that {name} was kept from: no proof between {} \
                          and {} records is in {CONSISTENCY_FILE}. Ask for an export with --checkpoint and that file",
                         checkpoint.size(),
@@ -227,6 +231,6 @@ impl Expected {
                 }
             }
         }
-        outcome
+        Ok(doubt)
     }
 }

@@ -18,7 +18,7 @@ use crate::{
         leaf::Leaf,
         link::Link,
         note::Note,
-        stream::check::{OpenedDigest, Place},
+        stream::check::{OpenedDigest, Place, Signers},
     },
     types::{Op, TimestampMs},
 };
@@ -65,8 +65,8 @@ pub struct Findings {
     pub records: u64,
     /// Number of the ledger's own records in the range, which have no line.
     pub internal_records: u64,
-    /// The trusted keys that signed `last`.
-    pub signers: Vec<String>,
+    /// Who signed `last`.
+    pub signers: Signers,
     /// Those of older digests, oldest first.
     pub earlier: Vec<Anchor>,
     /// The bundle's checkpoint.

@@ -20,7 +20,7 @@ use crate::{
         key::VerifierKey,
         leaf::Leaf,
         note::{NOTE_BYTES_MAX, Note},
-        stream::check::Place,
+        stream::check::{Place, Signers},
     },
     stream_name::StreamName,
     time::Iso,
@@ -52,6 +52,8 @@ pub const VERSION: u32 = 1;
 pub const VERSION_DIGESTS: u32 = 2;
 /// The version of bundles that are as those of version 2, and have erased events.
 pub const VERSION_ERASED: u32 = 3;
+/// The version of bundles that are as those of version 3, but lack the retention records of their erasures.
+pub const VERSION_ERASURE_CLAIMED: u32 = 4;
 
 /// Largest proof that is read: the page hashes of more than a billion events.
 pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
@@ -115,7 +117,7 @@ impl fmt::Display for Bound {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Manifest {
-    /// [`VERSION`], [`VERSION_DIGESTS`] or [`VERSION_ERASED`].
+    /// From [`VERSION`] to [`VERSION_ERASURE_CLAIMED`].
     pub version: u32,
     /// `None` for all records.
     pub stream: Option<String>,
@@ -151,8 +153,8 @@ pub struct Proven {
     pub note: Note,
     /// The content of `note`.
     pub checkpoint: Checkpoint,
-    /// The keys whose signatures were checked.
-    pub signers: Vec<String>,
+    /// Who signed `note`. Without a trusted key, the files only agree with each other.
+    pub signers: Signers,
     /// What bounds the range.
     pub edges: Edges,
     /// Number of lines.
@@ -194,7 +196,8 @@ pub(super) fn readable_version(bundle: &dyn Bundle) -> Result<u32> {
     }
     let Versioned { version } =
         serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
-    let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_ERASED) else {
+    let Some(version) = u32::try_from(version).ok().filter(|version| *version <= VERSION_ERASURE_CLAIMED)
+    else {
         let what = format!("{MANIFEST_FILE}: unknown version {version}: try a newer scribe");
         return Err(Error::new(Code::Unavailable, what));
     };
@@ -229,7 +232,9 @@ pub(super) fn read_manifest(
 ) -> Result<(Manifest, Option<StreamName>, Vec<VerifierKey>)> {
     let manifest: Manifest =
         serde_json::from_slice(&read_small(bundle, MANIFEST_FILE)?).map_err(wrong_in(MANIFEST_FILE))?;
-    if manifest.version != version && (manifest.version, version) != (VERSION_ERASED, VERSION_DIGESTS) {
+    if manifest.version != version
+        && !matches!((manifest.version, version), (VERSION_ERASED | VERSION_ERASURE_CLAIMED, VERSION_DIGESTS))
+    {
         return Err(wrong(MANIFEST_FILE, format!("version {}, not {version}", manifest.version)));
     }
     let stream = manifest.stream.as_deref().map(str::parse::<StreamName>).transpose();

@@ -20,6 +20,7 @@ use crate::{
         leaf::{LEAF_BYTES, Leaf},
         note::Note,
         range::RangeCheck,
+        stream::check::Signers,
     },
     types::Op,
 };
@@ -37,8 +38,7 @@ pub fn verify_leaves(
 ) -> Result<Proven> {
     let (manifest, stream, keys) = read_manifest(bundle, VERSION, keys)?;
     let note = Note::parse(&read_small(bundle, CHECKPOINT_FILE)?).map_err(wrong_in(CHECKPOINT_FILE))?;
-    let (checkpoint, signers) = Checkpoint::open(&note, &keys).map_err(wrong_in(CHECKPOINT_FILE))?;
-    let signers = signers.iter().map(ToString::to_string).collect();
+    let (checkpoint, signers) = Signers::of_note(&note, &keys).map_err(wrong_in(CHECKPOINT_FILE))?;
 
     let mut lines = RecordsCheck::open(bundle, stream.is_none())?;
     let mut compared = Ok(());

@@ -96,7 +96,7 @@ pub fn parse_line_with_sender(line: &[u8]) -> Result<(Record, String), String> {
     Ok((record, line.sender.unwrap_or_default().into_owned()))
 }
 
-/// Appends the canonical line of an erased event in a bundle of version 3.
+/// Appends the canonical line of an erased event in a bundle of version 3 or 4.
 pub fn write_erased_line(record: &Record, sender: &[u8], mark: &Erased, out: &mut Vec<u8>) {
     write_fields(record, false, out);
     add_sender(sender, out);

@@ -59,7 +59,7 @@ pub use self::{
     format::{
         CHECKPOINT_FILE, CLOCK_WARNING_FILE, CONSISTENCY_FILE, Edges, FILES, INTERNAL_FILE, LEAVES_FILE,
         MANIFEST_FILE, Manifest, PROOF_FILE, Proven, RECORDS_FILE, VERSION, VERSION_DIGESTS, VERSION_ERASED,
-        is_bundle,
+        VERSION_ERASURE_CLAIMED, is_bundle,
     },
     leaves::verify_leaves,
     line::{
@@ -72,7 +72,7 @@ use self::{
     findings::Findings,
     removals::{Expiry, Removals},
     times::Times,
-    verdict::{Grounds, claim},
+    verdict::Grounds,
 };
 use crate::types::TimestampMs;
 
@@ -97,35 +97,21 @@ pub fn verify(
             "--after and --within need evidence of version 2: ask for an export with --digests".to_owned(),
         ));
     }
-    let later_origin = trust.later_origin(bundle)?;
     // Without keys, the bundle is checked against its own. That can show it wrong, but never right.
-    let keys = if later_origin.is_some() { &[][..] } else { &trust.keys };
     let found = match has_digests {
-        true => Findings::of_digests(bundle, keys, expected.kept_size(), expected.until)?,
-        false => Findings::of_leaves(bundle, keys, expected.kept_size())?,
+        true => Findings::of_digests(bundle, &trust.keys, expected.kept_size(), expected.until)?,
+        false => Findings::of_leaves(bundle, &trust.keys, expected.kept_size())?,
     };
     let times = Times::of(&found, expected, trust.quorum.as_ref(), now_ms)?;
     let removed = Removals::judge(&found, trust, expected, now_ms)?;
     expected.check_same(&found)?;
-    expected.check_kept(bundle, &found)?;
+    let untied = expected.check_kept(bundle, &found)?;
 
+    trust.check_signed(&found)?;
+    untied.map_or(Ok(()), Err)?;
     expected.check_covered(&found)?;
     expected.check_closed(&found)?;
-    if let Some(origin) = later_origin {
-        return Err(Rejection::Undecided(format!(
-            "cannot tell who made this evidence: it is signed as {origin}, a later epoch than that of your keys. If the \
-             ledger was restored, get its new keys from a source you trust"
-        )));
-    }
-    if keys.is_empty() {
-        return Err(Rejection::Undecided(format!(
-            "cannot tell who made this evidence: its {} agree with a checkpoint signed by {}, but only the evidence \
-             itself names that key. Get the ledger's keys from a source you trust, and pass them with --key or --keys",
-            claim(&found),
-            found.signers.join(", ")
-        )));
-    }
-    trust.check_current(&found.signers)?;
+    trust.check_current(&found.signers.trusted)?;
     // Without the records of an expiry, it would look like a time in which no witness saw the stream.
     if !(expected.begins_earlier(&found)
         && found.removals.expiry.as_ref().is_some_and(Expiry::is_only_claimed))
@@ -138,7 +124,7 @@ pub fn verify(
         times: &times,
         removed: &removed,
         expected,
-        retired: trust.retired_among(&found.signers),
+        retired: trust.retired_among(&found.signers.trusted),
         fixed: (!expected.checkpoints.is_empty()).then_some(found.fixed),
         is_closed_by_kept: (!expected.checkpoints.is_empty())
             .then(|| found.is_closed_under(expected.kept_size())),

@@ -29,6 +29,8 @@ pub(super) struct Expiry {
 pub(super) struct Removals {
     pub versions: Versions,
     erasures: Excuses,
+    /// Number of marks in a bundle of version 4, which no version accounts for.
+    pub claimed_erasures: u64,
     pub expiry: Option<Expiry>,
 }
 
@@ -44,15 +46,16 @@ pub(super) struct Judged {
 }
 
 impl Removals {
-    /// `erased` has the marks of the lines. Fails for one that no version covers.
+    /// `erased` has the marks of a bundle of version 3. Fails for one that no version covers.
     pub fn check(
         versions: Versions,
         mut erased: RemovalCheck,
+        claimed_erasures: u64,
         stream: &StreamName,
         (proof, range): (&StreamProof, &ProvenRange),
     ) -> Result<Self> {
         versions.feed(&mut erased)?;
-        let mut removals = Self { erasures: erased.finish()?, versions, expiry: None };
+        let mut removals = Self { erasures: erased.finish()?, claimed_erasures, versions, expiry: None };
         // Events before the range need an excuse only if the auditor asks for them.
         let Some(last) = range.before else { return Ok(removals) };
         let mut expired = RemovalCheck::of_selection();
@@ -75,7 +78,7 @@ impl Removals {
         expected: &Expected,
         now_ms: TimestampMs,
     ) -> Result<Judged, Rejection> {
-        let Self { versions, erasures, expiry } = &found.removals;
+        let Self { versions, erasures, claimed_erasures, expiry } = &found.removals;
         // Each version has a receipt of its own, which `doubt` judges.
         let judge = |excuses: &Excuses| excuses.judge(u64::MAX, now_ms);
         let doubt = versions.doubt(trust, expected, now_ms)?;
@@ -103,6 +106,16 @@ impl Removals {
         if !excused.removals.is_empty() {
             excused.doubt = doubt.or(excused.doubt);
             excused.unchecked.extend(versions.trusts_history(trust).then(|| SAME_HISTORY.to_owned()));
+        }
+        if let count @ 1.. = *claimed_erasures {
+            let (values, events, are) =
+                if count == 1 { ("value", "event", "is") } else { ("values", "events", "are") };
+            gaps.push(format!("the {values} of {count} {events}"));
+            excused.erased_records = count;
+            excused.doubt = Some(format!(
+                "{count} {values} {are} said to be erased, but anybody can replace a value with such a mark. Only an \
+                 export by a key with the grant proofs has the retention records that prove an erasure"
+            ));
         }
         Ok(Judged { problem: excused.problem(expected.accept_removals), excused, gaps, expired_before })
     }

@@ -2,10 +2,9 @@
 
 use serde_json::Value as Json;
 
-use super::{Bundle, CHECKPOINT_FILE, Rejection, format::read_small};
+use super::{Rejection, findings::Findings, verdict::claim};
 use crate::{
-    proof::{ProofError, cosignature::Quorum, key::VerifierKey, note::Note},
-    terminal::printable,
+    proof::{ProofError, cosignature::Quorum, key::VerifierKey, note::Note, signed_by::UnknownSigners},
     types::TimestampMs,
 };
 
@@ -54,31 +53,20 @@ impl Trust {
         Ok(())
     }
 
-    /// The origin of the bundle's checkpoint, if it is of a later epoch than all trusted keys. Fails if there is no such
-    /// reason for a checkpoint that names none of them.
-    pub(super) fn later_origin(&self, bundle: &dyn Bundle) -> Result<Option<String>, Rejection> {
-        // The checks of the bundle report a malformed checkpoint.
-        let note = read_small(bundle, CHECKPOINT_FILE).ok().and_then(|bytes| Note::parse(&bytes).ok());
-        let (Some(note), Some(newest)) = (note, self.keys.iter().max_by_key(|key| epoch_of(key.name())))
-        else {
-            return Ok(None);
+    /// Fails unless a trusted key has signed the bundle's checkpoint.
+    pub(super) fn check_signed(&self, found: &Findings) -> Result<(), Rejection> {
+        let signed_by = match &found.signers.unknown {
+            Some(unknown) => format!("only by {unknown}. {}", UnknownSigners::ADVICE),
+            None if self.keys.is_empty() => format!(
+                "by {}, but only the evidence itself names that key. Get the ledger's keys from a source you trust, and \
+                 pass them with --key or --keys",
+                found.signers.trusted.join(", ")
+            ),
+            None => return Ok(()),
         };
-        if note.names_any(&self.keys) {
-            return Ok(None);
-        }
-        let origin = note.text().lines().next().unwrap_or_default();
-        // A restore draws a new cluster id, so only the epochs can be compared.
-        if epoch_of(newest.name()).is_some_and(|known| Some(known) < epoch_of(origin)) {
-            return Ok(Some(origin.to_owned()));
-        }
-        let why = match self.keys.iter().any(|key| key.name() == origin) {
-            true => "your keys are from before a change of members or a restore".to_owned(),
-            false => format!("your keys, which are of {}, are the wrong ones", newest.name()),
-        };
-        Err(Rejection::Wrong(format!(
-            "{CHECKPOINT_FILE}: no known key has signed this checkpoint of {}. Either the evidence is forged, or {why}: \
-             get the ledger's current keys from a source you trust",
-            printable(origin.as_bytes(), 200)
+        Err(Rejection::Undecided(format!(
+            "cannot tell who made this evidence: its {} agree with a checkpoint signed {signed_by}",
+            claim(found)
         )))
     }
 
@@ -101,14 +89,6 @@ impl Trust {
             signers.join(", ")
         )))
     }
-}
-
-/// The epoch in a default origin, `scribe/{cluster}/{epoch}`.
-fn epoch_of(origin: &str) -> Option<u32> {
-    let (cluster, epoch) = origin.strip_prefix("scribe/")?.split_once('/')?;
-    let is_cluster = cluster.len() == 32 && cluster.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let is_decimal = epoch.len() < 10 && epoch.bytes().all(|byte| byte.is_ascii_digit());
-    epoch.parse().ok().filter(|_| is_cluster && is_decimal)
 }
 
 /// Checks the cosignatures that `note` has. A forged one is an error, and a missing one is not.

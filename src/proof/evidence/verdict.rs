@@ -61,12 +61,23 @@ impl Grounds<'_> {
         };
         let mut document = self.document(&not_covered);
         document["exceptions"] = json!(exceptions);
-        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() {
+        let has_claims = found.removals.claimed_erasures > 0;
+        if !found.removals.versions.is_empty() || found.removals.expiry.is_some() || has_claims {
             document["expired_before"] = json!(removed.expired_before);
             removed.excused.write_fields(&mut document);
         }
         if let Some(problem) = &removed.problem {
-            let why = format!("the evidence holds, but lacks {}: {problem}", removed.gaps.join(", and "));
+            let mut why = format!("the evidence holds, but lacks {}: {problem}", removed.gaps.join(", and "));
+            // No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
+            if let Some(chained) = found.chained.as_ref().filter(|_| has_claims) {
+                let continues =
+                    if self.expected.after.is_some() { ", and continues the earlier evidence" } else { "" };
+                why += &format!(
+                    ". The evidence has {}{continues}. Verify the next range with --after {}",
+                    claim(found),
+                    chained.ends
+                );
+            }
             (document["verified"], document["problem"]) = (Json::Null, why.clone().into());
             return Err(Rejection::Removed { why, document });
         }
@@ -113,7 +124,7 @@ impl Grounds<'_> {
             checkpoint.origin(),
             checkpoint.root()
         ));
-        for key in &found.signers {
+        for key in &found.signers.trusted {
             let is_retired = self.retired.as_ref().is_some_and(|retired| retired.contains(key));
             lines.push(format!("signed by {key}{}", if is_retired { ", a retired key" } else { "" }));
         }
@@ -184,7 +195,7 @@ impl Grounds<'_> {
             "origin": checkpoint.origin(),
             "size": checkpoint.size(),
             "root": checkpoint.root(),
-            "signers": found.signers,
+            "signers": found.signers.trusted,
             "retired": self.retired,
             "cosigners": times.cosigned.names,
             "witnessed": time(times.cosigned.at_ms),

@@ -10,9 +10,10 @@ use crate::{
         key::VerifierKey,
         note::Note,
         receipt::{Receipt, Verified},
+        signed_by::UnknownSigners,
         stream::{
             ProvenDigest, StreamProof,
-            check::{Digests, Place},
+            check::{Digests, Place, Signers},
         },
     },
     retention::{RETENTION_KEY, RemovalCheck, Version},
@@ -38,8 +39,7 @@ struct Proven {
     record: Place,
     note: Note,
     checkpoint: Checkpoint,
-    /// The trusted keys that signed `note`; there may be none.
-    signers: Vec<String>,
+    signers: Signers,
     tie: Tie,
 }
 
@@ -54,10 +54,7 @@ fn corrupt(what: impl Into<String>) -> Error {
 impl Proven {
     fn open(ProvenDigest { value, receipt }: &ProvenDigest, keys: &[VerifierKey]) -> Result<Self> {
         let receipt: Receipt = receipt.parse()?;
-        let (Verified { leaf, checkpoint }, signers) = match receipt.checkpoint.names_any(keys) {
-            true => (receipt.verify(keys)?, receipt.checkpoint.verify(keys)?),
-            false => (receipt.included_in(receipt.checkpoint.text().parse()?)?, Vec::new()),
-        };
+        let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         if !leaf.commits_to(RETENTION_KEY, Some(value.as_bytes())) {
             return Err(corrupt("the receipt of a retention record is of another record"));
         }
@@ -66,7 +63,7 @@ impl Proven {
             record: Place::of(&leaf),
             note: receipt.checkpoint,
             checkpoint,
-            signers: signers.iter().map(ToString::to_string).collect(),
+            signers,
             tie: Tie::Nothing,
         })
     }
@@ -81,7 +78,8 @@ impl Proven {
         let last = &digests.last;
         let is_before_restore = digests.all().any(|opened| opened.digest.restored_ms >= Some(self.record.ms));
         self.checkpoint.origin() == last.checkpoint.origin()
-            && (!is_before_restore || self.signers.iter().any(|key| last.signers.contains(key)))
+            && (!is_before_restore
+                || self.signers.trusted.iter().any(|key| last.signers.trusted.contains(key)))
     }
 }
 
@@ -154,8 +152,11 @@ impl Versions {
         for Proven { record: Place { seq, ms }, note, signers, tie, .. } in self.0.values() {
             let witnessed_ms = cosigned(note, trust.quorum.as_ref())?.at_ms;
             let is_late = |at_ms: u64| Duration::from_millis(at_ms.saturating_sub(*ms)) > within;
-            doubt = Some(if signers.is_empty() {
-                format!("no trusted key has signed retention record {seq}")
+            doubt = Some(if let Some(unknown) = &signers.unknown {
+                format!(
+                    "no trusted key has signed retention record {seq}, only {unknown}. {}",
+                    UnknownSigners::ADVICE
+                )
             } else if ms.saturating_sub(now_ms.min(witnessed_ms.unwrap_or(now_ms))) > APART_MS_MAX {
                 format!("retention record {seq} is dated ahead, at {}", Iso(*ms))
             } else if *tie == Tie::OutOfOrder {
@@ -166,7 +167,7 @@ impl Versions {
                 )
             } else if trust.quorum.is_some() && witnessed_ms.is_none_or(is_late) {
                 format!("witnesses did not cosign retention record {seq} in its time")
-            } else if trust.check_current(signers).is_err() {
+            } else if trust.check_current(&signers.trusted).is_err() {
                 format!(
                     "only retired keys signed retention record {seq}: require a cosignature with --witness"
                 )

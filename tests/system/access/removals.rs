@@ -247,7 +247,62 @@ fn an_export_says_what_is_erased_and_what_its_evidence_reveals() {
     site.call(&customer, "GET", "/api/v1/proofs/streams/acme", "").is_problem(403, "erased");
     let proof = site.call(&customer, "GET", "/api/v1/proofs/streams/acme?erased=mark", "").is(200).json();
     assert_eq!((&proof["retention"], &proof["history"]), (&Value::Null, &json!([])));
-    assert!(site.run(&customer, "export --stream acme --digests --evidence own", 5).contains("grant proofs"));
+}
+
+#[test]
+fn a_customer_exports_erased_events_as_marks_that_never_verify() {
+    let site = Site::start(&[]);
+    let (customer, first) = (site.customer(), site.send("acme", &"event\n".repeat(200)));
+    let other = site.send("rival-inc", "event");
+    site.set_policy(&[], &["billing-eu"]);
+    let seqs = Vec::from_iter((first + 5..first + 200).step_by(10).chain([other]));
+    let request = json!({ "seqs": seqs, "reason": "a private reason" }).to_string();
+    site.call(ROOT, "POST", "/api/v1/erasures", &request).is(202);
+    seqs.iter().for_each(|seq| site.wait_until_gone(*seq));
+
+    let said = site.export(&customer, "all --since 2001-01-01T00:00Z");
+    assert!(said.contains("erased values: 20") && !said.contains("--accept-removals"), "{said}");
+    site.verify_as_printed(&said, "", 3);
+    let said = site.run(&customer, &format!("verify all {ALL} {ACCEPT} --report all.html --csv all.csv"), 3);
+    assert!(said.contains("20 values are said to be erased"), "{said}");
+    for part in ["Cannot tell", "20 values are said to be erased", "<td>200<"] {
+        assert!(site.read("all.html").contains(part), "{part}");
+    }
+    assert!(!site.home.path().join("all.csv").exists());
+    for file in fs::read_dir(site.home.path().join("all")).unwrap() {
+        let text = fs::read_to_string(file.unwrap().path()).unwrap();
+        for secret in ["rival-inc", "billing-eu", "case-17", "a private reason"] {
+            assert!(!text.contains(secret), "{secret} in {text}");
+        }
+    }
+
+    // Ranges with and without marks continue each other.
+    let mut after = String::new();
+    for (start, end, version, code) in [(0, 5, 2, 0), (5, 96, 4, 3), (96, 196, 4, 3), (196, 200, 2, 0)] {
+        let part =
+            format!("part --since {} --until {} --checkpoint all/checkpoint", first + start, first + end);
+        site.export(&customer, &part);
+        let said = site.run(&customer, &format!("verify {part} --keys keys.json --format json{after}"), code);
+        let verdict: Value = serde_json::Deserializer::from_str(&said).into_iter().next().unwrap().unwrap();
+        assert_eq!(verdict["version"], version, "{said}");
+        after = format!(" --after {}", verdict["ends"].as_str().unwrap());
+    }
+}
+
+#[test]
+fn evidence_after_a_restore_continues_the_old_one_once_the_new_key_is_pinned() {
+    let mut site = Site::start(&[("LEDGER_ORIGIN", "example.com/log")]);
+    let border = site.send("acme", "old") + 1;
+    let said = site.export(ROOT, &format!("old --until {border}"));
+    let ends = &said.lines().find_map(|line| line.strip_prefix("ends ")).unwrap()[..64];
+    site.run(ROOT, "backup --to backup", 0);
+    site.restore();
+    site.send("acme", "new");
+    site.export(ROOT, &format!("new --since {border} --checkpoint old/checkpoint"));
+    let verify = format!("verify new --keys keys.json --checkpoint old/checkpoint --after {ends}");
+    assert!(site.run(ROOT, &verify, 3).contains("the unknown key example.com/log+"));
+    site.save_keys();
+    site.run(ROOT, &verify, 0);
 }
 
 #[test]

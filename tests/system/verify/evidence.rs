@@ -104,7 +104,7 @@ fn the_manifest_the_leaves_and_the_key_are_not_taken_on_trust() {
     let checkpoint = site.read("e/checkpoint");
     site.rejects("checkpoint", checkpoint.replace("\n306\n", "\n305\n"), "checkpoint");
     let stranger = Signer::from_seed(checkpoint.lines().next().unwrap(), &[7; 32]).unwrap();
-    site.scribe(&format!("verify e --key {}", stranger.verifier_key()), 1);
+    site.scribe(&format!("verify e --key {}", stranger.verifier_key()), 3);
     assert!(stderr(&site.scribe("verify e", 3)).contains("--key"));
 
     site.verdict("e --stream audit --since 2 --until 304", 0, "verified 2 events");
@@ -179,6 +179,12 @@ fn a_receipt_is_verified_offline() {
     fs::write(site.path("receipt"), &answer.body).unwrap();
     site.verdict("receipt", 0, "verified the receipt of record 306");
     site.scribe("verify receipt", 2);
+    let with_other_key = format!("verify receipt --key {}", super::mock_ledger::member(1).verifier_key());
+    let said = stderr(&site.scribe(&with_other_key, 3));
+    assert!(said.contains("the unknown key scribe/") && said.contains("/api/v1/keys"), "{said}");
+    fs::write(site.path("resized"), answer.json()["receipt"].as_str().unwrap().replace("\n307\n", "\n308\n"))
+        .unwrap();
+    site.verdict("resized", 1, "not over this text");
     site.verdict(
         &format!("receipt --witness {}", super::mock_ledger::witness(1).key()),
         3,
@@ -188,6 +194,7 @@ fn a_receipt_is_verified_offline() {
     site.verdict("crlf", 3, "CRLF");
     fs::write(site.path("receipt"), site.read("receipt").replace("index 306", "index 305")).unwrap();
     site.verdict("receipt", 1, "305");
+    site.scribe(&with_other_key, 1);
 }
 
 #[test]
@@ -208,6 +215,6 @@ fn a_real_restore_is_named_and_retires_the_old_key() {
     let verdict: Json = stdout(&site.scribe("verify e --keys keys.json --format json", 0)).parse().unwrap();
     assert_eq!(verdict["records"], 6);
     assert!(verdict["restored"].as_str() > verdict["ledger_start"].as_str(), "{verdict}");
-    site.verdict("e", 3, "a later epoch");
+    site.verdict("e", 3, "the unknown key scribe/");
     assert!(stderr(&site.scribe("verify old --keys keys.json", 3)).contains("only retired keys"));
 }

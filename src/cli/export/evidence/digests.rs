@@ -2,14 +2,17 @@
 
 use std::sync::atomic::Ordering;
 
-use base::{sender::Sender, wire::EXPIRED};
+use base::{
+    sender::Sender,
+    wire::{ERASED, EXPIRED},
+};
 use bytes::Bytes;
 use client::{Client, ClientError, ProofQuery};
 use proof::{
     error::Code,
     evidence::{
-        Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, mark_of_line,
-        write_erased_line, write_line_with_sender,
+        Bound, Manifest, PROOF_FILE, RECORDS_FILE, VERSION_DIGESTS, VERSION_ERASED, VERSION_ERASURE_CLAIMED,
+        mark_of_line, write_erased_line, write_line_with_sender,
     },
     proof::{
         checkpoint::Checkpoint,
@@ -46,13 +49,15 @@ struct Proof {
     /// Those of all receipts; the last digest's is the last.
     checkpoints: Vec<(Note, Checkpoint)>,
     retention: Retention,
+    /// Whether the range has erasures whose retention records the caller may not see.
+    hides_erasures: bool,
     has_earlier_events: bool,
     /// The last position of the first piece, which expires before the others.
     first_piece_seq: Option<u64>,
 }
 
 impl Proof {
-    fn read(json: Bytes, stream: &StreamName) -> Result<Self, Failure> {
+    fn read(json: Bytes, stream: &StreamName, hides_erasures: bool) -> Result<Self, Failure> {
         let StreamProof { base, pieces, before, digests, retention, .. } =
             serde_json::from_slice(&json).map_err(invalid)?;
         let last = digests.last().ok_or_else(|| invalid("a proof without a digest"))?;
@@ -66,6 +71,7 @@ impl Proof {
             last,
             checkpoints: checkpoints.collect::<Result<_, _>>().map_err(invalid)?,
             retention: Retention::read(&retention, stream)?,
+            hides_erasures,
             has_earlier_events: base.is_some() || !before.is_empty(),
             first_piece_seq: pieces.first().map(|piece| piece.last_seq),
         })
@@ -157,7 +163,11 @@ async fn attempt(
     if let Some(end) = expired.filter(|_| proof.has_earlier_events) {
         warn_of_expiry("events", end);
     }
-    let version = if removed.erased > 0 { VERSION_ERASED } else { VERSION_DIGESTS };
+    let version = match removed.erased {
+        0 => VERSION_DIGESTS,
+        _ if proof.hides_erasures => VERSION_ERASURE_CLAIMED,
+        _ => VERSION_ERASED,
+    };
     Ok(Some(Fetched {
         manifest: Manifest { since: query.since, ..export.manifest(version).await? },
         checkpoints: proof.checkpoints,
@@ -167,11 +177,35 @@ async fn attempt(
 
 /// None if the stream has no digest yet.
 async fn ask(client: &Client, stream: &StreamName, query: ProofQuery) -> Result<Option<Proof>, Failure> {
-    match until_answered(async || client.stream_proof(stream, query).await).await {
-        Ok(json) => Proof::read(json, stream).map(Some),
+    let mut answer = until_answered(async || client.stream_proof(stream, query).await).await;
+    // Only this refusal tells records that are withheld from an erasure that is newer than the proof.
+    let hides_erasures = answer.as_ref().is_err_and(|error| error.slug() == ERASED);
+    if hides_erasures {
+        match until_answered(async || client.get_bytes(&marked_path(stream, query)).await).await {
+            // Release 0.1.2 does not know the parameter, so its refusal stands.
+            Err(error) if error.lacks_record_ranges() => {}
+            marked => answer = marked,
+        }
+    }
+    match answer {
+        Ok(json) => Proof::read(json, stream, hides_erasures).map(Some),
         Err(error) if error.slug() == Code::NotFound.slug() => Ok(None),
         Err(error) => Err(refusal(client, error)),
     }
+}
+
+/// The request for a proof without the retention records of erasures.
+fn marked_path(stream: &StreamName, query: ProofQuery) -> String {
+    let bound = |bound, by_position, by_time| match bound {
+        Bound::Seq(seq) => format!("&{by_position}={seq}"),
+        time => format!("&{by_time}={time}"),
+    };
+    let mut path = format!("/api/v1/proofs/streams/{stream}?erased=mark");
+    path.extend(query.since.map(|since| bound(since, "from", "since")));
+    path.extend(query.until.map(|until| bound(until, "to", "until")));
+    path.extend(query.every_secs.map(|secs| format!("&every={secs}")));
+    path.extend(query.under.map(|size| format!("&under={size}")));
+    path
 }
 
 fn refusal(client: &Client, error: ClientError) -> Failure {
@@ -216,7 +250,7 @@ async fn write_events(
                 }
             };
             if let Some(mark) = mark_of_line(line) {
-                if !proof.retention.erasures.contains(&mark.request) {
+                if !proof.hides_erasures && !proof.retention.erasures.contains(&mark.request) {
                     return Ok(None);
                 }
                 write_erased_line(event, sender, &mark, &mut text);

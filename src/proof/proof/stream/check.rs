@@ -13,7 +13,7 @@ mod digests;
 
 use std::{cmp::Reverse, ops::Range};
 
-pub use self::digests::{Digests, OpenedDigest};
+pub use self::digests::{Digests, OpenedDigest, Signers};
 use super::{Neighbour, PAGE_EVENTS, Pages, SENDER_BYTES_MAX, StreamLink, StreamProof, link_hash, root_of};
 use crate::{
     proof::{Hash, ProofError, leaf::Leaf},

@@ -90,7 +90,7 @@ pub async fn prove(
     }
     if !sees_versions && !versions.is_empty() {
         let why = "the range has an erased event, and the record of its erasure is shown only with the grant proofs. \
-                   Find its position in an export without --evidence, and prove the ranges before and after it";
+                   For a proof without that record, add erased=mark, or export with a newer scribe";
         return Err(Error::new(Code::Forbidden, why).of_removal(Gone::Erased));
     }
     let state = if is_in_use { retainer.state().await? } else { Arc::default() };

@@ -27,6 +27,12 @@ fn iso(hours: u64) -> String {
     Iso(at(hours)).to_string()
 }
 
+/// How a verdict names this member's key, if the auditor lacks it.
+fn unknown_key(number: u8) -> String {
+    let key = member(number).verifier_key().clone();
+    format!("the unknown key {}+{}", key.name(), key.id())
+}
+
 /// Goes on for these days. The witness cosigns 2 s after each round, unless it is down.
 fn live(mut ledger: Ledger, days: std::ops::Range<u64>, is_witnessed: impl Fn(u64) -> bool) -> Ledger {
     for day in days {
@@ -92,10 +98,11 @@ impl Vectors {
         self
     }
 
-    /// In `flags`, `K` stands for the ledger's key, and `W` and `W2` for witnesses.
+    /// In `flags`, `K` stands for the ledger's key, `K2` for another member's, and `W` and `W2` for witnesses.
     fn case(&mut self, name: &str, flags: &str, exit: u8, says: &str, verdict: Json) -> &mut Self {
         let flags = flags.split_whitespace().flat_map(|flag| match flag {
             "K" => vec!["--key".to_owned(), member(1).verifier_key().to_string()],
+            "K2" => vec!["--key".to_owned(), member(2).verifier_key().to_string()],
             "W" => vec!["--witness".to_owned(), witness(1).key().to_string()],
             "W2" => vec!["--witness".to_owned(), witness(2).key().to_string()],
             _ => vec![flag.to_owned()],
@@ -151,6 +158,7 @@ pub fn generate() -> Files {
     promises::new_beginnings(&mut vectors);
     promises::who_is_trusted(&mut vectors);
     retention::erasures(&mut vectors);
+    retention::claimed_erasures(&mut vectors);
     retention::expiries(&mut vectors);
     excuses::honest(&mut vectors);
     excuses::unsigned_or_misdated(&mut vectors);
@@ -211,7 +219,13 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         .holds("with a file of keys", "--keys keys.json", json!({ "retired": [] }))
         .open("without a key", "", "who made this")
         .open("a witness is down", "K W W2", "1 of 2 witnesses")
-        .wrong("another key", &format!("--key {}", member(2).verifier_key()), "no known key")
+        .open("another key", "K2", &unknown_key(1))
+        .open(
+            "neither a witness nor a kept checkpoint replaces the key",
+            "K2 W --checkpoint kept-day-4",
+            &unknown_key(1),
+        )
+        .holds("the new key beside the old one", "K2 K --checkpoint kept-day-4", json!({ "fixed": 3 }))
         .wrong("another stream", "K --stream other", "not of stream other")
         .wrong("asked from earlier", &format!("K --since {}", iso(56)), "begins after")
         .wrong("asked from its end", &format!("K --since {}", iso(120)), "ends before")
@@ -234,7 +248,8 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         .bundle(&name("first"), export(&ledger, Bound::Time(at(0)), BORDER, &[0, 1, 2], None))
         .holds("the ledger began within the range", "K", json!({ "records": 5, "ledger_start": iso(8) }))
         .wrong("asked until later", &format!("K --until {}", iso(100)), "ends before")
-        .open("no proof for a kept checkpoint", "K --checkpoint kept-day-4", "no proof between");
+        .open("no proof for a kept checkpoint", "K --checkpoint kept-day-4", "no proof between")
+        .open("the unknown key is named first", "K2 --checkpoint kept-day-4", &unknown_key(1));
 
     vectors
         .bundle(&name("open-end"), export(&ledger, BORDER, Bound::Open, &[4], None))
@@ -252,7 +267,8 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
     vectors
         .bundle(&name("fork"), tied(&live(fork, 3..5, |_| true)))
         .holds("by itself", "K", json!({ "records": 6 }))
-        .wrong("against a kept checkpoint", "K --checkpoint kept-day-4", "not of the history");
+        .wrong("against a kept checkpoint", "K --checkpoint kept-day-4", "not of the history")
+        .wrong("an unknown key hides no fork", "K2 --checkpoint kept-day-4", "not of the history");
 
     let mut restored = honest(3);
     restored.restore(at(73));
@@ -268,7 +284,7 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
             "--keys keys-restored.json",
             json!({ "restored": iso(73), "retired": [] }),
         )
-        .open("with keys from before the restore", "--keys keys.json", "a later epoch")
+        .open("with keys from before the restore", "--keys keys.json", "the unknown key")
         .wrong("old keys hide no contradiction", "--keys keys.json --stream other", "not of stream other")
         .holds("without the earlier epoch's key", &format!("--key {new}"), json!({ "restored": iso(73) }));
     vectors
@@ -280,10 +296,10 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         json!({ "restored": null }),
     );
 
-    vectors.of(&name("second")).wrong(
+    vectors.of(&name("second")).open(
         "with only a later epoch's key",
         &format!("--key {new}"),
-        "the wrong ones",
+        &unknown_key(1),
     );
 
     let mut removed = Ledger::new();
@@ -306,6 +322,14 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
         vectors.bundle(&name(what), files).open("ledger time is ahead", "K W", says);
     }
 
+    vectors
+        .bundle(
+            &name("unlisted-key"),
+            with_json(&second, "evidence.json", |manifest| manifest["keys"] = json!([])),
+        )
+        .holds("the bundle's list does not count", "K", json!({}))
+        .open("without a key", "", &unknown_key(1));
+
     let crlf = with_text(&second, "records.ndjson", |text| text.replace('\n', "\r\n"));
     let crlf = with_text(&crlf, "checkpoint", |text| text.replace('\n', "\r\n"));
     vectors.bundle(&name("crlf"), crlf).open("line endings were converted", "K", "CRLF");
@@ -321,6 +345,10 @@ fn in_both_versions(vectors: &mut Vectors, version: u32) {
     for (what, order) in
         [("omitted", &[0, 1, 3, 4][..]), ("added", &[0, 1, 1, 2, 3, 4]), ("moved", &[0, 2, 1, 3, 4])]
     {
-        vectors.bundle(&name(what), with_lines(&second, order)).wrong("a line", "K", "records.ndjson");
+        vectors.bundle(&name(what), with_lines(&second, order)).wrong("a line", "K", "records.ndjson").wrong(
+            "under an unknown key",
+            "K2",
+            "records.ndjson",
+        );
     }
 }

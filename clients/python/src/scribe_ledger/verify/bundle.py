@@ -16,6 +16,7 @@ from ..streams import check_name
 from .clock import format_time
 from .closing import End
 from .removals import Removals
+from .signers import signers_of
 
 MANIFEST = "evidence.json"
 CHECKPOINT = "checkpoint"
@@ -145,17 +146,19 @@ def read_object(directory: Path, name: str, bytes_max: int = _SMALL_BYTES_MAX) -
 
 
 def read_checkpoint(directory: Path, keys: Sequence[VerifierKey]) -> Checkpoint:
-    """The bundle's checkpoint, which one of these keys has signed."""
+    """The bundle's checkpoint, whoever has signed it. Fails for a false signature of one of these keys."""
     data = read_file(directory, CHECKPOINT)
     with blaming(CHECKPOINT):
-        return Checkpoint.open(data.decode(errors="surrogateescape"), keys)
+        note = data.decode(errors="surrogateescape")
+        signers_of(note, keys)
+        return Checkpoint.hearsay(note)
 
 
 def read_manifest(directory: Path) -> Manifest:
     """Reads the manifest. A later version, or converted line endings, are no sign of tampering."""
     document = read_object(directory, MANIFEST)
     version = document.get("version")
-    if type(version) is int and version > 3:
+    if type(version) is int and version > 4:
         raise Undecided(f"cannot check evidence of version {version}: try a newer scribe-ledger")
     for name in (CHECKPOINT, RECORDS):
         if _has_crlf(directory / name):

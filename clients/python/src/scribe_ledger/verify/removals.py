@@ -43,6 +43,8 @@ class Removals:
         self.versions = Versions(proof, keys)
         #: Of all events before the range.
         self.expiry: Optional[Expiry] = None
+        #: Number of marks in a bundle of version 4, which no version accounts for.
+        self.claimed_erasures = 0
         self._check, self._excused = RemovalCheck(self.versions.all), Excused(stream)
         self._claim = Horizon(*proof.expired) if proof.expired else None
         self._earlier_events = 0
@@ -78,7 +80,15 @@ class Removals:
             excused.doubt = doubt or excused.doubt
             if self.versions.trusts_history(trust):
                 excused.unchecked.add(_SAME_HISTORY)
-        is_in_use = self.versions.all or self.expiry
+        if count := self.claimed_erasures:
+            values, events, are = ("value", "event", "is") if count == 1 else ("values", "events", "are")
+            gaps.append(f"the {values} of {count} {events}")
+            excused.erased_records = count
+            excused.doubt = (
+                f"{count} {values} {are} said to be erased, but anybody can replace a value with such a mark. Only an "
+                "export by a key with the grant proofs has the retention records that prove an erasure"
+            )
+        is_in_use = self.versions.all or self.expiry or self.claimed_erasures
         return Judged(excused, gaps, {"expired_before": expired_before, **excused.fields()} if is_in_use else {})
 
 

@@ -5,20 +5,19 @@ Whatever is wrong raises :class:`VerificationError` before anything that is mere
 
 from __future__ import annotations
 
-import re
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Dict, Iterator, List, NamedTuple, Optional, Sequence
 
 from ..errors import Undecided, VerificationError
 from ..proof import Checkpoint, Quorum, VerifierKey, verify_consistency
-from ..proof.note import parse_note
 from . import bundle, version1, version2
 from .bundle import Bound, Manifest, Proven, blaming
 from .clock import AHEAD_MS_MAX, format_time, spell_distance
 from .excuses import Excused
 from .removals import Judged
-from .versions import Trust, signers_of
+from .signers import describe_unknown, signers_of
+from .versions import Trust
 
 
 @dataclass(frozen=True)
@@ -57,47 +56,26 @@ class Verdict(NamedTuple):
 
 def judge(directory: Path, manifest: Manifest, asked: Asked) -> Verdict:
     """Checks a bundle."""
-    later_origin = _later_origin(directory, asked.keys)
     # The bundle's own keys can show it wrong, but never right.
-    keys = asked.keys if asked.keys and not later_origin else manifest.keys
+    keys = asked.keys or manifest.keys
     if manifest.version == 1:
         proven = version1.check(directory, manifest, keys, asked.kept_size)
     else:
         proven = version2.check(directory, manifest, keys, asked.kept_size, asked.until)
     verdict = _Verdict(directory, proven, asked, keys)
     verdict.check_range()
-    if doubts := [*verdict.check_kept(), *verdict.doubts(later_origin)]:
+    if doubts := [*verdict.doubts_of_signer(), *verdict.check_kept(), *verdict.doubts()]:
         raise Undecided(f"cannot tell {doubts[0]}. The evidence holds {claim(proven)}")
     document, (excused, gaps, _) = verdict.document(), verdict.removed
     if problem := excused.problem(asked.accept_removals):
+        # No flag leads to a full verdict on such a bundle, so this message has to give the range and its hash.
+        if proven.removals and proven.removals.claimed_erasures:
+            continues = ", and continues the earlier evidence" if asked.after else ""
+            problem += f". The evidence has {claim(proven)}{continues}"
+            problem += f". Verify the next range with --after {proven.ends}"
         document.update(verified=None, problem=f"the evidence holds, but lacks {', and '.join(gaps)}: {problem}")
     exceptions = f", but not {', nor '.join(document['exceptions'])}" if document["exceptions"] else ""
     return Verdict(document, f"verified {claim(proven)}{exceptions}", list(excused.lines()))
-
-
-def _later_origin(directory: Path, keys: Sequence[VerifierKey]) -> Optional[str]:
-    """The checkpoint's origin, if it is of a later epoch than all keys. Otherwise fails if it names none of them."""
-    data = bundle.read_file(directory, bundle.CHECKPOINT)
-    with blaming(bundle.CHECKPOINT):
-        text, signatures = parse_note(data.decode(errors="surrogateescape"))
-    if not keys or any((key.name, key.id) == line[:2] for key in keys for line in signatures):
-        return None
-    origin, names = text.partition("\n")[0], [key.name for key in keys]
-    newest = max(names, key=_epoch)
-    # A restore draws a new cluster id, so only the epochs can be compared.
-    if 0 <= _epoch(newest) < _epoch(origin):
-        return origin
-    why = "from before a change of members or a restore" if origin in names else f"the wrong ones, of {newest}"
-    raise VerificationError(
-        f"{bundle.CHECKPOINT}: no known key has signed this checkpoint of {origin[:200]}. Either the evidence is "
-        f"forged, or your keys are {why}: get the ledger's current keys from a source you trust"
-    )
-
-
-def _epoch(origin: str) -> int:
-    """The epoch in a default origin, or -1."""
-    match = re.fullmatch("scribe/[0-9a-fA-F]{32}/([0-9]{1,9})", origin)
-    return int(match[1]) if match else -1
 
 
 def claim(proven: Proven) -> str:
@@ -118,7 +96,7 @@ class _Verdict:
     def __init__(self, directory: Path, proven: Proven, asked: Asked, keys: Sequence[VerifierKey]) -> None:
         self.directory, self.proven, self.asked = directory, proven, asked
         self.checkpoint, self.digest = proven.anchors[-1].checkpoint, proven.anchors[-1].digest
-        self.signers = signers_of(self.checkpoint, keys)
+        self.signers = signers_of(self.checkpoint.note, keys)
         self.trust = Trust(asked.now_ms, asked.retired or (), asked.quorum, asked.within_ms)
         cosigned = [self.trust.cosigned(anchor.checkpoint) for anchor in proven.anchors]
         self.cosigners = cosigned[-1][0]
@@ -172,20 +150,20 @@ class _Verdict:
                     "export without --digests"
                 )
 
-    def doubts(self, later_origin: Optional[str]) -> Iterator[str]:
-        """What cannot be told, although nothing is wrong."""
-        proven, asked, digest = self.proven, self.asked, self.digest
-        if later_origin:
-            yield (
-                f"who made this evidence: it is signed as {later_origin}, a later epoch than that of your keys. If "
-                "the ledger was restored, get its new keys from a source you trust"
-            )
-        if not asked.keys:
+    def doubts_of_signer(self) -> Iterator[str]:
+        """Yields unless a trusted key has signed the bundle's checkpoint."""
+        if not self.signers:
+            yield f"who made this evidence: its checkpoint is signed only by {describe_unknown(self.checkpoint)}"
+        elif not self.asked.keys:
             signers = ", ".join(map(str, self.signers))
             yield (
                 f"who made this evidence: only the evidence itself names its key, {signers}. Get the ledger's keys "
                 "from a source you trust, and pass them with --key or --keys"
             )
+
+    def doubts(self) -> Iterator[str]:
+        """What else cannot be told, although nothing is wrong."""
+        proven, asked, digest = self.proven, self.asked, self.digest
         if self._is_after_expired():
             state = "have" if self.expiry and self.expiry.policies else "are said to have"
             yield f"whether the evidence continues {asked.after}: events in between {state} expired"

@@ -1,4 +1,4 @@
-"""Versions 2 and 3: checkpoints ─► receipts ─► digests ─► links ─► pages ─► each line, with its sender."""
+"""Versions 2 to 4: checkpoints ─► receipts ─► digests ─► links ─► pages ─► each line, with its sender."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from .bundle import (
 from .closing import End
 from .lines import Lines
 from .removals import Removals
-from .versions import names_any
+from .signers import open_receipt, signers_of
 
 
 def check(
@@ -47,7 +47,9 @@ def check(
         if last.receipt.note != checkpoint.note:
             raise VerificationError(f"the last receipt is not under the file {CHECKPOINT}")
         # An older receipt may be signed by the keys of an earlier epoch. It does not count, and is no tampering.
-        digests = [*(digest for digest in proof.digests[:-1] if names_any(digest.receipt.note, keys)), last]
+        # If the last signer is unknown too, all digests are kept: they prove nothing, but can show a contradiction.
+        is_last_unknown = not signers_of(checkpoint.note, keys)
+        digests = [digest for digest in proof.digests if is_last_unknown or signers_of(digest.receipt.note, keys)]
         proof = replace(proof, digests=digests)
         anchors = [Anchor(_open(digest, keys), digest.receipt.leaf, digest) for digest in digests]
         events = StreamRange(proof, stream, _bounds(manifest.since, manifest.until))
@@ -60,11 +62,13 @@ def check(
     with open_file(directory, RECORDS) as file:
         lines = Lines(file, RECORDS)
         while lines.text:
-            leaf, sender, erased_by = lines.record(has_sender=True, may_be_erased=manifest.version == 3)
+            leaf, sender, erased_by = lines.record(has_sender=True, may_be_erased=manifest.version >= 3)
             if not leaf.is_event_of(stream):
                 raise lines.wrong(f"record {leaf.seq} is not an event of stream {stream}")
             try:
-                if erased_by is not None:
+                if erased_by is not None and manifest.version == 4:
+                    removals.claimed_erasures += 1
+                elif erased_by is not None:
                     removals.add_erased(leaf.seq, erased_by)
                 events.push(leaf, sender)
             except VerificationError as error:
@@ -99,7 +103,10 @@ def check(
 
 def _open(digest: Digest, keys: Sequence[VerifierKey]) -> Checkpoint:
     with blaming(f"the digest of size {digest.size}"):
-        return digest.receipt.verify(keys, digest.key, digest.value)
+        checkpoint, _ = open_receipt(digest.receipt, keys)
+        if not digest.receipt.leaf.commits_to(digest.key, digest.value):
+            raise VerificationError("the receipt is of another record")
+        return checkpoint
 
 
 def _bounds(since: Optional[Bound], until: Optional[Bound]) -> Bounds:

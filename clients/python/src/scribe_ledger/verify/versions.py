@@ -9,12 +9,11 @@ from typing import List, NamedTuple, Optional, Sequence, Tuple
 from ..errors import VerificationError
 from ..proof import Checkpoint, Leaf, Quorum, Receipt, VerifierKey, WitnessKey, verify_consistency
 from ..proof.cosignature import TooFewWitnesses
-from ..proof.note import parse_note
 from ..proof.stream import StreamProof
-from ..proof.tree import verify_inclusion
 from ..removals import RETENTION_KEY
 from .clock import AHEAD_MS_MAX, format_time
 from .retention import Version
+from .signers import describe_unknown, open_receipt, signers_of
 
 #: How soon witnesses must have seen a record, unless the auditor says otherwise.
 WITHIN_MS = 2 * 86_400_000
@@ -46,24 +45,6 @@ class Trust:
     def is_retired(self, signers: Sequence[VerifierKey]) -> bool:
         """A removed member can still sign anything, so its signature counts only beside those of witnesses."""
         return not self.quorum and all(key in self.retired for key in signers)
-
-
-def names_any(note: str, keys: Sequence[VerifierKey]) -> bool:
-    """Whether a signature line names one of the keys. That line need not be valid."""
-    named = {(name, key_id) for name, key_id, _ in parse_note(note)[1]}
-    return any((key.name, key.id) in named for key in keys)
-
-
-def signers_of(checkpoint: Checkpoint, keys: Sequence[VerifierKey]) -> List[VerifierKey]:
-    """Those of the keys that have signed a checkpoint."""
-    text, signatures = parse_note(checkpoint.note)
-    signers = (
-        key
-        for name, key_id, signature in signatures
-        for key in keys
-        if (key.name, key.id) == (name, key_id) and key.accepts(text, signature)
-    )
-    return list(dict.fromkeys(signers))
 
 
 class _Tie(Enum):
@@ -108,7 +89,7 @@ class Versions:
             witnessed_ms = trust.cosigned(checkpoint)[1]
             clock_ms = trust.now_ms if witnessed_ms is None else min(trust.now_ms, witnessed_ms)
             if not signers:
-                doubt = f"no trusted key has signed {record}"
+                doubt = f"no trusted key has signed {record}, only {describe_unknown(checkpoint)}"
             elif version.time_ms > clock_ms + AHEAD_MS_MAX:
                 doubt = f"{record} is dated ahead, at {time}"
             elif tie is _Tie.OUT_OF_ORDER:
@@ -124,19 +105,17 @@ class Versions:
 
 def _open(value: bytes, receipt: Receipt, keys: Sequence[VerifierKey]) -> _Opened:
     leaf = receipt.leaf
-    is_signed = names_any(receipt.note, keys)
-    checkpoint = Checkpoint.open(receipt.note, keys) if is_signed else Checkpoint.hearsay(receipt.note)
-    verify_inclusion(leaf.hash(), leaf.seq, checkpoint.size, receipt.hashes, checkpoint.root)
+    checkpoint, signers = open_receipt(receipt, keys)
     if not leaf.commits_to(RETENTION_KEY, value):
         raise VerificationError("the receipt of a retention record is of another record")
-    return _Opened(Version.parse(leaf.seq, leaf.timestamp_ms, value), checkpoint, signers_of(checkpoint, keys))
+    return _Opened(Version.parse(leaf.seq, leaf.timestamp_ms, value), checkpoint, signers)
 
 
 def _ties(versions: Sequence[_Opened], proof: StreamProof, keys: Sequence[VerifierKey]) -> List[_Tie]:
     """All checkpoints are of one history if each is the beginning of the largest."""
     last = Checkpoint.hearsay(proof.digests[-1].receipt.note)
     largest = max([last, *(opened.checkpoint for opened in versions)], key=lambda each: each.size)
-    last_signers = signers_of(last, keys)
+    last_signers = signers_of(last.note, keys)
 
     def is_joined(old: Checkpoint) -> bool:
         hashes = [] if old.size == largest.size else (proof.history or {}).get((old.size, largest.size))

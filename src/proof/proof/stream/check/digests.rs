@@ -9,12 +9,44 @@ use crate::{
         leaf::Leaf,
         note::Note,
         receipt::{Receipt, Verified},
+        signed_by::{SignedBy, UnknownSigners},
         stream::{Digest, ProvenDigest},
     },
     stream_name::StreamName,
 };
 
-/// A digest whose receipt holds.
+/// Who has signed a checkpoint of a proof.
+#[derive(Clone, Debug)]
+pub struct Signers {
+    /// The trusted keys that signed.
+    pub trusted: Vec<String>,
+    /// The keys that the checkpoint names, if no trusted key signed.
+    pub unknown: Option<UnknownSigners>,
+}
+
+impl Signers {
+    /// # Errors
+    /// As [`SignedBy::check`].
+    pub fn of_note(note: &Note, keys: &[VerifierKey]) -> Result<(Checkpoint, Self), ProofError> {
+        let (checkpoint, signed_by) = SignedBy::check(note, keys)?;
+        let (trusted, unknown) = match signed_by {
+            SignedBy::Trusted(keys) => (keys.iter().map(ToString::to_string).collect(), None),
+            SignedBy::Unknown(unknown) => (Vec::new(), Some(unknown)),
+        };
+        Ok((checkpoint, Self { trusted, unknown }))
+    }
+
+    /// Also checks the receipt's hashes, whoever has signed.
+    ///
+    /// # Errors
+    /// As [`Receipt::verify`], except for an unknown signer.
+    pub fn of_receipt(receipt: &Receipt, keys: &[VerifierKey]) -> Result<(Verified, Self), ProofError> {
+        let (checkpoint, signers) = Self::of_note(&receipt.checkpoint, keys)?;
+        Ok((receipt.included_in(checkpoint)?, signers))
+    }
+}
+
+/// A digest whose receipt's hashes hold.
 #[derive(Debug)]
 pub struct OpenedDigest {
     pub digest: Digest,
@@ -24,8 +56,8 @@ pub struct OpenedDigest {
     pub note: Note,
     /// The content of `note`.
     pub checkpoint: Checkpoint,
-    /// The trusted keys that signed `note`.
-    pub signers: Vec<String>,
+    /// Who signed `note`.
+    pub signers: Signers,
 }
 
 impl OpenedDigest {
@@ -35,8 +67,7 @@ impl OpenedDigest {
         receipt: Receipt,
         keys: &[VerifierKey],
     ) -> Result<Self, ProofError> {
-        let Verified { leaf, checkpoint } = receipt.verify(keys)?;
-        let signers = receipt.checkpoint.verify(keys)?.iter().map(ToString::to_string).collect();
+        let (Verified { leaf, checkpoint }, signers) = Signers::of_receipt(&receipt, keys)?;
         let digest = Digest::decode(value.as_bytes())?;
         if !leaf.commits_to(&digest.key(), Some(value.as_bytes())) {
             return Err(ProofError::refused("the receipt is of another record"));
@@ -74,6 +105,8 @@ pub struct Digests {
 }
 
 impl Digests {
+    /// If the last digest's signer is unknown, all digests are kept: they prove nothing, but can show a contradiction.
+    ///
     /// # Errors
     /// Names the first digest that does not hold.
     pub fn open(
@@ -81,12 +114,17 @@ impl Digests {
         given: &[ProvenDigest],
         keys: &[VerifierKey],
     ) -> Result<Self, ProofError> {
+        let is_unknown = |receipt: &Receipt| {
+            matches!(SignedBy::check(&receipt.checkpoint, keys), Ok((_, SignedBy::Unknown(_))))
+        };
+        let is_last_unknown =
+            given.last().and_then(|last| last.receipt.parse().ok()).is_some_and(|last| is_unknown(&last));
         let mut all: Vec<OpenedDigest> = Vec::new();
         for (number, ProvenDigest { value, receipt }) in (1..).zip(given) {
             let wrong = |error| ProofError::refused(format!("digest {number}: {error}"));
             let receipt: Receipt = receipt.parse().map_err(wrong)?;
             // An older receipt may be signed by the keys of an earlier epoch, which the auditor need not have.
-            if number < given.len() && !receipt.checkpoint.names_any(keys) {
+            if !is_last_unknown && is_unknown(&receipt) {
                 Digest::decode(value.as_bytes()).map_err(wrong)?;
                 continue;
             }

@@ -155,8 +155,8 @@ pub fn changed_on_the_way(vectors: &mut Vectors) {
         vectors.bundle(&format!("v2-{name}"), files).wrong("changed on the way", "K", says);
     }
     let later_version =
-        Files::from([("evidence.json".into(), pretty(&json!({ "version": 4, "new": true })))]);
-    vectors.bundle("v4", later_version).open("a later version", "K", "newer scribe");
+        Files::from([("evidence.json".into(), pretty(&json!({ "version": 5, "new": true })))]);
+    vectors.bundle("v5", later_version).open("a later version", "K", "newer scribe");
 }
 
 /// Ten days later, the operator edits the events and appends backdated digests, which the witness cosigns.

@@ -123,11 +123,15 @@ pub fn unsigned_or_misdated(vectors: &mut Vectors) {
         .bundle("v2-unsigned", by_stranger(kept(), expired).export())
         .open("a stranger signed the expiry", &accepted("K"), UNSIGNED)
         .holds("nobody asks for those events", "K", json!({ "exceptions": [gap("are said to have")] }));
-    vectors.bundle("v3-unsigned", by_stranger(Retaining::with_request(SECRET), erased).export_erased()).open(
-        "a stranger signed the erasure",
-        "K --accept-removals 99",
-        UNSIGNED,
-    );
+    vectors
+        .bundle("v3-unsigned", by_stranger(Retaining::with_request(SECRET), erased).export_erased())
+        .open("a stranger signed the erasure", "K --accept-removals 99", UNSIGNED)
+        .open("the key is named", "K", &super::unknown_key(3))
+        .holds(
+            "with that key",
+            &format!("K --key {} --accept-removals 99", member(3).verifier_key()),
+            json!({}),
+        );
     let hasty = expired(kept().edited(|it| it.witnessed = |ms| Some(ms - HOUR)));
     vectors.bundle("v2-ahead-of-witness", hasty.tied().export()).open(
         "the expiry is dated after its cosignature",

@@ -1,4 +1,4 @@
-//! The cases of retention as release 0.1.2 exports it: expired events before a range, and erased ones within it.
+//! The cases of retention: expired events before a range, and erased ones within it.
 
 use scribe_ledger::{proof::Hash, retention::Change};
 use serde_json::{Value as Json, json};
@@ -98,6 +98,41 @@ pub fn erasures(vectors: &mut Vectors) {
         &witnessed,
         "not over this text",
     );
+}
+
+/// A customer's bundle has the marks, and no retention records.
+pub fn claimed_erasures(vectors: &mut Vectors) {
+    let lawful = Retaining::with_request(SECRET).change(at(7), Change::Erase(REQUEST));
+    let export = |ledger: Retaining| {
+        with_json(&ledger.export_erased(), "evidence.json", |manifest| manifest["version"] = 4.into())
+    };
+    let files = export(lawful.clone().edited(|it| it.versions.clear()));
+    let (said, accepted) = ("1 value is said to be erased", "K --accept-removals 99");
+    let after = |events| format!("K --after {}", lawful.ledger.cut(events));
+    let verdict = json!({
+        "verified": null, "version": 4, "records": 2, "erased_records": 1, "removals": [], "ends": lawful.ledger.cut(4),
+    });
+    vectors
+        .bundle("v4-claimed", files.clone())
+        .case("anybody can make a mark", "K", 3, said, verdict.clone())
+        .open("accepted and witnessed", &format!("{accepted} W --since {}", iso(3)), said)
+        .case("after the earlier range", &after(2), 3, "continues the earlier evidence", verdict)
+        .wrong("after another range", &after(1), "does not continue")
+        .open("another key", "K2", "the unknown key");
+    vectors.bundle("v4-with-records", export(lawful)).open(
+        "only version 3 proves an erasure",
+        accepted,
+        said,
+    );
+    let [hash, other] = ["secret", "other"].map(|value| Hash::of(value.as_bytes()).to_string());
+    for (name, from, to) in [
+        ("v4-other-hash", &*hash, &*other),
+        ("v4-other-sender", "ann", "eve"),
+        ("v4-other-value", "kept", "lost"),
+    ] {
+        let changed = with_text(&files, "records.ndjson", |text| text.replace(from, to));
+        vectors.bundle(name, changed).wrong("a mark hides no change", "K", "records.ndjson");
+    }
 }
 
 pub fn expiries(vectors: &mut Vectors) {
