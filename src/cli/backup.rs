@@ -13,7 +13,7 @@ use std::{
 };
 
 use base::{
-    data_dir::files::ARCHIVE_DIR,
+    data_dir::files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
     env::{File, real::real_env},
 };
 use clap::Args;
@@ -27,6 +27,7 @@ use serde_json::json;
 use store::{
     archive::{Cold, ObjectRef, fetched, layout},
     segment::Loss,
+    tree::SealedCheckpoint,
 };
 
 use super::{
@@ -39,7 +40,7 @@ use super::{
 #[derive(Debug, Args)]
 pub(super) struct BackupArgs {
     /// Back up this data directory instead of a server; the node may be running.
-    #[arg(long, value_name = "DIR", conflicts_with = "key", value_parser = place::local)]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["key", "keys"], value_parser = place::local)]
     data_dir: Option<PathBuf>,
     /// With --data-dir: the archive of the node, a directory or s3://bucket/prefix, for what has left the directory.
     /// Default is the one in the data directory, where there is one.
@@ -59,6 +60,9 @@ pub(super) struct BackupArgs {
     /// Trusted verifier key, name+id+base64; repeatable. Defaults to the keys recorded in the ledger.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
+    /// A saved answer of /api/v1/keys, whose keys are trusted.
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
 }
 
 pub(super) fn run<W: Write>(
@@ -83,10 +87,12 @@ pub(super) fn run<W: Write>(
         Format::Table => {
             let covered = match covered {
                 Some(size) => format!("checkpoint: signed, of {size} records, in {to}/checkpoint"),
-                None if args.data_dir.is_some() => {
-                    "checkpoint: none, for nobody was asked to sign".to_owned()
-                }
-                None => "checkpoint: none that could be held against the ledger's own keys".to_owned(),
+                None => match SealedCheckpoint::new(&*real_env().io, &args.to).read() {
+                    Some((_, size)) => format!(
+                        "checkpoint: of {size} records, in {to}/{REMOVALS_CHECKPOINT_FILE}; scribe verify --key checks its signature"
+                    ),
+                    None => "checkpoint: none".to_owned(),
+                },
             };
             let unsealed = match args.no_seal || args.data_dir.is_some() || lacks.is_some() {
                 true => "records that are not sealed yet, and ",

@@ -1,5 +1,7 @@
 //! `scribe restore`: an archive, or a copy of `scribe backup` → a node's directory.
 
+mod signed;
+
 use std::{
     fs,
     io::Write,
@@ -9,26 +11,20 @@ use std::{
 
 use base::{
     config::{LedgerConfig, TieringConfig, WalConfig, environment::process_environment, value::parse_size},
-    data_dir::{
-        SmallFile,
-        files::{IDENTITY_FILE, REMOVALS_CHECKPOINT_FILE, SEGMENTS_DIR},
-    },
+    data_dir::files::{IDENTITY_FILE, SEGMENTS_DIR},
     env::{Env, real::real_env},
 };
-use clap::Args;
+use clap::{ArgGroup, Args};
 use engine::node::{Origin, Restore, Restored};
 use proof::{
     error::{Code, Error},
-    evidence::CHECKPOINT_FILE,
-    proof::{
-        checkpoint::Checkpoint,
-        key::{VerifierKey, check_key_name},
-        note::Note,
-    },
+    evidence::Trust,
+    proof::key::{VerifierKey, check_key_name},
     retention::Excused,
     types::NodeId,
 };
 use replication::transfer::{from_archive, room::KeyedShare};
+use scribe_verify::trust_of;
 use serde::Deserialize;
 use serde_json::json;
 use store::{
@@ -37,13 +33,14 @@ use store::{
     wal::{Driver, WalOptions},
 };
 use tokio::runtime::Runtime;
-use verify::{Archived, Plan, Progress, Report};
+use verify::{Archived, LookOnly, Plan, Progress, Report};
 
+use self::signed::LeftOut;
 use super::{
     Failure, bar, lost, place,
     print::{Format, Printer, Terms, left_behind_json},
     runtime_beside,
-    verify::{cannot_tell, failure, keys_named_by, note, notes_within, unnamed_signer},
+    verify::{Signatures, cannot_tell, failure},
 };
 
 /// A ledger that was written to within this time may be alive.
@@ -54,6 +51,7 @@ const KEYED_LOSS: &str = "Keyed records may be among the lost ones, so a key may
 const REMOVALS_UNCHECKED: &str = "that the removed records were removed lawfully: a restore does not judge that; scribe verify of its source does";
 
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("pinned").args(["key", "keys"]).multiple(true)))]
 pub(super) struct RestoreArgs {
     /// The archive: a directory, or s3://bucket/prefix; or a copy that `scribe backup` has made. It is only read.
     #[arg(long, value_name = "DIR|s3://…")]
@@ -68,9 +66,19 @@ pub(super) struct RestoreArgs {
     /// The id of the node that will run on it.
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
     node_id: NodeId,
-    /// Trusted verifier key, name+id+base64; repeatable. Defaults to the keys recorded in the ledger.
+    /// Trusted verifier key, name+id+base64; repeatable. With it, nothing is restored unless a trusted key has signed every record.
+    /// Defaults to the keys recorded in the ledger.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
+    /// A saved answer of /api/v1/keys. Its keys are trusted, except the retired ones.
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
+    /// A saved checkpoint that the records have to agree with; repeatable. Its signature counts like those in the source.
+    #[arg(long, value_name = "FILE")]
+    checkpoint: Vec<PathBuf>,
+    /// Restore only the segments that a trusted key has signed. If there are others, name them and exit with 3.
+    #[arg(long, requires = "pinned")]
+    signed_only: bool,
     /// Cluster ID of the backup, from /api/v1/status; needed if the ledger has a custom ledger.origin.
     #[arg(long, value_name = "ID", value_parser = cluster_id)]
     cluster_id: Option<LedgerId>,
@@ -97,8 +105,7 @@ struct Done {
     /// How many segments are stubs.
     stubs: usize,
     losses: Vec<Loss>,
-    /// The newest checkpoints of the source, whoever has signed them.
-    signed: Vec<Vec<u8>>,
+    left_out: Option<LeftOut>,
 }
 
 pub(super) fn run<W: Write>(
@@ -107,11 +114,12 @@ pub(super) fn run<W: Write>(
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     let ledger = ledger(args)?;
-    let Done { restored, report, named, stubs, losses, signed } = match is_copy(Path::new(&args.from)) {
-        true => from_copy(args, &ledger)?,
-        false => from_archive(args, &ledger, timeout)?,
+    let trust = trust_of(&args.key, args.keys.as_deref(), None)?;
+    let Done { restored, report, named, stubs, losses, left_out } = match is_copy(Path::new(&args.from)) {
+        true => from_copy(args, &trust, &ledger)?,
+        false => from_archive(args, &trust, &ledger, timeout)?,
     };
-    let excused = carry_removals(&args.data_dir, &signed);
+    let excused = unjudged_removals(&args.data_dir);
     let Restored { identity, link, key } = restored;
     let (dir, id, cluster, epoch) =
         (args.data_dir.display().to_string(), identity.node_id, &identity.cluster_id, link.epoch);
@@ -133,6 +141,12 @@ pub(super) fn run<W: Write>(
             "open_end": report.open_end,
             "left_behind": left_behind_json(&report),
             "lost": lost::to_json(&losses),
+            "left_out": left_out.as_ref().map(|LeftOut { records, segments, unsigned }| json!({
+                "from": records.start,
+                "end": records.end,
+                "first_segment": segments.start,
+                "unknown_keys": unsigned.unknown_keys,
+            })),
             "unchecked": excused.unchecked,
         }))?,
         Format::Table => {
@@ -142,6 +156,7 @@ pub(super) fn run<W: Write>(
                     &report,
                     &Terms {
                         named: &named,
+                        unsigned: None,
                         is_held,
                         doubt: None,
                         archive: None,
@@ -186,20 +201,18 @@ pub(super) fn run<W: Write>(
             ))?;
         }
     }
-    lost::check("the restored ledger", &losses)
+    match left_out {
+        Some(left_out) => {
+            Err(Failure::Doubted(format!("{}; {}", left_out.describe(), left_out.unsigned.why)))
+        }
+        None => lost::check("the restored ledger", &losses),
+    }
 }
 
-/// Says that a restored ledger's removals were not judged, if it has any, and keeps the largest of the `signed` checkpoints for whoever
-/// verifies its directory.
-fn carry_removals(dir: &Path, signed: &[Vec<u8>]) -> Excused {
-    let io = real_env().io;
-    if Plan::open(io.clone(), dir).is_ok_and(|plan| !plan.has_editions()) {
+/// Says that a restored ledger's removals were not judged, if it has any.
+fn unjudged_removals(dir: &Path) -> Excused {
+    if Plan::open(real_env().io, dir).is_ok_and(|plan| !plan.has_editions()) {
         return Excused::default();
-    }
-    let size = |bytes: &[u8]| Some(Note::parse(bytes).ok()?.text().parse::<Checkpoint>().ok()?.size());
-    if let Some(largest) = signed.iter().max_by_key(|bytes| size(bytes)) {
-        // The node signs anew when it starts.
-        let _ = SmallFile::new(&*io, dir, REMOVALS_CHECKPOINT_FILE).replace(largest);
     }
     Excused { is_in_use: true, unchecked: [REMOVALS_UNCHECKED.to_owned()].into(), ..Excused::default() }
 }
@@ -218,6 +231,12 @@ fn accept(args: &RestoreArgs, losses: &[Loss]) -> Result<(), Failure> {
         )));
     }
     Ok(())
+}
+
+/// As [`accept`], and refuses a source that ends before one of its checkpoints.
+fn accept_verified(args: &RestoreArgs, report: &Report, losses: &[Loss]) -> Result<(), Failure> {
+    accept(args, losses)?;
+    if report.ahead.is_empty() { Ok(()) } else { Err(Failure::Undecided(cannot_tell(report))) }
 }
 
 /// As [`failed`], with the way past damage.
@@ -246,22 +265,43 @@ fn is_copy(place: &Path) -> bool {
         && names.into_iter().any(|name| name.to_str().is_some_and(is_of_files))
 }
 
-fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) -> Result<Done, Failure> {
+fn from_archive(
+    args: &RestoreArgs,
+    trust: &Trust,
+    ledger: &LedgerConfig,
+    timeout: Duration,
+) -> Result<Done, Failure> {
     let (store, runtime, env) =
         (place::open(&args.from, &args.config, timeout)?, runtime_beside()?, real_env());
     let epoch = args.epoch.map(Epoch);
     let archived = runtime.block_on(Archived::open_with(store.clone(), epoch, args.skip_damaged));
-    let archived = archived.map_err(|error| match error.code() {
+    let mut archived = archived.map_err(|error| match error.code() {
         Code::Corrupt | Code::NotFound => damaged(args, error),
         _ => failure(error),
     })?;
     for entry in archived.derived_entries() {
         bar::say(&format!("warning: {entry} is damaged or missing, and was derived from its object"));
     }
-    let named = if args.key.is_empty() { keys_named_by(archived.boundary()) } else { Vec::new() };
-    let keys = if args.key.is_empty() { &named } else { &args.key };
-    let notes = notes_within(&runtime, &archived, keys)?;
-    let origin = Origin::of_archive(&archived).map_err(failed)?;
+    let mut signatures = Signatures::new(trust, archived.boundary());
+    signatures.add_files(&args.checkpoint, None)?;
+    signatures.add_archived(&runtime, &archived)?;
+    let mut origin = Origin::of_archive(&archived).map_err(failed)?;
+    let ends = Vec::from_iter(archived.entries().iter().map(|entry| entry.end_seq.0));
+    let left_out = signed::select(args, &mut signatures, &ends, |Signatures { notes, .. }| {
+        let check = |threads, progress: &Progress| {
+            archived.verify_remains(runtime.handle(), notes, threads, progress, &LookOnly)
+        };
+        bar::beside(archived.records(), check).map(drop).map_err(failure)
+    })?;
+    let is_all_signed = signatures.is_pinned() && left_out.is_none();
+    let Signatures { named, notes, .. } = signatures;
+    if let Some(left_out) = &left_out {
+        archived.truncate(left_out.segments.start);
+        let newest = notes.iter().filter(|note| note.is_trusted()).max_by_key(|note| note.size());
+        origin = Origin::of_archive(&archived)
+            .map_err(failed)?
+            .truncated(newest.map(|note| note.origin().to_owned()));
+    }
     let tiering = process_environment()
         .and_then(|environment| TieringConfig::load(args.config.file().as_deref(), environment.into_iter()))
         .map_err(|error| Failure::Usage(error.to_string()))?;
@@ -272,10 +312,27 @@ fn from_archive(args: &RestoreArgs, ledger: &LedgerConfig, timeout: Duration) ->
         archived.verify_remains(runtime.handle(), &notes, threads, progress, &restore)
     };
     let (report, losses) = bar::beside(archived.records(), check).map_err(|error| damaged(args, error))?;
-    accept(args, &losses)?;
+    accept_verified(args, &report, &losses)?;
     let stubs = restore.stubs().map_err(failed)?;
-    let signed = archived.notes().iter().map(|(_, bytes)| bytes.to_vec()).collect();
-    Ok(Done { restored: finish(&runtime, &restore, &report, ledger)?, report, named, stubs, losses, signed })
+    if is_all_signed && losses.is_empty() {
+        let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
+        if there.has_editions() {
+            signed::check_removals(|check| {
+                bar::beside(there.records(), |threads, progress: &Progress| match stubs {
+                    0 => there.verify_with(&[], threads, progress, check),
+                    _ => archived.verify(runtime.handle(), &[], threads, progress, check),
+                })
+            })?;
+        }
+    }
+    Ok(Done {
+        restored: finish(&runtime, &restore, &report, ledger)?,
+        report,
+        named,
+        stubs,
+        losses,
+        left_out,
+    })
 }
 
 /// Says how much disk the segments need, and refuses a disk that has less.
@@ -299,7 +356,7 @@ fn plan_room(
 }
 
 /// The segments are put in place first, and verified there.
-fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure> {
+fn from_copy(args: &RestoreArgs, trust: &Trust, ledger: &LedgerConfig) -> Result<Done, Failure> {
     if args.epoch.is_some() {
         return Err(Failure::Usage("--epoch is for an archive: a copy is of one epoch".to_owned()));
     }
@@ -308,34 +365,45 @@ fn from_copy(args: &RestoreArgs, ledger: &LedgerConfig) -> Result<Done, Failure>
         return Err(Failure::Usage(what.to_owned()));
     }
     let (runtime, env) = (runtime_beside()?, real_env());
-    let copy = Plan::open(env.io.clone(), Path::new(&args.from)).map_err(failure)?;
-    let origin = Origin::of_copy(&copy, args.cluster_id).map_err(failed)?;
-    let named = if args.key.is_empty() { keys_named_by(copy.boundary()) } else { Vec::new() };
-    let keys = if args.key.is_empty() { &named } else { &args.key };
-    let checkpoint = copy.checkpoint().filter(|_| !keys.is_empty());
-    if let Some(why) = checkpoint.and_then(|path| unnamed_signer(path, &named)) {
-        return Err(Failure::Undecided(why));
+    let mut copy = Plan::open(env.io.clone(), Path::new(&args.from)).map_err(failure)?;
+    let mut origin = Origin::of_copy(&copy, args.cluster_id).map_err(failed)?;
+    let mut signatures = Signatures::new(trust, copy.boundary());
+    signatures.add_files(&args.checkpoint, copy.checkpoint())?;
+    if signatures.is_pinned() {
+        let sealed = signatures.sealed_in(Path::new(&args.from))?;
+        signatures.notes.extend(sealed);
     }
-    let notes: Vec<_> = checkpoint.map(|path| note(path, keys)).transpose()?.into_iter().collect();
+    let left_out = signed::select(args, &mut signatures, &copy.ends(), |Signatures { notes, .. }| {
+        let check = |threads, progress: &Progress| copy.verify_remains(notes, threads, progress);
+        bar::beside(copy.records(), check).map(drop).map_err(failure)
+    })?;
+    let is_all_signed = signatures.is_pinned() && left_out.is_none();
+    let Signatures { named, notes, .. } = signatures;
+    if let Some(left_out) = &left_out {
+        copy = copy.truncated(left_out.segments.start).map_err(failure)?;
+        origin = Origin::of_copy(&copy, args.cluster_id).map_err(failed)?;
+    }
     accept(args, copy.losses())?;
     let restore = begin(&env, args, origin)?.skipping_damage(args.skip_damaged);
     restore.copy(&copy).map_err(|error| damaged(args, error))?;
     let there = Plan::open(env.io.clone(), &restore.segments()).map_err(failed)?;
     let check = |threads, progress: &Progress| there.verify_remains(&notes, threads, progress);
     let (report, losses) = bar::beside(there.records(), check).map_err(failed)?;
-    accept(args, &losses)?;
-    if !report.ahead.is_empty() {
-        return Err(Failure::Undecided(cannot_tell(&report)));
+    accept_verified(args, &report, &losses)?;
+    if is_all_signed && losses.is_empty() && there.has_editions() {
+        signed::check_removals(|check| {
+            bar::beside(there.records(), |threads, progress: &Progress| {
+                there.verify_with(&[], threads, progress, check)
+            })
+        })?;
     }
-    let read = |name| SmallFile::new(&*env.io, Path::new(&args.from), name).read().ok()?;
-    let signed = [REMOVALS_CHECKPOINT_FILE, CHECKPOINT_FILE].into_iter().filter_map(read).collect();
     Ok(Done {
         restored: finish(&runtime, &restore, &report, ledger)?,
         report,
         named,
         stubs: 0,
         losses,
-        signed,
+        left_out,
     })
 }
 

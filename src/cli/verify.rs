@@ -9,6 +9,7 @@ mod heads;
 mod removals;
 mod samples;
 mod server;
+mod signatures;
 
 use std::{
     fs,
@@ -18,7 +19,7 @@ use std::{
 
 use clap::Args;
 use proof::{
-    evidence::{Directory, Rejection, cosigned, is_bundle},
+    evidence::{Directory, RECORDS_FILE, Rejection, cosigned, is_bundle},
     proof::{
         checkpoint::Checkpoint,
         cosignature::{Quorum, WitnessKey},
@@ -30,8 +31,8 @@ use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of,
 
 use self::removals::Witnessed;
 pub(super) use self::{
-    archive::notes_within,
-    directory::{cannot_tell, failure, keys_named_by, note, unnamed_signer},
+    directory::{cannot_tell, failure},
+    signatures::{Signatures, Unsigned, keys_named_by},
 };
 use super::{
     Asking, Failure, place,
@@ -41,16 +42,13 @@ use super::{
 /// What scripts go by.
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  verified
-  1  wrong: something is damaged, missing, or not what was signed
-  2  invalid arguments, no ledger or evidence in DIR, or no archive found
-  3  cannot tell yet: what is there is whole, but a checkpoint is newer: it covers records that are not sealed in DIR, \
-where perhaps none is; or a restore into DIR has not ended; or an earlier epoch of an archive holds records that the newest does not go on from; or a \
-server, or the disk, did not answer; or --key-map needs records that are only in the archive; or cosignatures are missing; or \
-evidence is checked without keys or with those from before a restore, is signed by retired keys only, does not reach its end, \
-was witnessed too late, needs --since as a time for --witness, has no proof or no closing digest for \
---checkpoint, has wrong times, has CRLF line endings, or is of a later version; or retention has removed records, and --accept-removals does not cover that, or no checkpoint of a trusted key does, or the removal is dated ahead; \
-or retention in a later epoch has replaced objects of --epoch";
+  0  verified: a trusted key has signed every record that the verdict counts
+  1  wrong: something is damaged or missing, or contradicts a signature or a saved checkpoint
+  2  invalid arguments, or no ledger, evidence or archive found
+  3  cannot tell yet: nothing is wrong, but something is not proven. The message says what to do.
+     Usual causes are an unknown key, unsigned records, and removals that you have not accepted.
+
+Without --key or --keys, a directory or an archive is only checked against the keys that it names itself.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -77,8 +75,8 @@ pub(super) struct VerifyArgs {
     /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
-    /// For evidence or a receipt: a saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
-    #[arg(long, value_name = "FILE", requires = "dir", conflicts_with_all = ["url", "archive", "state", "samples"])]
+    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
+    #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
     #[arg(long, value_name = "VKEY")]
@@ -94,7 +92,7 @@ pub(super) struct VerifyArgs {
     #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u64).range(0..=1_000_000), conflicts_with_all = ExpectedArgs::IDS)]
     samples: u64,
     /// Download every record of a server, and compute its signed root again. The API key has to be able to read all keys.
-    #[arg(long, conflicts_with_all = ["files", "samples", "keys"], conflicts_with_all = ExpectedArgs::IDS)]
+    #[arg(long, conflicts_with_all = ["files", "samples"], conflicts_with_all = ExpectedArgs::IDS)]
     all: bool,
     /// Also recompute every head of the key map in DIR or the archive, in a temporary directory.
     #[arg(long)]
@@ -115,7 +113,8 @@ pub(super) fn run<W: Write>(
     args.dir.as_deref().map_or(Ok(()), check_exists)?;
     let is_receipt = args.dir.as_deref().is_some_and(|path| !path.is_dir());
     let is_evidence = args.expected.is_given()
-        || args.keys.is_some()
+        // Exported events without their proofs must not pass as the backup that lies beside them.
+        || (args.keys.is_some() && args.dir.as_deref().is_some_and(|dir| dir.join(RECORDS_FILE).exists()))
         || args.dir.as_deref().is_some_and(|dir| is_bundle(&Directory::new(dir)));
     // The parser drops `requires = "archive"` where DIR, which conflicts with --archive, is given.
     if args.epoch.is_some() && (is_receipt || is_evidence) {
@@ -142,15 +141,15 @@ pub(super) fn run<W: Write>(
                 Request { path, trust: &trust, expected: &args.expected, checkpoints: &args.checkpoint };
             verify_offline(&request, printer)
         }
-        (Some(dir), _) => directory::verify(dir, args, &witnessed, printer),
-        (None, Some(place)) => archive::verify(place, args, &witnessed, asking.timeout, printer),
+        (Some(dir), _) => directory::verify(dir, args, &trust, &witnessed, printer),
+        (None, Some(place)) => archive::verify(place, args, &trust, &witnessed, asking.timeout, printer),
         (None, None) => {
             let url = args.url.as_deref().unwrap_or(&asking.server);
             super::runtime()?.block_on(server::verify(
                 &asking.client_of(url)?,
                 url,
                 args,
-                quorum.as_ref(),
+                &trust,
                 asking.timeout,
                 printer,
             ))

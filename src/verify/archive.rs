@@ -53,7 +53,8 @@ use tokio::runtime::Handle;
 use self::notes::Places;
 pub use self::walk::Walked;
 use super::{
-    directory::{LeftBehind, Note, Progress, Report, whole},
+    Note,
+    directory::{LeftBehind, Progress, Report, whole},
     links,
 };
 
@@ -258,6 +259,13 @@ impl Archived {
         })
     }
 
+    /// Leaves out all but the first `segments`, for a restore. [`Archived::boundary`] and the checkpoints stay those of the whole.
+    #[doc(hidden)]
+    pub fn truncate(&mut self, segments: u64) {
+        self.entries.truncate(usize::try_from(segments).unwrap_or(usize::MAX));
+        self.open_end = None;
+    }
+
     /// Whose archive it is, and which one.
     #[must_use]
     pub const fn marker(&self) -> &Marker {
@@ -371,13 +379,17 @@ impl Archived {
         let newest: Vec<&Note> = notes.iter().copied().filter(|note| !note.is_earlier).collect();
         links::check_order(links, &newest, Some(&self.marker.ledger.to_string()))?;
         let (mut checkpoints, mut earlier_checkpoints) = (Vec::new(), 0);
+        // If the newest checkpoints are of unknown keys, the report names the newest that counts.
+        let signed = notes.iter().filter(|note| note.is_trusted()).map(|note| note.size()).max();
+        let is_newest_trusted = newest.iter().any(|note| note.is_trusted() && Some(note.size()) == signed);
         for note in notes {
             let root = self.known_root(note.checkpoint.size(), roots);
             if root.is_none() && !losses.is_empty() {
                 continue;
             }
             let checked = note.check(root.as_ref())?;
-            match note.is_earlier {
+            match note.is_earlier && (is_newest_trusted || Some(note.size()) != signed) {
+                _ if !note.is_trusted() => {}
                 true => earlier_checkpoints += 1,
                 false => checkpoints.push(checked),
             }

@@ -21,10 +21,7 @@ use std::{
 use base::env::Io;
 use proof::{
     error::{Code, Error, Result},
-    proof::{
-        Hash, ProofError, checkpoint::Checkpoint, frontier::Frontier, growth::Growth, key::VerifierKey,
-        link::Link, note,
-    },
+    proof::{Hash, frontier::Frontier, growth::Growth, link::Link},
     types::{LogId, Seq, TimestampMs},
 };
 use store::segment::{BlockCache, Loss, SUBTREE_LEAVES, Segment};
@@ -35,85 +32,13 @@ use super::{
     in_turn,
     links::{self, Links},
     listing::{Listing, WalFiles},
+    note::{CheckedNote, Note},
     removals,
     roots::Roots,
 };
 
 /// Records between two looks at how far it is.
 pub(super) const TICK_RECORDS: u64 = 4_096;
-
-/// A signed checkpoint that the records have to agree with.
-#[derive(Clone, Debug)]
-pub struct Note {
-    name: String,
-    pub(super) checkpoint: Checkpoint,
-    signers: Vec<String>,
-    /// An archive's, of which a newer one covers the same records: a report counts it.
-    pub(super) is_earlier: bool,
-}
-
-impl Note {
-    /// Reads a note and checks its signature. `name` is what a report calls it.
-    ///
-    /// # Errors
-    /// [`ProofError`] when it is no checkpoint, or none that one of the keys has signed.
-    pub fn read(name: &str, bytes: &[u8], keys: &[VerifierKey]) -> Result<Self, ProofError> {
-        let (checkpoint, signers) = Checkpoint::open(&note::Note::parse(bytes)?, keys)?;
-        let signers = signers.iter().map(|key| format!("{}+{}", key.name(), key.id())).collect();
-        Ok(Self { name: name.to_owned(), checkpoint, signers, is_earlier: false })
-    }
-
-    /// Marks the note as an archived checkpoint that a newer one covers.
-    pub(super) fn into_earlier(self) -> Self {
-        Self { is_earlier: true, ..self }
-    }
-
-    /// What a report says of it.
-    pub(super) fn told(&self) -> CheckedNote {
-        CheckedNote {
-            name: self.name.clone(),
-            origin: self.checkpoint.origin().to_owned(),
-            size: self.checkpoint.size(),
-            signers: self.signers.clone(),
-        }
-    }
-
-    /// The log that it is of.
-    #[must_use]
-    pub fn origin(&self) -> &str {
-        self.checkpoint.origin()
-    }
-
-    /// Checks it against the root of that many records.
-    pub(super) fn check(&self, root: Option<&Hash>) -> Result<CheckedNote> {
-        let size = self.checkpoint.size();
-        match root {
-            Some(root) if root == self.checkpoint.root() => Ok(self.told()),
-            root => {
-                let (name, signed) = (&self.name, self.checkpoint.root());
-                let root = root.map_or("none".to_owned(), Hash::to_string);
-                let what = format!(
-                    "the checkpoint in {name} was signed for other records: its root of {size} records is {signed}, \
-                     that of these is {root}"
-                );
-                Err(Error::new(Code::Corrupt, what))
-            }
-        }
-    }
-}
-
-/// A signed checkpoint, and what a report says of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CheckedNote {
-    /// The checkpoint's name in the report.
-    pub name: String,
-    /// The log the checkpoint is of.
-    pub origin: String,
-    /// How many records the checkpoint covers.
-    pub size: u64,
-    /// The known keys that signed it, `name+id`.
-    pub signers: Vec<String>,
-}
 
 /// How far a walk is; shared with whoever shows it.
 #[derive(Debug, Default)]
@@ -240,6 +165,26 @@ impl Plan {
     /// missing, damaged or out of place; [`Code::Io`].
     pub fn open(io: Arc<dyn Io>, dir: &Path) -> Result<Self> {
         let listing = Listing::of(&*io, dir)?;
+        Self::open_listed(io, dir, listing)
+    }
+
+    /// The plan for the first `segments` alone.
+    #[doc(hidden)]
+    pub fn truncated(self, segments: u64) -> Result<Self> {
+        Self::open_listed(
+            self.io,
+            &self.dir,
+            Listing { segments: segments.min(self.listing.segments), ..self.listing },
+        )
+    }
+
+    /// One past the last record of each segment.
+    #[doc(hidden)]
+    pub fn ends(&self) -> Vec<u64> {
+        self.parts.iter().map(|part| part.end_seq.0).collect()
+    }
+
+    fn open_listed(io: Arc<dyn Io>, dir: &Path, listing: Listing) -> Result<Self> {
         let cache = BlockCache::scratch();
         let (parts, chain, boundary) = (Vec::new(), Chain::new(), Vec::new());
         let mut plan = Self {
@@ -408,12 +353,13 @@ impl Plan {
             return self.reopen()?.verify_behind(passed, all_notes, threads, progress, digests);
         }
         links::check_order(&links, &notes, None)?;
-        let checkpoints = notes
+        let mut checkpoints: Vec<CheckedNote> = notes
             .iter()
             .map(|note| (note, self.known_root(note.checkpoint.size(), &roots)))
             .filter(|(_, root)| root.is_some() || self.losses.is_empty())
             .map(|(note, root)| note.check(root))
             .collect::<Result<_>>()?;
+        checkpoints.retain(|note| !note.signers.is_empty());
         let Chain { segments, end_seq, root, last_log, last_timestamp_ms } = self.chain.clone();
         let Listing { unfinished, stray, wal, .. } = self.listing.clone();
         let cold =

@@ -40,6 +40,7 @@ mod in_turn;
 mod links;
 mod listing;
 mod monitor;
+mod note;
 mod remembered;
 #[doc(hidden)]
 pub mod removals;
@@ -52,11 +53,12 @@ pub use archive::Walked;
 pub use archive::{Archived, Keeper, LookOnly};
 pub use base::data_dir::files::RESTORING_FILE;
 pub use chain::Chain;
-pub use directory::{CheckedNote, LeftBehind, Note, Plan, Progress, Report};
+pub use directory::{LeftBehind, Plan, Progress, Report};
 #[doc(hidden)]
 pub use listing::COPY_VERSION_FILE;
 pub use listing::{COPY_LOCK_FILE, Listing, WalFiles};
 pub use monitor::{Followed, Tiles, Wanting};
+pub use note::{CheckedNote, Note};
 pub use proof::evidence::{self, CHECKPOINT_FILE, keys};
 pub use remembered::{Evidence, Remembered, file_stem, keep_evidence, keep_evidence_of};
 pub use visit::{CosignedCheckpoint, Distrust, Visit};

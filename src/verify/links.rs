@@ -16,7 +16,7 @@ use proof::{
 };
 use store::segment::Segment;
 
-use super::directory::Note;
+use super::Note;
 
 /// Links by their positions.
 pub(super) type Links = BTreeMap<u64, Link>;
@@ -87,7 +87,7 @@ pub(super) fn check_order(links: &Links, notes: &[&Note], ledger: Option<&str>) 
         }
         let of_before = || {
             let covers = covered + 1..=link.size;
-            notes.iter().filter(move |note| covers.contains(&note.checkpoint.size()))
+            notes.iter().filter(move |note| note.is_trusted() && covers.contains(&note.checkpoint.size()))
         };
         if let Some(note) = of_before().next()
             && !of_before().any(|note| note.origin() == link.origin)

@@ -50,11 +50,10 @@ impl Removed {
         self.excuses.size_needed()
     }
 
-    /// What a report says of a checkpoint, if that is of these very records, ends with a segment, and covers the removals.
+    /// What a report says of a checkpoint, if that is of these very records and ends with a segment.
     #[must_use]
-    pub fn covered_by(&self, note: &Note) -> Option<CheckedNote> {
-        let size = note.checkpoint.size();
-        note.check(self.ends.get(&size)).ok().filter(|_| self.size_needed() <= size)
+    pub fn agreeing(&self, note: &Note) -> Option<CheckedNote> {
+        note.check(self.ends.get(&note.size())).ok()
     }
 
     /// As [`Excuses::judge`]. A doubt says what to do.

@@ -14,7 +14,7 @@ pub const LAST_BACKUP_FILE: &str = "last-backup";
 pub const SIGNING_KEY_FILE: &str = "signing.key";
 /// How far the tree had come, so that a start notices missing files.
 pub const HIGH_WATER_FILE: &str = "proven";
-/// A checkpoint that covers the newest removal, for verifiers; also in a backup of the directory.
+/// A checkpoint of all sealed records, for verifiers; also in a backup of the directory.
 pub const REMOVALS_CHECKPOINT_FILE: &str = "removals.checkpoint";
 /// The write-ahead log.
 pub const WAL_DIR: &str = "wal";

@@ -15,11 +15,17 @@ use client::{Client, ClientError, error::TIMED_OUT};
 use engine::node::{BackedUp, Backup};
 use proof::{
     error::{Code, Error},
-    proof::{Hash, checkpoint::Checkpoint, note::Note},
+    proof::{
+        Hash,
+        key::VerifierKey,
+        note::Note,
+        signed_by::{SignedBy, UnknownSigners},
+    },
     types::{SegmentId, Seq},
 };
+use scribe_verify::trust_of;
 use serde::Deserialize;
-use store::segment::Loss;
+use store::{segment::Loss, tree::SealedCheckpoint};
 use tokio::time::sleep;
 use verify::Plan;
 
@@ -108,6 +114,7 @@ async fn fetch_all(
 
 /// Brings a copy up to what the server has, all that was answered before among it.
 pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, Failure> {
+    let pinned = trust_of(&args.key, args.keys.as_deref(), None)?.keys;
     let sealed = seal(client, args).await?;
     let io: Arc<dyn Io> = Arc::new(RealIo::new());
     let mut rows = list(client).await?;
@@ -122,7 +129,7 @@ pub(super) async fn copy(client: &Client, args: &BackupArgs) -> Result<Copied, F
     };
     let done = copy.done(client.authority()).map_err(failed)?;
     let covered = match rows.last() {
-        Some(last) => cover(client, &copy, last.id, args, io).await?,
+        Some(last) => cover(client, &copy, last.id, args, &pinned, io).await?,
         None => None,
     };
     if covered.is_none() && rows.iter().any(|row| row.edition > 0) {
@@ -204,24 +211,19 @@ async fn cover(
     copy: &Backup,
     last: u64,
     args: &BackupArgs,
+    pinned: &[VerifierKey],
     io: Arc<dyn Io>,
 ) -> Result<Option<u64>, Failure> {
-    let plan = Plan::open(io, &args.to).map_err(failed)?;
-    let keys = if args.key.is_empty() { keys_named_by(plan.boundary()) } else { args.key.clone() };
-    if keys.is_empty() {
+    let plan = Plan::open(io.clone(), &args.to).map_err(failed)?;
+    let keys = if pinned.is_empty() { keys_named_by(plan.boundary()) } else { pinned.to_vec() };
+    if plan.records() == 0 && keys.is_empty() {
         return Ok(None);
     }
     let path = format!("/api/v1/segments/{last}/checkpoint");
     let bytes = patiently(|| client.get_bytes(&path)).await?;
-    let opened = Note::parse(&bytes).and_then(|note| Checkpoint::open(&note, &keys));
-    let checkpoint = match opened {
-        Ok((checkpoint, _)) => checkpoint,
-        // A member that came when the last of these records was there already is not named among them.
-        Err(_) if args.key.is_empty() => return Ok(None),
-        Err(error) => {
-            return Err(Failure::Failed(format!("the checkpoint of {}: {error}", client.authority())));
-        }
-    };
+    let invalid = |error| Failure::Failed(format!("the checkpoint of {}: {error}", client.authority()));
+    let note = Note::parse(&bytes).map_err(invalid)?;
+    let (checkpoint, signed_by) = SignedBy::check(&note, &keys).map_err(invalid)?;
     if checkpoint.size() != plan.records() || checkpoint.root() != plan.root() {
         return Err(Failure::Failed(format!(
             "{} has signed for other records than it has sent: its root of {} records is {}, that of the {} here is {}",
@@ -230,6 +232,19 @@ async fn cover(
             checkpoint.root(),
             plan.records(),
             plan.root()
+        )));
+    }
+    if let SignedBy::Unknown(unknown) = signed_by {
+        // The segments do not name a member that joined after their last record. Released verifiers would take its signature in
+        // the file `checkpoint` for tampering, and ignore it in this one.
+        SealedCheckpoint::new(&*io, &args.to).store(&note).map_err(failed)?;
+        if pinned.is_empty() {
+            return Ok(None);
+        }
+        return Err(Failure::Undecided(format!(
+            "cannot tell whose records were copied to {}: they are signed by {unknown}. {}",
+            args.to.display(),
+            UnknownSigners::ADVICE
         )));
     }
     copy.put_checkpoint(&bytes).map_err(failed)?;

@@ -20,7 +20,7 @@ use super::{
     printable,
     removed::{first_line, write_removals},
 };
-use crate::cli::retention::counted;
+use crate::cli::{retention::counted, verify::Unsigned};
 
 /// A visit to a server in which everything held.
 #[derive(Debug)]
@@ -62,6 +62,8 @@ pub struct Visited {
 pub(in crate::cli) struct Terms<'a> {
     /// The keys that the files or the archive name themselves, where the user named none.
     pub(in crate::cli) named: &'a [VerifierKey],
+    /// Why the signatures do not prove all records.
+    pub(in crate::cli) unsigned: Option<&'a Unsigned>,
     /// Whether a checkpoint was there to hold the end against: one that lies in an archive may be taken away with the
     /// records, and counts not.
     pub(in crate::cli) is_held: bool,
@@ -80,9 +82,13 @@ pub(in crate::cli) struct Terms<'a> {
 }
 
 impl Terms<'_> {
+    fn doubts(&self) -> impl Iterator<Item = &str> {
+        self.unsigned.map(|unsigned| unsigned.why.as_str()).into_iter().chain(self.doubt)
+    }
+
     /// All reasons why it is not verified.
     pub(in crate::cli) fn problem(&self) -> Option<String> {
-        let all = self.doubt.map(str::to_owned).into_iter().chain(self.excused.problem(self.accepted));
+        let all = self.doubts().map(str::to_owned).chain(self.excused.problem(self.accepted));
         all.reduce(|first, second| format!("{first}. Also, {second}"))
     }
 }
@@ -90,13 +96,17 @@ impl Terms<'_> {
 impl<W: Write> Printer<W> {
     /// What was verified in a directory or an archive.
     pub(in crate::cli) fn report(&mut self, report: &Report, terms: &Terms<'_>) -> io::Result<()> {
-        let Terms { named, is_held, doubt, archive, heads, digests, excused, .. } = terms;
+        let Terms { named, is_held, archive, heads, digests, excused, .. } = terms;
         let digests = digests.filter(|digests| digests.checked + digests.unchecked > 0);
         if self.format == Format::Json {
             let mut document = report_json(report, named);
             if let Some(problem) = terms.problem() {
                 document["verified"] = Json::Null;
                 document["problem"] = problem.into();
+            }
+            if let Some(Unsigned { from, unknown_keys, .. }) = terms.unsigned {
+                document["not_covered"]["unsigned"] = json!({ "from": from, "end": report.records.0 });
+                document["unknown_keys"] = json!(unknown_keys);
             }
             if let Some(archive) = archive {
                 document["not_covered"]["archive"] = archive.display().to_string().into();
@@ -115,7 +125,7 @@ impl<W: Write> Printer<W> {
             return self.line(&document);
         }
         writeln!(self.out, "{}", headline_of_files(report, terms))?;
-        for why in doubt.iter().copied().chain(excused.doubt.as_deref()) {
+        for why in terms.doubts().chain(excused.doubt.as_deref()) {
             writeln!(self.out, "  {}", escaped(why))?;
         }
         if let Some(last) = report.last_log {
@@ -143,6 +153,9 @@ impl<W: Write> Printer<W> {
                 "  trusting the {} that the ledger itself names: compare them, or pin them with --key",
                 counted(named.len() as u64, "verifier key")
             )?;
+        }
+        if report.checkpoints.is_empty() && terms.unsigned.is_none() {
+            writeln!(self.out, "  not covered: who wrote these records; --key checks their signature")?;
         }
         if let Some(heads) = heads {
             self.heads(heads)?;
@@ -287,6 +300,13 @@ fn headline_of_files(report: &Report, terms: &Terms<'_>) -> String {
         let missing = [counted(expired, "event", "events"), counted(erased, "value", "values")];
         let missing = Vec::from_iter(missing.into_iter().flatten()).join(" and ");
         return format!("not verified: {all}, lack {missing} whose removal is not shown to be lawful");
+    }
+    if let Some(Unsigned { from, .. }) = terms.unsigned {
+        let signed = if *from == 0 { "none of them".to_owned() } else { format!("only the first {from}") };
+        return format!("not verified: {all}; a trusted key has signed {signed}");
+    }
+    if !cold.is_empty() && report.wal.is_none() {
+        return format!("not verified: {all}; stubs have replaced {} of the segments", cold.len());
     }
     let is_unjudged = excused.is_in_use && terms.digests.is_none();
     let exceptions = [

@@ -2,15 +2,12 @@
 
 use std::{io::Write, time::Duration};
 
-use proof::proof::key::VerifierKey;
+use proof::{evidence::Trust, proof::key::VerifierKey};
 use store::archive::Epoch;
-use tokio::runtime::Runtime;
-use verify::{Archived, Note, Progress, Report, Walked, digests::DigestCheck};
+use verify::{Archived, Progress, Report, Walked, digests::DigestCheck};
 
 use super::{
-    VerifyArgs,
-    directory::{cannot_tell, failure, keys_named_by, note},
-    heads,
+    Signatures, VerifyArgs, cannot_tell, failure, heads, keys_named_by,
     removals::{self, Witnessed},
 };
 use crate::cli::{
@@ -22,6 +19,7 @@ use crate::cli::{
 pub(super) fn verify<W: Write>(
     place: &str,
     args: &VerifyArgs,
+    trust: &Trust,
     witnessed: &[Witnessed],
     timeout: Duration,
     printer: &mut Printer<W>,
@@ -30,12 +28,8 @@ pub(super) fn verify<W: Write>(
     let runtime = runtime_beside()?;
     let epoch = args.epoch.map(Epoch);
     let mut archived = runtime.block_on(Archived::open_epoch(store, epoch)).map_err(failure)?;
-    let keys_of = |archived: &Archived| match args.key.is_empty() {
-        true => keys_named_by(archived.boundary()),
-        false => args.key.clone(),
-    };
-    let keys = keys_of(&archived);
-    if keys.is_empty() && !args.checkpoint.is_empty() {
+    let mut signatures = Signatures::new(trust, archived.boundary());
+    if signatures.keys().is_empty() && !args.checkpoint.is_empty() {
         return Err(Failure::Usage(match archived.entries() {
             [] => format!(
                 "the archive {place} is empty, so there is nothing to compare --checkpoint with: a node archives its first \
@@ -44,14 +38,16 @@ pub(super) fn verify<W: Write>(
             _ => format!("{place} does not say who signs for it: give --key"),
         }));
     }
-    let given: Vec<Note> =
-        args.checkpoint.iter().map(|path| note(path, &keys)).collect::<Result<_, Failure>>()?;
+    signatures.add_files(&args.checkpoint, None)?;
+    let given = signatures.notes.clone();
     let (digests, mut walked) = (DigestCheck::default(), Walked::default());
     let verified = loop {
-        let mut notes = given.clone();
-        notes.extend(notes_within(&runtime, &archived, &keys_of(&archived))?);
+        signatures = Signatures::new(trust, archived.boundary());
+        signatures.notes.clone_from(&given);
+        signatures.add_archived(&runtime, &archived)?;
+        let notes = &signatures.notes;
         let verified = bar::beside(archived.records() - walked.records(), |threads, progress: &Progress| {
-            archived.verify_live(&mut walked, runtime.handle(), &notes, threads, progress, &digests)
+            archived.verify_live(&mut walked, runtime.handle(), notes, threads, progress, &digests)
         });
         match verified.transpose() {
             Some(verified) => break verified,
@@ -59,8 +55,6 @@ pub(super) fn verify<W: Write>(
         }
     };
     let (report, digests) = digests.finish(verified).map_err(failure)?;
-    let signers = keys_named_by(archived.boundary());
-    let named = if args.key.is_empty() { signers.clone() } else { Vec::new() };
     let segment = |number| archived.verified_segment(&walked, runtime.handle(), number);
     let heads = args.key_map.then(|| heads::check(args, &report, segment)).transpose()?;
     if !report.ahead.is_empty() {
@@ -69,10 +63,13 @@ pub(super) fn verify<W: Write>(
     if let Some(damaged) = report.damaged_earlier.first() {
         return Err(Failure::Failed(damaged.clone()));
     }
-    let doubt = doubt(&report, &signers);
+    let unsigned = signatures.judge(&report, witnessed).filter(|_| report.segments > 0);
+    let doubt =
+        doubt(&report, &if unsigned.is_none() { keys_named_by(archived.boundary()) } else { Vec::new() });
     let excused = removals::judge(&digests.removed, &report, args, witnessed);
     let terms = Terms {
-        named: &named,
+        named: &signatures.named,
+        unsigned: unsigned.as_ref(),
         is_held: !args.checkpoint.is_empty(),
         doubt: doubt.as_deref(),
         archive: None,
@@ -114,25 +111,4 @@ fn doubt(report: &Report, signers: &[VerifierKey]) -> Option<String> {
         left.end.0.saturating_sub(left.from.0),
         left.epoch
     ))
-}
-
-/// The archive's own checkpoints, all of them. Of the newest, one that a member has signed whose key is not known yet does
-/// no harm beside others; if there are keys and none of them has signed any, something is wrong.
-pub(in crate::cli) fn notes_within(
-    runtime: &Runtime,
-    archived: &Archived,
-    keys: &[VerifierKey],
-) -> Result<Vec<Note>, Failure> {
-    let (mut notes, mut refused) = (Vec::new(), None);
-    for (name, bytes) in archived.notes() {
-        match Note::read(name, bytes, keys) {
-            Ok(note) => notes.push(note),
-            Err(error) => refused = Some(format!("{name}: {error}")),
-        }
-    }
-    if let Some(why) = refused.filter(|_| notes.is_empty() && !keys.is_empty()) {
-        return Err(Failure::Failed(why));
-    }
-    notes.extend(runtime.block_on(archived.earlier_notes(keys, keys_named_by)).map_err(failure)?);
-    Ok(notes)
 }

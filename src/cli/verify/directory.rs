@@ -1,81 +1,54 @@
 //! `scribe verify DIR`: reads notes, shows how far the check is, prints what was verified.
 
-use std::{
-    fs,
-    io::{Read, Write},
-    iter,
-    path::Path,
-    sync::Arc,
-};
+use std::{io::Write, iter, path::Path, sync::Arc, time::Duration};
 
 use base::{data_dir::files::ARCHIVE_DIR, env::real::RealIo};
 use proof::{
     error::Error,
-    evidence::{RECORDS_FILE, Rejection},
-    proof::{
-        key::VerifierKey,
-        note::{NOTE_BYTES_MAX, Note as SignedNote},
-    },
+    evidence::{RECORDS_FILE, Rejection, Trust},
 };
-use store::state::boundary::Boundary;
-use verify::{Note, Plan, Progress, Report, digests::DigestCheck};
+use verify::{Archived, Note, Plan, Progress, Report, digests::DigestCheck};
 
 use super::{
-    VerifyArgs, heads,
+    Signatures, VerifyArgs, heads,
     removals::{self, Witnessed},
 };
 use crate::cli::{
-    Failure, bar,
+    Failure, bar, place,
     print::{Printer, Terms},
+    runtime, runtime_beside,
 };
+
+/// How often, and at what interval, a data directory's checkpoint is read again while it is behind the segments.
+const SIGNATURE_POLLS: usize = 50;
+const SIGNATURE_POLL_EVERY: Duration = Duration::from_millis(20);
 
 pub(super) fn verify<W: Write>(
     dir: &Path,
     args: &VerifyArgs,
+    trust: &Trust,
     witnessed: &[Witnessed],
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
     if !dir.is_dir() {
         return Err(Failure::Usage(format!("{} is not a directory", dir.display())));
     }
-    // What is wrong with a note is told before a long look at the files, where that can be.
-    let read = |keys: &[VerifierKey]| -> Result<Vec<Note>, Failure> {
-        args.checkpoint.iter().map(|path| note(path, keys)).collect()
-    };
-    let given = if args.key.is_empty() { None } else { Some(read(&args.key)?) };
-    let plan = Plan::open(Arc::new(RealIo::new()), dir).map_err(failure)?;
-    if !args.key.is_empty()
-        && args.checkpoint.is_empty()
-        && plan.checkpoint().is_none()
-        && !plan.has_editions()
-    {
-        let what = "--key is for --checkpoint, for a copy with a checkpoint in it, or for a server: give one of them";
-        return Err(Failure::Usage(what.to_owned()));
+    let (plan, sealed) = open(dir, trust)?;
+    let mut signatures = Signatures::new(trust, plan.boundary());
+    if signatures.keys().is_empty() && !args.checkpoint.is_empty() {
+        return Err(match plan.records() {
+            0 => Failure::Undecided(nothing_sealed(dir)),
+            _ => Failure::Usage(format!("{} does not say who signs for it: give --key", dir.display())),
+        });
     }
-    let (mut notes, named) = match given {
-        Some(notes) => (notes, Vec::new()),
-        None => {
-            let named = keys_named_by(plan.boundary());
-            if named.is_empty() && !args.checkpoint.is_empty() && plan.records() == 0 {
-                return Err(Failure::Undecided(nothing_sealed(dir)));
-            }
-            if named.is_empty() && !args.checkpoint.is_empty() {
-                let what = format!("{} does not say who signs for it: give --key", dir.display());
-                return Err(Failure::Usage(what));
-            }
-            (read(&named)?, named)
-        }
-    };
-    let keys = if args.key.is_empty() { &named } else { &args.key };
-    // A ledger whose members are not named yet has nothing to hold it against.
-    let unnamed = plan.checkpoint().and_then(|path| unnamed_signer(path, &named));
-    if let Some(path) = plan.checkpoint().filter(|_| !keys.is_empty() && unnamed.is_none()) {
-        notes.push(note(path, keys)?);
+    signatures.add_files(&args.checkpoint, plan.checkpoint())?;
+    let is_held = signatures.notes.iter().any(Note::is_trusted);
+    if signatures.is_pinned() {
+        signatures.notes.extend(sealed.clone());
     }
-    // A running node may sign later segments meanwhile, or rewrite these. So this is read before and after them.
-    let left = removals::note_left_in(dir, keys);
     let digests = DigestCheck::default();
-    let check = |threads, progress: &Progress| plan.verify_with(&notes, threads, progress, &digests);
+    let check =
+        |threads, progress: &Progress| plan.verify_with(&signatures.notes, threads, progress, &digests);
     let verified = bar::beside(plan.records(), check);
     let (mut report, digests) = digests.finish(verified).map_err(failure)?;
     // A stub has leaf hashes, which do not show whose keys they are of.
@@ -92,7 +65,7 @@ pub(super) fn verify<W: Write>(
             dir.display()
         )
     });
-    let doubt = doubt.or(unnamed).or_else(|| {
+    let doubt = doubt.or_else(|| stubs_in_copy(&report)).or_else(|| {
         (args.key_map && heads.is_none()).then(|| {
             format!(
                 "cannot tell whether the key map's heads are true: the records of {} segments are only in the archive. Run \
@@ -101,12 +74,20 @@ pub(super) fn verify<W: Write>(
             )
         })
     });
-    let is_held = !report.checkpoints.is_empty();
-    if removals::signed_size(&report) < digests.removed.size_needed() {
-        let archived = iter::once_with(|| removals::notes_archived_in(dir, args, keys)).flatten().flatten();
-        let mut others = left.into_iter().chain(removals::note_left_in(dir, keys)).chain(archived);
-        report.checkpoints.extend(others.find_map(|note| digests.removed.covered_by(&note)));
+    let needed = if signatures.is_pinned() { report.records.0 } else { digests.removed.size_needed() };
+    if removals::signed_size(&report) < needed {
+        // If a running node has rewritten segments meanwhile, the report covers later ones, too.
+        let archived = iter::once_with(|| notes_archived_in(dir, args, &signatures)).flatten().flatten();
+        let others = sealed.into_iter().chain(signatures.sealed_in(dir).ok().flatten()).chain(archived);
+        let covering = others
+            .filter(|note| note.is_trusted() && note.size() >= needed)
+            .find_map(|note| Some((digests.removed.agreeing(&note)?, note)));
+        if let Some((checked, note)) = covering {
+            report.checkpoints.push(checked);
+            signatures.notes.push(note);
+        }
     }
+    let unsigned = signatures.judge(&report, witnessed);
     let mut excused = removals::judge(&digests.removed, &report, args, witnessed);
     if dir.join(RECORDS_FILE).exists() {
         excused.unchecked.insert(format!(
@@ -116,7 +97,8 @@ pub(super) fn verify<W: Write>(
     // A node's own, where it is not told of another place.
     let archive = Some(dir.join(ARCHIVE_DIR)).filter(|archive| archive.is_dir());
     let terms = Terms {
-        named: &named,
+        named: &signatures.named,
+        unsigned: unsigned.as_ref(),
         is_held,
         doubt: doubt.as_deref(),
         archive: archive.as_deref(),
@@ -129,23 +111,47 @@ pub(super) fn verify<W: Write>(
     terms.problem().map_or(Ok(()), |problem| Err(Failure::Doubted(problem)))
 }
 
-/// The keys that members of the ledger sign with, by its own word.
-pub(in crate::cli) fn keys_named_by(boundary: &[u8]) -> Vec<VerifierKey> {
-    let boundary = Boundary::decode(boundary).unwrap_or_default();
-    boundary.signers.into_iter().map(|signer| signer.key).collect()
+/// Lists the segments, and reads the member's checkpoint of them. A running node writes the two one after the other.
+fn open(dir: &Path, trust: &Trust) -> Result<(Plan, Option<Note>), Failure> {
+    let list = || Plan::open(Arc::new(RealIo::new()), dir).map_err(failure);
+    let mut plan = list()?;
+    let signatures = Signatures::new(trust, plan.boundary());
+    if !signatures.is_pinned() && !plan.has_editions() {
+        return Ok((plan, None));
+    }
+    let mut sealed = signatures.sealed_in(dir)?;
+    if plan.listing().wal.is_none() {
+        return Ok((plan, sealed));
+    }
+    let (runtime, size) = (runtime()?, |sealed: &Option<Note>| sealed.as_ref().map_or(0, Note::size));
+    for _ in 0..SIGNATURE_POLLS {
+        if size(&sealed) > plan.records() {
+            plan = list()?;
+        }
+        if size(&sealed) >= plan.records() {
+            break;
+        }
+        runtime.block_on(async { tokio::time::sleep(SIGNATURE_POLL_EVERY).await });
+        sealed = signatures.sealed_in(dir)?;
+    }
+    Ok((plan, sealed))
 }
 
-/// Says so if a copy's checkpoint is by a key of its log that the copy has not `named`. Segments name a new key only with the next record.
-pub(in crate::cli) fn unnamed_signer(path: &Path, named: &[VerifierKey]) -> Option<String> {
-    let note = SignedNote::parse(&read_note(path).ok()?).ok()?;
-    let of_log = note.signatures().iter().filter(|line| named.iter().any(|key| key.name() == line.name()));
-    let ids = Vec::from_iter(of_log.map(|line| line.key_id()));
-    (!ids.is_empty() && named.iter().all(|key| !ids.contains(&key.id()))).then(|| {
-        format!(
-            "cannot tell who signed {}: the segments do not name that key, which may be newer than their last record. Give it with --key",
-            path.display()
-        )
-    })
+/// The newest checkpoints of the archive in a data directory. A node of 0.1.3 or earlier may have left no others.
+fn notes_archived_in(dir: &Path, args: &VerifyArgs, signatures: &Signatures<'_>) -> Option<Vec<Note>> {
+    let store = place::open(dir.join(ARCHIVE_DIR).to_str()?, &args.config, Duration::ZERO).ok()?;
+    let archived = runtime_beside().ok()?.block_on(Archived::open(store)).ok()?;
+    Some(archived.notes().iter().filter_map(|(name, bytes)| signatures.read(name, bytes).ok()).collect())
+}
+
+/// Only a node, which reads from its archive, has a use for stubs. A backup never has any.
+fn stubs_in_copy(report: &Report) -> Option<String> {
+    let first = report.cold.first().filter(|_| report.wal.is_none())?;
+    Some(format!(
+        "cannot tell: this copy has stubs without records in place of {} of its segments, starting with segment {first}. Make a \
+         complete copy with scribe backup, or verify the archive with scribe verify --archive",
+        report.cold.len()
+    ))
 }
 
 /// Why the checkpoints that cover more than is here prove nothing, and what to do.
@@ -169,20 +175,6 @@ fn nothing_sealed(dir: &Path) -> String {
          newer copy. If they do not come, they were taken away",
         dir.display()
     )
-}
-
-fn read_note(path: &Path) -> Result<Vec<u8>, Failure> {
-    let reading = |error| Failure::Usage(format!("reading {}: {error}", path.display()));
-    let mut bytes = Vec::new();
-    fs::File::open(path)
-        .and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
-        .map_err(reading)?;
-    Ok(bytes)
-}
-
-pub(in crate::cli) fn note(path: &Path, keys: &[VerifierKey]) -> Result<Note, Failure> {
-    let name = path.display().to_string();
-    Note::read(&name, &read_note(path)?, keys).map_err(|error| Failure::Failed(format!("{name}: {error}")))
 }
 
 pub(in crate::cli) fn failure(error: Error) -> Failure {

@@ -1,25 +1,16 @@
 //! Which checkpoints vouch for the removals of a directory or an archive, and by which clock.
 
-use std::{path::Path, time::Duration};
-
-use base::{
-    data_dir::{
-        SmallFile,
-        files::{ARCHIVE_DIR, REMOVALS_CHECKPOINT_FILE},
-    },
-    env::real::{RealIo, real_env},
-};
-use proof::{proof::key::VerifierKey, retention::Excused, types::TimestampMs};
-use verify::{Archived, Note, Report, removals::Removed};
+use base::env::real::real_env;
+use proof::{retention::Excused, types::TimestampMs};
+use verify::{Report, removals::Removed};
 
 use super::VerifyArgs;
-use crate::cli::{place, runtime_beside};
 
 const OWN_KEYS: &str = "that the keys which vouch for the removals are the ledger's: whoever has the files can name others; --key pins them";
 
 /// A `--checkpoint` that a quorum of witnesses has cosigned.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Witnessed {
+pub(in crate::cli) struct Witnessed {
     pub size: u64,
     pub at_ms: TimestampMs,
 }
@@ -44,24 +35,13 @@ pub(super) fn judge(
         }
         excused
     };
-    excused.unchecked.extend((needed > 0 && args.key.is_empty()).then(|| OWN_KEYS.to_owned()));
+    excused
+        .unchecked
+        .extend((needed > 0 && args.key.is_empty() && args.keys.is_none()).then(|| OWN_KEYS.to_owned()));
     excused
 }
 
 /// How many records the report's largest checkpoint covers.
 pub(super) fn signed_size(report: &Report) -> u64 {
     report.checkpoints.iter().map(|note| note.size).max().unwrap_or(0)
-}
-
-/// The checkpoint that a member has left for its removals. It may be of a member whose key is not trusted, which is no damage.
-pub(super) fn note_left_in(dir: &Path, keys: &[VerifierKey]) -> Option<Note> {
-    let bytes = SmallFile::new(&RealIo::new(), dir, REMOVALS_CHECKPOINT_FILE).read().ok()??;
-    Note::read(&dir.join(REMOVALS_CHECKPOINT_FILE).display().to_string(), &bytes, keys).ok()
-}
-
-/// The newest checkpoints of the archive in a data directory. A node of 0.1.2 has left no others.
-pub(super) fn notes_archived_in(dir: &Path, args: &VerifyArgs, keys: &[VerifierKey]) -> Option<Vec<Note>> {
-    let store = place::open(dir.join(ARCHIVE_DIR).to_str()?, &args.config, Duration::ZERO).ok()?;
-    let archived = runtime_beside().ok()?.block_on(Archived::open(store)).ok()?;
-    Some(archived.notes().iter().filter_map(|(name, bytes)| Note::read(name, bytes, keys).ok()).collect())
 }

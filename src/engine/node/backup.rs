@@ -39,7 +39,7 @@ use store::{
         BlockCache, Loss, Segment, SegmentSummary, file_name, is_unfinished, parse_name, partial_name,
         remove, unfinished,
     },
-    tree::HighWater,
+    tree::{HighWater, SealedCheckpoint},
 };
 use verify::{COPY_LOCK_FILE, COPY_VERSION_FILE, Listing};
 
@@ -352,14 +352,20 @@ pub fn backup_remains(
             take(&mut copy, open(id)?)?;
         }
     }
-    if !editions.is_empty() {
-        // Read after the editions, it covers them. Without it the copy is as good, but its verifier needs a checkpoint.
-        let signed = SmallFile::new(&**io, data_dir, REMOVALS_CHECKPOINT_FILE).read().ok().flatten();
-        // A segment may have been rewritten after the listing, under a record that was sealed since.
-        for id in (from.segments..Listing::of(&**io, data_dir)?.segments).map(SegmentId) {
-            take(&mut copy, open(id)?)?;
+    // A running node may have sealed more since the listing: the record of a removal, and what its checkpoint now covers.
+    let listed = if editions.is_empty() { from.segments } else { Listing::of(&**io, data_dir)?.segments };
+    for id in (from.segments..listed).map(SegmentId) {
+        take(&mut copy, open(id)?)?;
+    }
+    if let Some((note, signed)) = SealedCheckpoint::new(&**io, data_dir).read() {
+        for id in (listed..Listing::of(&**io, data_dir)?.segments).map(SegmentId) {
+            if copy.done.end_seq < signed {
+                take(&mut copy, open(id)?)?;
+            }
         }
-        signed.map_or(Ok(()), |note| SmallFile::new(&**io, to, REMOVALS_CHECKPOINT_FILE).replace(&note))?;
+        // A copy that is ahead of this directory keeps its own checkpoint.
+        copy.done(data_dir.display())?;
+        SealedCheckpoint::new(&**io, to).store(&note)?;
     }
     Ok((copy.done(data_dir.display())?, copy.losses))
 }

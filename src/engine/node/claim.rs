@@ -10,7 +10,8 @@ use base::{
         Lock, create,
         files::{
             ADMIN_KEY_FILE, CATCHING_UP_FILE, HIGH_WATER_FILE, IDENTITY_FILE, KEY_MAP_DIR, LAST_ADDRESS_FILE,
-            LAST_BACKUP_FILE, SEARCH_DIR, SEGMENTS_DIR, SIGNING_KEY_FILE, STAGING_FILE, WAL_DIR,
+            LAST_BACKUP_FILE, REMOVALS_CHECKPOINT_FILE, SEARCH_DIR, SEGMENTS_DIR, SIGNING_KEY_FILE,
+            STAGING_FILE, WAL_DIR,
         },
         identity, lock,
     },
@@ -113,6 +114,7 @@ pub fn abandon(env: &Env, data_dir: &Path) -> Result<()> {
         LAST_BACKUP_FILE,
         HIGH_WATER_FILE,
         CATCHING_UP_FILE,
+        REMOVALS_CHECKPOINT_FILE,
         SIGNING_KEY_FILE,
         STAGING_FILE,
         IDENTITY_FILE,

@@ -27,7 +27,11 @@ use base::{
 };
 use proof::{
     error::{Code, Error, Result},
-    proof::{growth::Growth, key::VerifierKey, leaf::Leaf},
+    proof::{
+        growth::Growth,
+        key::{Signer, VerifierKey},
+        leaf::Leaf,
+    },
     types::{LogId, LogIndex, NodeId, Op, SegmentId, Seq},
 };
 use replication::raft::reseed;
@@ -42,6 +46,7 @@ use store::{
         link::Link,
         signers::{Enrolment, enrol},
     },
+    tree::SealedCheckpoint,
     wal::{Wal, WalOptions},
 };
 use tokio::sync::oneshot;
@@ -116,13 +121,13 @@ impl NextEpoch<'_> {
         self.boundary.membership = membership;
         // The archive of the new cluster may be another one: how far that goes is for itself to say.
         self.boundary.archived = Archived::default();
-        let key = signing_key::open(self.env, self.data_dir, &origin_of(ledger, &self.identity))?;
-        let key = key.verifier_key().clone();
+        let signer = signing_key::open(self.env, self.data_dir, &origin_of(ledger, &self.identity))?;
+        let key = signer.verifier_key().clone();
         let enrolment = Enrolment { member: node_id, incarnation, key: key.clone() };
         // As whoever proposes it does: one that is too long would not be read again.
         enrolment.encode()?;
         enrol(&mut self.boundary.signers, enrolment);
-        self.write_link(at)?;
+        self.write_link(at, &signer)?;
         self.begin_log(wal, at, vote).await?;
         let synced = self.env.io.sync_dir(self.data_dir);
         synced.map_err(|e| Error::io(format!("syncing {}", self.data_dir.display()), &e))?;
@@ -131,8 +136,8 @@ impl NextEpoch<'_> {
         Ok(Restored { identity: self.identity, link: self.link, key })
     }
 
-    /// Writes the segment of the link: its record, and the state that a node begins from.
-    fn write_link(&mut self, at: LogId) -> Result<()> {
+    /// Writes and signs the segment of the link: its record, and the state that a node begins from.
+    fn write_link(&mut self, at: LogId, signer: &Signer) -> Result<()> {
         let corrupt = |what: &str| {
             Error::new(Code::Corrupt, format!("the last segment cannot be gone on from: {what}"))
         };
@@ -183,7 +188,7 @@ impl NextEpoch<'_> {
             idempotency: &[],
             boundary: &boundary.encode()?,
         })?;
-        Ok(())
+        SealedCheckpoint::new(&*env.io, data_dir).sign(signer, Seq(tree.size()), tree.root())
     }
 
     /// Begins a log behind the link, with a vote of its term.

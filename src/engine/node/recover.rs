@@ -402,6 +402,7 @@ Some(bytes) => Some(Plan::decode(&bytes).ok_or_else(|| {
             state: state.clone(),
             tree,
             signer: None,
+            data_dir: self.data_dir(),
             mark,
             high_water,
             wal: wal.clone(),

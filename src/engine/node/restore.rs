@@ -236,7 +236,7 @@ impl Restore {
         let link = Link {
             ledger: self.origin.ledger.to_string(),
             epoch: self.plan.epoch,
-            origin: self.old_origin(report, &boundary),
+            origin: self.origin.signed_as.clone().unwrap_or_else(|| self.old_origin(report, &boundary)),
             size: report.records.0,
             root: report.root,
         };

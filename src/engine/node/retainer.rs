@@ -1,13 +1,13 @@
 //! Wires [retention](crate::retention) into a node.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use proof::proof::key::Signer;
 
 use super::{Node, NodeInfo};
 use crate::{
     archiver::{editions::ArchivedEditions, former::FormerPlaces, room::Room},
-    retention::{NodeParts, Retainer, Signature, Times},
+    retention::{NodeParts, Retainer, Times},
 };
 
 impl Node {
@@ -37,12 +37,10 @@ impl Node {
         former: FormerPlaces,
         room: Room,
         signer: Option<Signer>,
-        data_dir: &Path,
     ) {
         let Some(signer) = signer.filter(|_| !self.info.identity.embedded) else { return };
         let (archive, key) = (archive.map(Arc::new), signer.verifier_key().clone());
-        let signature = Signature::new(signer, data_dir.to_owned());
-        let member = self.retainer().run_member(archive.clone(), former, room, signature);
+        let member = self.retainer().run_member(archive.clone(), former, room);
         self.tasks.push(self.watch.spawn("retention-files", member));
         self.tasks.push(self.watch.spawn("retention", self.retainer().run_leader(archive, key)));
     }

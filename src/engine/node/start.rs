@@ -335,6 +335,7 @@ impl Start<'_> {
             state: state.clone(),
             tree: tree.clone(),
             signer: signer.clone(),
+            data_dir,
             mark: mark.clone(),
             high_water,
             wal: wal.clone(),
@@ -724,7 +725,7 @@ impl Start<'_> {
         let former = FormerPlaces::new(self.env, self.config, &self.options.extra, &self.identity, state());
         node.start_scrubs(archiver.reread);
         let room = Room::new(self.env.io.clone(), self.config);
-        node.start_retention(archiver.editions, former, room, signer, &self.config.node.data_dir);
+        node.start_retention(archiver.editions, former, room, signer);
     }
 }
 

@@ -22,7 +22,6 @@ mod places;
 mod records;
 mod reserve;
 mod segment;
-mod signature;
 mod status;
 mod warnings;
 
@@ -53,7 +52,6 @@ use replication::{
 };
 use store::{archive::Progress, state::State, wal::Wal};
 
-pub(crate) use self::signature::Signature;
 pub use self::{
     coverage::{Amount, Coverage, Covered},
     due::Next,
@@ -156,11 +154,8 @@ impl Retainer {
         archive: Option<Arc<ArchivedEditions>>,
         former: FormerPlaces,
         room: Room,
-        signature: Signature,
     ) {
-        member::Member::new(segment::Rewriter { retainer: self, archive, former, room }, signature)
-            .run()
-            .await;
+        member::Member::new(segment::Rewriter { retainer: self, archive, former, room }).run().await;
     }
 
     /// The task that records what is due while this member leads. The member signs with `key`.

@@ -40,6 +40,8 @@ pub mod receipt;
 mod sha256;
 #[doc(hidden)]
 pub mod sha256_many;
+#[doc(hidden)]
+pub mod signed_by;
 pub mod stream;
 pub mod submission;
 #[cfg(test)]

@@ -2,7 +2,10 @@
 //!
 //! They are started before the log is replayed, which closes segments as it did the first time.
 
-use std::sync::{Arc, OnceLock, atomic::AtomicBool};
+use std::{
+    path::Path,
+    sync::{Arc, OnceLock, atomic::AtomicBool},
+};
 
 use base::{config::Compression, runtime::Tasks, threads::Priority};
 use proof::{error::Result, proof::key::Signer, types::Seq};
@@ -18,6 +21,7 @@ use super::{
     index::{FeedIndex, MergeIndex},
     prove::{Marks, Prove},
     seal::Seal,
+    seal_signer::SealSigner,
     worker::{self, Notifier, RepairHook, Running},
 };
 use crate::raft::{Boundaries, Boundary};
@@ -30,6 +34,8 @@ pub struct BackgroundDeps<'a> {
     pub tree: Arc<Tree>,
     /// Signs checkpoints; none in an embedded ledger.
     pub signer: Option<Signer>,
+    /// Where the checkpoint of the sealed segments is kept.
+    pub data_dir: &'a Path,
     /// Records how far the tree has come.
     pub mark: HighWaterMark,
     /// How far the tree had come before this start.
@@ -75,6 +81,7 @@ impl Background {
             state,
             tree,
             signer,
+            data_dir,
             mark,
             high_water,
             wal,
@@ -104,27 +111,28 @@ impl Background {
         let merge = worker::spawn(merge, to_merge.clone(), driver, start_repair.clone(), tasks);
         let (seal_gauge, prove_gauge) = (gauges.seal.clone(), gauges.prove.clone());
         let disk_is_full = Arc::<AtomicBool>::default();
-        let seal = Seal::new(
+        let recovered = Arc::<OnceLock<Seq>>::default();
+        let (prove, checkpoint) = Prove::new(
             state.clone(),
             tree.clone(),
+            signer.clone(),
+            recovered.clone(),
+            Marks { mark, high_water },
+            to_seal.clone(),
+            prove_gauge,
+        );
+        let seal = Seal::new(
+            state.clone(),
+            tree,
             wal,
             tell_boundaries,
             to_index.clone(),
             seal_gauge,
             disk_is_full.clone(),
         )
-        .compressing(compression);
-        let seal = worker::spawn_at(priority, seal, to_seal.clone(), driver, start_repair.clone(), tasks);
-        let recovered = Arc::<OnceLock<Seq>>::default();
-        let (prove, checkpoint) = Prove::new(
-            state.clone(),
-            tree,
-            signer,
-            recovered.clone(),
-            Marks { mark, high_water },
-            to_seal,
-            prove_gauge,
-        );
+        .compressing(compression)
+        .signing(signer.map(|signer| SealSigner::new(signer, data_dir.to_owned(), checkpoint.subscribe())));
+        let seal = worker::spawn_at(priority, seal, to_seal, driver, start_repair.clone(), tasks);
         let prove = prove.with_timeline(gauges.timeline.clone());
         let prove = worker::spawn(prove, notifier.clone(), driver, start_repair, tasks);
         // A restart may have left some of it to do, and a checkpoint is wanted of what there is.

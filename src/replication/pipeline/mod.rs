@@ -47,6 +47,7 @@ mod queue;
 pub mod replicate;
 mod reserve;
 pub mod seal;
+mod seal_signer;
 pub mod search_filters;
 mod slowness;
 pub mod stage;

@@ -181,7 +181,10 @@ impl Prove {
         }
         let note = Checkpoint::new(signer.name(), size.0, root)?.sign(signer)?.to_string();
         let cosigners = BTreeSet::new();
-        self.signed.send_replace(Some(Arc::new(Signed { size, root, note, cosigners })));
+        if self.signed.send_replace(Some(Arc::new(Signed { size, root, note, cosigners }))).is_none() {
+            // From now on the sealed segments may be signed, too.
+            self.seal.notify();
+        }
         self.last_signed = Instant::now();
         Ok(())
     }

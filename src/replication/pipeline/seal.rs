@@ -34,6 +34,7 @@ use tokio::sync::watch;
 
 use super::{
     gauge::Gauge,
+    seal_signer::SealSigner,
     worker::{Next, Notifier, Worker},
 };
 use crate::raft::Boundary;
@@ -58,6 +59,8 @@ pub struct Seal {
     /// Whether the last segment had no room: those who wait for it need not wait long.
     disk_is_full: Arc<AtomicBool>,
     packing: Packing,
+    /// None in an embedded ledger.
+    signer: Option<SealSigner>,
 }
 
 impl Seal {
@@ -72,7 +75,17 @@ impl Seal {
         gauge: Arc<Gauge>,
         disk_is_full: Arc<AtomicBool>,
     ) -> Self {
-        Self { state, tree, wal, boundaries, index, gauge, disk_is_full, packing: Packing::None }
+        Self {
+            state,
+            tree,
+            wal,
+            boundaries,
+            index,
+            gauge,
+            disk_is_full,
+            packing: Packing::None,
+            signer: None,
+        }
     }
 
     /// Compresses segments as `storage.compression` says.
@@ -87,7 +100,21 @@ impl Seal {
         Self { packing, ..self }
     }
 
-    fn write(&self, closed: &ClosedSegment, first: Seq, end: Seq) -> Result<()> {
+    pub(super) fn signing(self, signer: Option<SealSigner>) -> Self {
+        Self { signer, ..self }
+    }
+
+    /// Signs the newest segment if it was fetched from another member, or its signature was lost.
+    fn sign_newest(&mut self) -> Next {
+        let (sealed, Some(signer)) = (self.state.sealed(), &mut self.signer) else { return Next::Notified };
+        if let Some(newest) = sealed.segments().last() {
+            signer.cover(&**sealed.io(), newest.summary().end_seq, Hash(newest.summary().root_after));
+        }
+        if signer.is_failing() { Next::In(FULL_DISK_RETRY) } else { Next::Notified }
+    }
+
+    /// Writes the segment's file, and gives the root of the tree at its end.
+    fn write(&self, closed: &ClosedSegment, first: Seq, end: Seq) -> Result<Hash> {
         let sealed = self.state.sealed();
         let path = sealed.dir().join(file_name(closed.id));
         let head = SegmentHead {
@@ -133,7 +160,7 @@ impl Seal {
         if let Some(filter) = filter {
             sealed.search_filters().offer(closed.id, filter);
         }
-        Ok(())
+        Ok(root_after)
     }
 }
 
@@ -176,7 +203,7 @@ impl Worker for Seal {
     const PRIORITY: Option<Priority> = Some(Priority::Less);
 
     fn work(&mut self) -> Result<Next> {
-        let Some((closed, end)) = self.state.oldest_closed() else { return Ok(Next::Notified) };
+        let Some((closed, end)) = self.state.oldest_closed() else { return Ok(self.sign_newest()) };
         let sealed = self.state.sealed();
         // An index whose disk fails holds up reads, not writes.
         let waits_for_index = sealed.unindexed() >= UNINDEXED_MAX && sealed.index_trouble().is_none();
@@ -189,8 +216,8 @@ impl Worker for Seal {
         }
         let first = closed.first_seq();
         let _stay = self.gauge.enter(1, 0);
-        match self.write(&closed, first, end) {
-            Ok(()) => self.disk_is_full.store(false, Ordering::Relaxed),
+        let root = match self.write(&closed, first, end) {
+            Ok(root) => root,
             // What was written of it is written anew; until then it is in memory and in the log, and in the end
             // writers wait.
             Err(error) if error.code() == Code::DiskFull => {
@@ -200,8 +227,13 @@ impl Worker for Seal {
                 return Ok(Next::In(FULL_DISK_RETRY));
             }
             Err(error) => return Err(error),
-        }
+        };
         // From here on the segment is on disk under its name: recovery begins behind it.
+        self.disk_is_full.store(false, Ordering::Relaxed);
+        // The signature comes first, so that a copy made right after `scribe seal` has it.
+        if let Some(signer) = &mut self.signer {
+            signer.cover(&**sealed.io(), end, root);
+        }
         let segment = sealed.install(closed.id)?;
         let summary = segment.summary();
         // If a quorum has another, the node ends here, and so does every start: the entry that says so is behind the

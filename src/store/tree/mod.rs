@@ -15,6 +15,7 @@ mod cosigned;
 mod edge;
 mod gaps;
 mod high_water_mark;
+mod sealed_checkpoint;
 mod signed;
 
 use std::sync::Arc;
@@ -38,6 +39,7 @@ pub use self::{
     edge::ValueCommitment,
     gaps::TreeAt,
     high_water_mark::{HighWater, HighWaterMark},
+    sealed_checkpoint::SealedCheckpoint,
     signed::{Checkpoints, ShowCheckpoint, Signed},
 };
 use self::{edge::Edge, gaps::Gaps};

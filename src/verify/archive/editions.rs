@@ -18,8 +18,9 @@ use tokio::runtime::Handle;
 
 use super::{Archived, Walked, walk};
 use crate::{
+    Note,
     digests::DigestCheck,
-    directory::{Note, Progress, Report, whole},
+    directory::{Progress, Report, whole},
 };
 
 /// The epochs that are searched for the edition of an object that is gone.

@@ -8,12 +8,12 @@
 //!
 //! Whoever signed an old one may have left since: the segment at its end still names him, because a node archives no
 //! checkpoint before its segments name its key. Memory is bounded: of very many the newest are looked at, and the
-//! others counted.
+//! others counted. With pinned keys, no key is learned from a segment: an unknown signer's checkpoint counts as unsigned.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, pin::pin};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use proof::{
     error::{Code, Error, Result},
     proof::{checkpoint::Checkpoint, key::VerifierKey, note},
@@ -94,18 +94,8 @@ impl Archived {
     ) -> Result<Vec<Note>> {
         let mut known = keys.to_vec();
         known.extend(named(&self.boundary));
-        let fetch = async |place: Place| (place, self.store.get(&place.name()).await);
-        let mut fetched = stream::iter(self.checkpoints.places.iter().copied()).map(fetch).buffered(FETCHES);
-        let mut notes = Vec::new();
-        while let Some((place, object)) = fetched.next().await {
-            let (bytes, name) = (object?.bytes, format!("{} in {}", place.name(), self.store.place()));
-            let damaged = |what: String| {
-                let what = format!(
-                    "{name} is damaged: {what}; where the newest checkpoint is whole that covers the same records, and this one may go"
-                );
-                Error::new(Code::Corrupt, what)
-            };
-            check(&place, &bytes).map_err(damaged)?;
+        let (mut fetched, mut notes) = (pin!(self.fetch_earlier()), Vec::new());
+        while let Some((place, name, bytes)) = fetched.try_next().await? {
             let note = match Note::read(&name, &bytes, &known) {
                 Ok(note) => note,
                 Err(_) => {
@@ -115,12 +105,34 @@ impl Archived {
                         continue;
                     }
                     let unknown = |error| format!("none of those who are known has signed it: {error}");
-                    Note::read(&name, &bytes, &known).map_err(|error| damaged(unknown(error)))?
+                    Note::read(&name, &bytes, &known).map_err(|error| damaged(&name, &unknown(error)))?
                 }
             };
             notes.push(note.into_earlier());
         }
         Ok(notes)
+    }
+
+    /// Reads its checkpoints before the newest, and trusts the `pinned` keys alone.
+    #[doc(hidden)]
+    pub async fn earlier_notes_under(&self, pinned: &[VerifierKey]) -> Result<Vec<Note>> {
+        let notes = self.fetch_earlier().map(|fetched| {
+            let (_, name, bytes) = fetched?;
+            let note = Note::read_any(&name, &bytes, pinned);
+            note.map(Note::into_earlier).map_err(|error| damaged(&name, &error.to_string()))
+        });
+        notes.try_collect().await
+    }
+
+    /// Fetches the checkpoints before the newest, and checks each against its name.
+    fn fetch_earlier(&self) -> impl Stream<Item = Result<(Place, String, Bytes)>> {
+        let fetch = move |place: Place| async move {
+            let bytes = self.store.get(&place.name()).await?.bytes;
+            let name = format!("{} in {}", place.name(), self.store.place());
+            check(&place, &bytes).map_err(|what| damaged(&name, &what))?;
+            Ok((place, name, bytes))
+        };
+        stream::iter(self.checkpoints.places.iter().copied()).map(fetch).buffered(FETCHES)
     }
 
     /// The keys that are named by the segments at whose end a tree of this size is, or within one of which it is.
@@ -160,6 +172,12 @@ pub(super) async fn earlier(manifest: &Manifest, shared: &[(Epoch, Seq)], end: S
     places.list(store, manifest.epoch(), end).await?;
     places.before_newest(manifest.epoch());
     Ok(places)
+}
+
+fn damaged(name: &str, what: &str) -> Error {
+    let what =
+        format!("{name} is damaged: {what}; if the newest checkpoint is intact, you can delete this one");
+    Error::new(Code::Corrupt, what)
 }
 
 /// Whether a checkpoint is what its name says.

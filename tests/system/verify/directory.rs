@@ -223,16 +223,19 @@ fn checkpoints_are_read_from_files_and_their_signatures_checked() {
     let with_key = |key: &str| scribe(&["verify", dir, "--checkpoint", path, "--key", key]);
 
     let agreed = with_key(&key);
-    exits_with(&agreed, 0);
+    assert!(exits_with(&agreed, 3).contains("only the first 1234 of 2800 records"));
     let id = signer.verifier_key().id();
     let says = format!("agrees with {path}: 1234 records of log, signed by log+{id}\n");
     assert!(stdout(&agreed).contains(&says), "{}", stdout(&agreed));
 
     let stranger = Signer::from_seed("log", &[2; 32]).unwrap().verifier_key().to_string();
     let refused = with_key(&stranger);
-    exits_with(&refused, 1);
-    assert!(stderr(&refused).contains("no known key has signed"), "{}", stderr(&refused));
-    exits_with(&scribe(&["verify", dir, "--key", &key]), 2);
+    assert!(exits_with(&refused, 3).contains(&format!("unknown key log+{id}")), "{}", stderr(&refused));
+    exits_with(&scribe(&["verify", dir, "--key", &key]), 3);
+    fs::write(path, note(&signer, 1_234, built.roots[1_233])).unwrap();
+    exits_with(&with_key(&stranger), 1);
+    fs::write(path, note(&signer, built.records(), built.root())).unwrap();
+    exits_with(&with_key(&key), 0);
     let unnamed = scribe(&["verify", dir, "--checkpoint", path]);
     exits_with(&unnamed, 2);
     assert!(stderr(&unnamed).contains("does not say who signs for it: give --key"), "{}", stderr(&unnamed));

@@ -1,6 +1,6 @@
 //! `verify DIR` and `verify --archive` on ledgers that lack records: honest ones, and those of a forger without the signing key.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs};
 
 use scribe_ledger::{
     env::real::RealIo,
@@ -8,93 +8,15 @@ use scribe_ledger::{
     segment::{BlockCache, Segment, ToRemove},
 };
 use serde_json::{Value, json};
-use support::{
-    process::{Node, Spec},
-    programs::{exits_with, scribe},
-    wait::wait_until,
-};
-use tempfile::TempDir;
+use support::wait::wait_until;
 
-use super::mock_ledger::witness;
+use super::{
+    mock_ledger::witness,
+    site::{Site, erase, says, send, wait_until_gone},
+};
 use crate::cluster::clocks::{faketime, with_clock};
 
 const ACCEPT: &str = "--accept-removals 9999";
-
-struct Site(TempDir);
-
-impl Site {
-    fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
-    }
-
-    fn home(&self) -> &Path {
-        self.0.path()
-    }
-
-    fn spec(&self, dir: &str) -> Spec {
-        Spec { dir: self.home().join(dir), ..Spec::new(self.home(), 1) }.with(&[
-            ("LEDGER_RETENTION", "true"),
-            ("LEDGER_RETENTION_CHECK_SECS", "1"),
-            ("LEDGER_RETENTION_NOTICE_SECS", "0"),
-            ("LEDGER_DIGEST_SECS", "1"),
-        ])
-    }
-
-    #[track_caller]
-    fn run(&self, arguments: &str, code: i32) -> String {
-        exits_with(&scribe().current_dir(self.home()).args(arguments.split(' ')).output().unwrap(), code)
-    }
-
-    #[track_caller]
-    fn ask(&self, node: &Node, arguments: &str) -> String {
-        self.run(&format!("--server {} {arguments}", node.url()), 0)
-    }
-
-    #[track_caller]
-    fn json(&self, arguments: &str, code: i32) -> Value {
-        let said = self.run(&format!("--format json {arguments}"), code);
-        serde_json::Deserializer::from_str(&said).into_iter().next().unwrap().unwrap()
-    }
-
-    /// Makes a backup with a checkpoint, and gives the key that has signed it.
-    fn back_up(&self, node: &Node, to: &str) -> String {
-        wait_until("a segment names the signer", || {
-            node.put("key", "value");
-            self.ask(node, &format!("backup --to {to}"));
-            self.home().join(to).join("checkpoint").exists()
-        });
-        let keys = node.get("/api/v1/keys").is(200).json();
-        keys["keys"].as_array().unwrap().last().unwrap().as_str().unwrap().to_owned()
-    }
-
-    fn copy(&self, from: &str, to: &str) {
-        fs::copy(self.home().join(from), self.home().join(to)).unwrap();
-    }
-}
-
-fn send(node: &Node, stream: &str, count: usize) -> u64 {
-    let answer =
-        node.call("POST", &format!("/api/v1/events/{stream}"), &[], "event\n".repeat(count).as_bytes());
-    answer.is(200).json()["first_seq"].as_u64().unwrap()
-}
-
-fn erase(node: &Node, seq: u64) {
-    let request = json!({ "seqs": [seq], "reason": "test" });
-    wait_until("the request is taken", || node.post("/api/v1/erasures", &request).status == 202);
-    wait_until_gone(node, seq);
-}
-
-fn wait_until_gone(node: &Node, seq: u64) {
-    wait_until("the record has left", || {
-        node.get(&format!("/api/v1/records/{seq}")).status == 403
-            && node.get("/api/v1/retention").is(200).json()["state"] == "done"
-    });
-}
-
-#[track_caller]
-fn says(said: &str, part: &str) {
-    assert!(said.contains(part), "{said}");
-}
 
 /// The auditor has the key and a checkpoint, and has accepted an age of one day. The forger runs a copy with a clock 30 hours ahead.
 #[test]
@@ -129,7 +51,7 @@ fn fresh_events_do_not_expire_without_the_key_or_before_their_time() {
         );
         says(&said, "no checkpoint of a trusted key");
     }
-    site.run(&format!("restore --from forged --key {key} --data-dir again"), 0);
+    site.run(&format!("restore --from forged --key {key} --data-dir again"), 3);
 }
 
 #[test]
@@ -178,8 +100,11 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
     node.stop();
 
     site.run("backup --data-dir node --to beside", 0);
-    site.run("restore --from beside --data-dir restored", 0);
-    site.run("restore --from node/archive --data-dir from-archive", 0);
+    let mut trust = trust;
+    for (from, to) in [("beside", "restored"), ("node/archive", "from-archive")] {
+        let restored = site.json(&format!("restore --from {from} --data-dir {to} --key {key}"), 0);
+        trust += &format!(" --key {}", restored["key"].as_str().unwrap());
+    }
     for what in ["node", "backup", "beside", "restored", "from-archive", "--archive node/archive"] {
         let said = site.run(&format!("verify {what} {trust}"), 0);
         let headline = said.lines().next().unwrap();
@@ -191,10 +116,10 @@ fn every_honest_copy_has_a_signature_over_its_removals() {
 
     // A node of 0.1.2 leaves only the checkpoints in its archive.
     fs::remove_file(site.home().join("node/removals.checkpoint")).unwrap();
-    site.run(&format!("verify node {trust}"), 0);
+    site.run(&format!("verify node {ACCEPT}"), 0);
     fs::remove_dir_all(site.home().join("node/archive")).unwrap();
     says(&site.run(&format!("verify node {trust}"), 3), "Give --checkpoint");
-    site.run(&format!("verify node {trust} --checkpoint backup/checkpoint"), 0);
+    site.run(&format!("verify node {trust} --checkpoint beside/removals.checkpoint"), 0);
 
     let now_secs =
         site.json(&format!("verify backup {ACCEPT}"), 0)["last_timestamp_ms"].as_u64().unwrap() / 1_000;
@@ -220,7 +145,7 @@ fn a_true_expiry_covers_no_later_event() {
     wait_until_gone(&node, old);
     site.ask(&node, "retention set logs 1d --reason test");
     let fresh = send(&node, "logs", 2);
-    site.back_up(&node, "backup");
+    let key = site.back_up(&node, "backup");
     node.stop();
     site.run(&format!("verify backup {ACCEPT}"), 0);
 
@@ -234,6 +159,11 @@ fn a_true_expiry_covers_no_later_event() {
     segment.write_edition(&logs, &BTreeSet::new(), &mut forged).unwrap();
     fs::write(segment.path(), forged).unwrap();
     says(&site.run(&format!("verify backup {ACCEPT}"), 1), "no retention policy covers that");
+    says(
+        &site.run(&format!("restore --from backup --data-dir copy --key {key}"), 1),
+        "no retention policy covers that",
+    );
+    assert!(!site.home().join("copy/identity.json").exists());
 }
 
 #[test]

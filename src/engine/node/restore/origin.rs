@@ -33,6 +33,8 @@ pub struct Origin {
     pub(super) last: SegmentId,
     /// The digest of the last segment.
     pub(super) digest: [u8; 32],
+    /// The log that signed the last segment, if later segments are left out. That log may be of an earlier epoch.
+    pub(super) signed_as: Option<String>,
 }
 
 impl Origin {
@@ -53,7 +55,15 @@ impl Origin {
             cluster: archived.cluster(),
             last: last.object.segment,
             digest: last.digest,
+            signed_as: None,
         })
+    }
+
+    /// Notes that later segments are left out, and which log signed the last one. An interrupted restore of the whole archive is
+    /// then not resumed, since its directory may hold unsigned records.
+    #[must_use]
+    pub fn truncated(self, signed_as: Option<String>) -> Self {
+        Self { from: format!("{} up to segment {}", self.from, self.last), signed_as, ..self }
     }
 
     /// A copy of a ledger's segments, which all have to be there. `cluster` is whose it is, where somebody knows.
@@ -92,7 +102,16 @@ impl Origin {
             return Err(Error::new(Code::InvalidConfig, what));
         };
         let from = format!("copy of ledger {ledger} up to segment {last} {}", Hash(digest));
-        Ok(Self { from, ledger, epoch, next_epoch: Epoch(next), cluster, last: SegmentId(last), digest })
+        Ok(Self {
+            from,
+            ledger,
+            epoch,
+            next_epoch: Epoch(next),
+            cluster,
+            last: SegmentId(last),
+            digest,
+            signed_as: None,
+        })
     }
 }
 

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use self::decide::{Knowledge, Seen, Step, decide};
 use super::{
-    Retainer, Signature,
+    Retainer,
     log::{LogClearing, out_of_room, purge_retired_log},
     records::Records,
     segment::Rewriter,
@@ -27,9 +27,6 @@ const REPORT_EVERY: Duration = Duration::from_millis(100);
 pub(super) struct Member {
     retainer: Retainer,
     rewriter: Rewriter,
-    signature: Signature,
-    /// Whether the last try to write it has failed.
-    is_unsigned: bool,
     known: Knowledge,
     /// What the files are brought in line with, and newer records that are not safely stored yet.
     goal: Records,
@@ -43,22 +40,10 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub fn new(rewriter: Rewriter, signature: Signature) -> Self {
+    pub fn new(rewriter: Rewriter) -> Self {
         let (known, goal, next, has_history, log, trouble) = Default::default();
         let (retainer, reported_at) = (rewriter.retainer.clone(), Instant::now());
-        Self {
-            retainer,
-            rewriter,
-            signature,
-            is_unsigned: false,
-            known,
-            goal,
-            next,
-            has_history,
-            log,
-            trouble,
-            reported_at,
-        }
+        Self { retainer, rewriter, known, goal, next, has_history, log, trouble, reported_at }
     }
 
     /// Goes on until its task is ended.
@@ -112,12 +97,6 @@ impl Member {
         let logged = self.log.step(&node.wal, &newest.state).await;
         purge_retired_log(&node);
         self.follow_records(&newest)?;
-        // Nor must this, so it is only tried again at the next look.
-        let failure = self.signature.cover(&retainer, self.goal.state.last_removal).await.err();
-        if let Some(error) = failure.as_ref().filter(|_| !self.is_unsigned) {
-            base::warn!(%error, "removals.checkpoint was not written: until it is, scribe verify may need --checkpoint for this directory");
-        }
-        self.is_unsigned = failure.is_some();
         if !self.known.leads() && node.consensus.is_leader() && self.goal.state.seq.is_some() {
             self.begin_to_lead(&newest.state).await?;
         }

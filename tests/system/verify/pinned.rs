@@ -1,0 +1,104 @@
+//! Copies under a pinned key: exit code 0 needs that key's signature over every record.
+
+use std::fs;
+
+use serde_json::json;
+use support::{process::Node, wait::wait_until};
+
+use super::site::{Site, says, send};
+
+/// A node that writes no records of its own.
+fn start(site: &Site, dir: &str, archive: &str) -> Node {
+    let archive = site.home().join(archive);
+    site.spec(dir)
+        .with(&[("LEDGER_DIGEST_SECS", "3600"), ("STORAGE_ARCHIVE_DIR", archive.to_str().unwrap())])
+        .start_ready()
+}
+
+/// Runs a node until a backup and its archive have new events. Gives its key.
+fn write(site: &Site, dir: &str, archive: &str, backup: &str) -> String {
+    let node = start(site, dir, archive);
+    send(&node, "audit", 5);
+    let key = site.back_up(&node, backup);
+    wait_until("all is archived", || {
+        node.status().is_some_and(|status| status["records"]["archived"] == status["records"]["sealed"])
+    });
+    node.stop();
+    key
+}
+
+fn label(key: &str) -> String {
+    key.splitn(3, '+').take(2).collect::<Vec<_>>().join("+")
+}
+
+#[test]
+fn an_invented_ledger_is_neither_verified_nor_restored() {
+    let site = Site::new();
+    let key = write(&site, "honest", "honest-archive", "honest-backup");
+    let forgers = write(&site, "node", "archive", "backup");
+    site.run("backup --data-dir node --to beside", 0);
+    for what in ["node", "backup", "beside", "--archive archive"] {
+        site.run(&format!("verify {what} --key {forgers}"), 0);
+        let verdict = site.json(&format!("verify {what} --key {key}"), 3);
+        assert_eq!(verdict["unknown_keys"], json!([label(&forgers)]), "{what}");
+        assert!(site.run(&format!("verify {what} --key {key}"), 3).starts_with("not verified"));
+    }
+    fs::remove_file(site.home().join("backup/checkpoint")).unwrap();
+    for from in ["backup", "beside", "archive"] {
+        for flag in ["", " --signed-only"] {
+            site.run(&format!("restore --from {from} --data-dir restored --key {key}{flag}"), 3);
+            assert!(!site.home().join("restored").exists());
+        }
+    }
+}
+
+#[test]
+fn only_the_signed_part_of_an_extended_ledger_is_restored() {
+    let site = Site::new();
+    let key = write(&site, "honest", "archive", "backup");
+    let signed = site.json("verify backup", 0)["records"].clone();
+    site.run("restore --from archive --data-dir forger", 0);
+    write(&site, "forger", "archive", "extended");
+    site.copy("backup/checkpoint", "extended/checkpoint");
+
+    for (what, from) in [("extended", "extended"), ("--archive archive", "archive")] {
+        let verdict = site.json(&format!("verify {what} --key {key}"), 3);
+        assert_eq!(verdict["not_covered"]["unsigned"]["from"], signed, "{what}");
+        let (dir, restore) =
+            (format!("from-{from}"), format!("restore --from {from} --key {key} --data-dir from-{from}"));
+        says(&site.run(&restore, 3), &format!("before position {signed}, add --signed-only"));
+        let restored = site.json(&format!("{restore} --signed-only"), 3);
+        assert_eq!((&restored["records"], &restored["left_out"]["from"]), (&signed, &signed));
+
+        let new_key = write(&site, &dir, &format!("{dir}-archive"), &format!("{dir}-backup"));
+        for what in [dir.clone(), format!("--archive {dir}-archive")] {
+            site.run(&format!("verify {what} --key {key} --key {new_key} --checkpoint backup/checkpoint"), 0);
+        }
+    }
+}
+
+#[test]
+fn a_start_signs_the_segments_of_an_earlier_release() {
+    let site = Site::new();
+    let key = write(&site, "node", "archive", "backup");
+    let path = site.home().join("node/removals.checkpoint");
+    fs::remove_file(&path).unwrap();
+    says(&site.run(&format!("verify node --key {key}"), 3), "/checkpoint from a member");
+    let node = start(&site, "node", "archive");
+    wait_until("the segments are signed", || path.exists());
+    site.run(&format!("verify node --key {key}"), 0);
+    node.stop();
+}
+
+#[test]
+fn a_retired_key_alone_does_not_vouch_for_a_copy() {
+    let site = Site::new();
+    let key = write(&site, "node", "archive", "backup");
+    for (retired, code) in [(json!([]), 0), (json!([key]), 3)] {
+        fs::write(site.home().join("keys.json"), json!({ "keys": [key], "retired": retired }).to_string())
+            .unwrap();
+        for what in ["node", "backup", "--archive archive"] {
+            site.run(&format!("verify {what} --keys keys.json"), code);
+        }
+    }
+}
