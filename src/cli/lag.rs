@@ -3,37 +3,38 @@
 use bytes::Bytes;
 use client::ClientError;
 use proof::proof::{
-    checkpoint::Checkpoint,
     key::{KeyId, VerifierKey},
     note::{Note, NoteSignature},
 };
+use serde_json::Value as Json;
 use verify::Remembered;
 
-use super::Failure;
+use super::{Failure, visitor::keyring::Served};
 
-/// The size of the checkpoint in `note`, if that is a validly signed, smaller checkpoint of the remembered log.
-pub(super) fn smaller_size(note: &[u8], keys: &[VerifierKey], remembered: &Remembered) -> Option<u64> {
-    let (served, _) = Checkpoint::open(&Note::parse(note).ok()?, keys).ok()?;
-    let earlier = remembered.checkpoint();
-    (served.origin() == earlier.origin() && served.size() < earlier.size()).then_some(served.size())
-}
-
-/// Fails with "cannot tell" if lag explains why `note` is smaller than the remembered checkpoint. `get` asks the server.
+/// Fails with "cannot tell" if lag explains why `served` is smaller than the remembered checkpoint. `get` asks the server.
 ///
 /// The server's unproven claims count here: they only choose between two failures.
 pub(super) async fn rule_out(
-    note: &[u8],
+    served: &Served<'_>,
     keys: &[VerifierKey],
     remembered: &Remembered,
     get: impl AsyncFn(&str) -> Result<Bytes, ClientError>,
 ) -> Result<(), Failure> {
-    let Some(size) = smaller_size(note, keys, remembered) else { return Ok(()) };
-    let (origin, known) = (remembered.checkpoint().origin(), remembered.checkpoint().size());
-    let earlier_signers = signers(remembered.note().as_bytes(), origin);
-    let mut may_lag = signers(note, origin).iter().any(|id| !earlier_signers.contains(id));
+    let (origin, size) = (served.checkpoint.origin(), served.checkpoint.size());
+    let known = remembered.checkpoint().size();
+    if size >= known {
+        return Ok(());
+    }
+    let earlier = Note::parse(remembered.note().as_bytes());
+    let earlier_signers = earlier.map(|note| signers(&note, origin)).unwrap_or_default();
+    let has_new_signer = signers(&served.note, origin).iter().any(|id| !earlier_signers.contains(id));
+    // A restored ledger has a new signer too, but begins with all the records that it will ever get back.
+    let mut may_lag = has_new_signer
+        && origin == remembered.checkpoint().origin()
+        && !get("/api/v1/keys").await.is_ok_and(|answer| is_sole_successor(&answer));
     let is_cluster = earlier_signers.len() > 1 || keys.iter().filter(|key| key.name() == origin).count() > 1;
-    if is_cluster && !may_lag {
-        // A restarted member is behind its own last checkpoint until the leader has told it what is committed.
+    if (is_cluster || has_new_signer) && !may_lag {
+        // A member that has just joined or restarted is behind until the leader has told it what is committed.
         may_lag = get("/readyz").await.is_err_and(|error| error.is_retryable())
             || get(&format!("/api/v1/proofs/consistency?from={size}&to={known}")).await.is_ok();
     }
@@ -46,8 +47,14 @@ pub(super) async fn rule_out(
     )))
 }
 
+/// Whether an answer of `/api/v1/keys` says that one key has replaced all others, so that no member can be ahead.
+fn is_sole_successor(answer: &[u8]) -> bool {
+    let answer: Json = serde_json::from_slice(answer).unwrap_or_default();
+    let [keys, retired] = ["keys", "retired"].map(|list| answer[list].as_array().map_or(0, Vec::len));
+    retired > 0 && keys == retired + 1
+}
+
 /// The log's own keys that have a line in `note`.
-fn signers(note: &[u8], origin: &str) -> Vec<KeyId> {
-    let Ok(note) = Note::parse(note) else { return Vec::new() };
+fn signers(note: &Note, origin: &str) -> Vec<KeyId> {
     note.signatures().iter().filter(|line| line.name() == origin).map(NoteSignature::key_id).collect()
 }

@@ -1,15 +1,17 @@
 //! `scribe monitor`: follows a log, looks at every entry once, and says when something does not hold.
 //!
 //! ```text
-//! /checkpoint ─► signature ─► grown? (tiles) ─► entries, a stretch at a time ─► root? (tiles) ─► hits, state file
+//! /checkpoint ─► grown? (tiles) ─► signer ─► entries, a stretch at a time ─► root? (tiles) ─► hits, state file
 //! ```
 //!
-//! What is asked and printed is here, how servers are asked in `source`, `--key-map` in `heads`;
-//! the judgement is `verify`'s.
+//! What is asked and printed is here, how servers are asked in `source`, which checkpoint is followed in `newest`,
+//! `--every` in `follow`, `--key-map` in `heads`; the judgement is `verify`'s.
 
 mod expired;
+mod follow;
 mod heads;
 mod last_entry;
+mod newest;
 mod source;
 mod state;
 
@@ -29,31 +31,25 @@ use proof::proof::{
     Hash, ProofError,
     bundle::decode_entries,
     checkpoint::Checkpoint,
-    cosignature::{Quorum, WitnessKey},
+    cosignature::WitnessKey,
     frontier::Frontier,
     hash::leaf_hash,
     key::VerifierKey,
     leaf::Leaf,
-    note::Note,
     stream::check::Place,
     tile::{TILE_WIDTH, Tile, TilePath},
 };
-use proof::retention::Excused;
-use scribe_verify::quorum_of;
+use proof::{evidence::Trust, retention::Excused};
+use scribe_verify::{quorum_of, trust_of};
 use serde_json::json;
-use tokio::time::{Instant, sleep};
-use verify::{Distrust, Evidence, Followed, Remembered, Tiles, Visit, Wanting, keep_evidence_of, keys};
+use verify::{Distrust, Evidence, Followed, Tiles, Visit, Wanting, keep_evidence_of};
 
-use self::{
-    expired::is_removed,
-    heads::Heads,
-    source::Source,
-    state::{StateFile, pin_origin},
-};
+use self::{expired::is_removed, heads::Heads, source::Source, state::StateFile};
 use super::{
-    Asking, Failure, lag,
+    Asking, Failure,
     print::{Hit, Monitored, Printer},
     runtime, seconds,
+    visitor::keyring::{SIGNER_PATIENCE, name_new_origin},
 };
 
 /// Entries that are fetched, checked and remembered at a time: bundles of 256.
@@ -66,7 +62,7 @@ const TILES_KEPT_FOR: u64 = 256 * STRETCH;
 const FETCHED_AT_ONCE: usize = 8;
 
 /// How long servers may be behind what was seen before, or lack what one of them has signed: one leader follows another.
-const LAG_MAX: Duration = Duration::from_secs(15);
+const LAG_MAX: Duration = SIGNER_PATIENCE;
 
 /// How often they are asked again.
 const ASK_EVERY: Duration = Duration::from_millis(200);
@@ -77,9 +73,14 @@ Exit codes:
   0  everything held; what was watched for has been printed
   1  wrong: the log has changed its history, shows something else than it has signed, or has a false head; the evidence is kept
   2  invalid arguments
-  3  inconclusive or incomplete: something that the log has signed for was not to be had; or events have expired \
+  3  inconclusive or incomplete: only unknown or retired keys have signed; or cosignatures are missing; or \
+something that the log has signed for was not to be had; or events have expired \
 unseen, and --accept-removals does not cover that
-  4  no server answered in time";
+  4  no server answered in time
+  5  refused: credentials, role, limit
+
+With --every, the monitor exits at once with 1, with 2, and with 5 unless it has met a rate limit. It retries other failures, \
+and exits with the last one's code after ten minutes without a success.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
@@ -91,6 +92,9 @@ pub(super) struct MonitorArgs {
     /// Trusted verifier key, name+id+base64; repeatable. By default a Scribe ledger's keys are pinned on first use.
     #[arg(long, value_name = "VKEY")]
     key: Vec<VerifierKey>,
+    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
     /// The first line of the log's checkpoints; needed if the log's key has another name.
     #[arg(long)]
     origin: Option<String>,
@@ -158,6 +162,12 @@ impl From<ClientError> for Trouble {
     }
 }
 
+impl From<Failure> for Trouble {
+    fn from(failure: Failure) -> Self {
+        Self::Failure(failure)
+    }
+}
+
 impl From<io::Error> for Trouble {
     fn from(error: io::Error) -> Self {
         Self::Failure(error.into())
@@ -181,7 +191,7 @@ pub(super) fn run<W: Write>(
     let monitor = Monitor {
         args,
         urls: named,
-        quorum,
+        pinned: trust_of(&args.key, args.keys.as_deref(), quorum)?,
         source: Source::new(&urls, asking)?,
         env: real_env(),
         patience: LAG_MAX.min(asking.timeout),
@@ -192,7 +202,8 @@ pub(super) fn run<W: Write>(
 struct Monitor<'a> {
     args: &'a MonitorArgs,
     urls: &'a [String],
-    quorum: Option<Quorum>,
+    /// The keys and witnesses that the user has named.
+    pinned: Trust,
     source: Source,
     env: Env,
     /// How long a server may lag.
@@ -200,27 +211,6 @@ struct Monitor<'a> {
 }
 
 impl Monitor<'_> {
-    async fn follow<W: Write>(&self, printer: &mut Printer<W>) -> Result<(), Failure> {
-        let (mut said, mut heads) = (None, None);
-        loop {
-            let looked = self.look(&mut heads, printer).await;
-            let Some(every) = self.args.every else { return looked };
-            match looked {
-                Ok(()) => said = None,
-                // The log may be back next time.
-                Err(failure @ (Failure::Undecided(_) | Failure::Doubted(_) | Failure::Call(_))) => {
-                    let what = failure.message();
-                    if said != what {
-                        super::bar::say(&format!("{}; going on", what.as_deref().unwrap_or_default()));
-                        said = what;
-                    }
-                }
-                ended => return ended,
-            }
-            sleep(every).await;
-        }
-    }
-
     /// Looks once: everything that is new since the last time. `held` keeps the check of heads between looks.
     async fn look<W: Write>(
         &self,
@@ -249,13 +239,10 @@ impl Monitor<'_> {
                 let Some(path) = &seen.path else {
                     return Err(Failure::Failed(format!("verification of {url} failed: {why}")));
                 };
-                let evidence = Evidence {
-                    server: url,
-                    found: &why.0,
-                    remembered: seen.followed.as_ref().map(Followed::remembered),
-                    served: &seen.note,
-                    answers,
-                };
+                let remembered = seen.followed.as_ref().map(Followed::remembered);
+                let why = name_new_origin(why, seen.note.as_bytes(), remembered);
+                let evidence =
+                    Evidence { server: url, found: &why.0, remembered, served: &seen.note, answers };
                 let kept = keep_evidence_of(&*self.env.io, &*self.env.rng, path, &evidence);
                 let kept = kept.map_or_else(
                     |error| error.to_string(),
@@ -274,10 +261,7 @@ impl Monitor<'_> {
     ) -> Result<(), Trouble> {
         let first = self.source.get("/checkpoint").await?;
         let origin = self.args.origin.clone().map_or_else(|| Visit::origin_of(&first), Ok)?;
-        if self.args.state.is_none() && self.args.key.is_empty() && self.args.origin.is_none() {
-            pin_origin(&self.env, self.urls, &origin).map_err(Trouble::Failure)?;
-        }
-        let file = StateFile::lock(&self.env, self.args, &origin).map_err(Trouble::Failure)?;
+        let file = StateFile::lock(self, &origin)?;
         let path = file.path.clone();
         seen.followed = Followed::load(&*self.env.io, &path)?;
         let checked = seen.followed.as_ref().map(|followed| followed.checked().clone());
@@ -286,28 +270,14 @@ impl Monitor<'_> {
         }
         seen.path = Some(path.clone());
         let remembered = seen.followed.as_ref().map(Followed::remembered);
-
-        let believed = match (&self.args.key[..], remembered) {
-            ([], Some(remembered)) => remembered.keys().to_vec(),
-            ([], None) => match self.source.get("/api/v1/keys").await {
-                Ok(named) => keys(serde_json::from_slice(&named).unwrap_or_default())?,
-                Err(error) if error.is_not_found() => {
-                    let what = format!("{origin} does not name its keys as a Scribe ledger does: give --key");
-                    return Err(Trouble::Failure(Failure::Usage(what)));
-                }
-                Err(error) => return Err(error.into()),
-            },
-            (given, _) => given.to_vec(),
-        };
-        let note = self.newest(remembered.map_or(0, |remembered| remembered.checkpoint().size())).await?;
-        seen.note = String::from_utf8_lossy(&note).into_owned();
-        let visit = self.open(&origin, &note, believed, remembered).await?;
-        let now = visit.checkpoint();
-
-        let mut tiles = Tiles::default();
-        if let Some((from, earlier)) = visit.growth().map(|(from, _)| from).zip(visit.earlier()) {
-            self.check_growth((from, earlier.root()), now, &mut tiles).await?;
+        if remembered.is_none() && self.pinned.keys.is_empty() {
+            file.check_first_use()?;
         }
+
+        let keyring = self.keyring(&first, remembered).await?;
+        let mut tiles = Tiles::default();
+        let visit = self.newest(&keyring, remembered, &mut seen.note, &mut tiles).await?;
+        let (now, verified) = (visit.checkpoint(), keyring.remember(&visit));
         let mut edge = match checked {
             Some(checked) => checked,
             None if self.args.from_now => self.edge(now, &mut tiles).await?,
@@ -342,18 +312,14 @@ impl Monitor<'_> {
             hits.iter().try_for_each(|hit| printer.hit(hit))?;
             // Only what was printed is never printed again.
             printer.flush()?;
-            Followed::new(visit.clone().remember(), edge.clone()).store(
-                &*self.env.io,
-                &*self.env.rng,
-                &path,
-            )?;
+            Followed::new(verified.clone(), edge.clone()).store(&*self.env.io, &*self.env.rng, &path)?;
             last.map_or(Ok(()), |last| last_entry::store(&self.env, &path, &edge, last))?;
             if let Some(heads) = &mut heads {
                 heads.follow(self, now, &mut tiles, &entries, edge.size()).await?;
             }
         }
         if !has_entries || edge.size() == began {
-            Followed::new(visit.clone().remember(), edge).store(&*self.env.io, &*self.env.rng, &path)?;
+            Followed::new(verified, edge).store(&*self.env.io, &*self.env.rng, &path)?;
         }
         if let Some(heads) = &mut heads {
             heads.follow(self, now, &mut tiles, &[], now.size()).await?;
@@ -366,7 +332,7 @@ impl Monitor<'_> {
         });
         if !self.args.quiet && (self.args.every.is_none() || now.size() > began) {
             printer.monitored(&Monitored {
-                origin: &origin,
+                origin: now.origin(),
                 size: now.size(),
                 root: now.root(),
                 signers: visit.signers(),
@@ -385,77 +351,6 @@ impl Monitor<'_> {
     /// What an entry says of the watched keys.
     fn hits(&self, index: u64, entry: &[u8]) -> impl Iterator<Item = Hit> {
         self.args.watch.iter().filter_map(move |key| hit(index, entry, key))
-    }
-
-    /// Verifies a checkpoint of the log `origin`.
-    async fn open(
-        &self,
-        origin: &str,
-        note: &[u8],
-        keys: Vec<VerifierKey>,
-        remembered: Option<&Remembered>,
-    ) -> Result<Visit, Trouble> {
-        if let Some(remembered) = remembered {
-            let get = async |path: &str| self.source.get(path).await;
-            lag::rule_out(note, &keys, remembered, get).await.map_err(Trouble::Failure)?;
-        }
-        let visit = Visit::open_as(Some(origin), note, keys.clone(), remembered)?;
-        if self.args.origin.is_none() {
-            if keys.iter().all(|key| key.name() != origin) {
-                return Err(Trouble::Failure(Failure::Usage(format!(
-                    "the log's origin is not the name of its key: if this is the intended log, give --origin {origin:?}"
-                ))));
-            }
-            Checkpoint::open(&Note::parse(note)?, &keys)?;
-        }
-        Ok(visit)
-    }
-
-    /// The newest checkpoint that has its witnesses, from a server that is not behind what was seen before.
-    async fn newest(&self, size_min: u64) -> Result<Vec<u8>, Trouble> {
-        let deadline = Instant::now() + self.patience;
-        loop {
-            let (mut newest, mut why, mut has_all) = (None, None, false);
-            for _ in 0..self.source.count() {
-                for note in self.notes().await? {
-                    let parsed = Note::parse(&note)?;
-                    let size = parsed.text().parse::<Checkpoint>()?.size();
-                    has_all |= size >= size_min;
-                    match self.quorum.as_ref().map_or(Ok(()), |quorum| quorum.check(&parsed).map(drop)) {
-                        Ok(()) if size >= size_min => return Ok(note),
-                        Ok(()) => newest = newest.or(Some(note)),
-                        Err(error) => why = Some(error),
-                    }
-                }
-                self.source.turn();
-            }
-            if Instant::now() > deadline {
-                // The log has not shrunk if only its witnesses are behind.
-                return newest.filter(|_| !has_all).ok_or_else(|| {
-                    let why = why.map_or_else(String::new, |why| format!(": {why}"));
-                    Trouble::Failure(Failure::Undecided(format!(
-                        "cannot tell whether others see the same log{why}"
-                    )))
-                });
-            }
-            sleep(ASK_EVERY).await;
-        }
-    }
-
-    /// The checkpoints that a server shows, the newest first.
-    async fn notes(&self) -> Result<Vec<Vec<u8>>, Trouble> {
-        let newest = self.source.get("/checkpoint").await?.to_vec();
-        let mut notes = vec![newest];
-        if self.quorum.is_some()
-            && let Ok(cosigned) = self.source.get("/api/v1/checkpoints/cosigned").await
-        {
-            // A Scribe ledger: its newest one is hardly ever cosigned yet.
-            let document: serde_json::Value = serde_json::from_slice(&cosigned).unwrap_or_default();
-            let cosigned =
-                document["checkpoints"].as_array().into_iter().flatten().filter_map(|note| note.as_str());
-            notes.extend(cosigned.map(|note| note.as_bytes().to_vec()));
-        }
-        Ok(notes)
     }
 
     /// Asks something of the log's tiles, and fetches those that it takes.

@@ -32,6 +32,9 @@ pub(super) struct ProofArgs {
     /// Trusted verifier key, name+id+base64; repeatable. By default the server's keys are pinned on first use.
     #[arg(long = "key", value_name = "VKEY", requires = "prove")]
     verifier_keys: Vec<VerifierKey>,
+    /// A saved answer of /api/v1/keys. Its keys are trusted, retired ones only with --witness.
+    #[arg(long = "keys", value_name = "FILE", requires = "prove")]
+    saved_keys: Option<PathBuf>,
     /// Public key of a witness whose cosignature is required on checkpoints; repeatable.
     #[arg(long, value_name = "VKEY", requires = "prove")]
     witness: Vec<WitnessKey>,

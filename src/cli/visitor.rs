@@ -3,6 +3,8 @@
 //! The calls are here, the judgement is `verify`'s. What cannot be asked (no connection, an overloaded
 //! server) is a failure and no verdict; what is answered and does not hold is, and both notes are kept.
 
+pub(super) mod keyring;
+
 use std::{
     io::ErrorKind,
     path::{Path, PathBuf},
@@ -14,7 +16,8 @@ use bytes::Bytes;
 use client::{Client, ClientError, error::BAD_ANSWER};
 use proof::{
     error::Error,
-    proof::{ProofError, cosignature::Quorum, key::VerifierKey},
+    evidence::Trust,
+    proof::{ProofError, cosignature::Quorum, note::Note},
 };
 use serde_json::Value as Json;
 use tokio::time::{Instant, sleep};
@@ -22,6 +25,7 @@ use verify::{
     ConsistencyAnswer, CosignedCheckpoint, Distrust, Evidence, Remembered, Visit, keep_evidence_of, keys,
 };
 
+use self::keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE, name_new_origin};
 use super::{Failure, home, lag, patience::within_rate_limit};
 
 /// How long a server has, at most, to have its newest checkpoint cosigned.
@@ -82,7 +86,8 @@ pub(super) struct Visitor<'a> {
     client: &'a Client,
     url: &'a str,
     /// The keys that the user has pinned.
-    keys: &'a [VerifierKey],
+    pinned: &'a Trust,
+    patience: Duration,
     pub env: Env,
     /// The state file.
     pub path: PathBuf,
@@ -91,16 +96,16 @@ pub(super) struct Visitor<'a> {
 }
 
 impl<'a> Visitor<'a> {
-    /// Fetches the checkpoint and reads the state file. A member that is behind gets a moment to catch up.
+    /// Fetches the checkpoint and reads the state file.
     pub async fn begin(
         client: &'a Client,
         url: &'a str,
-        keys: &'a [VerifierKey],
+        pinned: &'a Trust,
         state: Option<&Path>,
         patience: Duration,
     ) -> Result<Self, Failure> {
         let env = real_env();
-        let mut note = checkpoint(client).await?;
+        let note = checkpoint(client).await?;
         let origin = Visit::origin_of(&note)
             .map_err(|why| Failure::Failed(format!("verification of {url} failed: {why}")))?;
         let path = match state {
@@ -108,29 +113,64 @@ impl<'a> Visitor<'a> {
             None => home::directory("checkpoints")?.join(Remembered::file_name(&origin)),
         };
         let remembered = Remembered::load(&*env.io, &path).map_err(state_failure)?;
-        if let Some(remembered) = &remembered {
-            // Another client may have advanced the state since `note` was fetched: only a later answer counts as too small.
-            let keys = if keys.is_empty() { remembered.keys() } else { keys };
-            let deadline = Instant::now() + LAG_PATIENCE.min(patience);
-            while Instant::now() < deadline && lag::smaller_size(&note, keys, remembered).is_some() {
-                sleep(LOOK_EVERY).await;
-                note = checkpoint(client).await?;
-            }
-            lag::rule_out(&note, keys, remembered, async |path| client.get_bytes(path).await).await?;
-        }
-        Ok(Self { client, url, keys, env, path, remembered, note })
+        Ok(Self { client, url, pinned, patience, env, path, remembered, note })
     }
 
-    /// Checks that the checkpoint is signed, and continues the remembered one.
-    pub async fn visit(&self) -> Result<Visit, Trouble> {
-        let believed = match (self.keys, &self.remembered) {
-            ([], Some(remembered)) => remembered.keys().to_vec(),
-            ([], None) => keys(get(self.client, "/api/v1/keys").await?)?,
-            (given, _) => given.to_vec(),
-        };
-        let visit = Visit::open(&self.note, believed, self.remembered.as_ref())?;
+    /// The keys whose signatures count.
+    pub async fn keyring(&self) -> Result<Keyring, Trouble> {
+        let listed = async || Ok(keys(get(self.client, "/api/v1/keys").await?)?);
+        Keyring::new(self.pinned, None, self.remembered.as_ref(), listed).await
+    }
+
+    /// Checks that the checkpoint continues the remembered one, and waits for one that has a trusted signature.
+    ///
+    /// None may come. The caller can look for more contradictions, before it calls [`Visitor::check_signer`].
+    pub async fn visit(&mut self, keyring: &Keyring) -> Result<Visit, Trouble> {
+        let deadline = Instant::now() + SIGNER_PATIENCE.min(self.patience);
+        self.wait_for_lagging(keyring).await?;
+        let visit = self.check_continues(keyring).await?;
+        let mut is_signed = keyring.read(&self.note)?.signers.is_ok();
+        if is_signed {
+            return Ok(visit);
+        }
+        let first = self.note.clone();
+        while !is_signed && Instant::now() < deadline {
+            sleep(if self.note == first { LOOK_EVERY } else { SIGNER_ASK_EVERY }).await;
+            self.note = checkpoint(self.client).await?;
+            let served = keyring.read(&self.note)?;
+            is_signed = served.signers.is_ok() && served.checkpoint.size() >= visit.checkpoint().size();
+        }
+        if is_signed {
+            return self.check_continues(keyring).await;
+        }
+        self.note = first;
+        Ok(visit)
+    }
+
+    /// Gives a member that is behind the remembered checkpoint a moment to catch up.
+    async fn wait_for_lagging(&mut self, keyring: &Keyring) -> Result<(), Trouble> {
+        let Some(remembered) = &self.remembered else { return Ok(()) };
+        // Another client may have advanced the state since `note` was fetched: only a later answer counts as too small.
+        let deadline = Instant::now() + LAG_PATIENCE.min(self.patience);
+        while Instant::now() < deadline
+            && keyring.read(&self.note)?.checkpoint.size() < remembered.checkpoint().size()
+        {
+            sleep(LOOK_EVERY).await;
+            self.note = checkpoint(self.client).await?;
+        }
+        let get = async |path: &str| self.client.get_bytes(path).await;
+        Ok(lag::rule_out(&keyring.read(&self.note)?, keyring.keys(), remembered, get).await?)
+    }
+
+    async fn check_continues(&self, keyring: &Keyring) -> Result<Visit, Trouble> {
+        let visit = keyring.compare(&keyring.read(&self.note)?, self.remembered.as_ref())?;
         check_growth(self.client, &visit).await?;
         Ok(visit)
+    }
+
+    /// Fails with "cannot tell" unless the checkpoint has a trusted signature.
+    pub fn check_signer(&self, keyring: &Keyring) -> Result<(), Trouble> {
+        Ok(keyring.read(&self.note)?.signers.map(drop)?)
     }
 
     /// Puts a later checkpoint into the evidence, in place of the first.
@@ -139,15 +179,17 @@ impl<'a> Visitor<'a> {
     }
 
     /// Stores the checkpoint of [`Visitor::visit`], or one that continues it. Call it once.
-    pub async fn remember(&mut self, visit: &Visit) -> Result<(), Trouble> {
-        remember(self.client, &self.env, &self.path, &mut self.remembered, &visit.clone().remember()).await
+    pub async fn remember(&mut self, keyring: &Keyring, visit: &Visit) -> Result<(), Trouble> {
+        let verified = keyring.remember(visit);
+        keyring.read(verified.note().as_bytes())?.signers?;
+        remember(self.client, &self.env, &self.path, &mut self.remembered, &verified).await
     }
 
     /// What a command ends with. Of a lie the evidence is kept, with the server's `answers` unless they are null.
     pub fn verdict(&self, trouble: Trouble, answers: Json) -> Failure {
         let why = match trouble {
             Trouble::Failure(failure) => return failure,
-            Trouble::Distrust(why) => why,
+            Trouble::Distrust(why) => name_new_origin(why, &self.note, self.remembered.as_ref()),
         };
         let served = String::from_utf8_lossy(&self.note);
         let remembered = self.remembered.as_ref();
@@ -170,7 +212,7 @@ async fn remember(
     verified: &Remembered,
 ) -> Result<(), Trouble> {
     let open = |newer: &Remembered, older: &Remembered| {
-        Visit::open(newer.note().as_bytes(), newer.keys().to_vec(), Some(older))
+        Visit::compare(&Note::parse(newer.note().as_bytes())?, &[], &[], Some(older))
     };
     loop {
         let lock = lock_state(env, path).await?;
@@ -231,7 +273,8 @@ pub(super) async fn look_for_cosigned(
         // The newest one that has enough of these witnesses; those before it have others.
         let mut why = Distrust("the server has no checkpoint that witnesses have cosigned".to_owned());
         let cosigned = notes.into_iter().find_map(|note| {
-            let cosigned = visit.open_cosigned(note.as_bytes(), quorum);
+            let note = Note::parse(note.as_bytes()).map_err(Distrust::from);
+            let cosigned = note.and_then(|note| visit.open_witnessed(&note, quorum));
             let fresh = cosigned
                 .and_then(|cosigned| check_age(cosigned, quorum.count_min(), age_max, clock.now_ms()));
             fresh.map_err(|distrust| why = distrust).ok()

@@ -18,7 +18,6 @@ use proof::{
         checkpoint::Checkpoint,
         consistency::{consistency_proof, verify_consistency},
         frontier::Frontier,
-        key::VerifierKey,
         note::Note,
         tile::Tile,
         tiled::{TileSource, TiledTree},
@@ -28,7 +27,7 @@ use proof::{
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::{Distrust, Remembered};
+use super::{Distrust, Remembered, remembered::parse_keys};
 
 const FORMAT: u32 = 1;
 
@@ -49,6 +48,8 @@ struct Stored {
     format: u32,
     origin: String,
     keys: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    retired: Vec<String>,
     checkpoint: String,
     checked: String,
 }
@@ -105,6 +106,7 @@ impl Followed {
             format: FORMAT,
             origin: self.remembered.checkpoint().origin().to_owned(),
             keys: self.remembered.keys().iter().map(ToString::to_string).collect(),
+            retired: self.remembered.retired.iter().map(ToString::to_string).collect(),
             checkpoint: self.remembered.note().to_owned(),
             checked: hex::encode(self.checked.encode()),
         };
@@ -118,9 +120,8 @@ impl Followed {
         if stored.format != FORMAT {
             return Err(format!("its format is {}, this build knows {FORMAT}", stored.format));
         }
-        let keys =
-            stored.keys.iter().map(|key| key.parse()).collect::<std::result::Result<Vec<VerifierKey>, _>>();
-        let keys = keys.map_err(|e| e.to_string())?;
+        let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
+        let keys = [&keys[..], &retired].concat();
         let checkpoint = Note::parse(stored.checkpoint.as_bytes())
             .and_then(|note| note.verify(&keys).and_then(|_| note.text().parse::<Checkpoint>()));
         let checkpoint = checkpoint.map_err(|e| e.to_string())?;
@@ -133,7 +134,10 @@ impl Followed {
         {
             return Err("its parts do not go together".to_owned());
         }
-        Ok(Self { remembered: Remembered::new(keys, stored.checkpoint, checkpoint), checked })
+        Ok(Self {
+            remembered: Remembered::new(keys, stored.checkpoint, checkpoint).without(&retired),
+            checked,
+        })
     }
 }
 

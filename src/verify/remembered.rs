@@ -5,6 +5,8 @@
 //! FILE.evidence-<16 hex digits>.json     what did not fit together, once something did not
 //! ```
 //!
+//! If only retired keys have signed the note, `"retired"` lists them. They verify that note and no other.
+//!
 //! Whoever can write this file can make a verifier believe another log, so that it belongs to the one who
 //! verifies. It is replaced as a whole or not at all: a crash leaves the checkpoint before.
 
@@ -33,6 +35,8 @@ const NAME_BYTES_MAX: usize = 120;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Remembered {
     keys: Vec<VerifierKey>,
+    /// Not trusted: kept only if `note` cannot be verified without them.
+    pub(super) retired: Vec<VerifierKey>,
     note: String,
     checkpoint: Checkpoint,
 }
@@ -43,13 +47,27 @@ struct Stored {
     format: u32,
     origin: String,
     keys: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    retired: Vec<String>,
     checkpoint: String,
 }
 
 impl Remembered {
     /// What is to be remembered of a note that these keys vouch for.
     pub(super) const fn new(keys: Vec<VerifierKey>, note: String, checkpoint: Checkpoint) -> Self {
-        Self { keys, note, checkpoint }
+        Self { keys, retired: Vec::new(), note, checkpoint }
+    }
+
+    /// Stops trusting the `retired` keys.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without(mut self, retired: &[VerifierKey]) -> Self {
+        self.keys.retain(|key| !retired.contains(key));
+        let note = Note::parse(self.note.as_bytes());
+        if !note.is_ok_and(|note| Checkpoint::open(&note, &self.keys).is_ok()) {
+            self.retired = retired.to_vec();
+        }
+        self
     }
 
     /// The keys that are believed.
@@ -109,6 +127,7 @@ impl Remembered {
             format: FORMAT,
             origin: self.checkpoint.origin().to_owned(),
             keys: self.keys.iter().map(ToString::to_string).collect(),
+            retired: self.retired.iter().map(ToString::to_string).collect(),
             checkpoint: self.note.clone(),
         };
         let mut bytes = json!(stored).to_string().into_bytes();
@@ -121,16 +140,20 @@ impl Remembered {
         if stored.format != FORMAT {
             return Err(format!("its format is {}, this build knows {FORMAT}", stored.format));
         }
-        let keys = stored.keys.iter().map(|key| key.parse()).collect::<Result<Vec<VerifierKey>, _>>();
-        let keys = keys.map_err(|e| e.to_string())?;
+        let (keys, retired) = (parse_keys(&stored.keys)?, parse_keys(&stored.retired)?);
+        let keys = [&keys[..], &retired].concat();
         let opened = Note::parse(stored.checkpoint.as_bytes())
             .and_then(|note| Checkpoint::open(&note, &keys).map(|(checkpoint, _)| checkpoint));
         let checkpoint = opened.map_err(|e| e.to_string())?;
         if checkpoint.origin() != stored.origin {
             return Err("its checkpoint is of another log".to_owned());
         }
-        Ok(Self { keys, note: stored.checkpoint, checkpoint })
+        Ok(Self::new(keys, stored.checkpoint, checkpoint).without(&retired))
     }
+}
+
+pub(super) fn parse_keys(keys: &[String]) -> Result<Vec<VerifierKey>, String> {
+    keys.iter().map(|key| key.parse::<VerifierKey>().map_err(|e| e.to_string())).collect()
 }
 
 /// What the files of a log begin with, whatever characters its origin has.

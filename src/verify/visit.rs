@@ -10,7 +10,7 @@ use std::{collections::BTreeSet, fmt};
 use base::env::Rng;
 use proof::proof::{
     ProofError, checkpoint::Checkpoint, consistency::verify_consistency, cosignature::Quorum,
-    inclusion::verify_inclusion, key::VerifierKey, note::Note,
+    inclusion::verify_inclusion, key::VerifierKey, note::Note, signed_by::SignedBy,
 };
 
 use super::{ConsistencyAnswer, InclusionAnswer, RecordAnswer, Remembered};
@@ -55,33 +55,31 @@ impl Visit {
         keys: Vec<VerifierKey>,
         remembered: Option<&Remembered>,
     ) -> Result<Self, Distrust> {
-        Self::open_as(None, note, keys, remembered)
+        let note = Note::parse(note)?;
+        let (checkpoint, signers) = Checkpoint::open(&note, &keys)?;
+        let before = remembered.map(|remembered| remembered.checkpoint().origin());
+        if let Some(before) = before.filter(|before| *before != checkpoint.origin()) {
+            let now = checkpoint.origin();
+            return Err(Distrust(format!("it shows the log {now}, and {before} is remembered")));
+        }
+        Self::compare(&note, &keys, &signers, remembered)
     }
 
-    /// As [`Visit::open`]. With `origin`, the checkpoint must have that origin, and the keys may have any name.
+    /// Compares a checkpoint with the remembered one, whoever has signed it. The origin may differ, as after a restore.
+    ///
+    /// The caller has verified the signatures of `signers`, and must not store a visit that has none.
     #[doc(hidden)]
-    pub fn open_as(
-        origin: Option<&str>,
-        note: &[u8],
-        keys: Vec<VerifierKey>,
+    pub fn compare(
+        note: &Note,
+        keys: &[VerifierKey],
+        signers: &[&VerifierKey],
         remembered: Option<&Remembered>,
     ) -> Result<Self, Distrust> {
-        let parsed = Note::parse(note)?;
-        let (checkpoint, signers) = match origin {
-            Some(_) => (parsed.text().parse::<Checkpoint>()?, parsed.verify(&keys)?),
-            None => Checkpoint::open(&parsed, &keys)?,
-        };
-        if let Some(origin) = origin.filter(|origin| *origin != checkpoint.origin()) {
-            return Err(Distrust(format!("it shows the log {}, not {origin}", checkpoint.origin())));
-        }
+        let checkpoint: Checkpoint = note.text().parse()?;
         let signers = signers.iter().map(|key| format!("{}+{}", key.name(), key.id())).collect();
         let earlier = remembered.map(|remembered| remembered.checkpoint().clone());
         if let Some(earlier) = &earlier {
             let (before, now) = (earlier.size(), checkpoint.size());
-            if checkpoint.origin() != earlier.origin() {
-                let (now, before) = (checkpoint.origin(), earlier.origin());
-                return Err(Distrust(format!("it shows the log {now}, and {before} is remembered")));
-            }
             if now < before {
                 let what = format!("the log has shrunk: it had {before} records, and now it shows {now}");
                 return Err(Distrust(what));
@@ -94,7 +92,7 @@ impl Visit {
                 return Err(Distrust(what));
             }
         }
-        Ok(Self { checkpoint, note: parsed.to_string(), keys, signers, earlier })
+        Ok(Self { checkpoint, note: note.to_string(), keys: keys.to_vec(), signers, earlier })
     }
 
     /// Which log a note says that it is of: hearsay, and enough to look for what is remembered of it.
@@ -147,11 +145,19 @@ impl Visit {
     /// [`Distrust`] when it is not, and when the witnesses are too few.
     pub fn open_cosigned(&self, note: &[u8], quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
         let note = Note::parse(note)?;
-        let (checkpoint, _) = Checkpoint::open(&note, &self.keys)?;
+        Checkpoint::open(&note, &self.keys)?;
+        self.open_witnessed(&note, quorum)
+    }
+
+    /// As [`Visit::open_cosigned`], but the log's signer may be unknown, as a new leader is. The result then vouches only
+    /// for this visit's records, and only after [`Visit::check_cosigned`].
+    #[doc(hidden)]
+    pub fn open_witnessed(&self, note: &Note, quorum: &Quorum) -> Result<CosignedCheckpoint, Distrust> {
+        let (checkpoint, _) = SignedBy::check(note, &self.keys)?;
         if checkpoint.origin() != self.checkpoint.origin() {
             return Err(Distrust(format!("the cosigned checkpoint is of the log {}", checkpoint.origin())));
         }
-        let by = quorum.check(&note)?;
+        let by = quorum.check(note)?;
         let by = by.into_iter().map(|(witness, secs)| (format!("{}+{}", witness.name(), witness.id()), secs));
         Ok(CosignedCheckpoint { checkpoint, by: by.collect() })
     }

@@ -11,15 +11,13 @@ use client::{Client, ClientError, Version, error::BAD_ANSWER};
 use proof::{
     proof::{
         Hash,
-        checkpoint::Checkpoint,
         cosignature::Quorum,
         key_map::{KeyProof, KeyQuery, LIMIT_MAX},
         leaf::Leaf,
-        note::Note,
     },
     types::{Seq, TimestampMs},
 };
-use scribe_verify::quorum_of;
+use scribe_verify::{quorum_of, trust_of};
 use serde_json::{Value as Json, json};
 use tokio::time::{Instant, sleep};
 use verify::{Distrust, Visit};
@@ -30,7 +28,11 @@ use crate::cli::{
     moment::{Iso, Moment},
     patience::within_rate_limit,
     records::ConsistencyArg,
-    visitor::{LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint, look_for_cosigned, no_verdict},
+    visitor::{
+        LOOK_EVERY, Trouble, Visitor, check_growth, checkpoint,
+        keyring::{Keyring, SIGNER_ASK_EVERY, SIGNER_PATIENCE},
+        look_for_cosigned, no_verdict,
+    },
 };
 
 /// How long a member may take to map its records, or to sign what it has mapped.
@@ -50,6 +52,7 @@ pub(super) enum Until {
 /// Questions to one server.
 pub(super) struct Session<'a> {
     client: &'a Client,
+    keyring: &'a Keyring,
     quorum: Option<&'a Quorum>,
     patience: Duration,
     /// Whether the user accepts the answer of a member that lags.
@@ -72,25 +75,36 @@ pub(super) async fn run<T>(
 ) -> Result<T, Failure> {
     let quorum = quorum_of(&args.witness, args.quorum)?;
     let (client, patience) = (consistency.of(&asking.client()?), asking.timeout);
-    let (keys, state) = (&args.verifier_keys, args.state.as_deref());
-    let mut visitor = Visitor::begin(&client, &asking.server, keys, state, patience).await?;
+    let trust = trust_of(&args.verifier_keys, args.saved_keys.as_deref(), quorum)?;
+    let mut visitor =
+        Visitor::begin(&client, &asking.server, &trust, args.state.as_deref(), patience).await?;
     let mut answers = Json::Null;
     let proven = async {
-        let visit = visitor.visit().await?;
-        let is_first_use = keys.is_empty() && visit.earlier().is_none();
+        let keyring = &visitor.keyring().await?;
+        let visit = visitor.visit(keyring).await?;
+        visitor.check_signer(keyring)?;
+        let is_first_use = trust.keys.is_empty() && visit.earlier().is_none();
         let mut known = visit.checkpoint().size();
-        if let Some(quorum) = &quorum {
+        if let Some(quorum) = &trust.quorum {
             known =
                 look_for_cosigned(&client, &visit, quorum, args.max_age, patience).await?.checkpoint.size();
         }
-        let (quorum, is_stale) = (quorum.as_ref(), consistency.is_stale());
-        let mut session =
-            Session { client: &client, quorum, patience, is_stale, visit, known, answers: Json::Null };
+        let (quorum, is_stale) = (trust.quorum.as_ref(), consistency.is_stale());
+        let mut session = Session {
+            client: &client,
+            keyring,
+            quorum,
+            patience,
+            is_stale,
+            visit,
+            known,
+            answers: Json::Null,
+        };
         let found = read(&mut session).await;
         answers = session.answers;
         visitor.served(&session.visit);
         let found = found?;
-        visitor.remember(&session.visit).await?;
+        visitor.remember(keyring, &session.visit).await?;
         if is_first_use && is_told {
             bar::say(
                 "first visit: trusting the server's verifier keys on first use; compare them, or pin them with --key",
@@ -195,24 +209,26 @@ impl Session<'_> {
         if self.visit.checkpoint().size() >= size {
             return Ok(());
         }
-        let deadline = Instant::now() + CATCH_UP_PATIENCE.min(self.patience);
-        let note = loop {
-            let note = checkpoint(self.client).await?;
-            let signed = Note::parse(&note)?.text().parse::<Checkpoint>()?.size();
-            if signed >= size {
-                break note;
+        let began = Instant::now();
+        let is_past = |patience: Duration| began.elapsed() > patience.min(self.patience);
+        let served = loop {
+            let served = self.keyring.read(&checkpoint(self.client).await?)?;
+            let signed = served.checkpoint.size();
+            if signed >= size && (served.signers.is_ok() || is_past(SIGNER_PATIENCE)) {
+                break served;
             }
-            if Instant::now() > deadline {
+            if signed < size && is_past(CATCH_UP_PATIENCE) {
                 let what = format!(
                     "cannot tell: the answer rests on {size} records, and the server has signed {signed}"
                 );
                 return Err(Failure::Undecided(what).into());
             }
-            sleep(LOOK_EVERY / 10).await;
+            sleep(SIGNER_ASK_EVERY).await;
         };
         let before = self.visit.clone().remember();
-        let visit = Visit::open(&note, before.keys().to_vec(), Some(&before))?;
+        let visit = self.keyring.compare(&served, Some(&before))?;
         check_growth(self.client, &visit).await?;
+        served.signers?;
         if let Some(quorum) = self.quorum {
             look_for_cosigned(self.client, &visit, quorum, None, self.patience).await?;
         }

@@ -4,10 +4,7 @@ use std::{io::Write, time::Duration};
 
 use bytes::Bytes;
 use client::{Client, ClientError};
-use proof::{
-    proof::{checkpoint::Checkpoint, cosignature::Quorum},
-    retention::Excused,
-};
+use proof::{evidence::Trust, proof::checkpoint::Checkpoint, retention::Excused};
 use serde_json::Value as Json;
 
 use super::{VerifyArgs, all, samples};
@@ -58,13 +55,14 @@ pub(super) async fn verify<W: Write>(
     client: &Client,
     url: &str,
     args: &VerifyArgs,
-    quorum: Option<&Quorum>,
+    trust: &Trust,
     patience: Duration,
     printer: &mut Printer<W>,
 ) -> Result<(), Failure> {
-    let mut visitor = Visitor::begin(client, url, &args.key, args.state.as_deref(), patience).await?;
+    let mut visitor = Visitor::begin(client, url, trust, args.state.as_deref(), patience).await?;
     let looked = async {
-        let visit = visitor.visit().await?;
+        let keyring = visitor.keyring().await?;
+        let visit = visitor.visit(&keyring).await?;
         let whole = if args.all { Some(all::check(client, visit.checkpoint()).await?) } else { None };
         let chosen = visit.samples(if args.all { 0 } else { args.samples }, &*visitor.env.rng);
         let mut lacking = samples::check(client, &visit, &chosen).await?;
@@ -73,11 +71,12 @@ pub(super) async fn verify<W: Write>(
             whole.excused.doubt = whole.excused.doubt.or(lacking.excused.doubt);
             lacking = whole;
         }
-        let cosigned = match quorum {
+        visitor.check_signer(&keyring)?;
+        let cosigned = match &trust.quorum {
             Some(quorum) => Some(look_for_cosigned(client, &visit, quorum, None, patience).await?),
             None => None,
         };
-        visitor.remember(&visit).await?;
+        visitor.remember(&keyring, &visit).await?;
         Ok((visit, samples, lacking, cosigned))
     };
     let looked = looked.await;
@@ -92,7 +91,7 @@ pub(super) async fn verify<W: Write>(
         root: *visit.checkpoint().root(),
         signers: visit.signers().to_vec(),
         earlier: visit.earlier().map(|earlier| earlier.size()),
-        keys_given: !args.key.is_empty(),
+        keys_given: !trust.keys.is_empty(),
         samples,
         unread: if args.all { removed } else { visit.checkpoint().size() - samples },
         is_all: args.all,

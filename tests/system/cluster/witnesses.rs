@@ -360,3 +360,64 @@ fn a_witness_that_stopped_among_events_that_are_cold_by_now_cosigns_again() {
     witness.start(&[&spec]);
     wait_until("all are cosigned", || has_cosigned(605));
 }
+
+#[test]
+fn a_retired_key_needs_a_witness_and_is_not_remembered() {
+    let home = tempfile::tempdir().unwrap();
+    let mut witness = Witness::new(home.path(), "a");
+    let node = Spec::new(home.path(), 1).with(&[("LEDGER_WITNESSES", &witness.entry())]).start_ready();
+    witness.start(&[&node.spec]);
+    node.put("balance", "100");
+    wait_state(&node, &witness.key, "ok");
+    let mut listed = node.look("/api/v1/keys").unwrap();
+    listed["retired"] = listed["keys"].clone();
+    let keys = home.path().join("keys.json");
+    fs::write(&keys, listed.to_string()).unwrap();
+    let (url, keys) = (node.url(), keys.to_str().unwrap());
+    for verifier in ["verify", "monitor"] {
+        let state = home.path().join(verifier);
+        for (flags, expected, says) in [
+            (&["--keys", keys, "--timeout", "2"][..], 3, "retired"),
+            (&["--keys", keys, "--witness", &witness.key], 0, ""),
+            (&["--timeout", "2"], 3, "the unknown key"),
+        ] {
+            let visit = [verifier, "--server", &url, "--state", state.to_str().unwrap()];
+            let (code, said) = scribe(&[&visit[..], flags].concat());
+            assert!(code == Some(expected) && said.contains(says), "{verifier} {flags:?}: {said}");
+        }
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the pause sets the rate of writes")]
+fn a_leader_with_an_unknown_key_is_verified_during_writes() {
+    let home = tempfile::tempdir().unwrap();
+    let mut witness = Witness::new(home.path(), "a");
+    let specs = specs(home.path(), &[("LEDGER_WITNESSES", &witness.entry()), ("LEDGER_KEY_PROOFS", "true")]);
+    let nodes: Vec<Node> = specs.iter().map(Spec::start).collect();
+    nodes.iter().for_each(Node::wait_ready);
+    let node = &nodes[leader(&nodes)];
+    let listed = || scribe_ledger::verify::keys(node.look("/api/v1/keys").unwrap()).unwrap();
+    wait_until("all keys are listed", || listed().len() == 3);
+    witness.start(&[&node.spec]);
+    node.put("balance", "100");
+    wait_state(node, &witness.key, "ok");
+    let own = Note::parse(&node.get("/checkpoint").body).unwrap().signatures()[0].key_id();
+    let (url, known) = (node.url(), listed().iter().find(|key| key.id() != own).unwrap().to_string());
+    for verifier in [&["verify"][..], &["monitor"], &["get", "balance", "--prove"]] {
+        let state = home.path().join(verifier[0]);
+        let flags = ["--server", &url, "--key", &known, "--state", state.to_str().unwrap()];
+        for more in [&[][..], &["--witness", &witness.key]] {
+            let (code, said) = thread::scope(|scope| {
+                let run = scope.spawn(|| scribe(&[verifier, &flags, more].concat()));
+                while !run.is_finished() {
+                    node.put("other", "value");
+                    // Members cosign ten checkpoints a second, so most of these get no second signature.
+                    thread::sleep(Duration::from_millis(40));
+                }
+                run.join().unwrap()
+            });
+            assert_eq!(code, Some(0), "{verifier:?} {more:?}: {said}");
+        }
+    }
+}

@@ -32,6 +32,10 @@ pub enum Lie {
     Signature,
     /// Somebody else's key signs, under the log's name.
     Key,
+    /// [`Lie::Fork`], signed as [`Lie::Key`].
+    ForkAndKey,
+    /// No lie: only a new member has signed the first checkpoint.
+    KeyAtFirst,
     /// Values are not those that the leaves commit to.
     Value,
     /// Leaves are of other records than those that are in the tree.
@@ -111,6 +115,9 @@ fn answer(stream: &TcpStream, log: &Mutex<Log>) -> std::io::Result<()> {
     let (status, body) = if log.lie == Lie::Delayed {
         log.lie = Lie::Nothing;
         Log { lie: Lie::Nothing, size: log.size - 1 }.answer(path)
+    } else if log.lie == Lie::KeyAtFirst {
+        log.lie = Lie::Nothing;
+        Log { lie: Lie::Key, size: log.size }.answer(path)
     } else {
         log.answer(path)
     };
@@ -131,7 +138,7 @@ fn hex(bytes: &[u8]) -> String {
 impl Log {
     fn record(&self, seq: u64) -> (Leaf, Json) {
         let op = if seq % 4 == 3 { Op::Delete } else { Op::Put };
-        let forked = if self.lie == Lie::Fork && seq > 5 { "forked " } else { "" };
+        let forked = if matches!(self.lie, Lie::Fork | Lie::ForkAndKey) && seq > 5 { "forked " } else { "" };
         let (key, value) = (format!("key-{seq}"), format!("{forked}value of {seq}"));
         let leaf = Leaf::of(op, Seq(seq), 1_000 + seq, key.as_bytes(), value.as_bytes());
         let shown = match (op, self.lie) {
@@ -154,7 +161,7 @@ impl Log {
         let signed = Checkpoint::new(ORIGIN, self.size, root(&self.tree(), self.size).unwrap()).unwrap();
         let stranger = Signer::from_seed(ORIGIN, &[2; 32]).unwrap();
         match self.lie {
-            Lie::Key => signed.sign(&stranger).unwrap().to_string(),
+            Lie::Key | Lie::ForkAndKey => signed.sign(&stranger).unwrap().to_string(),
             Lie::Signature => {
                 let note = signed.sign(&signer()).unwrap().to_string();
                 note.replacen(&format!("\n{}\n", self.size), &format!("\n{}\n", self.size + 1), 1)

@@ -78,11 +78,22 @@ fn a_log_that_lies_is_found_out_and_the_evidence_kept() {
     exits_with(&follower.look(&[]), 0);
     follower.is_lied_to(700, Lie::Fork(500), "history has changed");
     follower.is_lied_to(600, Lie::Fork(500), "history has changed");
-    follower.is_lied_to(700, Lie::Key, "no known key");
     let kept = follower.is_lied_to(700, Lie::Entry(650), "entry 650 is another one than its tree has");
     assert!(kept["answers"]["/tile/entries/002.p/188"].is_string(), "{kept}");
     follower.log.show(700, Lie::Nothing);
     exits_with(&follower.look(&[]), 0);
+}
+
+#[test]
+fn an_unknown_signer_is_not_accused_and_not_followed() {
+    let follower = Follower::of(600);
+    exits_with(&follower.look(&[]), 0);
+    let before = fs::read(follower.state()).unwrap();
+    for (size, says) in [(700, "the unknown key logs.example/mock+"), (500, "is behind")] {
+        follower.log.show(size, Lie::Key);
+        assert!(exits_with(&follower.look(&["--timeout", "2"]), 3).contains(says));
+    }
+    assert_eq!(fs::read(follower.state()).unwrap(), before);
 }
 
 #[test]
@@ -102,14 +113,14 @@ fn a_log_may_redirect_and_have_a_key_of_another_name() {
     fs::write(&api_key, "not-for-the-redirect-target").unwrap();
     for (size, path, origin, code) in [
         (3, "moved", None, 2),
-        (3, "moved", Some("another log"), 1),
+        (3, "moved", Some("another log"), 3),
         (3, "moved", Some(ORIGIN), 0),
         (9, "moved", Some(ORIGIN), 0),
         (9, "loop", Some(ORIGIN), 3),
     ] {
         follower.log.show(size, Lie::KeyName);
         let mut monitor = support::programs::scribe();
-        monitor.args(["monitor", &follower.log.url().replace("mock", path), "--key", &key]);
+        monitor.args(["monitor", &follower.log.url().replace("mock", path), "--key", &key, "--timeout", "2"]);
         monitor.arg("--state").arg(follower.state()).arg("--api-key-file").arg(&api_key);
         exits_with(&monitor.args(origin.map(|origin| format!("--origin={origin}"))).output().unwrap(), code);
     }

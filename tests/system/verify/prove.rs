@@ -53,12 +53,12 @@ fn proven_answers_are_the_plain_ones() {
     assert!(stdout(&prove("get door window", 1)).contains("shut"));
     prove("get door --at 99999", 2);
     let stranger = super::fake_log::signer().verifier_key().to_string();
-    let problem = document(&prove(&format!("get door --format json --key {stranger}"), 1).stderr);
-    assert_eq!(problem["type"], "failed");
+    let problem = document(&prove(&format!("get door --format json --key {stranger} --timeout 2"), 3).stderr);
+    assert_eq!(problem["type"], "not-complete");
 
     assert!(stdout(&prove("get gate window --absent", 0)).contains("window is proven absent"));
     assert!(stderr(&prove("get window door --absent", 1)).contains("door has a value"));
-    prove(&format!("get window --absent --key {stranger}"), 1);
+    prove(&format!("get window --absent --key {stranger} --timeout 2"), 3);
     site.scribe("get window --absent", 2);
 
     let sealed = site.node.post("/api/v1/seal", &json!({})).json()["sealed"].as_u64();

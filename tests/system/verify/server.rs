@@ -102,7 +102,8 @@ fn every_lie_is_found_and_kept_as_evidence() {
         (40, Lie::Fork, "history has changed"),
         (90, Lie::Fork, "history has changed"),
         (90, Lie::Signature, "is not over this text"),
-        (90, Lie::Key, "no known key"),
+        (40, Lie::ForkAndKey, "history has changed"),
+        (90, Lie::ForkAndKey, "history has changed"),
         (90, Lie::Value, "not what its leaf commits to"),
         (90, Lie::Leaf, "its proof is of another leaf"),
         (90, Lie::Hex, "not a hash"),
@@ -133,7 +134,7 @@ fn a_server_that_cannot_answer_is_no_liar() {
 fn a_key_that_was_given_is_the_only_one_that_is_believed() {
     let visitor = Visitor::of(40);
     let stranger = Signer::from_seed(ORIGIN, &[2; 32]).unwrap().verifier_key().to_string();
-    exits_with(&visitor.visit(&["--key", &stranger]), 1);
+    exits_with(&visitor.visit(&["--key", &stranger, "--timeout", "2"]), 3);
     assert!(!visitor.state().exists());
     let key = signer().verifier_key().to_string();
     let output = visitor.visit(&["--key", &key]);
@@ -141,9 +142,25 @@ fn a_key_that_was_given_is_the_only_one_that_is_believed() {
     assert!(stdout(&output).contains("first visit: there is no earlier"), "{}", stdout(&output));
     // Later visits believe it without being told again.
     visitor.log.show(41, Lie::Key);
-    exits_with(&visitor.visit(&[]), 1);
-    visitor.log.show(41, Lie::Nothing);
+    exits_with(&visitor.visit(&["--timeout", "2"]), 3);
+    visitor.log.show(41, Lie::KeyAtFirst);
     exits_with(&visitor.visit(&[]), 0);
+}
+
+#[test]
+fn an_unknown_signer_is_named_and_not_accused() {
+    let visitor = Visitor::of(40);
+    exits_with(&visitor.visit(&[]), 0);
+    let before = fs::read(visitor.state()).unwrap();
+    let new = Signer::from_seed(ORIGIN, &[2; 32]).unwrap().verifier_key().clone();
+    for (size, says) in [(90, format!("unknown key {ORIGIN}+{}", new.id())), (30, "is behind".to_owned())] {
+        visitor.log.show(size, Lie::Key);
+        assert!(exits_with(&visitor.visit(&["--timeout", "2"]), 3).contains(&says));
+    }
+    assert!(visitor.evidence().is_empty());
+    visitor.log.show(90, Lie::Value);
+    exits_with(&visitor.visit(&["--timeout", "2", "--key", &new.to_string()]), 1);
+    assert_eq!(fs::read(visitor.state()).unwrap(), before);
 }
 
 #[test]
