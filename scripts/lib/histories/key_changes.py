@@ -23,7 +23,6 @@ class KeyAuditors:
 
     def look(self) -> None:
         members = self._members
-        # Before any write, so that no segment names the newest key yet.
         members.lead_with_newest()
         self._check_unnamed_key()
         self._check_server()

@@ -111,8 +111,6 @@ class Members:
     def _lose_key(self) -> None:
         member = self.newest = self.pick()
         self.shop.report.note(f"member {member.node.id}, a {status(member)['role']}, loses its signing key")
-        # Left for the next seal, which the member signs with a key that no segment names.
-        member.send(STREAM, 1)
         member.kill()
         (member.data / "signing.key").unlink()
         member.spawn()
