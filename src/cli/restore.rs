@@ -48,6 +48,9 @@ const LATELY_MS: u64 = 10 * 60 * 1_000;
 
 const KEYED_LOSS: &str = "Keyed records may be among the lost ones, so a key may show an older value";
 
+const LOSS_UNCHECKED: &str =
+    "that the records in and before a damaged segment are authentic: a later checkpoint does not prove them";
+
 const REMOVALS_UNCHECKED: &str = "that the removed records were removed lawfully: a restore does not judge that; scribe verify of its source does";
 
 #[derive(Debug, Args)]
@@ -119,7 +122,8 @@ pub(super) fn run<W: Write>(
         true => from_copy(args, &trust, &ledger)?,
         false => from_archive(args, &trust, &ledger, timeout)?,
     };
-    let excused = unjudged_removals(&args.data_dir);
+    let mut excused = unjudged_removals(&args.data_dir);
+    excused.unchecked.extend((!losses.is_empty()).then(|| LOSS_UNCHECKED.to_owned()));
     let Restored { identity, link, key } = restored;
     let (dir, id, cluster, epoch) =
         (args.data_dir.display().to_string(), identity.node_id, &identity.cluster_id, link.epoch);
@@ -168,7 +172,7 @@ pub(super) fn run<W: Write>(
                 )?;
             } else {
                 let (segments, lost) = (report.segments, lost::to_text(&losses));
-                printer.text(&format!("{segments} segments are verified, but for these:\n{lost}"))?;
+                printer.text(&format!("{segments} segments match their hashes, except these:\n{lost}  not proven: {LOSS_UNCHECKED}\n"))?;
             }
             if losses.iter().any(|loss| !loss.keyed.is_empty()) {
                 printer.text(&format!("  {KEYED_LOSS}; all API keys in the ledger are revoked\n"))?;
@@ -190,11 +194,16 @@ pub(super) fn run<W: Write>(
                     args.from
                 ))?;
             }
+            let archive = if left_out.is_some() && stubs == 0 {
+                "a new, empty archive"
+            } else {
+                "the settings of its archive"
+            };
             printer.text(&format!(
                 "restored into {dir}: {proven}\n  \
                  it is node {id} of the new cluster {cluster}, in epoch {epoch}; record {} links it to {}\n  \
                  it signs with {key}\n  \
-                 start it with the settings of its archive: scribe-node {}--node-id {id} --data-dir {dir}\n",
+                 start it with {archive}: scribe-node {}--node-id {id} --data-dir {dir}\n",
                 link.size,
                 link.origin,
                 args.config.flag().map_or_else(String::new, |path| format!("--config {} ", path.display())),
@@ -236,7 +245,11 @@ fn accept(args: &RestoreArgs, losses: &[Loss]) -> Result<(), Failure> {
 /// As [`accept`], and refuses a source that ends before one of its checkpoints.
 fn accept_verified(args: &RestoreArgs, report: &Report, losses: &[Loss]) -> Result<(), Failure> {
     accept(args, losses)?;
-    if report.ahead.is_empty() { Ok(()) } else { Err(Failure::Undecided(cannot_tell(report))) }
+    if report.ahead.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Undecided(cannot_tell(report)).and("the restore was not finished"))
+    }
 }
 
 /// As [`failed`], with the way past damage.

@@ -12,7 +12,6 @@ mod server;
 mod signatures;
 
 use std::{
-    fs,
     io::Write,
     path::{Path, PathBuf},
 };
@@ -27,7 +26,7 @@ use proof::{
         note::Note,
     },
 };
-use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, trust_of};
+use scribe_verify::{ExpectedArgs, Request, check_exists, document_of, quorum_of, read_checkpoint, trust_of};
 
 use self::removals::Witnessed;
 pub(super) use self::{
@@ -191,8 +190,7 @@ fn check_cosigned(checkpoints: &[PathBuf], quorum: Option<&Quorum>) -> Result<Ve
         ));
     }
     for path in checkpoints {
-        let bytes = fs::read(path)
-            .map_err(|error| Failure::Usage(format!("reading the checkpoint {}: {error}", path.display())))?;
+        let bytes = read_checkpoint(path)?;
         let note =
             Note::parse(&bytes).map_err(|error| Failure::Failed(format!("{}: {error}", path.display())))?;
         let checked =

@@ -133,9 +133,10 @@ impl<'a> Visitor<'a> {
         if is_signed {
             return Ok(visit);
         }
-        let first = self.note.clone();
+        let (first, first_server) = (self.note.clone(), self.client.preferred_server());
         while !is_signed && Instant::now() < deadline {
             sleep(if self.note == first { LOOK_EVERY } else { SIGNER_ASK_EVERY }).await;
+            self.client.prefer_server(self.client.preferred_server() + 1);
             self.note = checkpoint(self.client).await?;
             let served = keyring.read(&self.note)?;
             is_signed = served.signers.is_ok() && served.checkpoint.size() >= visit.checkpoint().size();
@@ -143,6 +144,8 @@ impl<'a> Visitor<'a> {
         if is_signed {
             return self.check_continues(keyring).await;
         }
+        // Another member may not have these records yet.
+        self.client.prefer_server(first_server);
         self.note = first;
         Ok(visit)
     }

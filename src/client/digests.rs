@@ -16,6 +16,8 @@ pub struct ProofQuery {
     pub every_secs: Option<u64>,
     /// Adds the newest digest below this size.
     pub under: Option<u64>,
+    /// Asks for marks in place of erased events, without the retention records of those erasures.
+    pub marks_erased: bool,
 }
 
 fn path_of(stream: &StreamName) -> String {
@@ -43,6 +45,9 @@ impl Client {
             if let Some(number) = number {
                 path.add(name, number.to_string().as_bytes());
             }
+        }
+        if query.marks_erased {
+            path.add("erased", b"mark");
         }
         Ok(self.get_slow(&path.text).await?.body)
     }

@@ -40,6 +40,20 @@ impl Client {
         Self { failover: Some(failover), ..self }
     }
 
+    /// The number of the server that is asked first.
+    #[doc(hidden)]
+    pub fn preferred_server(&self) -> usize {
+        self.failover.as_ref().map_or(0, |failover| failover.first().0)
+    }
+
+    /// Asks this server first from now on. Numbers wrap around.
+    #[doc(hidden)]
+    pub fn prefer_server(&self, number: usize) {
+        if let Some(failover) = &self.failover {
+            failover.first.store(number % failover.len(), Ordering::Relaxed);
+        }
+    }
+
     /// A client that sends this header with every request, unless no header can have the value.
     #[doc(hidden)]
     #[must_use]

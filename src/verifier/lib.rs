@@ -105,7 +105,7 @@ fn verify_bundle(request: &Request<'_>) -> Result<Report, Rejection> {
     let mut expected = request.expected.expected();
     for path in request.checkpoints {
         let name = path.display();
-        let kept = KeptCheckpoint::parse(name.to_string(), &read(path)?)
+        let kept = KeptCheckpoint::parse(name.to_string(), &read_checkpoint(path)?)
             .map_err(|error| Rejection::Usage(format!("{name} is not a saved checkpoint: {error}")))?;
         expected.checkpoints.push(kept);
     }
@@ -150,6 +150,21 @@ pub fn trust_of(
         })?;
     }
     Ok(trust)
+}
+
+/// Reads the file of a `--checkpoint`. A badly saved file says nothing about the ledger.
+///
+/// # Errors
+/// [`Rejection::Usage`].
+pub fn read_checkpoint(path: &Path) -> Result<Vec<u8>, Rejection> {
+    let bytes = read(path)?;
+    let cause = match KeptCheckpoint::parse(String::new(), &bytes) {
+        Ok(_) => return Ok(bytes),
+        Err(_) if bytes.is_empty() => "the file is empty".to_owned(),
+        Err(_) if bytes.contains(&b'\r') => "its lines end in CRLF; convert it with dos2unix".to_owned(),
+        Err(error) => error.to_string(),
+    };
+    Err(Rejection::Usage(format!("{} is not a saved checkpoint: {cause}", path.display())))
 }
 
 /// Reads a file that the user has named, without a byte order mark.

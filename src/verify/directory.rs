@@ -462,8 +462,8 @@ pub(super) fn whole((report, losses): (Report, Vec<Loss>)) -> Result<Report> {
     }
     let lost: Vec<_> = losses.iter().map(Loss::to_string).collect();
     let what = format!(
-        "{}; --skip-damaged has left them out. No checkpoint proves the other records of these segments; all other segments \
-         are verified",
+        "{}; --skip-damaged has left them out. No checkpoint proves the other records of these segments, and a later \
+         checkpoint does not prove the segments before them. All other segments match their hashes",
         lost.join("; ")
     );
     Err(Error::new(Code::Unavailable, what))

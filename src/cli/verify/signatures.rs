@@ -14,6 +14,7 @@ use proof::{
     evidence::Trust,
     proof::{key::VerifierKey, note::NOTE_BYTES_MAX, signed_by::UnknownSigners},
 };
+use scribe_verify::read_checkpoint;
 use store::{state::boundary::Boundary, tree::SealedCheckpoint};
 use tokio::runtime::Runtime;
 use verify::{Archived, Note, Report};
@@ -62,9 +63,11 @@ impl<'a> Signatures<'a> {
 
     /// Adds the files of `--checkpoint`, and a backup's `own`.
     pub fn add_files(&mut self, given: &[PathBuf], own: Option<&Path>) -> Result<(), Failure> {
+        for path in given {
+            self.notes.push(self.read(&path.display().to_string(), &read_checkpoint(path)?)?);
+        }
         // A ledger whose segments name no member yet has no key to check its own checkpoint with.
-        let own = own.filter(|_| !self.keys().is_empty());
-        for path in given.iter().map(PathBuf::as_path).chain(own) {
+        if let Some(path) = own.filter(|_| !self.keys().is_empty()) {
             let mut bytes = Vec::new();
             fs::File::open(path)
                 .and_then(|file| file.take(NOTE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))

@@ -106,9 +106,14 @@ mod tests {
         let mut note = Note::sign(text(1), &member).unwrap();
         note.add(other.sign(&text(1)));
         let trusted = [other.verifier_key().clone()];
-        let SignedBy::Unknown(unknown) = SignedBy::check(&note, &trusted).unwrap().1 else { panic!("trusted") };
+        let SignedBy::Unknown(unknown) = SignedBy::check(&note, &trusted).unwrap().1 else {
+            panic!("trusted")
+        };
         assert_eq!(unknown.to_string(), format!("the unknown key log+{}", member.verifier_key().id()));
-        assert_eq!(SignedBy::check_any_name(&note, &trusted).unwrap().1, SignedBy::Trusted(vec![&trusted[0]]));
+        assert_eq!(
+            SignedBy::check_any_name(&note, &trusted).unwrap().1,
+            SignedBy::Trusted(vec![&trusted[0]])
+        );
     }
 
     proptest! {

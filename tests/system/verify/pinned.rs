@@ -102,3 +102,21 @@ fn a_retired_key_alone_does_not_vouch_for_a_copy() {
         }
     }
 }
+
+#[test]
+fn a_fetched_checkpoint_covers_an_unsigned_archive_and_a_badly_saved_one_accuses_nobody() {
+    let site = Site::new();
+    let key = write(&site, "node", "archive", "backup");
+    for epoch in fs::read_dir(site.home().join("archive")).unwrap() {
+        let _ = fs::remove_dir_all(epoch.unwrap().path().join("checkpoints"));
+    }
+    site.run(&format!("verify --archive archive --key {key}"), 3);
+    let note = fs::read_to_string(site.home().join("backup/checkpoint")).unwrap();
+    for (saved, code) in [(String::new(), 2), (note.replace('\n', "\r\n"), 2), (format!("\u{feff}{note}"), 0)]
+    {
+        fs::write(site.home().join("saved"), saved).unwrap();
+        for command in ["verify --archive archive", "restore --from archive --data-dir restored"] {
+            site.run(&format!("{command} --key {key} --checkpoint saved"), code);
+        }
+    }
+}

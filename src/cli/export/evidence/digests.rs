@@ -114,6 +114,7 @@ async fn attempt(
 ) -> Result<Option<Fetched>, Failure> {
     let Export { args, client, .. } = export;
     let mut query = ProofQuery {
+        marks_erased: false,
         since: args.since().map(Bound::from),
         until: *until,
         every_secs: args.proof.every.map(|every| every.as_secs()),
@@ -181,7 +182,8 @@ async fn ask(client: &Client, stream: &StreamName, query: ProofQuery) -> Result<
     // Only this refusal tells records that are withheld from an erasure that is newer than the proof.
     let hides_erasures = answer.as_ref().is_err_and(|error| error.slug() == ERASED);
     if hides_erasures {
-        match until_answered(async || client.get_bytes(&marked_path(stream, query)).await).await {
+        let query = ProofQuery { marks_erased: true, ..query };
+        match until_answered(async || client.stream_proof(stream, query).await).await {
             // Release 0.1.2 does not know the parameter, so its refusal stands.
             Err(error) if error.lacks_record_ranges() => {}
             marked => answer = marked,
@@ -192,20 +194,6 @@ async fn ask(client: &Client, stream: &StreamName, query: ProofQuery) -> Result<
         Err(error) if error.slug() == Code::NotFound.slug() => Ok(None),
         Err(error) => Err(refusal(client, error)),
     }
-}
-
-/// The request for a proof without the retention records of erasures.
-fn marked_path(stream: &StreamName, query: ProofQuery) -> String {
-    let bound = |bound, by_position, by_time| match bound {
-        Bound::Seq(seq) => format!("&{by_position}={seq}"),
-        time => format!("&{by_time}={time}"),
-    };
-    let mut path = format!("/api/v1/proofs/streams/{stream}?erased=mark");
-    path.extend(query.since.map(|since| bound(since, "from", "since")));
-    path.extend(query.until.map(|until| bound(until, "to", "until")));
-    path.extend(query.every_secs.map(|secs| format!("&every={secs}")));
-    path.extend(query.under.map(|size| format!("&under={size}")));
-    path
 }
 
 fn refusal(client: &Client, error: ClientError) -> Failure {

@@ -31,7 +31,7 @@ fn is_bit_for_bit(copy: &Path, data_dir: &Path) {
         let name = path.file_name().unwrap();
         let original = data_dir.join("segments").join(name);
         match name.to_str() {
-            Some("checkpoint" | "copy.lock") => {}
+            Some("checkpoint" | "removals.checkpoint" | "copy.lock") => {}
             _ => {
                 assert!(
                     fs::read(&path).unwrap() == fs::read(original).unwrap(),
